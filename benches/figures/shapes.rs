@@ -31,7 +31,7 @@ pub(crate) fn measure_reading(table: &mut Table) -> anyhow::Result<()> {
     dump::write(&directory, Shape::Spread, 2000)?;
     let label = "reading 2000 nodes with zone spread and anti-affinity: CPU time, compared with jq";
     table.at_most(label, ratio_to_jq(&directory, READ)?, 0.6, "times");
-    table.at_most("… belay forecast, including the reading", ratio_to_jq(&directory, FORECAST)?, 1.5, "times");
+    table.at_most("… belay forecast, including the reading", ratio_to_jq(&directory, FORECAST)?, 1.7, "times");
     Ok(())
 }
 

@@ -73,8 +73,13 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
         let belay_namespace = args.belay.resolve(&client).await;
         Explainer::new(client, args.config.as_deref(), belay_namespace).await?
     } else {
-        let (cluster, installation) =
-            Box::pin(args.source.read_with_related(&args.connect, &args.belay, args.config.as_deref())).await?;
+        let (cluster, installation) = Box::pin(args.source.read_with_related(
+            &args.connect,
+            &args.belay,
+            args.config.as_deref(),
+            &mut <_>::default(),
+        ))
+        .await?;
         Explainer::from_dump(cluster, installation)?
     };
     let default_namespace = args.connect.namespace().await;

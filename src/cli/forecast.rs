@@ -10,8 +10,7 @@ mod tests;
 
 use std::process::ExitCode;
 
-use belay_core::wording::with_omitted;
-use belay_forecast::Forecast;
+use belay_forecast::{Forecast, Gap, Severity};
 use belay_report::forecast::{github_annotations, markdown, write_screen, write_wide};
 use belay_report::html;
 use belay_report::page::{HumanReadable, Page};
@@ -79,37 +78,37 @@ pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
-    let Some(threshold) = args.fail_on else { return Ok(0) };
-    if forecast.has_finding_at_least(threshold.severity()) {
+    let mut entries = forecast.manifests.iter().flat_map(|account| &account.not_checked);
+    let is_in_directory = |file: &str| {
+        args.manifests
+            .iter()
+            .chain(&args.base)
+            .any(|path| path.is_dir() && std::path::Path::new(file).starts_with(path))
+    };
+    let can_ignore = entries.any(|entry| entry.fails_check && is_in_directory(&entry.file));
+    let hint = if can_ignore { " To skip an unrelated file, pass --ignore GLOB." } else { "" };
+    let threshold = args.fail_on.map(args::Threshold::severity);
+    if threshold.is_some_and(|threshold| forecast.has_finding_at_least(threshold)) {
         write_err(
             "--fail-on found a problem. Fix it, or add its reason to the workload's annotation belay.dev/accept-findings.",
         );
         return Ok(HAS_FINDING);
     }
-    let Some(cause) = unread_input(forecast) else { return Ok(0) };
-    anyhow::ensure!(args.allow_partial, "--fail-on cannot check {cause} To check only the rest, pass --allow-partial");
-    write_err(format!("--allow-partial is set, so the check passes without {cause}"));
+    match forecast.gap(threshold.unwrap_or(Severity::Blocked)) {
+        Some(Gap::FailedRender(cause)) if threshold.is_some() || args.allow_partial => {
+            anyhow::bail!("cannot check {cause}{hint}")
+        }
+        Some(Gap::Proven(cause)) if threshold.is_some() => {
+            anyhow::ensure!(
+                args.allow_partial,
+                "--fail-on cannot check {cause}{hint} To accept all unchecked input, pass --allow-partial"
+            );
+            write_err(format!("--allow-partial is set, so the check passes without {cause}"));
+        }
+        Some(Gap::Suspected(signs)) if threshold.is_some() => {
+            write_err(format!("the check passes, but its input may be incomplete. {signs}"));
+        }
+        _ => {}
+    }
     Ok(0)
-}
-
-/// Describes the input that can change the result and was not read.
-fn unread_input(forecast: &Forecast) -> Option<String> {
-    let mut entries =
-        forecast.manifests.iter().flat_map(|account| &account.not_checked).filter(|entry| entry.fails_check);
-    if let Some(first) = entries.next() {
-        return Some(format!("{}. {}", with_omitted(&first.to_string(), entries.count()), first.why));
-    }
-    if forecast.is_input_incomplete {
-        return Some(
-            "a part of the cluster: a file is empty, truncated or skipped, or some nodes, pods, workloads or \
-             PodDisruptionBudgets were not read. Fix the cause that the forecast's warnings show, and export the cluster again."
-                .to_owned(),
-        );
-    }
-    let mut namespaces = forecast.unknown_namespaces.iter();
-    Some(format!(
-        "the namespace {}, which was not found in the cluster. Correct -n. If the namespace is new, add its Namespace to \
-         the manifests, or export the cluster again.",
-        with_omitted(namespaces.next()?, namespaces.len())
-    ))
 }

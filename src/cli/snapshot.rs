@@ -53,7 +53,7 @@ pub(super) struct SnapshotArgs {
 }
 
 pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
-    let (mut cluster, _) = args.source.read_with_related(&args.connect, &args.belay, None).await?;
+    let (mut cluster, _) = args.source.read_with_related(&args.connect, &args.belay, None, &mut <_>::default()).await?;
     super::source::print_warnings(&cluster.info);
     for unread in cluster.info.header.iter().flat_map(|header| &header.unread).chain(&cluster.related.header.unread) {
         super::output::write_err(format_args!("snapshot omits {}: {}", unread.kind, unread.message));

@@ -12,7 +12,7 @@ use clap::{Args, ValueHint};
 use kube::Client;
 
 use super::connect::{BelayNamespace, ConnectArgs};
-use belay_snapshot::{Cluster, InputInfo, Source, karpenter_metrics};
+use belay_snapshot::{Cluster, Ignore, InputInfo, Source, karpenter_metrics};
 
 #[derive(Debug, Args)]
 pub(super) struct SourceArgs {
@@ -37,7 +37,7 @@ pub(super) fn print_warnings(info: &InputInfo) {
 impl SourceArgs {
     /// Reads the `--from` files, or the live cluster if there are none. The caller must report the input's warnings.
     pub(super) async fn read(&self, connect: &ConnectArgs, belay: &BelayNamespace) -> anyhow::Result<Cluster> {
-        Ok(self.read_kinds(connect, belay, Kinds::Scheduling).await?.0)
+        Ok(self.read_kinds(connect, belay, Kinds::Scheduling, &mut Ignore::default()).await?.0)
     }
 
     /// Like [`Self::read`], but also reads what a forecast needs. `config` replaces the cluster's Belay configuration.
@@ -46,9 +46,10 @@ impl SourceArgs {
         connect: &ConnectArgs,
         belay: &BelayNamespace,
         config: Option<&Path>,
+        ignore: &mut Ignore,
     ) -> anyhow::Result<(Cluster, Installation)> {
         let assumed = config.map(installation::load_config).transpose()?;
-        let (mut cluster, client) = Box::pin(self.read_kinds(connect, belay, Kinds::WithRelated)).await?;
+        let (mut cluster, client) = Box::pin(self.read_kinds(connect, belay, Kinds::WithRelated, ignore)).await?;
         let installation = Installation::find(&cluster, assumed, &belay.belay_namespace)?;
         if config.is_some() {
             // A snapshot's verdicts come from the rules of another configuration.
@@ -66,6 +67,7 @@ impl SourceArgs {
         connect: &ConnectArgs,
         belay: &BelayNamespace,
         kinds: Kinds,
+        ignore: &mut Ignore,
     ) -> anyhow::Result<(Cluster, Option<Client>)> {
         let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
         let (mut cluster, client) = if self.is_live() {
@@ -85,7 +87,7 @@ impl SourceArgs {
             let line = ProgressLine::on_stderr("Reading the input");
             let mut cluster = match kinds {
                 Kinds::Scheduling => Cluster::read_with_progress(&sources, &line.progress)?,
-                Kinds::WithRelated => Cluster::read_with_related(&sources, &line.progress)?,
+                Kinds::WithRelated => Cluster::read_except(&sources, ignore, &line.progress)?,
             };
             cluster.info.name = self.file_names();
             (cluster, None)

@@ -2,10 +2,18 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use belay_plan_types::{Warning, WarningReason};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use crate::findings::SHORTAGES;
 use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity, WorkloadId};
+
+/// A major and a minor version.
+type Version = (u32, u32);
+
+/// The reasons that were added to `belay forecast` since it has baselines, each with its first version.
+const ADDED_REASONS: [(FindingReason, Version); 1] = [(FindingReason::MinReadySecondsIgnored, (0, 4))];
 
 /// The findings of an earlier forecast. It is deserialized from that forecast's JSON.
 #[derive(Debug, Deserialize)]
@@ -14,6 +22,8 @@ pub struct Baseline {
     /// By [`identity`] and reason: the worst severity, and the fewest ready pods.
     findings: HashMap<(String, FindingReason), (Severity, u32)>,
     guaranteed: BTreeMap<WorkloadId, ReadyPods>,
+    /// The reasons that its version could not report.
+    later_reasons: Vec<FindingReason>,
 }
 
 #[derive(Deserialize)]
@@ -22,6 +32,20 @@ struct Saved {
     findings: Vec<SavedFinding>,
     #[serde(default)]
     guaranteed: BTreeMap<WorkloadId, ReadyPods>,
+    version: Option<String>,
+    evictor: Option<IgnoredAny>,
+    preventable: Option<IgnoredAny>,
+}
+
+impl Saved {
+    /// Up to 0.4.0, the version is not recorded. That version added `preventable` to the forecast of a drain.
+    fn version(&self) -> Option<Version> {
+        let Some(text) = &self.version else {
+            return self.evictor.map(|_| if self.preventable.is_some() { (0, 4) } else { (0, 3) });
+        };
+        let mut numbers = text.split('.').map(|number| number.parse().ok());
+        numbers.next()?.zip(numbers.next()?)
+    }
 }
 
 #[derive(Deserialize)]
@@ -35,13 +59,14 @@ struct SavedFinding {
 }
 
 impl From<Saved> for Baseline {
-    fn from(Saved { findings, guaranteed }: Saved) -> Self {
-        Self::new(
-            findings
-                .iter()
-                .filter_map(|one| Some((&one.workload, FindingReason::parse(&one.reason)?, one.severity, one.ready))),
-            guaranteed,
-        )
+    fn from(saved: Saved) -> Self {
+        let version = saved.version();
+        let later = ADDED_REASONS.into_iter().filter(|(_, since)| version.is_some_and(|version| version < *since));
+        let findings = saved
+            .findings
+            .iter()
+            .filter_map(|one| Some((&one.workload, FindingReason::parse(&one.reason)?, one.severity, one.ready)));
+        Self { later_reasons: later.map(|(reason, _)| reason).collect(), ..Self::new(findings, saved.guaranteed) }
     }
 }
 
@@ -73,7 +98,7 @@ impl Baseline {
             let worst = findings.entry((identity(workload), reason)).or_insert((severity, fewest));
             *worst = (worst.0.min(severity), worst.1.min(fewest));
         }
-        Self { findings, guaranteed }
+        Self { findings, guaranteed, later_reasons: Vec::new() }
     }
 
     fn get(&self, finding: &Finding, reason: FindingReason) -> Option<(Severity, u32)> {
@@ -127,6 +152,25 @@ impl Forecast {
                 finding.source.is_none() && SHORTAGES.iter().all(|reason| baseline.get(finding, *reason).is_none());
             finding.accepted |= baseline.covers(finding) || (is_first_shortage && baseline.avoided_by_chance(finding));
         }
+        for reason in &baseline.later_reasons {
+            // A finding that the manifests cause is new in any version.
+            let later =
+                self.findings.iter_mut().filter(|one| one.reason == *reason && !one.accepted && one.source.is_none());
+            let mut workloads = Vec::new();
+            for finding in later {
+                finding.accepted = true;
+                workloads.push(finding.workload.to_string());
+            }
+            let message = format!(
+                "The baseline is from a version without the reason {reason:?}, so it accepts those findings. Review them, \
+                 and save `belay forecast -o json` as the new baseline."
+            );
+            self.warnings.extend(
+                (!workloads.is_empty())
+                    .then(|| Warning::new(WarningReason::AssumedSetting, message).with_objects(workloads)),
+            );
+        }
+        self.warnings.sort();
     }
 
     /// Returns the findings of `before` that this forecast has neither kept nor hidden behind a new one.

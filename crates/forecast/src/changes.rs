@@ -1,11 +1,13 @@
 //! The fixes that Belay can test. Each is a list of [`Change`] values, from which both the trial and the text follow.
 
 mod candidates;
+mod manifest;
 mod overlaps;
 mod render;
 mod trial;
 mod verify;
 
+use belay_objects::{IntOrText, PodDisruptionBudgetSpec};
 use belay_simulate::drain::BudgetIndex;
 pub(crate) use candidates::can_create_pods;
 pub(crate) use trial::Trial;
@@ -17,7 +19,7 @@ const NEW_MAX_UNAVAILABLE: u32 = 1;
 /// A change to the cluster. A `workload` is an index into the inventory's workloads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
-    /// Scales a workload from one replica to two.
+    /// Raises a workload's replica count, or its autoscaler's minimum, from one to two.
     AddReplica {
         workload: usize,
     },
@@ -34,6 +36,10 @@ enum Change {
     PatchBudget {
         budget: BudgetIndex,
         fields: Vec<Field>,
+    },
+    /// Lets the budget of a single replica allow its eviction, which causes downtime.
+    AllowRestart {
+        budget: BudgetIndex,
     },
     /// Deletes budgets whose pods the `kept` one also selects.
     DeleteBudgets {
@@ -57,4 +63,18 @@ enum Field {
     MinAvailable(u32),
     /// `unhealthyPodEvictionPolicy: AlwaysAllow`.
     AlwaysAllow,
+}
+
+impl Field {
+    /// The limit of a budget that allows a restart. Many charts omit a `minAvailable` of 0, which leaves the budget closed.
+    const ONE_UNAVAILABLE: Self = Self::MaxUnavailable(NEW_MAX_UNAVAILABLE);
+
+    fn set_in(self, spec: &mut PodDisruptionBudgetSpec) {
+        let value = |count: u32| Some(IntOrText::Int(i32::try_from(count).unwrap_or(i32::MAX)));
+        match self {
+            Self::MaxUnavailable(count) => (spec.max_unavailable, spec.min_available) = (value(count), None),
+            Self::MinAvailable(count) => spec.min_available = value(count),
+            Self::AlwaysAllow => "AlwaysAllow".clone_into(&mut spec.unhealthy_pod_eviction_policy),
+        }
+    }
 }

@@ -2,10 +2,23 @@
 
 use belay_core::IntOrPercent;
 use belay_decide::evictors::{Cordons, EvictionClient};
-use belay_simulate::drain::{Model, NodeIndex};
+use belay_objects::Options;
+use belay_simulate::Builder;
+use belay_simulate::drain::{Model, NodeIndex, NotFound, selected_nodes};
 
-use crate::query::Drain;
+use crate::query::{Drain, Query};
 use crate::report::ClientSettings;
+
+/// Returns the clients that the labels of the selected nodes identify, in order of precedence.
+///
+/// # Errors
+/// Fails if the query selects no node.
+pub fn clients_of_nodes(builder: &Builder, options: &Options, query: &Query) -> Result<Vec<EvictionClient>, NotFound> {
+    let nodes = selected_nodes(builder, options, crate::simulation::targets(query))?;
+    let clients = nodes.iter().filter_map(|node| EvictionClient::of_node(|key| node.metadata.label(key).is_some()));
+    let flags: std::collections::BTreeSet<&str> = clients.map(EvictionClient::flag).collect();
+    Ok(EvictionClient::all().filter(|client| flags.contains(client.flag())).collect())
+}
 
 impl From<EvictionClient> for ClientSettings {
     fn from(client: EvictionClient) -> Self {

@@ -12,7 +12,7 @@ use crate::inventory::Inventory;
 use crate::query::{Drain, NodeSelection, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
-use crate::{fixes, harm, node_order};
+use crate::{dependents, fixes, harm, node_order};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
@@ -49,6 +49,9 @@ pub fn forecast(
         forecast.schedule.faster = node_order::faster(&inventory, drain, order, &forecast);
         forecast.warnings.extend(small_control_plane(drain, &facts.control_plane, &forecast));
     }
+    forecast.is_input_incomplete |= facts.lacks_pods;
+    forecast.input.is_assumed = facts.is_cluster_assumed;
+    dependents::add(&facts, &mut forecast.findings);
     let trial = Trial { simulation: &simulation, original: &inventory, facts: &facts, objects };
     changes::verify(&trial, &mut forecast)?;
     forecast.warnings.extend(drain.and_then(|_| stuck_attachments(&facts, &forecast)));

@@ -1,8 +1,11 @@
 //! The input that scheduling does not need: workloads, readiness, Services and the webhook's decisions.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use belay_core::managers::{Manager, ManagerKind};
 use belay_decide::order::LastPod;
 use belay_decide::policy::Mode;
+use belay_objects::{LabelSelector, RelatedKind, ServiceRef};
 use belay_plan_types::Warning;
 use belay_simulate::fit::Setback;
 
@@ -12,6 +15,7 @@ use crate::report::{BelayState, FindingReason, WorkloadId};
 pub const OPT_IN: &str = "Auto";
 
 /// What a forecast needs to know in addition to the scheduling model.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     /// Whether Belay's decisions apply.
@@ -35,6 +39,12 @@ pub struct Facts {
     pub stuck_attachments: Vec<(String, String)>,
     /// The flags that make kubectl select the user's cluster, each quoted for a shell and preceded by a space.
     pub kubectl_flags: String,
+    /// The workloads that refer to each Service, as indexes into [`Self::workloads`].
+    pub service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
+    /// A workload of a dump reports available replicas, but the dump has none of its pods.
+    pub lacks_pods: bool,
+    /// The nodes are those of `--assume-cluster`.
+    pub is_cluster_assumed: bool,
     /// The input does not show who manages an object, so no command is known to be safe.
     pub lacks_managers: bool,
     /// Set if manifests were applied: the pods that their rollouts cannot start, or preempt.
@@ -67,6 +77,7 @@ pub struct ControlPlane {
 }
 
 /// The top-level controller of a set of pods, or a pod without a controller.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Workload {
     pub kind: WorkloadKind,
@@ -77,12 +88,14 @@ pub struct Workload {
     pub replicas: Option<u32>,
     /// The controller is not in the input, so `replicas` is the number of its pods.
     pub is_inferred: bool,
-    /// `spec.selector.matchLabels`. Empty if it is unknown.
-    pub match_labels: Vec<(String, String)>,
+    /// `spec.selector`. Empty if it is unknown.
+    pub selector: LabelSelector,
     /// `spec.minReadySeconds`. It delays the end of a hold, but not budgets.
     pub min_ready_seconds: u32,
     /// The admission webhooks with `failurePolicy: Fail` whose Service selects the workload's pods.
     pub fail_closed_webhooks: Vec<String>,
+    /// The mutating pod webhooks with `failurePolicy: Ignore` whose Service selects the workload's pods.
+    pub injectors: Vec<String>,
     /// A ReadWriteOnce or ReadWriteOncePod claim that every replica would mount. Per-pod claims are excluded.
     pub exclusive_claim: Option<String>,
     /// Set if the webhook does not hold the workload's pods, but would if its handover annotation were [`OPT_IN`].
@@ -93,6 +106,8 @@ pub struct Workload {
     pub manager: Option<Manager>,
     /// The names of the Services that select the workload's pods.
     pub services: Vec<String>,
+    /// One of those Services has the type `LoadBalancer`.
+    pub has_load_balancer: bool,
     /// The reasons in the annotation `belay.dev/accept-findings`.
     pub accepted: Vec<FindingReason>,
     /// A `LoadBalancer` Service with `externalTrafficPolicy: Local` that selects the workload's pods.
@@ -100,12 +115,23 @@ pub struct Workload {
     pub is_cluster_dns: bool,
     /// The strategy is `Recreate`, which indicates that two pods must not run together.
     pub is_recreated: bool,
-    /// The minimum of the autoscaler that sets the replica count.
-    pub min_replicas: Option<u32>,
+    pub autoscaler: Option<Autoscaler>,
     /// The webhooks that fail closed and must admit each new pod, as indexes into [`Facts::webhooks`].
     pub creation_webhooks: Vec<usize>,
     /// The webhooks that receive the evictions of the workload's pods, as indexes into [`Facts::webhooks`].
     pub eviction_webhooks: Vec<usize>,
+}
+
+/// The HorizontalPodAutoscaler or KEDA ScaledObject that sets a workload's replica count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Autoscaler {
+    pub kind: RelatedKind,
+    pub name: String,
+    pub minimum: u32,
+    pub maximum: u32,
+    /// KEDA is paused, so a higher minimum has no effect.
+    pub is_paused: bool,
+    pub manager: Option<Manager>,
 }
 
 impl Workload {
@@ -130,6 +156,10 @@ impl Workload {
 
     pub(crate) fn has_manager(&self, kind: ManagerKind) -> bool {
         self.manager.as_ref().is_some_and(|manager| manager.kind == kind)
+    }
+
+    pub(crate) fn min_replicas(&self) -> Option<u32> {
+        self.autoscaler.as_ref().map(|autoscaler| autoscaler.minimum)
     }
 
     pub(crate) fn lacks_second_replica(&self) -> bool {
@@ -227,6 +257,8 @@ pub struct PodFacts {
     pub is_left_detached: bool,
     /// The client is `belay drain`, and its `--pod-selector` does not match the pod.
     pub is_unselected: bool,
+    /// The pod was resized in place, and its replacement requests more.
+    pub is_resized: bool,
 }
 
 /// A handover that has started before the forecast.

@@ -53,9 +53,9 @@ struct Entry {
 }
 
 impl Entry {
-    /// The scenarios of an outage are alternatives, so their occurrences do not add up.
-    fn times_in_one_run(&self, outage: Option<OutageScope>) -> u32 {
-        if outage.is_some() { 1 } else { self.times }
+    /// The scenarios of an outage are alternatives, so their occurrences do not add up. Assumed nodes show no real count.
+    fn times_in_one_run(&self, inventory: &Inventory<'_>, outage: Option<OutageScope>) -> u32 {
+        if outage.is_some() || inventory.is_cluster_assumed { 1 } else { self.times }
     }
 }
 
@@ -204,7 +204,7 @@ impl Findings {
                     course: self.course(inventory, (index, reason), entry),
                     is_immediate: entry.is_immediate,
                     total_seconds: entry.total_seconds,
-                    times: entry.times_in_one_run(outage),
+                    times: entry.times_in_one_run(inventory, outage),
                     ..Impact::of_workload(workload, reason, severity, downtime)
                 },
                 ..Finding::new(reason, workload.id(), nodes, message, fix)
@@ -283,7 +283,7 @@ impl Findings {
                     reason,
                     ready,
                     seconds,
-                    times: entry.times_in_one_run(outage),
+                    times: entry.times_in_one_run(inventory, outage),
                     is_unguarded: entry.guaranteed.is_some(),
                     is_certain: entry.is_certain,
                     awaits_node: entry.awaits_node,

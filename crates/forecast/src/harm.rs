@@ -1,11 +1,12 @@
 //! Orders findings by the harm that they do, and decides which of them a summary can fold.
 //!
 //! Within a group, the longer downtime comes first. A summary folds the platform's workloads except DNS, and restarts
-//! of up to a minute of workloads without a Service.
+//! of up to a minute of workloads without a Service. It never folds a lost quorum.
 
 use std::cmp::Reverse;
 
 use belay_core::managers::ManagerKind;
+use belay_core::quorum;
 
 use crate::facts::Workload;
 use crate::report::{Finding, FindingReason, Fold, Harm, Impact, Severity};
@@ -24,6 +25,8 @@ impl Impact {
         let harm = match reason {
             _ if downtime.is_none() => Harm::Endless,
             FindingReason::WebhookLosesBackends => Harm::Webhook,
+            FindingReason::NoReplicaLeft if !workload.injectors.is_empty() => Harm::Webhook,
+            _ if workload.has_load_balancer && severity == Severity::Downtime => Harm::LoadBalancer,
             FindingReason::QuorumLost => Harm::Service,
             _ if workload.has_service() => Harm::Service,
             _ => Harm::Other,
@@ -32,7 +35,12 @@ impl Impact {
         let is_platform = workload.has_manager(ManagerKind::Platform);
         let is_short =
             harm == Harm::Other && reason == FindingReason::NoReplicaLeft && seconds <= SHORT_RESTART_SECONDS;
+        let has_quorum =
+            workload.is_stateful_set() && quorum::majority(workload.replicas.unwrap_or(0) as usize).is_some();
+        let loses_quorum =
+            reason == FindingReason::QuorumLost || (has_quorum && reason.implies(FindingReason::QuorumLost));
         let fold = match severity {
+            Severity::Downtime if loses_quorum => Fold::Never,
             Severity::Blocked | Severity::Downtime if workload.is_cluster_dns => Fold::Never,
             Severity::Downtime if is_platform && harm != Harm::Endless => Fold::Platform,
             Severity::Downtime if is_short => Fold::ShortRestart,

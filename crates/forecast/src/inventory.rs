@@ -31,6 +31,7 @@ pub(crate) struct Inventory<'a> {
     pub(crate) belay: BelayState,
     /// The client is `belay drain`.
     pub(crate) is_standalone: bool,
+    pub(crate) is_cluster_assumed: bool,
     pub(crate) workloads: Vec<Workload>,
     pub(crate) webhooks: Vec<Webhook>,
     pub(crate) control_plane: ControlPlane,
@@ -58,6 +59,7 @@ impl<'a> Inventory<'a> {
         let Facts {
             belay,
             is_standalone,
+            is_cluster_assumed,
             workloads,
             pods: facts,
             webhooks,
@@ -87,6 +89,7 @@ impl<'a> Inventory<'a> {
             budgets: Budgets::new(model),
             belay,
             is_standalone,
+            is_cluster_assumed,
             workloads,
             webhooks,
             control_plane,

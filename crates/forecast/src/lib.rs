@@ -10,10 +10,12 @@ mod baseline;
 mod budgets;
 mod changes;
 mod clients;
+mod dependents;
 mod engine;
 mod facts;
 mod findings;
 mod fixes;
+mod gaps;
 mod guarantee;
 mod harm;
 mod inventory;
@@ -33,14 +35,16 @@ pub use baseline::{Baseline, identity};
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
 pub use belay_decide::policy::HANDOVER_ANNOTATION;
 pub use belay_simulate::drain::{NotFound, label_matcher};
+pub use clients::clients_of_nodes;
 pub use engine::forecast;
 pub use facts::{
-    ActiveHold, BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Webhook, Workload,
-    WorkloadKind,
+    ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage, Termination, Webhook,
+    Workload, WorkloadKind,
 };
+pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
     BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast, ForecastResult, Handovers, Harm,
-    Impact, Location, LongestWait, NodeForecast, NodeResult, NodeSchedule, PlannedHandover, PlannedPod, PodForecast,
-    PodOutcome, ReadyPods, Severity, WorkloadId,
+    Impact, InputSummary, Location, LongestWait, NodeForecast, NodeResult, NodeSchedule, PlannedHandover, PlannedPod,
+    PodForecast, PodOutcome, ReadyPods, Severity, WorkloadId,
 };

@@ -300,6 +300,13 @@ impl Shortage {
             message =
                 format!("{message} Meanwhile, the API server rejects the requests for admission webhook {webhooks}.");
         }
+        if fewest == 0 && !workload.injectors.is_empty() {
+            message = format!(
+                "{message} The mutating webhook {} fails open. Pods that are created meanwhile lack its changes, such as \
+                 a sidecar, until they are recreated.",
+                abbreviated_list(&workload.injectors)
+            );
+        }
         message
     }
 }

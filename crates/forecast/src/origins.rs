@@ -20,6 +20,7 @@ impl Forecast {
     pub fn compare_with(&mut self, before: &Self, changes: &[Change]) {
         self.removed = Some(self.fixed_since(before));
         self.is_input_incomplete |= before.is_input_incomplete;
+        self.input.changed_namespaces = changes.iter().map(|change| change.namespace.clone()).collect();
         let (baseline, origins) = (Baseline::from(before), Origins::new(changes));
         let known =
             before.latent.iter().chain(&self.findings).filter(|one| one.reason == FindingReason::BudgetAllowsNone);

@@ -2,6 +2,7 @@
 
 mod handovers;
 mod impact;
+mod input;
 mod node_schedule;
 mod workload_id;
 
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::handovers::{Handovers, PlannedHandover, PlannedPod};
 pub use self::impact::{Course, Fold, Harm, Impact};
+pub use self::input::InputSummary;
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
 
@@ -23,6 +25,10 @@ pub use self::workload_id::WorkloadId;
 pub struct Forecast {
     /// The overall result.
     pub result: ForecastResult,
+    /// The version of Belay that computed the forecast. `--baseline` reads it.
+    pub version: &'static str,
+    #[serde(flatten)]
+    pub input: InputSummary,
     /// What was done with the manifests. Omitted without `-f`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manifests: Option<ManifestAccount>,
@@ -298,12 +304,19 @@ pub struct Finding {
     /// The Helm release, Argo CD Application, Flux object, operator or provider that owns the object. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub managed_by: Option<String>,
+    /// The workloads that probably fail too: those whose environment values or arguments refer to a Service of this one, and then their dependents. At most 100. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub dependents: Vec<WorkloadId>,
     /// Human-readable explanation.
     pub message: String,
-    /// Commands, a few lines of YAML, or advice in comments. A line that starts with `kubectl` is safe to run.
+    /// Commands, YAML to merge into manifests, or advice in comments. A line that starts with `kubectl` is safe to run.
     pub fix: String,
     /// Whether Belay applied the fix to its copy of the cluster, the finding disappeared, and no finding of the same or a higher severity appeared. Otherwise the fix has only comments.
     pub fix_verified: bool,
+    /// A few words for a verified fix, such as `a second replica and a budget`.
+    #[serde(skip)]
+    pub fix_title: Option<String>,
     /// Whether a baseline or the annotation `belay.dev/accept-findings` accepts the finding, or it also exists without the manifests of `-f`.
     pub accepted: bool,
     /// The manifest that adds the finding or makes it worse. Omitted without `-f`.
@@ -326,6 +339,9 @@ pub struct Location {
 }
 
 impl Finding {
+    /// Keeps the output linear in the number of findings.
+    pub const MAX_DEPENDENTS: usize = 100;
+
     /// Returns the lines of the fix that are commands.
     pub fn commands(&self) -> impl Iterator<Item = &str> {
         self.fix.lines().filter(|line| line.starts_with("kubectl"))
@@ -345,9 +361,11 @@ impl Finding {
             nodes,
             zones: Vec::new(),
             fix_verified: false,
+            fix_title: None,
             certain: true,
             ready: None,
             managed_by: None,
+            dependents: Vec::new(),
             accepted: false,
             source: None,
             related: Vec::new(),

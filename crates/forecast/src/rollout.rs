@@ -42,7 +42,7 @@ pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings
 /// Returns a finding if a workload's budget allows no eviction once its autoscaler has scaled it to the minimum.
 pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Option<Finding> {
     let (workload, members) = (&inventory.workloads[index], inventory.members(index));
-    let minimum = workload.min_replicas.filter(|minimum| *minimum < inventory.desired_pods(index))?;
+    let minimum = workload.min_replicas().filter(|minimum| *minimum < inventory.desired_pods(index))?;
     let pod = members.first().filter(|pod| inventory.pod(**pod).handover.is_none())?;
     let budget = inventory.budget(*inventory.budgets.of(*pod).first()?);
     if budget.pods.len() != members.len()

@@ -54,7 +54,7 @@ fn idle_budgets(model: &Model) -> BTreeSet<String> {
     idle.map(|meta| format!("PodDisruptionBudget/{}/{}", meta.namespace, meta.name)).collect()
 }
 
-fn targets(query: &Query) -> Targets<'_> {
+pub(crate) fn targets(query: &Query) -> Targets<'_> {
     match query {
         Query::Drain(drain) => match &drain.nodes {
             NodeSelection::Named(names) => Targets::Named(names),
@@ -115,6 +115,8 @@ pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: O
         estimated_seconds: (!is_blocked).then_some(seconds),
         longest_wait,
         source: String::new(),
+        version: env!("CARGO_PKG_VERSION"),
+        input: <_>::default(),
         evictor: Some(client.clone()),
         preventable: Some(0),
         latent: (0..inventory.workloads.len())
@@ -212,6 +214,8 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         estimated_seconds: None,
         longest_wait: None,
         source: String::new(),
+        version: env!("CARGO_PKG_VERSION"),
+        input: <_>::default(),
         evictor: None,
         preventable: None,
         latent: Vec::new(),

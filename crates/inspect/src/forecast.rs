@@ -13,6 +13,7 @@ pub mod installation;
 pub(crate) mod manifests;
 mod members;
 mod pinned;
+mod resizes;
 mod services;
 mod standalone;
 mod terminations;
@@ -22,7 +23,7 @@ pub(crate) mod warnings;
 mod webhooks;
 mod workloads;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::PodPhase;
 use belay_core::duration::{grace_period, saturating_seconds};
@@ -30,7 +31,7 @@ use belay_decide::policy::evictor_matches;
 use belay_decide::view::MAX_PENDING;
 use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts, Storage, Termination};
 use belay_objects::autoscaler_flags::karpenter_minor;
-use belay_objects::{EvictionHold, Object, Pod};
+use belay_objects::{EvictionHold, Object, Pod, ServiceRef};
 use belay_plan_types::Warning;
 use belay_simulate::Builder;
 use belay_snapshot::{BusyVerdict, Cluster, PART_OF_LABEL, Related};
@@ -45,6 +46,7 @@ use self::indexes::PodIndex;
 use self::installation::Installation;
 use self::members::Members;
 use self::pinned::PinnedPods;
+use self::resizes::Resizes;
 use self::services::Services;
 use self::standalone::Standalone;
 use self::terminations::Terminations;
@@ -70,15 +72,19 @@ impl ForecastInput {
         client: Option<EvictionClient>,
         at: Option<Timestamp>,
     ) -> anyhow::Result<Self> {
-        let mut builder = FactsBuilder::new(&cluster.related, installation, client);
+        let related = cluster.related.clone();
+        let mut builder = FactsBuilder::new(&related, installation, client);
         let mut input =
             Input::with_builder(Builder::for_evictions(), cluster, &mut |object| builder.add_object(object))?;
         input.now = at.unwrap_or(input.now);
         for pod in std::mem::take(&mut builder.finalizing) {
             input.builder.add_object(Object::Pod(Box::new(pod)));
         }
+        std::mem::take(&mut builder.resizes).apply(&mut input.builder);
         let is_time_known = at.is_some() || input.about.header.as_ref().is_some_and(|header| header.taken_at.is_some());
         let mut facts = builder.finish(input.now, is_time_known);
+        // Belay's own read lists all pods, so a workload without any was created or deleted meanwhile.
+        facts.lacks_pods &= input.about.context().source.is_dump;
         // The same snapshots lack both.
         facts.lacks_managers = input.about.lacks_security_contexts;
         facts.warnings.extend(warnings::anonymised(&input.about));
@@ -88,7 +94,10 @@ impl ForecastInput {
 }
 
 /// Collects facts from objects as they are passed to the scheduling model, so that no pod object is retained.
-struct FactsBuilder {
+struct FactsBuilder<'a> {
+    related: &'a Related,
+    resizes: Resizes,
+    service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
     installation: Installation,
     workloads: Workloads,
     claims: Claims,
@@ -114,8 +123,8 @@ struct FactsBuilder {
     warnings: Vec<Warning>,
 }
 
-impl FactsBuilder {
-    fn new(related: &Related, mut installation: Installation, client: Option<EvictionClient>) -> Self {
+impl<'a> FactsBuilder<'a> {
+    fn new(related: &'a Related, mut installation: Installation, client: Option<EvictionClient>) -> Self {
         // Holds do not apply to an outage.
         let mut handovers = client.map(|_| Handovers::new(related));
         let controllers = Controllers::new(related, &mut |kind, workload| {
@@ -144,6 +153,9 @@ impl FactsBuilder {
         let busy_pods = related.header.busy_pods.clone().unwrap_or_default();
         let members = Members::new(&installation);
         Self {
+            related,
+            resizes: Resizes::default(),
+            service_clients: BTreeMap::new(),
             installation,
             workloads,
             claims: Claims::default(),
@@ -235,7 +247,11 @@ impl FactsBuilder {
             active_hold: None,
             is_left_detached: false,
             is_unselected: false,
+            is_resized: self.resizes.add_pod(pod, self.related),
         };
+        for service in self.related.services_used_by(&pod.metadata) {
+            self.service_clients.entry(service.clone()).or_default().insert(position.0);
+        }
         let index = PodIndex(self.pods.len());
         let has_crashed = pod.status.container_statuses.iter().any(|container| container.restart_count > 0);
         if (facts.is_pending || !(facts.is_ready || facts.is_terminating || has_crashed))
@@ -266,6 +282,7 @@ impl FactsBuilder {
     fn finish(self, now: Timestamp, is_time_known: bool) -> Facts {
         let Self {
             installation,
+            service_clients,
             mut workloads,
             claims,
             control_planes,
@@ -292,12 +309,21 @@ impl FactsBuilder {
         warnings.extend(defects.into_warnings());
         warnings.extend(warnings::missing_pods(workloads.without_pods()));
         warnings.extend(workloads.parse_accepted());
+        let lacks_pods = workloads.lacks_available_pods();
         let workloads = workloads.finish();
         warnings.extend(warnings::inferred_replicas(&workloads));
         let control_plane = control_planes.finish();
-        let mut facts =
-            Facts { belay: installation.state, workloads, pods, warnings, control_plane, ..Facts::default() };
-        facts.karpenter_minor = karpenter_minor;
+        let mut facts = Facts {
+            belay: installation.state,
+            workloads,
+            pods,
+            warnings,
+            control_plane,
+            karpenter_minor,
+            service_clients,
+            lacks_pods,
+            ..Facts::default()
+        };
         claims.apply(&mut facts);
         terminations.apply(now, is_time_known, &mut facts);
         webhooks.apply(&mut facts);

@@ -1,8 +1,10 @@
 //! Runs a forecast, and compares the cluster before and after manifests are applied.
 
+mod clients;
+
 use std::collections::BTreeSet;
 
-use belay_forecast::{Forecast, NodeSelection, Query};
+use belay_forecast::{Forecast, NodeSelection, Query, clients_of_nodes};
 use belay_manifests::ChangeSet;
 use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::{Cluster, InputInfo};
@@ -15,6 +17,8 @@ use crate::input::Input;
 /// What the forecasts with and without manifests share.
 pub struct Forecaster<'a> {
     pub query: Query,
+    /// The user did not choose the client of a drain, so a warning names the one that the nodes identify.
+    pub is_client_default: bool,
     pub installation: Installation,
     /// Overrides the time of the input.
     pub at: Option<Timestamp>,
@@ -62,9 +66,12 @@ impl Forecaster<'_> {
         let is_defined =
             |name: &str| applied.changes.iter().any(|one| one.kind == "Namespace" && one.namespace == name);
         let missing = before.unknown_namespaces.iter().filter(|name| !is_assumed && !is_defined(name));
+        // A budget or an autoscaler without its workload is meant for an existing namespace.
+        let needs_no_workload =
+            applied.changes.iter().all(|one| matches!(&*one.kind, "Service" | "PersistentVolumeClaim"));
         // Manifests without a namespace get the first of -n, so a mistyped name looks like a first installation.
         let (new, mut unknown_namespaces): (BTreeSet<_>, BTreeSet<_>) =
-            missing.cloned().partition(|name| !has_base && (applied.changes.is_empty() || cluster.has_namespace(name)));
+            missing.cloned().partition(|name| !has_base && (needs_no_workload || cluster.has_namespace(name)));
         let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
         let assumptions = [
             (
@@ -78,6 +85,9 @@ impl Forecaster<'_> {
         ];
         let mut prepared = self.prepare(cluster)?;
         let facts = &mut prepared.facts;
+        facts.is_cluster_assumed = is_assumed;
+        // The rollout has set the status of the workloads, so only the unchanged cluster can prove that pods are missing.
+        facts.lacks_pods = false;
         facts.setbacks = Some(applied.setbacks);
         facts.warnings.extend(applied.warnings);
         facts.warnings.extend(
@@ -119,8 +129,14 @@ impl Forecaster<'_> {
             let message = format!("Namespace {name} has no pods, so it has no findings. Check the value of -n.");
             facts.warnings.push(Warning::new(WarningReason::UnusedSetting, message));
         }
-        let forecast = belay_forecast::forecast(builder, now, options, facts, &self.query)
+        // The forecast reports an invalid selection.
+        let clients =
+            self.is_client_default.then(|| clients_of_nodes(&builder, &options, &self.query).unwrap_or_default());
+        let other_client = clients.as_deref().and_then(clients::other_client);
+        facts.warnings.extend(other_client.clone());
+        let mut forecast = belay_forecast::forecast(builder, now, options, facts, &self.query)
             .inspect_err(|_| (self.on_failure)(&about))?;
+        forecast.input.other_client = other_client;
         Ok(Forecast { source: about.name, ..forecast })
     }
 }

@@ -17,6 +17,14 @@ pub(crate) enum Omission {
     HelmRelease,
     FluxKustomization,
     Application,
+    /// A file of Helm values.
+    Values,
+    /// SOPS has encrypted the `kind`.
+    Encrypted,
+    /// Only `--base` has this ServiceAccount, but this workload uses it.
+    StillUsed(String),
+    /// The manifest changes the selector of an existing workload.
+    ChangedSelector,
     /// A document without a `kind`, which is unrelated data.
     Data,
     /// Any other document without a `kind`.
@@ -51,7 +59,12 @@ impl Omission {
         matches!(
             self,
             Self::Irrelevant
-                | Self::File(UnreadFile::Irrelevant | UnreadFile::NoDocuments | UnreadFile::OtherFormat)
+                | Self::File(
+                    UnreadFile::Irrelevant
+                        | UnreadFile::NoDocuments
+                        | UnreadFile::NoWorkloads
+                        | UnreadFile::OtherFormat
+                )
                 | Self::Data
                 | Self::OtherKind
                 | Self::Job
@@ -61,6 +74,17 @@ impl Omission {
                 | Self::Assumed
                 | Self::Absent
         )
+    }
+
+    /// An empty `--base` is not a failure, because a new application has none.
+    fn is_failed_render(&self) -> bool {
+        match self {
+            Self::InBase(why) => **why == Self::File(UnreadFile::ErrorMessage),
+            _ => matches!(
+                self,
+                Self::NotAnObject | Self::File(UnreadFile::Empty | UnreadFile::ErrorMessage | UnreadFile::NoObjects)
+            ),
+        }
     }
 
     /// Returns the cause and the advice, or `None` if the input is irrelevant.
@@ -87,13 +111,24 @@ impl Omission {
             }
             Self::File(UnreadFile::OtherFormat) => "The entry is hidden, or is not YAML or JSON.",
             Self::HelmRelease => {
-                "Belay does not render a HelmRelease. Pass the output of `helm template` with its chart and values."
+                "Belay does not render a HelmRelease or a HelmChart. Pass the output of `helm template` with its chart and values."
             }
             Self::FluxKustomization => {
                 "Belay does not render a Flux Kustomization. Pass the output of `flux build kustomization NAME`."
             }
             Self::Application => {
                 "Belay does not render an Argo CD application. Pass the output of `argocd app manifests NAME`."
+            }
+            Self::Values => "Belay does not render Helm values. Pass the output of `helm template` with their chart.",
+            Self::Encrypted => "The document is fully encrypted. Decrypt it, or pass its file to --ignore.",
+            Self::File(UnreadFile::NoWorkloads) => "The file defines no workload, budget or autoscaler.",
+            Self::StillUsed(user) => {
+                return Some(format!(
+                    "The change removes it, but {user} still uses it, so the API server would reject its new pods. Restore it."
+                ));
+            }
+            Self::ChangedSelector => {
+                "The API server rejects a change of spec.selector. Restore the selector, or rename the workload."
             }
             Self::Data => "The document has no kind.",
             Self::NotAnObject => {
@@ -132,7 +167,12 @@ impl Omission {
     /// Counts or lists the input at `place`.
     pub(crate) fn record(&self, place: NotChecked, account: &mut ManifestAccount) {
         match self.why() {
-            Some(why) => account.not_checked.push(NotChecked { why, fails_check: !self.is_harmless(), ..place }),
+            Some(why) => account.not_checked.push(NotChecked {
+                why,
+                fails_check: !self.is_harmless(),
+                is_failed_render: self.is_failed_render(),
+                ..place
+            }),
             None => account.irrelevant += 1,
         }
     }

@@ -1,6 +1,7 @@
 //! Selects the manifests that a forecast applies and deletes, and accounts for all other input.
 
 mod assumed;
+mod cron_job;
 mod validate;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -10,10 +11,13 @@ use belay_objects::Object;
 use belay_plan_types::{ManifestAccount, NotChecked, Warning};
 use belay_snapshot::parsing::UnreadFile;
 
+pub(crate) use self::cron_job::CronJob;
 use crate::account::{self, Omission};
 use crate::manifest_object::{Content, Lifetime, Manifest, ManifestId, unread_kind};
 use crate::workload::WorkloadKind;
 use crate::{Manifests, may_create_pods, set_namespace, warnings};
+
+const SERVICE_ACCOUNT: &str = "ServiceAccount";
 
 /// An error for a manifest that the API server would reject. Its message starts with the file and the line.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +32,7 @@ pub struct ChangeSet {
     pub(crate) base: BTreeMap<ManifestId, Manifest>,
     /// The objects that only the base revision has.
     pub(crate) deleted: Vec<Manifest>,
+    pub(crate) cron_jobs: Vec<CronJob>,
     /// The input that is not applied.
     pub(crate) account: ManifestAccount,
     pub(crate) warnings: Vec<Warning>,
@@ -43,12 +48,15 @@ impl ChangeSet {
     /// Fails if the API server would reject a manifest in a way that affects the result.
     pub fn new(
         mut manifests: Manifests,
-        base: Option<Manifests>,
+        mut base: Option<Manifests>,
         namespace: &str,
         selected: &[String],
     ) -> Result<Self, InvalidManifest> {
-        manifests.items.iter_mut().for_each(|manifest| set_namespace(manifest, namespace));
+        for manifest in base.iter_mut().chain([&mut manifests]).flat_map(|revision| &mut revision.items) {
+            set_namespace(manifest, namespace);
+        }
         let mut set = Self {
+            cron_jobs: CronJob::all(&manifests.items, base.as_ref().map_or(&[], |base| &base.items)),
             warnings: warnings::uncounted(&manifests.items),
             assumed_namespace: selected.is_empty().then(|| namespace.to_owned()),
             ..Self::default()
@@ -56,13 +64,16 @@ impl ChangeSet {
         let present: HashSet<ManifestId> = manifests.items.iter().map(|manifest| manifest.id.clone()).collect();
         let (input, invalid) = (abbreviated_list(&manifests.names), manifests.items.iter().find_map(validate::error));
         set.manifests = select(manifests, &mut |why, place, _| why.record(place, &mut set.account));
+        if present.iter().all(|id| id.kind.is_empty()) {
+            set.account.not_checked.iter_mut().for_each(|entry| entry.is_failed_render = entry.fails_check);
+        }
         if let Some(error) = invalid {
             // A patch of a kustomization, for example, is not a valid object.
             let causes = account::warnings(&set.account).into_iter().take(1).map(|warning| warning.message);
             return Err(InvalidManifest([error].into_iter().chain(causes).collect::<Vec<_>>().join(". ")));
         }
         if let Some(base) = base {
-            set.add_base(base, namespace, &present);
+            set.add_base(base, &present);
         }
         if set.is_outside(selected) {
             Omission::OutsideNamespaces.record(account::file(input), &mut set.account);
@@ -81,15 +92,26 @@ impl ChangeSet {
     }
 
     /// Adds the base revision. `present` are the objects of the new revision, including those that are not applied.
-    fn add_base(&mut self, mut base: Manifests, namespace: &str, present: &HashSet<ManifestId>) {
-        base.items.iter_mut().for_each(|manifest| set_namespace(manifest, namespace));
+    fn add_base(&mut self, base: Manifests, present: &HashSet<ManifestId>) {
+        let accounts = self.manifests.iter().flat_map(|user| {
+            user.templates()
+                .map(|one| (ManifestId::new(("", SERVICE_ACCOUNT), &user.id.namespace, &one.service_account), &user.id))
+        });
+        // Kubernetes creates the account `default` again.
+        let users: HashMap<ManifestId, &ManifestId> =
+            accounts.filter(|(account, _)| account.name != "default").collect();
         let manifests = select(base, &mut |why, place, id| {
             let is_removed = id.is_some_and(|id| !present.contains(id));
-            if !why.is_harmless() {
+            // Otherwise the change that removes a stray file of values would fail too.
+            if !why.is_harmless() && why != Omission::Values {
                 Omission::InBase(Box::new(why)).record(place, &mut self.account);
-            } else if is_removed {
-                // The API server rejects the pods of a missing ServiceAccount.
-                let why = if place.kind == "ServiceAccount" { Omission::NotDeleted } else { why };
+            } else if is_removed && why.is_harmless() {
+                let why = match id.and_then(|id| users.get(id)) {
+                    Some(user) => Omission::StillUsed(user.to_string()),
+                    // A workload outside the manifests can use it.
+                    None if place.kind == SERVICE_ACCOUNT => Omission::NotDeleted,
+                    None => why,
+                };
                 why.record(place, &mut self.account);
             }
         });
@@ -156,6 +178,7 @@ fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> 
     let lacks_deployment =
         |name: &str| !ids.contains(&ManifestId::new(WorkloadKind::Deployment.group_and_kind(), &id.namespace, name));
     match &manifest.content {
+        Content::Omitted(Omission::Data) if has_helm_values(&manifest.file) => Some(Omission::Values),
         Content::Omitted(why) => Some(why.clone()),
         _ if manifest.lifetime == Lifetime::Temporary => Some(Omission::Irrelevant),
         Content::Uncounted(_) => Some(unread_kind(&id.group, &id.kind)),
@@ -169,4 +192,10 @@ fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> 
         }),
         Content::Object(_) | Content::Autoscaler(_) | Content::Related => None,
     }
+}
+
+/// Recognizes names such as `values.yaml` and `production-values.yaml`.
+fn has_helm_values(file: &str) -> bool {
+    let name = std::path::Path::new(file).file_name().unwrap_or_default().to_string_lossy();
+    name.split(['.', '-', '_']).any(|word| word == "values") && !name.contains(".json")
 }

@@ -25,7 +25,7 @@ use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, Rel
 use belay_plan_types::Warning;
 pub use belay_snapshot::parsing::Purpose;
 use belay_snapshot::parsing::{ManifestFiles, ManifestSource, UnreadFile};
-use belay_snapshot::{ReadError, Source};
+use belay_snapshot::{Ignore, ReadError, Source};
 use thiserror::Error;
 
 use self::account::Omission;
@@ -101,15 +101,15 @@ impl Manifests {
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        Self::read_for(Purpose::Fit, sources)
+        Self::read_for(Purpose::Fit, sources, &mut Ignore::default())
     }
 
     /// Reads all sources.
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
-    pub fn read_for(purpose: Purpose, sources: &[Source]) -> Result<Self, ReadError> {
-        let ManifestFiles { sources, warnings } = ManifestFiles::<Manifest>::read(sources, purpose)?;
+    pub fn read_for(purpose: Purpose, sources: &[Source], ignore: &mut Ignore) -> Result<Self, ReadError> {
+        let ManifestFiles { sources, warnings } = ManifestFiles::<Manifest>::read(sources, ignore, purpose)?;
         let mut all = Self { warnings, ..Self::default() };
         for ManifestSource { name, objects, unread_files } in sources {
             let is_explained = unread_files.iter().any(|(_, why)| !Omission::File(*why).is_harmless());

@@ -22,7 +22,7 @@ pub(crate) use self::unread::unread_kind;
 use crate::account::Omission;
 use crate::fields::{Document, Field, InvalidField, UnknownField};
 use crate::operators::{Companion, OperatorKind};
-use crate::workload::{PodSet, WorkloadKind};
+use crate::workload::{PodSet, Template, WorkloadKind};
 
 /// How to read an object of a manifest.
 #[derive(Clone, Copy, Debug)]
@@ -134,6 +134,12 @@ impl Manifest {
         }
     }
 
+    /// Returns the pod templates of a workload.
+    pub(crate) fn templates(&self) -> impl Iterator<Item = &Template> {
+        let sets = if let Content::Workload(sets) = &self.content { &sets[..] } else { &[] };
+        sets.iter().map(|set| &set.template)
+    }
+
     /// Returns an entry without a cause for this object.
     pub(crate) fn place(&self) -> NotChecked {
         let (file, kind, name) = (self.file.clone(), self.id.kind.clone(), self.id.name.clone());
@@ -182,6 +188,9 @@ impl FromManifest for Manifest {
         }
         let document = Document::parse(text, syntax).map_err(|error| error_at(error.line, error.flaw.into()))?;
         let object = document.root();
+        if unread_kind(group, &id.kind) == Omission::Encrypted {
+            return Ok(Self::new(ManifestId::default(), Content::Omitted(Omission::Encrypted), line));
+        }
         if id.kind.is_empty() {
             let is_data = is_unrelated_data(text) && !object.key("metadata").is_set() && !object.key("spec").is_set();
             return Ok(Self::new(

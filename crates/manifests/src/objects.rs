@@ -101,6 +101,7 @@ impl NewObjects {
             meta.annotations.0.entry(key.clone()).or_insert_with(|| value.clone());
         }
         meta.uid.clone_from(&old.uid);
+        meta.generation = old.generation;
         meta.creation_timestamp = old.creation_timestamp;
     }
 

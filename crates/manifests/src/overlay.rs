@@ -2,6 +2,7 @@
 //!
 //! The result lists the pods to delete and to create. The simulation then admits and places the new pods.
 
+mod cron_jobs;
 mod definition;
 mod deletions;
 mod history;
@@ -80,9 +81,21 @@ impl ChangeSet {
     /// # Errors
     /// Fails if a limit is exceeded.
     pub fn apply_to(self, cluster: &mut Cluster) -> Result<Overlay, OverlayError> {
-        let Self { mut manifests, base, deleted, mut account, mut warnings, assumed_namespace, is_cluster_assumed } =
-            self;
-        let namespaces = manifests.iter().chain(&deleted).map(|manifest| manifest.id.namespace.as_str());
+        let Self {
+            mut manifests,
+            base,
+            deleted,
+            cron_jobs,
+            mut account,
+            mut warnings,
+            assumed_namespace,
+            is_cluster_assumed,
+        } = self;
+        let namespaces = manifests
+            .iter()
+            .chain(&deleted)
+            .chain(cron_jobs.iter().map(|job| &job.manifest))
+            .map(|manifest| manifest.id.namespace.as_str());
         let mut merger = Merger { base, is_cluster_assumed, ..Merger::new(cluster, &namespaces.collect())? };
         let added = manifests.iter().filter(|manifest| !merger.exists(manifest));
         let added: BTreeSet<ManifestId> = added.map(|manifest| manifest.id.clone()).collect();
@@ -92,7 +105,11 @@ impl ChangeSet {
         }
         let missing = added.iter().chain(absent.iter().map(|manifest| &manifest.id));
         warnings.extend(namespaces::misplaced(missing, assumed_namespace.as_deref(), cluster)?);
+        for manifest in manifests.iter().filter(|manifest| merger.related.has_other_selector(manifest)) {
+            account::Omission::ChangedSelector.record(manifest.place(), &mut account);
+        }
         warnings.extend(merger.merge(&mut manifests, &deleted)?);
+        merger.close_budgets_of(&cron_jobs);
 
         let Merger { related, base, rollout, removed, mut changes, assumptions, .. } = merger;
         related.store_in(&mut cluster.related)?;
@@ -121,11 +138,21 @@ impl ChangeSet {
         };
         Ok(Overlay {
             rollout,
-            changes: manifests.into_iter().chain(deleted).filter_map(locate).collect(),
+            changes: manifests
+                .into_iter()
+                .chain(deleted)
+                .chain(cron_jobs.into_iter().map(|job| job.manifest))
+                .filter_map(locate)
+                .collect(),
             account,
             warnings,
         })
     }
+}
+
+fn id_of_object(object: &Object) -> ManifestId {
+    let (kind, metadata) = (object.kind(), object.metadata());
+    ManifestId::new((kind.group(), kind.name()), &metadata.namespace, &metadata.name)
 }
 
 impl Merger {
@@ -135,10 +162,7 @@ impl Merger {
         let existing = cluster.select(|kind, namespace, _| {
             !matches!(kind, Kind::Pod | Kind::Node | Kind::ResourceSlice) && namespaces.contains(namespace)
         })?;
-        let existing = existing.into_iter().map(|object| {
-            let (kind, metadata) = (object.kind(), object.metadata());
-            (ManifestId::new((kind.group(), kind.name()), &metadata.namespace, &metadata.name), object)
-        });
+        let existing = existing.into_iter().map(|object| (id_of_object(&object), object));
         let taken_at = cluster.info.header.as_ref().and_then(|header| header.taken_at);
         Ok(Self { related, pods, existing: existing.collect(), taken_at, ..Self::default() })
     }

@@ -38,6 +38,9 @@ pub struct AppliedFields {
     pub labels: BTreeSet<String>,
     #[serde(rename = "appliedFields", skip_serializing_if = "BTreeSet::is_empty")]
     pub spec: BTreeSet<SpecField>,
+    /// Only server-side apply was used, so omitting a field removes it only if it is listed here.
+    #[serde(rename = "appliedServerSide", skip_serializing_if = "crate::is_default")]
+    pub is_server_side: bool,
 }
 
 impl AppliedFields {

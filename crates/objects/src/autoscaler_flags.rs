@@ -4,10 +4,7 @@
 //! the planner reads are retained, only for these two programs, and only if their values have the expected form. Each
 //! is stored as `--name=value`. Karpenter's environment variables are stored as the equivalent flags.
 
-use std::fmt;
-
-use serde::de::{IgnoredAny, MapAccess, Visitor};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 use crate::version::KubernetesVersion;
 
@@ -69,7 +66,7 @@ pub(crate) struct CommandLine<'a> {
     pub(crate) image: Option<&'a str>,
     pub(crate) command: &'a [Option<String>],
     pub(crate) args: &'a [Option<String>],
-    pub(crate) env: &'a [Option<EnvFlag>],
+    pub(crate) env: &'a [Option<EnvVar>],
 }
 
 impl CommandLine<'_> {
@@ -79,8 +76,8 @@ impl CommandLine<'_> {
         let (image, tag) = image.map_or(("", ""), |image| image.split_once(':').unwrap_or((image, "")));
         let program = self.command.first().and_then(|path| path.as_ref()?.rsplit('/').next()).unwrap_or_default();
         // A flag overrides its environment variable, so it comes later.
-        let variables = || self.env.iter().flatten().map(|variable| &variable.0);
-        let words = || variables().chain(self.command).chain(self.args).flatten();
+        let variables: Vec<String> = self.env.iter().flatten().filter_map(EnvVar::flag).collect();
+        let words = || variables.iter().chain(self.command.iter().chain(self.args).flatten());
         let image_without_arch = image.trim_end_matches("-amd64").trim_end_matches("-arm64");
         if [image_without_arch, program, self.name].iter().any(|name| name.ends_with(CLUSTER_AUTOSCALER)) {
             let image = match tag.parse::<KubernetesVersion>() {
@@ -159,50 +156,28 @@ fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
-/// An entry of `env` as the equivalent flag, if Karpenter reads the variable. The values of other variables are skipped.
-pub(crate) struct EnvFlag(Option<String>);
-
-impl<'de> Deserialize<'de> for EnvFlag {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(EnvVisitor)
-    }
-}
-
+/// An entry of `env`. It exists only while its container is read.
 #[derive(Deserialize)]
-#[serde(field_identifier, rename_all = "lowercase")]
-enum EnvField {
-    Name,
-    Value,
-    #[serde(other)]
-    Other,
+#[serde(expecting = "an environment variable")]
+pub(crate) struct EnvVar {
+    name: Option<String>,
+    /// A value of another type than a string is ignored.
+    value: Option<serde_json::Value>,
 }
 
-struct EnvVisitor;
-
-impl<'de> Visitor<'de> for EnvVisitor {
-    type Value = EnvFlag;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an environment variable")
+impl EnvVar {
+    /// Returns the name and the value, unless the value is in another object.
+    pub(crate) fn literal(&self) -> Option<(&str, &str)> {
+        self.name.as_deref().zip(self.value.as_ref()?.as_str())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<EnvFlag, A::Error> {
-        let flag_for = |variable: &str| match variable {
-            "FEATURE_GATES" => Some("feature-gates"),
-            "PREFERENCE_POLICY" => Some("preference-policy"),
+    /// Returns the equivalent flag, if Karpenter reads the variable.
+    fn flag(&self) -> Option<String> {
+        match self.literal()? {
+            ("FEATURE_GATES", value) => Some(format!("--feature-gates={value}")),
+            ("PREFERENCE_POLICY", value) => Some(format!("--preference-policy={value}")),
             _ => None,
-        };
-        let (mut name, mut value): (Option<String>, Option<String>) = (None, None);
-        while let Some(field) = fields.next_key()? {
-            match field {
-                EnvField::Name => name = fields.next_value()?,
-                EnvField::Value if name.as_deref().is_none_or(|name| flag_for(name).is_some()) => {
-                    value = fields.next_value()?;
-                }
-                _ => drop(fields.next_value::<IgnoredAny>()?),
-            }
         }
-        Ok(EnvFlag(name.as_deref().and_then(flag_for).zip(value).map(|(flag, value)| format!("--{flag}={value}"))))
     }
 }
 

@@ -33,6 +33,7 @@ mod replicas;
 mod rollout;
 mod scaler;
 mod service;
+mod service_references;
 mod setting;
 pub mod sizes;
 mod storage;
@@ -95,6 +96,7 @@ pub use replicas::{Fingerprint, ReplicaDecoder, ReplicaEncoder};
 pub use rollout::{Change, NewPod, Rollout};
 pub use scaler::{Scaler, ScalerSpec, TargetRef};
 pub use service::{Service, ServiceSpec};
+pub use service_references::ServiceDigest;
 pub use setting::{Setting, SettingStyle};
 pub use storage::{
     ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiStorageCapacity,

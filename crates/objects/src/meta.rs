@@ -34,6 +34,9 @@ pub struct Meta {
     /// snapshot is read back.
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
     pub resource_version: String,
+    /// 0 unless the spec was modified. A workload has its generation in a separate field.
+    #[serde(default, deserialize_with = "unless_first", skip_serializing_if = "is_default")]
+    pub generation: i64,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
     /// Only the keys in [`Annotations::RETAINED_KEYS`]. Workloads and autoscalers retain other keys.
@@ -47,6 +50,10 @@ pub struct Meta {
     pub owner_references: Vec<Owner>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub finalizers: Vec<String>,
+}
+
+fn unless_first<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
+    Ok(Option::deserialize(deserializer)?.filter(|generation| *generation > 1).unwrap_or(0))
 }
 
 impl Meta {

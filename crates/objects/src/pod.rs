@@ -1,6 +1,7 @@
 //! Pods.
 
 mod full_container;
+mod host_path;
 mod lifecycle;
 mod security;
 
@@ -13,9 +14,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::full_container::FullContainer;
+pub use self::host_path::HostPath;
 pub use self::lifecycle::{Hook, Lifecycle};
 pub use self::security::{SecurityContext, SecurityLevel};
-use super::{Affinity, Meta, Resources, SpreadConstraint, allows_preemption, is_default, or_default};
+use super::{Affinity, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption, is_default, or_default};
 
 /// The pod conditions that are read. Their transition times do not affect a plan.
 pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
@@ -171,6 +173,9 @@ pub struct Container {
     /// The autoscaler's flags that the planner reads, as `--name=value`. Empty for all other programs.
     #[serde(skip_serializing_if = "is_default")]
     pub args: Vec<String>,
+    /// The Services that its environment values and arguments can refer to.
+    #[serde(skip)]
+    pub services: Vec<ServiceDigest>,
     #[serde(skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
     #[serde(skip_serializing_if = "is_default")]
@@ -283,10 +288,6 @@ pub struct EmptyDir {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
     pub medium: String,
 }
-
-/// `hostPath` of a volume. Only its presence matters.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct HostPath {}
 
 /// `persistentVolumeClaim` of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

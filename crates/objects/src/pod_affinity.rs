@@ -121,6 +121,21 @@ pub struct LabelSelector {
     pub match_expressions: Vec<Expression>,
 }
 
+impl LabelSelector {
+    /// An unknown operator matches nothing.
+    pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+        let is_met = |Expression { key, operator, values }: &Expression| {
+            let is_listed = labels.get(key).map(|value| values.contains(value));
+            matches!(
+                (operator.as_str(), is_listed),
+                ("In", Some(true)) | ("NotIn", None | Some(false)) | ("Exists", Some(_)) | ("DoesNotExist", None)
+            )
+        };
+        self.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
+            && self.match_expressions.iter().all(is_met)
+    }
+}
+
 /// A topology spread constraint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

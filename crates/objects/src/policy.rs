@@ -9,6 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{Condition, LabelSelector, Meta, PodSpec, is_default, or_default};
 
+const SYNC_FAILED: &str = "SyncFailed";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodDisruptionBudget {
     pub metadata: Meta,
@@ -21,7 +23,13 @@ pub struct PodDisruptionBudget {
 impl PodDisruptionBudget {
     /// Returns whether the disruption controller reports that it cannot count the budget's pods.
     pub fn has_failed_to_sync(&self) -> bool {
-        self.status.conditions.iter().any(|condition| condition.reason == "SyncFailed")
+        self.status.conditions.iter().any(|condition| condition.reason == SYNC_FAILED)
+    }
+
+    /// Adds the condition that [`Self::has_failed_to_sync`] reads.
+    pub fn fail_sync(&mut self) {
+        let [type_, status, reason] = ["DisruptionAllowed", "False", SYNC_FAILED].map(str::to_owned);
+        self.status.conditions = vec![Condition { type_, status, reason, last_transition_time: None }];
     }
 
     /// Returns the operator that opens the budget during a drain.
@@ -50,6 +58,15 @@ pub struct PodDisruptionBudgetSpec {
 }
 
 impl PodDisruptionBudgetSpec {
+    /// Returns whether the limit is relative to the replica counts of the pods' controllers.
+    pub fn uses_scale(&self) -> bool {
+        self.max_unavailable.is_some() || matches!(self.min_available, Some(IntOrText::Text(_)))
+    }
+
+    pub fn selects(&self, labels: &std::collections::BTreeMap<String, String>) -> bool {
+        self.selector.as_ref().is_some_and(|selector| selector.matches(labels))
+    }
+
     /// Returns why the API server rejects the budget, as a sentence without a period.
     pub fn violation(&self) -> Option<&'static str> {
         let mut expressions = self.selector.iter().flat_map(|selector| &selector.match_expressions);

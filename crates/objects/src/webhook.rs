@@ -78,7 +78,7 @@ pub struct ClientConfig {
 }
 
 /// The namespace and the name of a Service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceRef {
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub namespace: String,

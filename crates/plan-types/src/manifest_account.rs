@@ -23,13 +23,6 @@ pub struct ManifestAccount {
     pub not_checked: Vec<NotChecked>,
 }
 
-impl ManifestAccount {
-    /// Returns whether all input that can change the result was read.
-    pub fn is_complete(&self) -> bool {
-        self.not_checked.iter().all(|entry| !entry.fails_check)
-    }
-}
-
 /// A file or an object that the forecast did not apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -46,6 +39,9 @@ pub struct NotChecked {
     pub why: String,
     /// Whether `--fail-on` exits with code 1 because of this entry.
     pub fails_check: bool,
+    /// The input is empty or an error message, or `-f` has no object at all. `--allow-partial` does not accept that.
+    #[serde(skip)]
+    pub is_failed_render: bool,
 }
 
 impl fmt::Display for NotChecked {

@@ -75,7 +75,8 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
         summary::tone(forecast),
         &format!(". {}", summary::headline(forecast)),
     );
-    for line in summary::manifests(forecast).into_iter().chain([summary::overview(forecast)]) {
+    let (other_client, warnings) = summary::warnings(forecast);
+    for line in other_client.into_iter().chain(summary::manifests(forecast)).chain([summary::overview(forecast)]) {
         page.paragraph(0, &line);
     }
     if let Some(line) = summary::preventable(forecast) {
@@ -89,6 +90,9 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
             if !entry.message.is_empty() {
                 page.paragraph(4, &entry.message);
             }
+            if let Some(dependents) = &entry.dependents {
+                page.paragraph(4, dependents);
+            }
             let Some(finding) = entry.finding.filter(|_| !entry.fix.is_empty()) else { continue };
             if detail == Detail::Collapsed && has_commands(finding) {
                 page.line(4, "Fix: see Commands at the end.");
@@ -100,7 +104,7 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
             }
         }
     }
-    words::warnings(page, &forecast.warnings);
+    words::warnings(page, &warnings);
 }
 
 fn write_assumptions(page: &mut Page, forecast: &Forecast) {

@@ -68,7 +68,7 @@ pub fn assess(cluster: &Cluster, answer: Answer) -> Assessment {
         );
     }
     gaps.extend(nodes_without_size(cluster));
-    gaps.extend(missing_nodes(cluster));
+    gaps.extend(missing_nodes(cluster).filter(|_| answer != Answer::Forecast || !has_deleted_nodes(cluster)));
     Assessment { gaps, is_known_incomplete }
 }
 
@@ -82,7 +82,7 @@ pub fn unusable_input(cluster: &Cluster) -> Option<&'static str> {
     } else if !cluster.allocatables.iter().any(|allocatable| has_size(allocatable)) {
         Some("the nodes in the input have no status.allocatable")
     } else if cluster.pods.iter().all(|pod| pod.node.is_none() && !pod.is_provisionable)
-        && cluster.pods.len() + cluster.pods_of_unknown_nodes > 0
+        && cluster.pods.len() + cluster.pods_of_unknown_nodes.len() > 0
     {
         Some("no pod in the input runs on any of its nodes")
     } else {
@@ -136,9 +136,16 @@ fn nodes_without_size(cluster: &Cluster) -> Option<String> {
     (count > 0).then(|| format!("The input has no status.allocatable for {nodes}, so no pod can move there."))
 }
 
+/// Returns whether pods lack their node only because it was just deleted. Kubernetes deletes such pods within a minute.
+/// Belay itself lists all nodes, and a dump of selected nodes usually lacks several.
+pub(crate) fn has_deleted_nodes(cluster: &Cluster) -> bool {
+    let mut nodes = cluster.pods_of_unknown_nodes.iter();
+    nodes.next().is_some_and(|first| !cluster.source.is_dump || nodes.all(|node| node == first))
+}
+
 fn missing_nodes(cluster: &Cluster) -> Option<String> {
-    (cluster.pods_of_unknown_nodes > 0).then(|| {
-        let pods = counted(cluster.pods_of_unknown_nodes, "pod");
+    (!cluster.pods_of_unknown_nodes.is_empty()).then(|| {
+        let pods = counted(cluster.pods_of_unknown_nodes.len(), "pod");
         format!(
             "The input is missing the nodes of {pods}. Either those nodes were deleted, or the input is incomplete."
         )

@@ -23,7 +23,7 @@ pub use model::{Model, Update};
 pub use state::{Placed, Refusal, State};
 
 pub use crate::scheduler::Obstacle;
-pub use targets::{Targets, check_selector, label_matcher};
+pub use targets::{Targets, check_selector, label_matcher, selected_nodes};
 
 pub use crate::model::recreation::{RejectedBy, Rejection};
 pub use crate::not_found::NotFound;

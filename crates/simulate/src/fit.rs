@@ -188,8 +188,15 @@ impl FitRun<'_> {
         if let Some(result) = self.preempt(pod) {
             return result;
         }
-        let node_refusals = self.scheduler.node_refusals(pod).into();
-        self.check_decidable(pod, PodResult { node_refusals, ..PodResult::default() })
+        let mut refusals = self.scheduler.node_refusals(pod);
+        // A new node does not help a pod that belongs to this one.
+        for refusal in refusals
+            .iter_mut()
+            .filter(|one| one.reason == belay_plan_types::Reason::Resources && self.cluster.pods[pod].priority <= 0)
+        {
+            refusal.message.push_str("; with a higher PriorityClass, the DaemonSet can preempt other pods");
+        }
+        self.check_decidable(pod, PodResult { node_refusals: refusals.into(), ..PodResult::default() })
     }
 
     fn schedule_other_pod(&mut self, pod_id: PodId) -> PodResult {

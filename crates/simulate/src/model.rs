@@ -113,8 +113,8 @@ pub struct Cluster {
     /// The cluster has no pools, so its node groups were formed by instance type or size.
     pub has_inferred_groups: bool,
     pub karpenter_failures: KarpenterFailures,
-    /// The number of pods that were skipped because their node is missing from the input.
-    pub pods_of_unknown_nodes: usize,
+    /// The node of each pod that was skipped because that node is missing from the input.
+    pub pods_of_unknown_nodes: Vec<Name>,
     pub read_kinds: BTreeSet<Kind>,
     pub(crate) source: belay_objects::InputSource,
     /// The names of the Namespace objects.

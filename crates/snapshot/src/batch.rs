@@ -6,9 +6,10 @@ use std::thread;
 
 use belay_objects::{RelatedKind, ReplicaEncoder};
 
-use super::decode::decode;
+use super::decode::{decode, with_integers};
 use super::error::LineError;
 use super::kinds::ReadAs;
+use super::service_clients::References;
 use super::skipped::Unreadable;
 use super::store::Entry;
 use super::syntax::Syntax;
@@ -20,7 +21,7 @@ const BATCH_BYTES: usize = 8 << 20;
 /// A decoded object in its stored form.
 #[derive(Debug)]
 pub(super) enum Decoded {
-    Object(Entry),
+    Object(Entry, Option<Box<References>>),
     Related(Entry<RelatedKind>),
     Configuration(Configuration),
     AutoscalerStatus(String),
@@ -89,7 +90,14 @@ fn read_part(text: &str, items: &[Item]) -> Vec<Decoded> {
         let text = text.get(item.start..item.end).unwrap_or_default();
         decode_for_storage(text, item.syntax, item.read_as, item.line, &mut replicas)
     };
-    items.iter().filter_map(decode_item).collect()
+    let (mut all, mut latest): (Vec<_>, _) = (items.iter().filter_map(decode_item).collect(), None);
+    // Replicas are adjacent and have the same references, so one copy is enough.
+    for decoded in &mut all {
+        if let Decoded::Object(_, references @ Some(_)) = decoded {
+            if *references == latest { *references = None } else { latest.clone_from(references) }
+        }
+    }
+    all
 }
 
 /// Decodes an object into its stored form. Returns `None` if the object is ignored.
@@ -113,11 +121,13 @@ fn try_decode(
 ) -> Result<Option<Decoded>, LineError> {
     use super::decode::Parsed::{AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Object, Related};
     let parsed = decode(text, syntax, read_as)
+        .or_else(|error| with_integers(text).and_then(|json| decode(&json, Syntax::Flow, read_as).ok()).ok_or(error))
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     Ok(match parsed {
-        Some(Object(object)) => {
+        Some(Object(mut object)) => {
+            let references = References::take_from(&mut object).map(Box::new);
             let entry = Entry::from_object(object, replicas).map_err(|cause| LineError::at(line, cause))?;
-            Some(Decoded::Object(entry))
+            Some(Decoded::Object(entry, references))
         }
         Some(Related(entry)) => Some(Decoded::Related(entry)),
         Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),

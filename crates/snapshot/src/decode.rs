@@ -6,6 +6,7 @@ use std::fmt;
 use belay_objects::{Meta, Object, RelatedKind};
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 
 use super::error::{Cause, Malformed};
 use super::full_yaml;
@@ -128,6 +129,29 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
         }
         ReadAs::List | ReadAs::Manifest | ReadAs::Other => Ok(None),
     }
+}
+
+/// Returns an object as JSON if it has whole numbers such as `1e+09`, which Rancher's support bundles write for integers.
+pub(super) fn with_integers(text: &str) -> Option<String> {
+    /// Returns the number of converted values.
+    fn convert(value: &mut Value) -> usize {
+        match value {
+            Value::Array(items) => items.iter_mut().map(convert).sum(),
+            Value::Object(fields) => fields.values_mut().map(convert).sum(),
+            _ => {
+                let Some(integer) = whole_float(value) else { return 0 };
+                *value = integer.into();
+                1
+            }
+        }
+    }
+    let mut object = full_yaml::read_erased(text, of_type::<Value>()).ok()?;
+    (convert(&mut object) > 0).then(|| object.to_string())
+}
+
+/// Returns the value of a number such as `2.0`, which kubectl reads as an integer.
+pub fn whole_float(value: &Value) -> Option<i64> {
+    value.as_f64().filter(|_| value.is_f64())?.to_string().parse().ok()
 }
 
 #[derive(Deserialize)]

@@ -53,7 +53,9 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
                 continue;
             }
             Ok(None) => return Ok(()),
-            Ok(Some(Section::Document(syntax))) => read_document(text, collector, syntax),
+            Ok(Some(Section::Document(syntax))) => {
+                read_document(text, collector, syntax).and_then(|()| ensure_separator(text, collector))
+            }
             Ok(Some(Section::Log)) => skip_log(text),
             Err(error) => Err(error),
         };
@@ -66,6 +68,15 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
             skip_to_document(text, resume_line)?;
         }
     }
+}
+
+/// Fails if another manifest starts directly after a document. kubectl would apply only the last one.
+fn ensure_separator(text: &Text<'_>, collector: &Collector) -> Result<(), LineError> {
+    if collector.reads_all_manifests() && block::first_key(text.rest()).is_some() {
+        let problem = "the separator `---` is missing before this line, so kubectl ignores the previous object";
+        return Err(LineError::at(text.line(), Cause::InvalidManifest(problem.to_owned())));
+    }
+    Ok(())
 }
 
 /// Advances to the first line from `min_line` that can start a document, a list item or a log.

@@ -1,8 +1,8 @@
 //! The snapshot header, which is the first object in a snapshot.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use belay_objects::{KarpenterMetrics, Kind};
+use belay_objects::{KarpenterMetrics, Kind, ServiceRef};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +58,9 @@ pub struct ForecastHeader {
     /// Whether the snapshot's pods have their security contexts. Version 0.2.0 omits them.
     #[serde(default)]
     pub has_security_contexts: bool,
+    /// The Services that pods refer to, by the pods' namespace and controller.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub used_services: BTreeMap<String, BTreeMap<String, BTreeSet<ServiceRef>>>,
 }
 
 /// A pod whose eviction a busy rule holds.

@@ -23,6 +23,7 @@ mod plain;
 pub mod priorities;
 mod reader;
 mod related;
+mod service_clients;
 mod shape;
 mod skipped;
 mod source;
@@ -50,6 +51,7 @@ use belay_plan_types::Warning;
 use self::documents::Collector;
 use self::error::LineError;
 use self::reader::ClusterReader;
+use self::service_clients::References;
 use self::store::{Entry, Store};
 use self::warnings::{Finding, Findings};
 
@@ -59,7 +61,7 @@ pub use self::header::{BusyVerdict, ForecastHeader, Header, Unread};
 pub use self::limits::FORMAT;
 pub use self::lists::{List, Lists};
 pub use self::related::Related;
-pub use self::source::Source;
+pub use self::source::{Ignore, Source};
 pub use self::store::VersionConflict;
 pub use self::stream::Progress;
 pub use self::warnings::InputWarning;
@@ -157,7 +159,7 @@ impl Cluster {
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read_with_progress(sources: &[Source], progress: &Progress) -> Result<Self, ReadError> {
-        ClusterReader::new(progress.clone()).read_all(sources)
+        ClusterReader::new(progress.clone()).read_all(sources, &mut Ignore::default())
     }
 
     /// Like [`Cluster::read_with_progress`], but also reads the [related objects](Related).
@@ -165,7 +167,15 @@ impl Cluster {
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read_with_related(sources: &[Source], progress: &Progress) -> Result<Self, ReadError> {
-        ClusterReader::new(progress.clone()).with_related().read_all(sources)
+        Self::read_except(sources, &mut Ignore::default(), progress)
+    }
+
+    /// Like [`Cluster::read_with_related`], but omits the ignored entries of directories.
+    ///
+    /// # Errors
+    /// Fails if a source cannot be read or does not contain valid objects.
+    pub fn read_except(sources: &[Source], ignore: &mut Ignore, progress: &Progress) -> Result<Self, ReadError> {
+        ClusterReader::new(progress.clone()).with_related().read_all(sources, ignore)
     }
 
     /// Reads the objects from a reader. `name` identifies the input in errors.
@@ -205,6 +215,7 @@ impl Cluster {
         }
         let related_conflict = collector.related.store.sort_and_dedup();
         let conflict = collector.store.sort_and_dedup().or(related_conflict);
+        collector.related.match_references(std::mem::take(&mut collector.references));
         let Collector {
             store,
             related,
@@ -250,9 +261,14 @@ impl Cluster {
     /// Fails if the cluster exceeds the size limit.
     pub fn update(&mut self, removed: &[Pod], objects: &[Object]) -> Result<(), Cause> {
         let removed = removed.iter().map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
-        let mut replicas = ReplicaEncoder::default();
-        let entries = objects.iter().map(|object| Entry::from_object(object.clone(), &mut replicas));
-        self.objects.update(removed, entries.collect::<Result<_, _>>()?)
+        let (mut replicas, mut references) = (ReplicaEncoder::default(), BTreeSet::new());
+        let entries = objects.iter().cloned().map(|mut object| {
+            references.extend(References::take_from(&mut object));
+            Entry::from_object(object, &mut replicas)
+        });
+        self.objects.update(removed, entries.collect::<Result<_, _>>()?)?;
+        self.related.match_references(references);
+        Ok(())
     }
 
     /// Deletes the objects with the same kinds, namespaces and names.

@@ -2,6 +2,7 @@
 //!
 //! Manifests are split like cluster dumps. Each file provides objects, has a reason why it provides none, or is an error.
 
+mod harmless;
 mod unread;
 
 use std::any::Any;
@@ -12,7 +13,7 @@ pub use self::unread::UnreadFile;
 use crate::documents::{Collector, ManifestReader, read_file};
 use crate::error::{Cause, LineError, ReadError};
 use crate::kinds::TypeMeta;
-use crate::source::{InputFile, Source, unsupported};
+use crate::source::{Ignore, InputFile, Source, unsupported};
 use crate::stream::open_text;
 use crate::syntax::Syntax;
 use crate::text::Text;
@@ -63,22 +64,29 @@ impl<M: FromManifest> ManifestFiles<M> {
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
-    pub fn read(sources: &[Source], purpose: Purpose) -> Result<Self, ReadError> {
+    pub fn read(sources: &[Source], ignore: &mut Ignore, purpose: Purpose) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
         let (mut collector, mut findings) = (collector::<M>(purpose), Findings::default());
         let mut results = Vec::new();
         for source in sources {
             let (before, mut skipped) = (collector.manifests.len(), Vec::new());
-            let files = match source.files(&mut skipped) {
+            let files = match source.files(ignore, &mut skipped) {
                 Err(ReadError { cause: Cause::NoFile, .. }) if purpose == Purpose::Check => Vec::new(),
                 result => result?,
             };
             unsupported::report(&skipped, &mut findings);
             let mut unread: Vec<_> =
                 skipped.iter().map(|path| (path.display().to_string(), UnreadFile::from_skipped(path))).collect();
-            for file in files {
-                let result = read_objects::<M>(&file, purpose, &mut collector);
-                unread.extend(result.map_err(|error| error.in_file(&file.name()))?.map(|why| (file.name(), why)));
+            for file in &files {
+                let why = match read_objects::<M>(file, purpose, &mut collector)
+                    .map_err(|error| error.in_file(&file.name()))?
+                {
+                    Some(UnreadFile::Kustomization) if harmless::only_lists(file, &files) => {
+                        Some(UnreadFile::Irrelevant)
+                    }
+                    why => why,
+                };
+                unread.extend(why.map(|why| (file.name(), why)));
             }
             results.push((collector.manifests.len() - before, unread));
         }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+pub use crate::decode::whole_float;
 use crate::error::{Cause, ReadError};
 pub use crate::error::{Flaw, LineError, MISSING_KEY, Malformed};
 pub use crate::kinds::{ObjectType, TypeMeta};
@@ -22,7 +23,8 @@ pub mod full_yaml {
 /// # Errors
 /// Fails if the file is empty, or exceeds the size limit for one object.
 pub fn read_to_end(path: &Path) -> Result<Vec<u8>, ReadError> {
-    read_all(Source::Path(path.to_owned()))
+    Source::Path(path.to_owned())
+        .read_to_end()
         .and_then(|bytes| if bytes.trim_ascii().is_empty() { Err(Cause::Empty) } else { Ok(bytes) })
         .map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
 }
@@ -33,13 +35,8 @@ pub fn read_to_end(path: &Path) -> Result<Vec<u8>, ReadError> {
 /// Fails if the input is not text, or exceeds the size limit for one object.
 pub fn read_text(source: Source) -> Result<String, ReadError> {
     let name = source.name();
-    read_all(source)
+    source
+        .read_to_end()
         .and_then(|bytes| String::from_utf8(bytes).map_err(|_| Cause::Encoding))
         .map_err(|cause| LineError::from(cause).in_file(&name))
-}
-
-fn read_all(source: Source) -> Result<Vec<u8>, Cause> {
-    let mut text = source.open()?;
-    while text.read_more()? {}
-    Ok(text.rest().to_vec())
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::archive::{self, Format, Member};
 use super::documents::{Collector, read_file};
 use super::error::{Cause, LineError, ReadError};
-use super::source::{Source, unsupported};
+use super::source::{Ignore, Source, unsupported};
 use super::stream::{self, Progress, RatioLimit};
 use super::warnings::{Finding, Findings};
 use super::{Cluster, layout};
@@ -41,17 +41,17 @@ impl ClusterReader {
     }
 
     /// Reads all sources, and returns the cluster.
-    pub(super) fn read_all(mut self, sources: &[Source]) -> Result<Cluster, ReadError> {
+    pub(super) fn read_all(mut self, sources: &[Source], ignore: &mut Ignore) -> Result<Cluster, ReadError> {
         Source::ensure_stdin_once(sources)?;
-        sources.iter().try_for_each(|source| self.read_source(source))?;
+        sources.iter().try_for_each(|source| self.read_source(source, ignore))?;
         self.finish()
     }
 
     /// Reads a file, a directory or standard input.
-    fn read_source(&mut self, source: &Source) -> Result<(), ReadError> {
+    fn read_source(&mut self, source: &Source, ignore: &mut Ignore) -> Result<(), ReadError> {
         let stored = self.collector.store.len();
         let mut skipped = Vec::new();
-        let files = source.files(&mut skipped)?;
+        let files = source.files(ignore, &mut skipped)?;
         unsupported::report(&skipped, &mut self.findings);
         for file in files {
             let (name, input) = (file.name(), file.open_bytes());
@@ -180,7 +180,7 @@ impl ClusterReader {
             return Err(if has_content { Cause::NoKind } else { Cause::Empty }.into());
         }
         if is_intact && !has_content {
-            self.findings.add_file(Finding::EmptyFile, name, None);
+            self.findings.add_empty_file(name);
         }
         if state.is_cluster_info_dump {
             self.findings.add(Finding::ClusterInfoDump);

@@ -100,7 +100,8 @@ impl Related {
     /// Merges the `forecast` field of a snapshot's header.
     pub(crate) fn add_snapshot(&mut self, header: Option<ForecastHeader>) {
         self.has_old_snapshot |= header.is_none();
-        let ForecastHeader { read, mut unread, busy_pods, has_security_contexts } = header.unwrap_or_default();
+        let ForecastHeader { read, mut unread, busy_pods, has_security_contexts, used_services } =
+            header.unwrap_or_default();
         self.lacks_security_contexts |= !has_security_contexts;
         if !self.is_enabled {
             unread.retain(|unread| {
@@ -114,6 +115,7 @@ impl Related {
         // The last snapshot wins, so that repeating a header cannot grow the lists.
         merged.unread = unread.into_iter().filter(|unread| !merged.read.contains(&unread.kind)).collect();
         merged.busy_pods = busy_pods;
+        merged.used_services = used_services;
     }
 
     /// Returns the `forecast` field for a new snapshot, or `None` if that snapshot will lack what a forecast needs.

@@ -1,11 +1,13 @@
 //! Lists and opens the files of a source: a file, a directory or standard input.
 
+mod ignore;
 pub(super) mod unsupported;
 
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+pub use self::ignore::Ignore;
 use super::error::{Cause, LineError, ReadError};
 use super::limits;
 use super::stream::open_text;
@@ -69,14 +71,20 @@ impl Source {
         }
     }
 
+    pub(super) fn read_to_end(self) -> Result<Vec<u8>, Cause> {
+        let mut text = self.open()?;
+        while text.read_more()? {}
+        Ok(text.rest().to_vec())
+    }
+
     /// Lists the source's files. Files in a directory are sorted by name. Adds all other entries to `skipped`.
-    pub(super) fn files(&self, skipped: &mut Vec<PathBuf>) -> Result<Vec<InputFile>, ReadError> {
+    pub(super) fn files(&self, ignore: &mut Ignore, skipped: &mut Vec<PathBuf>) -> Result<Vec<InputFile>, ReadError> {
         let Self::Path(path) = self else { return Ok(vec![InputFile { path: None, in_directory: false }]) };
         if !path.is_dir() {
             return Ok(vec![InputFile { path: Some(path.clone()), in_directory: false }]);
         }
         let mut files = Vec::new();
-        walk(path, &mut files, skipped)?;
+        walk(path, ignore, &mut files, skipped)?;
         if files.is_empty() {
             return Err(LineError::from(Cause::NoFile).in_file(&path.display().to_string()));
         }
@@ -86,7 +94,12 @@ impl Source {
 
 /// Recursively collects the supported files in a directory. Skips hidden entries, and symlinks to directories because
 /// they can form cycles.
-fn walk(directory: &Path, files: &mut Vec<InputFile>, skipped: &mut Vec<PathBuf>) -> Result<(), ReadError> {
+fn walk(
+    directory: &Path,
+    ignore: &mut Ignore,
+    files: &mut Vec<InputFile>,
+    skipped: &mut Vec<PathBuf>,
+) -> Result<(), ReadError> {
     let read_error = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&directory.display().to_string());
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = entries.map_err(read_error)?;
@@ -94,10 +107,13 @@ fn walk(directory: &Path, files: &mut Vec<InputFile>, skipped: &mut Vec<PathBuf>
     for entry in entries {
         let name = entry.file_name().to_string_lossy().to_lowercase();
         let path = entry.path();
+        if ignore.excludes(&path) {
+            continue;
+        }
         if name.starts_with('.') {
             skipped.push(path);
         } else if entry.file_type().map_err(read_error)?.is_dir() {
-            walk(&path, files, skipped)?;
+            walk(&path, ignore, files, skipped)?;
         } else if has_supported_extension(&name) && path.is_file() {
             files.push(InputFile { path: Some(path), in_directory: true });
         } else {

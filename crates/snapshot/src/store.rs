@@ -191,6 +191,12 @@ impl<K: StoredKind> Store<K> {
         self.entries.len()
     }
 
+    /// Returns the namespace and name of each object of a kind.
+    pub(super) fn names(&self, kind: K) -> impl Iterator<Item = (&str, &str)> {
+        let entries = self.entries.iter().filter(move |entry| entry.kind == kind);
+        entries.filter_map(|entry| entry.key.split_once(SEPARATOR))
+    }
+
     /// Removes all entries after the first `length`.
     pub(super) fn truncate(&mut self, length: usize) {
         for entry in self.entries.drain(length.min(self.entries.len())..) {
@@ -270,12 +276,6 @@ impl Store {
     pub(super) fn into_lines(self) -> impl Iterator<Item = Result<(Kind, String), Cause>> {
         let mut replicas = ReplicaDecoder::default();
         self.entries.into_iter().map(move |entry| entry.line(&mut replicas))
-    }
-
-    /// Returns the namespace and name of each object of a kind.
-    pub(super) fn names(&self, kind: Kind) -> impl Iterator<Item = (&str, &str)> {
-        let entries = self.entries.iter().filter(move |entry| entry.kind == kind);
-        entries.filter_map(|entry| entry.key.split_once(SEPARATOR))
     }
 
     /// Returns the objects whose kind, namespace and name are selected.

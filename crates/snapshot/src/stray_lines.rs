@@ -62,8 +62,10 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     }
     let text = String::from_utf8_lossy(line.get(..4 * EXCERPT_CHARS).unwrap_or(line));
     let text = text.trim_end();
-    if FAILURES.iter().any(|failure| text.starts_with(failure)) {
-        return Some(Cause::Failure(excerpt(text)));
+    if let Some(start) = FAILURES.iter().find(|failure| text.starts_with(**failure)) {
+        // The errors of Helm and of shells can quote a secret.
+        let is_from_kubectl = !matches!(*start, "Error: " | "bash: " | "sh: ");
+        return Some(Cause::Failure(if is_from_kubectl { excerpt(text) } else { format!("{start}…") }));
     }
     if text.starts_with("Warning: ") || is_log(text) {
         return Some(Cause::StrayLine);

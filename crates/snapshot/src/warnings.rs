@@ -24,10 +24,19 @@ const ESSENTIAL_KINDS: [&str; 9] = [
     "StatefulSet",
 ];
 
+fn known_kinds() -> impl Iterator<Item = &'static str> {
+    Kind::ALL.iter().map(|known| known.name()).chain(RelatedKind::ALL.map(RelatedKind::name)).chain(["ConfigMap"])
+}
+
+/// Returns the kind that a file such as `nodepools.yaml` is named after.
+fn kind_of_file(file: &str) -> Option<&'static str> {
+    let stem = std::path::Path::new(file).file_name()?.to_str()?.split('.').next()?.to_lowercase().replace("ies", "y");
+    known_kinds().find(|kind| matches!(stem.strip_prefix(&kind.to_lowercase()), Some("" | "s" | "es")))
+}
+
 /// An object whose kind is unknown can be essential.
 fn is_essential(kind: &str) -> bool {
-    let mut known = Kind::ALL.iter().map(|known| known.name()).chain(RelatedKind::ALL.map(RelatedKind::name));
-    ESSENTIAL_KINDS.contains(&kind) || (kind != "ConfigMap" && !known.any(|known| known == kind))
+    ESSENTIAL_KINDS.contains(&kind) || known_kinds().all(|known| known != kind)
 }
 
 /// Maximum number of findings that one message describes.
@@ -176,6 +185,13 @@ impl Findings {
     pub(super) fn add_file(&mut self, finding: Finding, file: &str, error: Option<&LineError>) {
         self.describe_file(finding, file, error);
         self.0.entry(finding).or_default().is_known_incomplete |= finding != Finding::NoFinalNewline;
+    }
+
+    /// Records an empty file. kubectl also leaves one if the cluster lacks the CRD, so its name can show that it is harmless.
+    pub(super) fn add_empty_file(&mut self, file: &str) {
+        let is_needed = |kind| is_essential(kind) || kind == RelatedKind::HorizontalPodAutoscaler.name();
+        self.describe_file(Finding::EmptyFile, file, None);
+        self.0.entry(Finding::EmptyFile).or_default().is_known_incomplete |= kind_of_file(file).is_none_or(is_needed);
     }
 
     /// Records a finding about a file whose objects were all read.

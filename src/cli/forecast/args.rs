@@ -33,9 +33,9 @@ pub(in crate::cli) struct ForecastArgs {
     #[arg(long, value_name = "SCOPE", conflicts_with_all = ["node_pools", "selector", "all", "evictor", "surge"])]
     outage: Option<Scope>,
     /// Eviction client to assume. It determines the surge nodes, the timeout, and whether pods are removed after the
-    /// timeout.
-    #[arg(long, value_name = "CLIENT", default_value = "kubectl", value_parser = client_parser())]
-    evictor: EvictionClient,
+    /// timeout. auto uses the client that the node labels identify. Defaults to kubectl.
+    #[arg(long, value_name = "CLIENT", value_parser = client_parser())]
+    pub(super) evictor: Option<ClientChoice>,
     /// Number of new nodes that join before the nodes that they replace are drained. Can be a percentage of the selected
     /// nodes. The default depends on --evictor.
     #[arg(long, value_name = "NODES", value_parser = parse_count)]
@@ -62,6 +62,9 @@ pub(in crate::cli) struct ForecastArgs {
     /// Check the manifests without a cluster, in three zones that satisfy every selector, class and claim. Capacity is not checked.
     #[arg(long, requires = "manifests", conflicts_with_all = ["from", "node_pools", "selector"], help_heading = "Input")]
     pub(super) assume_cluster: bool,
+    /// Do not read the entries of a directory whose path ends with this pattern, such as '*.enc.yaml' or docs/examples. Applies to -f, --base and --from. Can be repeated.
+    #[arg(long, value_name = "GLOB", help_heading = "Input")]
+    pub(super) ignore: Vec<String>,
     /// Accept the findings in this earlier output of -o json, unless they became worse.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Findings")]
     pub(super) baseline: Option<PathBuf>,
@@ -82,7 +85,7 @@ pub(in crate::cli) struct ForecastArgs {
     /// Exit with code 4 if a finding that is not accepted has this severity or a worse one, even if it is uncertain.
     #[arg(long, value_name = "SEVERITY", help_heading = "Findings")]
     pub(super) fail_on: Option<Threshold>,
-    /// Only warn about input that was not read or rendered. Otherwise --fail-on exits with code 1.
+    /// Only warn about input that was not read or rendered. Otherwise --fail-on exits with code 1. An empty or failed render in -f always does.
     #[arg(long, help_heading = "Findings")]
     pub(super) allow_partial: bool,
     #[command(flatten)]
@@ -108,6 +111,13 @@ pub(super) enum Format {
     Markdown,
     /// Annotations for a GitHub Actions workflow.
     Github,
+}
+
+/// The values of `--evictor`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClientChoice {
+    Auto,
+    Named(EvictionClient),
 }
 
 /// The values of `--outage`.
@@ -156,9 +166,9 @@ pub(in crate::cli) fn parse_positive_count(text: &str) -> Result<IntOrPercent, &
     Some(parse_count(text)?).filter(|count| !count.is_zero()).ok_or("at least one node must be drained at a time")
 }
 
-fn client_parser() -> impl TypedValueParser<Value = EvictionClient> {
-    PossibleValuesParser::new(EvictionClient::all().map(EvictionClient::flag))
-        .try_map(|flag: String| EvictionClient::from_flag(&flag).ok_or("unknown eviction client"))
+fn client_parser() -> impl TypedValueParser<Value = ClientChoice> {
+    PossibleValuesParser::new(EvictionClient::all().map(EvictionClient::flag).chain(["auto"]))
+        .map(|flag: String| EvictionClient::from_flag(&flag).map_or(ClientChoice::Auto, ClientChoice::Named))
 }
 
 impl ForecastArgs {
@@ -174,9 +184,18 @@ impl ForecastArgs {
         Ok(())
     }
 
+    /// Returns kubectl for `auto`, because the nodes are not known yet.
+    fn client(&self) -> EvictionClient {
+        if let Some(ClientChoice::Named(client)) = self.evictor { client } else { EvictionClient::default() }
+    }
+
+    pub(super) fn is_client_default(&self) -> bool {
+        self.evictor.is_none() && self.outage.is_none()
+    }
+
     /// Rejects the flags that the eviction client does not support.
     pub(super) fn check_client(&self) -> Result<(), UsageError> {
-        let rollout = self.evictor.rollout;
+        let rollout = self.client().rollout;
         let problem = if self.maintenance.is_some() && !rollout.is_standalone {
             "--maintenance requires --evictor belay"
         } else if self.maintenance > Some(Duration::from_hours(7 * 24)) {
@@ -197,7 +216,7 @@ impl ForecastArgs {
             None => {
                 return Query::Drain(Drain {
                     nodes: node_selection(&self.names, &self.node_pools, self.selector.as_deref()),
-                    client: self.evictor,
+                    client: self.client(),
                     surge: self.surge,
                     parallel: self.parallel,
                     timeout_seconds: self.timeout.map(whole_seconds),

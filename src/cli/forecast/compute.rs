@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use belay_cluster::clock::Clock;
 use belay_forecast::Forecast;
 use belay_inspect::forecast::installation::{Installation, load_config};
 use belay_inspect::forecaster::Forecaster;
 use belay_manifests::{ChangeSet, Manifests, Purpose};
-use belay_snapshot::Source;
+use belay_plan_types::{Warning, WarningReason};
+use belay_snapshot::{Ignore, Source};
+use jiff::Timestamp;
 
-use super::args::ForecastArgs;
+use super::args::{ClientChoice, ForecastArgs};
 use crate::cli::UsageError;
 use crate::cli::source::print_warnings;
 
@@ -21,7 +24,8 @@ pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
     ensure_stdin_once(args)?;
     let types = args.input.load_before_cluster()?;
     let baseline = args.baseline.as_deref().map(super::baseline::load).transpose()?;
-    let mut manifests = read_manifests(args).await?;
+    let mut ignore = Ignore::new(&args.ignore).map_err(|problem| UsageError(format!("invalid --ignore {problem}")))?;
+    let mut manifests = read_manifests(args, &mut ignore).await?;
     let source = &args.input.source;
     let (mut cluster, installation, base) = if let Some(manifests) = manifests.as_mut().filter(|_| args.assume_cluster)
     {
@@ -30,13 +34,16 @@ pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
         let installation = Installation::find(&cluster, config, &args.belay.belay_namespace)?;
         (cluster, installation, Some(base))
     } else {
-        let read = Box::pin(source.read_with_related(&args.connect, &args.belay, args.config.as_deref())).await;
+        let read =
+            Box::pin(source.read_with_related(&args.connect, &args.belay, args.config.as_deref(), &mut ignore)).await;
         let has_alternative = manifests.is_some() && source.is_live();
         let (cluster, installation) = read
             .map_err(|error| if has_alternative { anyhow::anyhow!("{error:#}\n{WITHOUT_CLUSTER}") } else { error })?;
         (cluster, installation, None)
     };
-    let forecaster = Forecaster {
+    let taken_at = cluster.info.header.as_ref().and_then(|header| header.taken_at).filter(|_| !source.is_live());
+    let mut forecaster = Forecaster {
+        is_client_default: args.is_client_default() && !args.assume_cluster,
         query: args.query(),
         installation,
         at: args.input.at,
@@ -46,6 +53,9 @@ pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
         configure: &|input| args.input.apply(input, types.clone()),
         on_failure: &print_warnings,
     };
+    if args.evictor == Some(ClientChoice::Auto) {
+        forecaster.detect_client(&cluster)?;
+    }
     if let Some(base) = base {
         forecaster.install(&mut cluster, base)?;
     }
@@ -53,6 +63,10 @@ pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
         Some(manifests) => forecaster.with_manifests(cluster, manifests)?,
         None => forecaster.unchanged(cluster)?,
     };
+    forecast.input.taken_at = taken_at;
+    forecast.input.ignored = (!args.ignore.is_empty()).then(|| ignore.count());
+    forecast.warnings.extend(taken_at.and_then(|time| old_snapshot(time, args.input.at.unwrap_or_else(Clock::wall))));
+    forecast.warnings.sort();
     if let Some(baseline) = &baseline {
         forecast.accept(baseline);
     }
@@ -60,6 +74,15 @@ pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
         forecast.select_namespaces(&args.namespaces);
     }
     Ok(forecast)
+}
+
+/// A job that saves snapshots can fail unnoticed.
+fn old_snapshot(taken_at: Timestamp, now: Timestamp) -> Option<Warning> {
+    let days = usize::try_from(now.duration_since(taken_at).as_hours() / 24).ok().filter(|days| *days > 0)?;
+    let age = belay_core::wording::counted(days, "day");
+    let message =
+        format!("The snapshot is {age} old, and the cluster is assumed to be unchanged. Run `belay snapshot` again.");
+    Some(Warning::new(WarningReason::AssumedSetting, message))
 }
 
 fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
@@ -74,11 +97,11 @@ fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
     Ok(())
 }
 
-async fn read_manifests(args: &ForecastArgs) -> anyhow::Result<Option<ChangeSet>> {
+async fn read_manifests(args: &ForecastArgs, ignore: &mut Ignore) -> anyhow::Result<Option<ChangeSet>> {
     let purpose = if args.fail_on.is_some() || args.allow_partial { Purpose::Check } else { Purpose::Forecast };
-    let read = |paths: &[PathBuf]| {
+    let mut read = |paths: &[PathBuf]| {
         let sources: Vec<Source> = paths.iter().cloned().map(Source::from).collect();
-        (!sources.is_empty()).then(|| Manifests::read_for(purpose, &sources)).transpose()
+        (!sources.is_empty()).then(|| Manifests::read_for(purpose, &sources, ignore)).transpose()
     };
     let Some(manifests) = read(&args.manifests)? else { return Ok(None) };
     let namespace = match args.namespaces.first() {

@@ -288,8 +288,9 @@ fn fix_is_a_command_only_if_it_is_safe() -> anyhow::Result<()> {
     let sealed = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     // The cluster, the arguments, a part of the fix, and whether the fix has a command.
     let table = [
-        (db(&[1]), "node-1 --context prod", "kubectl --context=prod -n apps scale statefulset db", true),
-        (db(&[1]), "node-1 --kubeconfig a'$b", r"kubectl --kubeconfig='a'\''$b' -n apps", true),
+        (db(&[1, 1]), "node-1 --context prod", "kubectl --context=prod -n apps create pdb db", true),
+        (db(&[1]), "node-1", "Check first that the application supports a second replica", false),
+        (db(&[1, 1]), "node-1 --kubeconfig a'$b", r"kubectl --kubeconfig='a'\''$b' -n apps", true),
         (with_claim(db(&[1]), &ebs()), "node-1", "Accept the downtime", false),
         (
             with_claim(db(&[1, 1, 1]), &json!({"nfs": {}})).edit(

@@ -1,7 +1,10 @@
 //! `belay forecast` as a gate: manifests, baselines, accepted findings and namespaces.
 
 mod account;
+mod advice;
 mod assumed;
+mod dependents;
+mod gaps;
 mod merging;
 
 use std::process::Command;
@@ -25,6 +28,12 @@ impl Check {
     /// Returns the numbers of added, changed, unchanged and deleted objects.
     fn counts(&self) -> [u64; 4] {
         ["added", "changed", "unchanged", "deleted"].map(|name| self.json["manifests"][name].as_u64().unwrap())
+    }
+
+    /// Returns the most severe finding of a workload.
+    fn finding(&self, name: &str) -> &Value {
+        let mut findings = self.json["findings"].as_array().into_iter().flatten();
+        findings.find(|one| one["workload"].as_str().unwrap().rsplit('/').next() == Some(name)).unwrap_or(&Value::Null)
     }
 
     fn warns(&self, text: &str) -> bool {

@@ -57,3 +57,12 @@ pub(crate) async fn forecast_of(ns: &Namespace, args: &[String]) -> anyhow::Resu
     ensure!(exit.success(), "{exit}");
     serde_json::from_str(&exit.stdout()).with_context(|| exit.to_string())
 }
+
+pub(crate) fn is_yaml(fix: &str) -> bool {
+    fix.lines().any(|line| line.starts_with("apiVersion: "))
+}
+
+/// Returns the YAML documents of a fix.
+pub(crate) fn patches(fix: &str) -> anyhow::Result<Vec<serde_json::Value>> {
+    if is_yaml(fix) { serde_saphyr::from_multiple(fix).with_context(|| fix.to_owned()) } else { Ok(Vec::new()) }
+}

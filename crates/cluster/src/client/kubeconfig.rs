@@ -3,7 +3,7 @@
 //! kube's loader is not used. It fails if a listed file is missing, treats empty strings as values, and quotes the lines
 //! around a syntax error, which can contain a token.
 
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
 use belay_core::encoding::Utf16;
@@ -16,6 +16,9 @@ use super::error::ClientError;
 
 /// The fields of clusters and users that are relative to their kubeconfig.
 const PATH_FIELDS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
+
+/// A kubeconfig with 1,000 clusters has about 6 MiB.
+const MAX_BYTES: usize = 64 << 20;
 
 /// The files to merge, in order of precedence.
 #[derive(Clone, Debug)]
@@ -58,10 +61,14 @@ impl Files {
 
     /// Returns `None` if the user configured no cluster. Only then may Belay use the cluster of its own pod.
     pub(super) fn merge(&self) -> Result<Option<Kubeconfig>, ClientError> {
+        if self.paths().iter().any(|path| is_content(path)) {
+            let problem = "the value looks like the content of a kubeconfig, but must be the path of a file".to_owned();
+            return Err(ClientError::Kubeconfig { files: "that was specified".to_owned(), problem });
+        }
         let (mut merged, mut missing) = (Kubeconfig::default(), None);
         for file in self.paths() {
             let error = |problem: String| ClientError::Kubeconfig { files: file.display().to_string(), problem };
-            let next = match std::fs::read(file) {
+            let next = match read(file) {
                 Ok(bytes) => parse(&bytes, file.parent().unwrap_or(file)).map_err(error)?,
                 // A container often has no usable home directory.
                 Err(_) if matches!(self, Self::Home(_)) && !file.exists() => continue,
@@ -76,6 +83,21 @@ impl Files {
         let is_empty = merged.clusters.is_empty() && merged.current_context.is_none();
         if is_empty { missing.map_or(Ok(None), Err) } else { Ok(Some(merged)) }
     }
+}
+
+/// Recognizes YAML, JSON and base64 in place of a path. An error must not quote them, because they contain credentials.
+fn is_content(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    (text.len() > 255 || text.contains(['\n', '"']) || text.starts_with("YXBpVmVyc2lvbj")) && !path.exists()
+}
+
+fn read(file: &Path) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(file)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > MAX_BYTES {
+        return Err(std::io::Error::other(format!("the file exceeds the limit of {} MiB", MAX_BYTES >> 20)));
+    }
+    Ok(bytes)
 }
 
 pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
@@ -145,3 +167,6 @@ fn normalize<T: Serialize + DeserializeOwned>(entry: &T, dir: &Path) -> Option<T
     }
     serde_json::from_value(fields.into()).ok()
 }
+
+#[cfg(test)]
+mod tests;

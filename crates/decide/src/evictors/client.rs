@@ -15,8 +15,13 @@ pub struct EvictionClient {
 impl EvictionClient {
     /// Returns all clients, with the default first.
     pub fn all() -> impl Iterator<Item = Self> {
-        let listed = KNOWN.iter().filter_map(|evictor| Some(Self { evictor, rollout: evictor.forecast.as_ref()? }));
-        [Self::default(), Self::standalone()].into_iter().chain(listed.filter(|client| *client != Self::default()))
+        [Self::default(), Self::standalone()]
+            .into_iter()
+            .chain(Self::listed().filter(|client| *client != Self::default()))
+    }
+
+    fn listed() -> impl Iterator<Item = Self> {
+        KNOWN.iter().filter_map(|evictor| Some(Self { evictor, rollout: evictor.forecast.as_ref()? }))
     }
 
     /// Returns `belay drain`.
@@ -27,6 +32,19 @@ impl EvictionClient {
     /// Returns the client for a value of `--evictor`.
     pub fn from_flag(flag: &str) -> Option<Self> {
         Self::all().find(|client| client.flag() == flag)
+    }
+
+    /// Returns the client that a node's labels identify. Karpenter comes first, because its nodes can also have the
+    /// provider's label.
+    pub fn of_node(has_label: impl Fn(&str) -> bool) -> Option<Self> {
+        Self::listed().find(|client| client.rollout.node_label.is_some_and(&has_label))
+    }
+
+    /// Returns the label selector of the nodes that identify this client, if `all` are the clients of the cluster.
+    pub fn node_selector(self, all: &[Self]) -> String {
+        let others = all.iter().take_while(|other| **other != self).filter_map(|other| other.rollout.node_label);
+        let terms = self.rollout.node_label.map(str::to_owned).into_iter().chain(others.map(|key| format!("!{key}")));
+        terms.collect::<Vec<_>>().join(",")
     }
 
     /// Returns the value of `--evictor`.

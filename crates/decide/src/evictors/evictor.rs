@@ -60,6 +60,8 @@ pub enum Predictor {
 pub struct Rollout {
     /// The value of `--evictor`.
     pub flag: &'static str,
+    /// The label of the nodes that the client upgrades.
+    pub node_label: Option<&'static str>,
     /// The number of new nodes that join before the nodes that they replace are drained.
     pub surge: u32,
     /// The longest interval between retries of a denied eviction. If it is not documented, kubectl's is assumed.

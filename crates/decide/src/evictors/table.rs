@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use belay_core::eviction::{ClientRules, Marker};
+use belay_core::{labels, node_pool};
 
 use super::evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, ScaleUpExemption, StuckPods, Upgrade, User};
 use crate::client_order::ClientOrder;
@@ -34,6 +35,7 @@ const DEFAULT: Evictor = Evictor {
 const fn in_place(flag: &'static str) -> Rollout {
     Rollout {
         flag,
+        node_label: None,
         surge: 0,
         retry_seconds: 5,
         forces: false,
@@ -108,6 +110,7 @@ pub(crate) const KARPENTER: Evictor = Evictor {
         uses_node_pools: true,
         retry_seconds: 10,
         stuck_pods: StuckPods::Skips,
+        node_label: Some(node_pool::KARPENTER),
         ..replacing("karpenter")
     }),
     ..DEFAULT
@@ -141,7 +144,12 @@ pub(super) const EKS_NODE_GROUP: Evictor = Evictor {
     source: "Amazon EKS user guide, managed-node-update-behavior and delete-managed-node-group; user: AWS Knowledge \
              Center, eks-managed-node-group-update",
     explain: Some(Predictor::Drain),
-    forecast: Some(Rollout { cordons: Cordons::AfterSurge, waits_until_empty: true, ..replacing("eks") }),
+    forecast: Some(Rollout {
+        cordons: Cordons::AfterSurge,
+        waits_until_empty: true,
+        node_label: Some(labels::EKS_NODE_GROUP),
+        ..replacing("eks")
+    }),
     ..DEFAULT
 };
 
@@ -153,7 +161,12 @@ pub(super) const AKS_UPGRADE: Evictor = Evictor {
     source: "Azure REST API, AgentPoolUpgradeSettings.drainTimeoutInMinutes; Azure/AKS#4306",
     explain: Some(Predictor::Drain),
     // The error is `UnsatisfiablePDB` (Azure/AKS#4860, #5125).
-    forecast: Some(Rollout { upgrade: Upgrade::Reimage, rejects_closed_budgets: true, ..replacing("aks") }),
+    forecast: Some(Rollout {
+        upgrade: Upgrade::Reimage,
+        rejects_closed_budgets: true,
+        node_label: Some(labels::AKS_AGENT_POOL),
+        ..replacing("aks")
+    }),
     ..DEFAULT
 };
 
@@ -164,7 +177,7 @@ pub(super) const GKE_UPGRADE: Evictor = Evictor {
     when_denied: "retries, then forcibly removes the pod",
     source: "googleforgames/agones site, controlling-disruption; strimzi/drain-cleaner#58",
     explain: Some(Predictor::Drain),
-    forecast: Some(Rollout { forces: true, ..replacing("gke") }),
+    forecast: Some(Rollout { forces: true, node_label: Some(labels::GKE_NODE_POOL), ..replacing("gke") }),
     ..DEFAULT
 };
 

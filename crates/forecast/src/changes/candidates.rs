@@ -78,7 +78,7 @@ impl Candidates<'_> {
         self.pods().flat_map(|pod| self.inventory.budgets.of(pod)).copied()
     }
 
-    /// A budget needs no installation, so it comes first. A second replica comes last, because it runs permanently.
+    /// The handover comes last, because it needs the webhook.
     fn keep_ready(&self) -> Vec<Fix> {
         let Self { inventory, workload, .. } = *self;
         let limit = |added: u32| match self.budgets().next() {
@@ -87,8 +87,8 @@ impl Candidates<'_> {
         };
         let is_loose = self.budgets().next().is_none_or(|budget| inventory.allowed_evictions(budget) > 1);
         let budget = limit(0).filter(|fix| is_loose && !fix.is_empty() && inventory.desired_pods(workload) > 1);
-        let scaled = self.scale_command().zip(limit(1)).map(|(scale, limit)| [vec![scale], limit].concat());
-        [budget, self.opt_in(), scaled].into_iter().flatten().collect()
+        let scaled = self.second_replica().zip(limit(1)).map(|(scale, limit)| [vec![scale], limit].concat());
+        [budget, scaled, self.opt_in()].into_iter().flatten().collect()
     }
 
     /// Lets a drain pass a budget that allows no eviction.
@@ -99,29 +99,27 @@ impl Candidates<'_> {
         if selected.has_task
             || inventory.budget(budget).object.operator().is_some()
             || inventory.counts(budget).is_none()
+            || inventory.selects_part_of(budget, self.workload)
         {
             return Vec::new();
         }
         let pods = selected.fewest_pods;
         let can_lose_one = selected.can_lose_one && pods > required_pods(inventory, self.workload);
         let relaxed = self.allow_one(budget, 0).filter(|_| can_lose_one).map(|patch| vec![patch]);
-        let scale = self.scale_command().filter(|_| pods == 1);
+        let scale = self.second_replica().filter(|_| pods == 1);
         let scaled = scale.map(|scale| [scale].into_iter().chain(self.allow_one(budget, 1)).collect());
-        // A handover keeps the budget as strict as its author wanted, but is not worth an installation.
-        let fixes = match inventory.belay {
-            BelayState::NotInstalled => [relaxed, self.opt_in(), scaled],
-            BelayState::Installed | BelayState::Assumed => [self.opt_in(), relaxed, scaled],
-        };
-        fixes.into_iter().flatten().collect()
+        // Unlike the other fixes, this one trades the blocked drain for downtime.
+        let restart = (inventory.budget_size(budget) == 1).then(|| vec![Change::AllowRestart { budget }]);
+        [relaxed, scaled, self.opt_in(), restart].into_iter().flatten().collect()
     }
 
     /// Returns the patch with which a budget protects its workloads, but allows one eviction even after a scale-down.
     /// Returns `None` if the budget already does so once pods are `added`.
-    /// It sets the field that the budget has, because applying the budget's manifest again fails if both are set.
+    /// A command sets the field that the budget has, because applying the budget's manifest again fails if both are set.
     fn allow_one(&self, budget: BudgetIndex, added: u32) -> Option<Change> {
         let inventory = self.inventory;
         let (spec, selected) = (&inventory.budget(budget).object.spec, self.overlaps.selected(budget));
-        let pods = inventory.budget_size(budget) + added;
+        let pods = inventory.budget_size(budget).max(selected.fewest_pods + added);
         let mut min_available = (selected.fewest_pods + added).saturating_sub(1);
         if selected.workloads <= 1 && !inventory.is_closed(budget) {
             min_available = min_available.min(required_pods(inventory, self.workload));
@@ -131,7 +129,9 @@ impl Candidates<'_> {
             None => (spec.min_available.as_ref(), min_available, Field::MinAvailable),
         };
         let is_set = current.and_then(|value| Some(value.parse()?.round_up(pods))) == Some(wanted);
-        let fields = [(!is_set).then(|| field(wanted)), (!selected.is_healthy).then_some(Field::AlwaysAllow)];
+        // A fix with a new replica changes the manifest. `minAvailable: 1` would protect little after a scale-up.
+        let limit = if added > 0 && selected.workloads == 1 { Field::ONE_UNAVAILABLE } else { field(wanted) };
+        let fields = [(!is_set).then_some(limit), (!selected.is_healthy).then_some(Field::AlwaysAllow)];
         let fields: Vec<Field> = fields.into_iter().flatten().collect();
         (!fields.is_empty()).then_some(Change::PatchBudget { budget, fields })
     }
@@ -165,14 +165,11 @@ impl Candidates<'_> {
         let Self { inventory, workload, .. } = *self;
         let facts = &inventory.workloads[workload];
         let is_safe = facts.exclusive_claim.is_none() && risk_of_second_replica(inventory, workload).is_none();
-        let is_scalable = facts.kind.resource().is_some() && facts.min_replicas.is_none();
-        (is_safe && is_scalable && facts.replicas == Some(1)).then_some(Change::AddReplica { workload })
-    }
-
-    /// Returns a second replica, if no manager would revert `kubectl scale`.
-    fn scale_command(&self) -> Option<Change> {
-        let facts = &self.inventory.workloads[self.workload];
-        self.second_replica().filter(|_| facts.manager.is_none() && !facts.is_inferred)
+        let is_scalable = facts.kind.resource().is_some()
+            && !facts.is_inferred
+            && facts.autoscaler.as_ref().is_none_or(|one| !one.is_paused);
+        let is_single = facts.min_replicas().or(facts.replicas) == Some(1) && facts.replicas != Some(0);
+        (is_safe && is_scalable && is_single).then_some(Change::AddReplica { workload })
     }
 
     fn spread(&self, scope: OutageScope) -> Option<Fix> {
@@ -187,7 +184,7 @@ impl Candidates<'_> {
             _ => return None,
         };
         if self.pods().any(|pod| inventory.model.has_required_spread(pod, topology_key)) {
-            return self.scale_command().map(|scale| vec![scale]);
+            return self.second_replica().map(|scale| vec![scale]);
         }
         let spread = Change::Spread { workload, topology_key, revision_label };
         Some(if facts.lacks_second_replica() { vec![self.second_replica()?, spread] } else { vec![spread] })

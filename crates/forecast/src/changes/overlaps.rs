@@ -57,7 +57,8 @@ impl<'a> Overlaps<'a> {
     pub(super) fn can_create_budget(&self, index: usize) -> bool {
         let workload = &self.inventory.workloads[index];
         let namespace = workload.namespace.as_str();
-        let lists = workload.match_labels.iter().map(|(key, value)| self.by_label.get(&[namespace, key, value]));
+        let lists =
+            workload.selector.match_labels.iter().map(|(key, value)| self.by_label.get(&[namespace, key, value]));
         let lists: Vec<&[usize]> = lists.map(|list| list.map_or(&[][..], Vec::as_slice)).collect();
         let shortest = lists.iter().copied().min_by_key(|list| list.len()).unwrap_or_default();
         let is_selected = |other: &usize| lists.iter().all(|list| list.binary_search(other).is_ok());
@@ -70,7 +71,7 @@ impl<'a> Overlaps<'a> {
 fn selected(inventory: &Inventory<'_>, budget: BudgetIndex) -> Selected {
     let workloads = inventory.budget_pods(budget).map(|pod| inventory.pod(pod).workload);
     let minimum =
-        |index: usize| inventory.desired_pods(index).min(inventory.workloads[index].min_replicas.unwrap_or(u32::MAX));
+        |index: usize| inventory.desired_pods(index).min(inventory.workloads[index].min_replicas().unwrap_or(u32::MAX));
     let minimums: BTreeMap<usize, u32> = workloads.map(|index| (index, minimum(index))).collect();
     Selected {
         fewest_pods: minimums.values().copied().fold(0, u32::saturating_add).min(inventory.budget_size(budget)),

@@ -1,65 +1,94 @@
 //! Renders changes as commands, YAML or comments.
 //!
-//! A command must be safe to paste. A change that the object's manager would revert or conflict with is only described.
+//! A command must be safe to paste. A fix is YAML if it needs a decision, or if the object's manager would revert a command.
 
 use belay_decide::policy::HANDOVER_ANNOTATION;
 use belay_simulate::drain::BudgetIndex;
 
-use super::{Change, Field, NEW_MAX_UNAVAILABLE};
+use super::{Change, Field, NEW_MAX_UNAVAILABLE, manifest};
 use crate::facts::OPT_IN;
-use crate::fixes::{self, comment, safe, through_manager};
+use crate::fixes::{self, safe, through_manager};
 use crate::inventory::Inventory;
 use crate::report::BelayState;
 
 const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.";
+const TWO_COPIES: &str = "# A handover briefly runs two copies, which splits an in-memory broker or cache.";
+const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
+                              # Use the application's high-availability mode, or the annotation belay.dev/accept-findings.";
+const REPLACE_MEMBERS: &str =
+    "# With the update strategy OnDelete or a partition, also replace the pods one at a time.";
 
 /// Returns the text of a fix.
 pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
-    match *fix {
-        [Change::AddReplica { workload }, Change::Spread { topology_key, revision_label, .. }] => {
-            let yaml = format!("{CHECK_SECOND_REPLICA}\nreplicas: 2\n{}", spread(topology_key, revision_label));
-            merge_into_spec(inventory, workload, &yaml)
-        }
-        _ => fix.iter().map(|change| change.render(inventory)).collect::<Vec<_>>().join("\n"),
+    if let Some(commands) = fix.iter().map(|change| change.command(inventory)).collect::<Option<Vec<_>>>() {
+        return commands.join("\n");
     }
+    let notes = fix.iter().filter_map(|change| change.note(inventory));
+    let yaml = manifest::render(inventory, fix)
+        .map(|yaml| format!("# Merge or add these objects, or set the equivalent chart values:\n{yaml}"));
+    notes.chain(yaml).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the lines that offer a handover instead of the fix's second replica.
+pub(super) fn alternative(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String> {
+    let webhook = if inventory.belay == BelayState::NotInstalled { ", install the webhook," } else { "," };
+    fix.iter().any(|change| matches!(change, Change::AddReplica { .. })).then(|| {
+        format!("\n# Or keep one replica{webhook} and annotate it with {HANDOVER_ANNOTATION}={OPT_IN}.\n{TWO_COPIES}")
+    })
+}
+
+/// Returns a noun phrase for a fix.
+pub(super) fn title(fix: &[Change]) -> String {
+    fix.iter().map(Change::title).collect::<Vec<_>>().join(" and ")
 }
 
 impl Change {
-    /// Returns a noun phrase.
-    pub(super) fn title(&self) -> &'static str {
+    fn title(&self) -> &'static str {
         match self {
-            Self::AddReplica { .. } => "a second replica",
+            Self::AddReplica { .. } => "a second replica (if supported)",
             Self::Spread { .. } => "a topology spread constraint",
             Self::CreateBudget { .. } => "a budget",
             Self::PatchBudget { .. } => "a changed budget",
+            Self::AllowRestart { .. } => "a budget that allows downtime",
             Self::DeleteBudgets { .. } => "only one budget",
             Self::OptIn { .. } => "a handover",
             Self::AwaitJob { .. } => "the Job finished",
         }
     }
 
-    fn render(&self, inventory: &Inventory<'_>) -> String {
-        let kubectl = &inventory.kubectl;
+    /// Returns `None` if the change must be made in a manifest.
+    fn command(&self, inventory: &Inventory<'_>) -> Option<String> {
         match self {
-            Self::AddReplica { workload } => {
-                let Target { resource, namespace, name } = Target::new(inventory, *workload);
-                if inventory.has_manifests() {
-                    format!("{CHECK_SECOND_REPLICA}\n# Set in the spec of {resource} {name}:\nreplicas: 2")
-                } else {
-                    format!("{CHECK_SECOND_REPLICA}\n{kubectl} -n {namespace} scale {resource} {name} --replicas=2")
-                }
-            }
-            Self::Spread { workload, topology_key, revision_label } => {
-                merge_into_spec(inventory, *workload, &spread(topology_key, revision_label))
-            }
+            Self::AddReplica { .. } | Self::Spread { .. } | Self::AllowRestart { .. } => None,
             Self::CreateBudget { workload } => create_budget(inventory, *workload),
-            Self::PatchBudget { budget, fields } => patch_budget(inventory, *budget, fields),
-            Self::DeleteBudgets { deleted, kept } => delete_budgets(inventory, deleted, *kept),
-            Self::OptIn { workload } => opt_in(inventory, *workload),
+            Self::PatchBudget { budget, fields } => {
+                (!inventory.is_budget_managed(*budget)).then(|| patch_budget(inventory, *budget, fields))
+            }
+            Self::DeleteBudgets { deleted, kept } => Some(delete_budgets(inventory, deleted, *kept)),
+            Self::OptIn { workload } => Some(opt_in(inventory, *workload)),
             Self::AwaitJob { workload } => {
-                let Target { namespace, name, .. } = Target::new(inventory, *workload);
+                let (kubectl, Target { namespace, name, .. }) = (&inventory.kubectl, Target::new(inventory, *workload));
                 let advice = fixes::job_interrupted(&inventory.workloads[*workload], false, inventory.is_standalone);
-                format!("{advice}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h")
+                Some(format!(
+                    "{advice}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h"
+                ))
+            }
+        }
+    }
+
+    /// Returns the comments that precede the YAML of a fix. A part of a fix is not safe to run alone.
+    fn note(&self, inventory: &Inventory<'_>) -> Option<String> {
+        match self {
+            Self::AddReplica { .. } => Some(CHECK_SECOND_REPLICA.to_owned()),
+            Self::AllowRestart { .. } => Some(STOPS_ONLY_POD.to_owned()),
+            Self::Spread { workload, .. } => inventory.workloads[*workload].is_stateful_set().then(|| REPLACE_MEMBERS.to_owned()),
+            Self::CreateBudget { workload } => (!manifest::has_selector(inventory, *workload)).then(|| {
+                let text = format!("# Add a PodDisruptionBudget with maxUnavailable: {NEW_MAX_UNAVAILABLE} and the workload's selector.");
+                through_manager(inventory.workloads[*workload].manager.as_ref(), "workload", text)
+            }),
+            Self::PatchBudget { .. } => None,
+            Self::DeleteBudgets { .. } | Self::OptIn { .. } | Self::AwaitJob { .. } => {
+                self.command(inventory).map(|text| format!("# Also run:\n{}", fixes::without_commands(&text)))
             }
         }
     }
@@ -80,36 +109,17 @@ impl<'a> Target<'a> {
     }
 }
 
-fn merge_into_spec(inventory: &Inventory<'_>, workload: usize, yaml: &str) -> String {
-    let mut text = format!("# Merge into the spec of the workload:\n{yaml}");
-    if inventory.workloads[workload].is_stateful_set() {
-        text.push_str("\n# With the update strategy OnDelete or a partition, also replace the pods one at a time.");
-    }
-    through_manager(inventory.workloads[workload].manager.as_ref(), "workload", text)
-}
-
-/// Returns the YAML of the constraint that the trial adds.
-fn spread(topology_key: &str, revision_label: &str) -> String {
-    let constraint = super::trial::spread_constraint(topology_key, revision_label);
-    format!(
-        "template: {{spec: {{topologySpreadConstraints: [{{\n  topologyKey: {topology_key}, maxSkew: {}, \
-         whenUnsatisfiable: {},\n  nodeTaintsPolicy: {}, labelSelector: {{}},\n  matchLabelKeys: [{revision_label}]}}]}}}}",
-        constraint.max_skew, constraint.when_unsatisfiable, constraint.node_taints_policy
-    )
-}
-
 /// A chart can later add its own budget, and two budgets block every eviction. A managed workload thus gets no command.
-fn create_budget(inventory: &Inventory<'_>, index: usize) -> String {
+fn create_budget(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     let workload = &inventory.workloads[index];
     if workload.manager.is_some() || workload.is_inferred || inventory.has_manifests() {
-        let text = format!("# Add a PodDisruptionBudget with maxUnavailable: {NEW_MAX_UNAVAILABLE}.");
-        return through_manager(workload.manager.as_ref(), "workload", text);
+        return None;
     }
     let (kubectl, Target { resource, namespace, name }) = (&inventory.kubectl, Target::new(inventory, index));
-    format!(
+    Some(format!(
         "{kubectl} -n {namespace} create pdb {name} --max-unavailable={NEW_MAX_UNAVAILABLE} --selector=\"$({kubectl} \
          -n {namespace} get {resource} {name} --subresource=scale -o jsonpath='{{.status.selector}}')\""
-    )
+    ))
 }
 
 fn patch_budget(inventory: &Inventory<'_>, budget: BudgetIndex, fields: &[Field]) -> String {
@@ -120,11 +130,6 @@ fn patch_budget(inventory: &Inventory<'_>, budget: BudgetIndex, fields: &[Field]
         Field::MinAvailable(count) => ("minAvailable", count.to_string()),
         Field::AlwaysAllow => ("unhealthyPodEvictionPolicy", r#""AlwaysAllow""#.to_owned()),
     });
-    if inventory.is_budget_managed(budget) {
-        let yaml: Vec<String> = members.map(|(key, json)| format!("{key}: {}", json.trim_matches('"'))).collect();
-        let text = comment(&format!("In its source, set {} in PodDisruptionBudget {name}.", yaml.join(" and ")));
-        return through_manager(metadata.manager().as_ref(), "budget", text);
-    }
     let members = members.map(|(key, json)| format!(r#""{key}":{json}"#)).collect::<Vec<_>>().join(",");
     format!(r#"{kubectl} -n {namespace} patch pdb {name} --type=merge -p '{{"spec":{{{members}}}}}'"#)
 }
@@ -148,9 +153,11 @@ fn opt_in(inventory: &Inventory<'_>, workload: usize) -> String {
     let (kubectl, Target { resource, namespace, name }) = (&inventory.kubectl, Target::new(inventory, workload));
     if inventory.has_manifests() {
         return format!(
-            "# Add to the manifest of {resource} {name}:\nmetadata: {{annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}}}"
+            "{TWO_COPIES}\n# Add to the manifest of {resource} {name}:\nmetadata: {{annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}}}"
         );
     }
     let install = if inventory.belay == BelayState::NotInstalled { "# Install the Belay webhook first\n" } else { "" };
-    format!("{install}{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite")
+    format!(
+        "{install}{TWO_COPIES}\n{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite"
+    )
 }

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_objects::{IntOrText, LabelSelector, PodDisruptionBudget, SpreadConstraint};
+use belay_objects::{LabelSelector, PodDisruptionBudget, SpreadConstraint};
 use belay_simulate::Builder;
 use belay_simulate::drain::{Admission, Model, NotFound, State};
 
-use super::{Change, Field, NEW_MAX_UNAVAILABLE};
+use super::{Change, Field};
 use crate::facts::{Facts, PodFacts};
 use crate::inventory::Inventory;
 use crate::report::{FindingReason, Severity, WorkloadId};
@@ -98,7 +98,11 @@ impl Trial<'_> {
         }
         for change in changes {
             let Change::AddReplica { workload } = *change else { continue };
-            let Some(pod) = running(workload).next() else { continue };
+            // An autoscaler can already have added the pod.
+            let Some(pod) = running(workload).next().filter(|_| original.workloads[workload].lacks_second_replica())
+            else {
+                continue;
+            };
             // No real pod has a colon in its name.
             let name = format!("{}:second", pod.name);
             builder.add_replica(&facts.workloads[workload].namespace, &pod.name, &name);
@@ -132,24 +136,18 @@ fn change_budgets(inventory: &mut Inventory<'_>, change: &Change) {
     match change {
         Change::CreateBudget { workload } => {
             let (mut object, pods) = (PodDisruptionBudget::default(), inventory.members(*workload).to_vec());
-            set(&mut object, Field::MaxUnavailable(NEW_MAX_UNAVAILABLE));
+            Field::ONE_UNAVAILABLE.set_in(&mut object.spec);
             inventory.budgets.create(object, pods);
         }
         Change::PatchBudget { budget, fields } => {
             for field in fields {
-                set(inventory.budgets.object_mut(*budget), *field);
+                field.set_in(&mut inventory.budgets.object_mut(*budget).spec);
             }
+        }
+        Change::AllowRestart { budget } => {
+            Field::ONE_UNAVAILABLE.set_in(&mut inventory.budgets.object_mut(*budget).spec);
         }
         Change::DeleteBudgets { deleted, .. } => deleted.iter().for_each(|budget| inventory.budgets.delete(*budget)),
         Change::AddReplica { .. } | Change::Spread { .. } | Change::OptIn { .. } | Change::AwaitJob { .. } => {}
-    }
-}
-
-fn set(budget: &mut PodDisruptionBudget, field: Field) {
-    let value = |count: u32| Some(IntOrText::Int(i32::try_from(count).unwrap_or(i32::MAX)));
-    match field {
-        Field::MaxUnavailable(count) => budget.spec.max_unavailable = value(count),
-        Field::MinAvailable(count) => budget.spec.min_available = value(count),
-        Field::AlwaysAllow => "AlwaysAllow".clone_into(&mut budget.spec.unhealthy_pod_eviction_policy),
     }
 }

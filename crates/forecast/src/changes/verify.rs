@@ -11,7 +11,7 @@ use belay_simulate::drain::NotFound;
 use super::Change;
 use super::candidates::{Candidates, Fix};
 use super::overlaps::Overlaps;
-use super::render::render;
+use super::render::{alternative, render, title};
 use super::trial::{Outcome, Trial};
 use crate::fixes::comment;
 use crate::report::{Finding, FindingReason, Fold, Forecast, Harm, Severity};
@@ -50,10 +50,16 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
     for (position, failure) in failures {
         forecast.findings[position].fix.extend(["\n", &comment(&failure)]);
     }
-    for Attempt { finding, fixes } in passed {
-        let finding = &mut forecast.findings[finding];
+    for Attempt { finding: position, fixes } in passed {
+        let finding = &mut forecast.findings[position];
         (finding.fix, finding.fix_verified) = (render(inventory, &fixes[0]), true);
-        let is_critical = finding.impact.fold == Fold::Never || finding.impact.harm <= Harm::Webhook;
+        finding.fix_title = Some(title(&fixes[0]));
+        if preventable.binary_search(&position).is_ok() {
+            finding.fix.extend(alternative(inventory, &fixes[0]));
+        }
+        let is_critical = finding.impact.fold == Fold::Never
+            || finding.impact.harm <= Harm::LoadBalancer
+            || !finding.dependents.is_empty();
         if matches!(fixes[0][..], [Change::CreateBudget { .. }]) && !is_critical {
             finding.impact.fold = Fold::NoBudget;
         }
@@ -135,8 +141,8 @@ impl<'a> Search<'a> {
 
     /// Records the failure, and returns the attempt if it has another fix.
     fn fail(&mut self, mut attempt: Attempt, failure: &str) -> Option<Attempt> {
-        let titles: Vec<&str> = attempt.fixes.pop_front()?.iter().map(Change::title).collect();
-        self.failures.push((attempt.finding, format!("With {}, {failure}.", titles.join(" and "))));
+        let title = title(&attempt.fixes.pop_front()?);
+        self.failures.push((attempt.finding, format!("With {title}, {failure}.")));
         (!attempt.fixes.is_empty()).then_some(attempt)
     }
 

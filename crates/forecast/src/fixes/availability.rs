@@ -117,6 +117,9 @@ fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
         "Accept the restart, or run two replicas with a PodDisruptionBudget if the application supports that."
     } else if inventory.members(index).iter().any(|pod| !inventory.becomes_ready(*pod)) {
         "Repair the pods that are not ready, or accept the downtime."
+    } else if budget.is_some_and(|budget| inventory.selects_part_of(*budget, index)) {
+        "The budget selects only some pods of the workload, so nothing limits the evictions of the others. Select all \
+         pods with maxUnavailable: 1, or add a budget for the others."
     } else if budget.is_some_and(|budget| inventory.allowed_evictions(*budget) <= 1) {
         "The budget is strict enough, but the eviction client bypasses it. Fix what blocks or skips the evictions."
     } else {

@@ -36,18 +36,19 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
     if inventory.counts(budget).is_none() {
         return comment("Narrow the budget's selector to the pods of one workload, or use an integer minAvailable.");
     }
-    let limit = match object.spec.max_unavailable {
-        Some(_) => "maxUnavailable: 1".to_owned(),
-        None => format!("minAvailable: {}", inventory.budget_size(budget).saturating_sub(1)),
-    };
-    let change = format!("set {limit} in PodDisruptionBudget {}", safe(&object.metadata.name));
-    let scale = if inventory.workloads[index].min_replicas.is_some() {
+    if inventory.selects_part_of(budget, index) {
+        return comment(
+            "The budget selects only some pods of the workload, such as its primary, so more replicas do not open it. Move \
+             that role to another node before each drain, or select all pods with maxUnavailable: 1.",
+        );
+    }
+    let change =
+        format!("replace the limit with maxUnavailable: 1 in PodDisruptionBudget {}", safe(&object.metadata.name));
+    let scale = if inventory.workloads[index].autoscaler.is_some() {
         "Raise the autoscaler's minimum"
     } else {
         "Add replicas if the application supports them"
     };
-    if inventory.desired_pods(index) == 1 {
-        return comment(&format!("{scale}. To accept downtime instead, {change}. A drain then stops the only pod."));
-    }
-    comment(&format!("{scale}. To accept possible downtime instead, {change}."))
+    let effect = if inventory.desired_pods(index) == 1 { "stops the only pod" } else { "can cause downtime" };
+    comment(&format!("{scale}, and {change}. With only the second change, a drain {effect}."))
 }

@@ -70,6 +70,13 @@ impl Inventory<'_> {
         }
     }
 
+    /// Returns whether the budget selects only some pods of a workload, such as the primary of a database.
+    pub(crate) fn selects_part_of(&self, budget: BudgetIndex, workload: usize) -> bool {
+        let mut replicas =
+            self.members(workload).iter().filter(|pod| self.is_healthy(**pod) && !self.is_detached(**pod));
+        replicas.any(|pod| !self.budgets.of(*pod).contains(&budget))
+    }
+
     /// Returns whether a change of the budget belongs in its source, and not in a command.
     pub(crate) fn is_budget_managed(&self, budget: BudgetIndex) -> bool {
         self.has_manifests() || self.budget(budget).object.metadata.manager().is_some()
@@ -95,7 +102,7 @@ impl Inventory<'_> {
 
     /// Returns whether the budget's limit is relative to the replica counts of its controllers.
     pub(crate) fn uses_scale(&self, budget: BudgetIndex) -> bool {
-        self.budget(budget).uses_scale()
+        self.budget(budget).object.spec.uses_scale()
     }
 
     /// Returns whether the budget's decisions depend on a replica count that is not in the input.

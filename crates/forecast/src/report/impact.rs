@@ -40,8 +40,10 @@ pub enum Harm {
     ControlPlane,
     /// The workload does not recover.
     Endless,
-    /// An admission webhook that fails closed has no backend.
+    /// An admission webhook that fails closed or modifies pods has no backend.
     Webhook,
+    /// A `LoadBalancer` Service selects the workload, as it does an ingress controller.
+    LoadBalancer,
     /// A quorum is lost, or a Service selects the workload.
     Service,
     #[default]

@@ -240,6 +240,11 @@ impl Run<'_> {
     pub(super) fn explain(&mut self, pod: PodIndex) -> Refusal {
         let Some(updated) = self.unfit_template(pod) else { return self.state.explain(pod) };
         let cause = self.state.explain(updated).message;
-        Refusal { message: format!("with the StatefulSet's newer template, {cause}"), is_certain: false }
+        let source = if self.inventory.pod(pod).is_resized {
+            "the requests from before its in-place resize"
+        } else {
+            "the StatefulSet's newer template"
+        };
+        Refusal { message: format!("with {source}, {cause}"), is_certain: false }
     }
 }

@@ -35,7 +35,7 @@ impl Run<'_> {
                 erases_node && facts.storage == Storage::HostPath && inventory.is_replaced(pod),
             ),
             (FindingReason::MinReadySecondsIgnored, cause == Cause::Evicted && self.ignores_min_ready(pod)),
-            (FindingReason::TemplateChanged, inventory.updated(pod).is_some()),
+            (FindingReason::TemplateChanged, inventory.updated(pod).is_some() && !facts.is_resized),
             (FindingReason::LocalTrafficPolicy, is_serving && inventory.workload_of(pod).local_load_balancer.is_some()),
         ];
         for (reason, _) in uncertain_effects.into_iter().filter(|(_, applies)| *applies) {

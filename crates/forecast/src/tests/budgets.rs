@@ -115,12 +115,11 @@ fn instance_manager_without_a_budget_is_lost_only_for_longhorn() {
 }
 
 #[test]
-fn fix_is_the_opt_in_if_belay_is_installed() {
+fn relaxed_budget_comes_before_the_opt_in() {
     let patch = r#"kubectl -n shop patch pdb web --type=merge -p '{"spec":{"maxUnavailable":1}}'"#;
-    let annotate = "kubectl annotate deployment web -n shop belay.dev/handover=Auto --overwrite";
     let cases = [
         (BelayState::Installed, false, patch),
-        (BelayState::Installed, true, annotate),
+        (BelayState::Installed, true, patch),
         (BelayState::NotInstalled, true, patch),
     ];
     for (belay, can_opt_in, expected) in cases {
@@ -138,6 +137,6 @@ fn opt_in_is_not_suggested_if_the_budget_needs_more_than_the_replacement() {
         let cluster = Cluster::new(2).web(&[1, 2]).budget("web", json!({"minAvailable": min_available}));
         let cluster = cluster.with(|facts| facts.belay = BelayState::Installed);
         let forecast = cluster.with(|facts| facts.workloads[0].opt_in = Some(super::DETACH)).drain(&["n1"]);
-        assert_eq!(forecast.findings[0].fix.contains("belay.dev/handover"), is_suggested, "{min_available}");
+        assert_eq!(forecast.preventable == Some(1), is_suggested, "{min_available}");
     }
 }

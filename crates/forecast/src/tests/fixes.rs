@@ -18,7 +18,7 @@ fn downtime_fix(cluster: Cluster, query: &Query) -> String {
 }
 
 fn adds_replica(fix: &str) -> bool {
-    fix.contains("--replicas=2") || fix.contains("replicas: 2")
+    fix.contains("replicas: 2")
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn outage_fix_spreads_at_least_two_replicas() {
         [(Deployment, &[1][..], "[pod-template-hash]}]}}"), (PARALLEL, &[1, 2], "[controller-revision-hash]}]}}")]
     {
         let fix = downtime_fix(Cluster::new(3).workload(kind, "web", nodes), &outage(OutageScope::Zone));
-        assert_eq!(fix.contains("\nreplicas: 2\n"), nodes.len() == 1, "{fix}");
+        assert_eq!(fix.contains("\n  replicas: 2\n"), nodes.len() == 1, "{fix}");
         assert!(fix.contains(ZONE) && fix.contains(ending), "{fix}");
     }
     // One of the two zones always has the majority of three members.
@@ -87,5 +87,5 @@ fn fix_that_relaxes_the_budget_of_the_only_pod_states_the_downtime() {
         facts.workloads[0].is_recreated = true;
     });
     let fix = cluster.drain(&["n1"]).findings[0].fix.replace("\n# ", " ");
-    assert!(fix.contains("To accept downtime instead") && fix.contains("stops the only pod"), "{fix}");
+    assert!(fix.contains("This accepts downtime") && fix.contains("stops the only pod"), "{fix}");
 }

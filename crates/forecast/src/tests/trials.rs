@@ -17,11 +17,15 @@ fn finding_of<'a>(forecast: &'a Forecast, name: &str) -> &'a Finding {
 fn fix_is_the_smallest_one_that_works() {
     let web = |nodes: &[usize]| can_opt_in(Cluster::new(3).web(nodes));
     let slow = web(&[1]).with(|facts| facts.pods[0].startup_seconds = Some(900));
-    let autoscaled = web(&[1, 1, 2, 3]).with(|facts| facts.workloads[0].min_replicas = Some(2));
+    let kind = belay_objects::RelatedKind::HorizontalPodAutoscaler;
+    let limits =
+        crate::Autoscaler { kind, name: "web".into(), minimum: 2, maximum: 9, is_paused: false, manager: None };
+    let autoscaled = web(&[1, 1, 2, 3]).with(|facts| facts.workloads[0].autoscaler = Some(limits));
     let stale = json!({"kind": "PodDisruptionBudget", "metadata": {"namespace": "shop", "name": "web"}});
     let overlapping = Cluster { pod_overrides: Some(json!({"metadata": {"labels": {"app": "web"}}})), ..web(&[1, 2]) }
         .workload(ReplicaSet, "canary", &[3])
-        .with(|facts| facts.workloads[0].match_labels = vec![("app".into(), "web".into())]);
+        .with(|facts| facts.workloads[0].selector.match_labels = [("app".into(), "web".into())].into());
+    let scaled = ["apps/v1", "Deployment", "name: web", "replicas: 2"];
     let closed = json!({"minAvailable": 2});
     let table: Vec<(_, _, &[&str], _)> = vec![
         (
@@ -36,8 +40,8 @@ fn fix_is_the_smallest_one_that_works() {
         ("two replicas", web(&[1, 2]), &["create pdb"], 1),
         ("loose budget", web(&[1, 2]).max_unavailable(2), &[r#""maxUnavailable":1"#], 1),
         ("closed budget", web(&[1, 2]).budget("web", closed.clone()), &[r#""minAvailable":1"#], 1),
-        ("one replica", web(&[1]), &["handover=Auto"], 1),
-        ("the hold would expire", slow, &["--replicas=2", "create pdb"], 0),
+        ("one replica", web(&[1]), &scaled, 1),
+        ("the hold would expire", slow, &scaled, 0),
         ("no other node", can_opt_in(Cluster::new(3).pinned(Deployment, "web", 2)), &[], 0),
         ("Job", Cluster::new(2).workload(Job, "web", &[1]), &["wait --for"], 0),
         ("budget of running work", Cluster::new(2).workload(Pod, "web", &[1, 2]).budget("web", closed.clone()), &[], 0),
@@ -80,7 +84,10 @@ fn fix_that_harms_another_workload_fails_alone() {
         .with_spec(Deployment, "tiny", &[1, 1], &json!({"containers": [{"name": "main"}]}));
     let forecast = cluster.drain(&["n1"]);
     let web = finding_of(&forecast, "/web");
-    assert!(!web.fix_verified && web.fix.contains("StatefulSet/shop/db gets NoNodeForReplacement"), "{web:?}");
+    assert!(
+        !web.fix_verified && web.fix.replace("\n# ", " ").contains("StatefulSet/shop/db gets NoNodeForReplacement"),
+        "{web:?}"
+    );
     assert!(finding_of(&forecast, "/tiny").fix_verified);
 }
 
@@ -92,7 +99,7 @@ fn no_handover_starts_if_the_client_checks_the_budget_first() {
         let found = reasons(&held.drain_with(client(flag), &["n1"]));
         assert_eq!(found, Vec::from_iter(is_blocked.then_some((BudgetAllowsNone, true))), "{flag}");
         let fix = can_opt_in(closed).drain_with(client(flag), &["n1"]).findings.remove(0).fix;
-        assert!(fix.contains(if is_blocked { "--replicas=2" } else { "handover=Auto" }), "{flag}: {fix}");
+        assert!(fix.contains("replicas: 2") && fix.contains("handover=Auto") != is_blocked, "{flag}: {fix}");
     }
 }
 

@@ -77,7 +77,8 @@ impl Claims {
         // The claims from `volumeClaimTemplates` end with the pod's name.
         let is_shared = |name: &&String| !workload.is_stateful_set() || !name.ends_with(pod.metadata.name.as_str());
         self.shared.entry(position).or_insert_with(|| names.iter().filter(is_shared).cloned().collect());
-        let has_host_path = pod.spec.volumes.iter().any(|volume| volume.host_path.is_some());
+        let has_host_path =
+            pod.spec.volumes.iter().any(|volume| volume.host_path.as_ref().is_some_and(|path| !path.is_system));
         if has_host_path || !names.is_empty() {
             self.users.push(User { pod: index, claims: names, has_host_path });
         }

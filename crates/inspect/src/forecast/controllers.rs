@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
+use belay_cluster::project::autoscaler::from_scaled_object;
 use belay_core::annotations::ACCEPT_FINDINGS;
 use belay_core::managers::Manager;
-use belay_forecast::WorkloadKind;
-use belay_objects::{RelatedKind, ReplicaSetOwners, Workload, WorkloadRef};
+use belay_forecast::{Autoscaler, WorkloadKind};
+use belay_objects::{LabelSelector, RelatedKind, ReplicaSetOwners, Scaler, Workload, WorkloadRef};
 use belay_snapshot::Related;
 
 /// Identifies a controller. For a pod without a controller, the kind is empty.
@@ -48,7 +49,10 @@ pub(super) struct Spec {
     is_parallel: bool,
     /// The strategy is `Recreate`.
     pub(super) is_recreated: bool,
-    pub(super) match_labels: Vec<(String, String)>,
+    pub(super) selector: LabelSelector,
+    pub(super) autoscaler: Option<Autoscaler>,
+    /// The status reports an available pod.
+    pub(super) is_available: bool,
     pub(super) manager: Option<Manager>,
     /// The value of the annotation `belay.dev/accept-findings`.
     pub(super) accepted: Option<String>,
@@ -59,13 +63,15 @@ pub(super) struct Spec {
 impl Spec {
     fn new(kind: RelatedKind, workload: Workload) -> Self {
         let replicas = workload.replicas();
-        let Workload { metadata, spec, .. } = workload;
+        let Workload { metadata, spec, status, .. } = workload;
         let is_awaited = matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout | RelatedKind::StatefulSet);
         Self {
             replicas,
             min_ready_seconds: spec.min_ready_seconds.filter(|_| is_awaited).unwrap_or(0),
             is_parallel: spec.pod_management_policy == "Parallel",
-            match_labels: spec.selector.match_labels.iter().map(|(key, value)| (key.clone(), value.clone())).collect(),
+            selector: spec.selector,
+            autoscaler: None,
+            is_available: status.available_replicas > 0,
             is_recreated: kind == RelatedKind::Deployment && spec.strategy.type_ == "Recreate",
             manager: metadata.manager(),
             accepted: metadata.annotation(ACCEPT_FINDINGS).map(str::to_owned),
@@ -98,6 +104,30 @@ impl Controllers {
                 }
             }
         }
+        // A ScaledObject comes last, and replaces the HorizontalPodAutoscaler that it owns.
+        for kind in [RelatedKind::HorizontalPodAutoscaler, RelatedKind::ScaledObject] {
+            related.scalers(kind).for_each(|scaler| all.add_autoscaler(kind, scaler));
+        }
         all
+    }
+
+    fn add_autoscaler(&mut self, kind: RelatedKind, scaler: Scaler) {
+        let is_paused =
+            kind == RelatedKind::ScaledObject && from_scaled_object(&scaler).view.is_some_and(|view| view.paused);
+        let Scaler { metadata, spec } = scaler;
+        let target = &spec.scale_target_ref;
+        let target_kind = RelatedKind::ALL.into_iter().find(|one| one.name() == target.kind());
+        let key = target_kind.map(|one| Key::new(&metadata.namespace, WorkloadRef::new(one, &target.name)));
+        if let Some(workload) = key.and_then(|key| self.specs.get_mut(&key)) {
+            let (minimum, maximum) = spec.range().into_inner();
+            workload.autoscaler = Some(Autoscaler {
+                kind,
+                minimum,
+                maximum,
+                is_paused,
+                manager: metadata.manager(),
+                name: metadata.name,
+            });
+        }
     }
 }

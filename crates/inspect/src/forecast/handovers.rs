@@ -153,14 +153,8 @@ impl Handovers {
         }
     }
 
-    /// Sets [`PodFacts::handover`], [`Workload::min_replicas`] and [`Workload::opt_in`].
+    /// Sets [`PodFacts::handover`] and [`Workload::opt_in`].
     pub(super) fn decide(&self, installation: &Installation, claims: &Claims, now: Timestamp, facts: &mut Facts) {
-        for workload in &mut facts.workloads {
-            let key = key_of(workload).unwrap_or_else(|| Key::new(&workload.namespace, &workload.name));
-            let views =
-                self.autoscalers.get(&key).into_iter().flatten().filter_map(|autoscaler| autoscaler.view.as_ref());
-            workload.min_replicas = views.map(|view| view.minimum.unwrap_or(1).max(1).unsigned_abs()).max();
-        }
         if !installation.settings.hold_enabled {
             return;
         }

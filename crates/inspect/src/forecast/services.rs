@@ -9,6 +9,7 @@ use belay_snapshot::Related;
 pub(super) struct Service {
     selector: BTreeMap<String, String>,
     pub(super) name: ServiceRef,
+    pub(super) is_load_balancer: bool,
     /// The type is `LoadBalancer`, and a node forwards its traffic only to the pods on that node.
     pub(super) is_local_load_balancer: bool,
 }
@@ -22,11 +23,16 @@ impl Services {
         for belay_objects::Service { metadata, spec } in related.services() {
             let name = ServiceRef { namespace: metadata.namespace, name: metadata.name };
             let is_local_load_balancer = spec.is_local_load_balancer();
-            let selector = spec.selector;
+            let (selector, is_load_balancer) = (spec.selector, spec.type_ == "LoadBalancer");
             // Many selectors can share a label, so the least used one keeps the lists short.
             let labels = selector.iter().map(|(key, value)| [name.namespace.clone(), key.clone(), value.clone()]);
             let Some(rarest) = labels.min_by_key(|label| services.get(label).map_or(0, Vec::len)) else { continue };
-            services.entry(rarest).or_default().push(Service { selector, name, is_local_load_balancer });
+            services.entry(rarest).or_default().push(Service {
+                selector,
+                name,
+                is_load_balancer,
+                is_local_load_balancer,
+            });
         }
         Self(services)
     }

@@ -34,7 +34,7 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
         if installation.state == BelayState::NotInstalled
             && !related.has_read(RelatedKind::ValidatingWebhookConfiguration)
         {
-            warnings.push(partial(format!(
+            warnings.push(Warning::new(WarningReason::AssumedSetting, format!(
                 "The input has no ValidatingWebhookConfigurations, so Belay is treated as not installed.{CONFIG_HINT}"
             )));
         }
@@ -81,7 +81,9 @@ pub(super) fn inferred_replicas(workloads: &[Workload]) -> Option<Warning> {
 /// Returns the warning about controllers without pods, such as those of a manifest.
 pub(super) fn missing_pods(controllers: Vec<String>) -> Option<Warning> {
     let first = controllers.first()?;
-    let message = format!("Some workloads, such as {first}, have no pods in the input, so the forecast omits them.");
+    let message = format!(
+        "Some workloads, such as {first}, have no pods in the input, so the forecast omits them. Export the pods with -A."
+    );
     Some(partial(message).with_objects(controllers))
 }
 

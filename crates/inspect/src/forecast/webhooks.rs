@@ -25,6 +25,8 @@ struct Entry {
     service: ServiceRef,
     fails_closed: bool,
     admits_pods: bool,
+    /// It modifies new pods, and fails open.
+    is_injector: bool,
     /// A rule matches evictions, by name or with a wildcard.
     receives_evictions: bool,
     names_evictions: bool,
@@ -46,7 +48,9 @@ impl Webhooks {
     pub(super) fn new(related: &Related) -> Self {
         let mut entries = Vec::new();
         for kind in [RelatedKind::ValidatingWebhookConfiguration, RelatedKind::MutatingWebhookConfiguration] {
-            entries.extend(related.webhook_configurations(kind).flat_map(|one| one.webhooks).map(entry));
+            entries.extend(
+                related.webhook_configurations(kind).flat_map(|one| one.webhooks).map(|webhook| entry(kind, webhook)),
+            );
         }
         let backends = entries.iter().map(|entry| (entry.service.clone(), Vec::new())).collect();
         Self { entries, namespaces: HashMap::new(), backends, selected_by: Vec::new() }
@@ -85,9 +89,12 @@ impl Webhooks {
                 names_evictions: entry.names_evictions,
             })
             .collect();
-        for (entry, webhook) in self.entries.iter().zip(&facts.webhooks).filter(|(entry, _)| entry.fails_closed) {
+        for (entry, webhook) in
+            self.entries.iter().zip(&facts.webhooks).filter(|(entry, _)| entry.fails_closed || entry.is_injector)
+        {
             for backend in &webhook.backends {
-                let names = &mut facts.workloads[*backend].fail_closed_webhooks;
+                let backend = &mut facts.workloads[*backend];
+                let names = if entry.fails_closed { &mut backend.fail_closed_webhooks } else { &mut backend.injectors };
                 if let Err(position) = names.binary_search(&entry.name) {
                     names.insert(position, entry.name.clone());
                 }
@@ -123,11 +130,15 @@ impl Webhooks {
     }
 }
 
-fn entry(webhook: belay_objects::Webhook) -> Entry {
+fn entry(kind: RelatedKind, webhook: belay_objects::Webhook) -> Entry {
     let compile = |source: Option<&LabelSelector>| source.and_then(selector).unwrap_or_default();
     Entry {
         fails_closed: webhook.fails_closed(),
         admits_pods: webhook.fails_closed() && webhook.admits_pods(),
+        is_injector: kind == RelatedKind::MutatingWebhookConfiguration
+            && !webhook.fails_closed()
+            && webhook.admits_pods()
+            && !webhook.name.ends_with(BELAY_DOMAIN),
         names_evictions: webhook.names_evictions(),
         receives_evictions: webhook.receives_evictions() && !webhook.name.ends_with(BELAY_DOMAIN),
         namespaces: compile(webhook.namespace_selector.as_ref()),

@@ -117,7 +117,9 @@ impl Workloads {
             services: services.iter().map(|service| service.name.name.clone()).collect(),
             local_load_balancer: services.iter().find(|it| it.is_local_load_balancer).map(|it| it.name.name.clone()),
             is_cluster_dns: DNS_LABELS.iter().any(|(label, value)| first_pod.label(label) == Some(value)),
-            match_labels: spec.map(|spec| spec.match_labels.clone()).unwrap_or_default(),
+            selector: spec.map(|spec| spec.selector.clone()).unwrap_or_default(),
+            autoscaler: spec.and_then(|spec| spec.autoscaler.clone()),
+            has_load_balancer: services.iter().any(|service| service.is_load_balancer),
             is_recreated: spec.is_some_and(|spec| spec.is_recreated),
             ..Workload::default()
         };
@@ -177,6 +179,13 @@ impl Workloads {
         let mut names: Vec<String> = missing.map(|(key, _)| format!("{}/{}", key.namespace, key.name)).collect();
         names.sort_unstable();
         names
+    }
+
+    /// Returns whether one of [those controllers](Self::without_pods) reports that a pod is available.
+    pub(super) fn lacks_available_pods(&self) -> bool {
+        self.specs
+            .iter()
+            .any(|(key, spec)| spec.replicas != 0 && spec.is_available && !self.positions.contains_key(key))
     }
 
     /// Returns the workloads in the order of their positions.

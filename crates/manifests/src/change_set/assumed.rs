@@ -26,6 +26,9 @@ const STORAGE_CLASS: &str = "assumed";
 /// A third of the 5,000 nodes that Kubernetes supports.
 const MAX_NODES_PER_ZONE: u64 = 1667;
 
+/// The time to simulate a drain grows quadratically with one workload's pods on the node.
+const REPLICAS_PER_NODE: u64 = 20;
+
 const ASSUMPTION: &str = "--assume-cluster uses three zones that satisfy every selector, toleration, class and claim. \
     Capacity was not checked. Pass a snapshot to --from to check your cluster.";
 
@@ -33,6 +36,8 @@ const ASSUMPTION: &str = "--assume-cluster uses three zones that satisfy every s
 #[derive(Default)]
 struct Needs {
     topology_keys: BTreeSet<String>,
+    /// The largest number of pods of one workload.
+    replicas: u64,
     /// The largest number of pods of one workload that each need a node.
     separate_pods: u64,
     /// The number of pods with host ports, which can also exclude the pods of other workloads.
@@ -139,6 +144,7 @@ impl Needs {
 
     fn add_pods(&mut self, namespace: &str, spec: &mut PodSpec, count: u64) {
         relax_pod(spec);
+        self.replicas = self.replicas.max(count);
         let apart = spec.affinity.pod_anti_affinity.required.iter().map(|term| &term.topology_key);
         let keys: Vec<&String> =
             apart.chain(spec.topology_spread_constraints.iter().map(|one| &one.topology_key)).collect();
@@ -158,7 +164,8 @@ impl Needs {
     /// Returns enough nodes for pods that exclude each other, and a spare one for a pod whose volume is in the zone.
     fn nodes_per_zone(&self) -> u64 {
         let separate = self.separate_pods.div_ceil(3) * self.excluding_workloads.clamp(1, 8);
-        ((separate + self.host_port_pods.div_ceil(3)).max(1) + 1).min(MAX_NODES_PER_ZONE)
+        let for_replicas = (self.replicas / (3 * REPLICAS_PER_NODE)).max(1);
+        ((separate + self.host_port_pods.div_ceil(3)).max(for_replicas) + 1).min(MAX_NODES_PER_ZONE)
     }
 
     fn into_objects(self, nodes_per_zone: u64) -> Vec<Object> {
@@ -201,6 +208,10 @@ fn relax_pod(spec: &mut PodSpec) {
     spec.affinity = Affinity { pod_anti_affinity, ..Affinity::default() };
     for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
         container.resources = <_>::default();
+    }
+    // The scheduler prefers the least requested node, so pods without any request would pile up on a few.
+    if let Some(first) = spec.containers.first_mut() {
+        first.resources.requests = crate::workload::resources(1, 4);
     }
 }
 

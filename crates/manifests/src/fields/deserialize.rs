@@ -1,6 +1,7 @@
 //! Deserializes a part of a parsed manifest, and reports the path of an invalid value.
 
 use belay_core::wording::without_value;
+use belay_snapshot::parsing::whole_float;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, Unexpected, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
@@ -65,7 +66,7 @@ impl<'de> IntoDeserializer<'de, Error> for Lenient<'de> {
 macro_rules! integers {
     ($($method:ident)*) => {
         $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            match self.0.as_str().and_then(|text| text.parse::<i64>().ok()) {
+            match self.0.as_str().and_then(|text| text.parse::<i64>().ok()).or_else(|| whole_float(self.0)) {
                 Some(number) => visitor.visit_i64(number),
                 None => self.deserialize_any(visitor),
             }

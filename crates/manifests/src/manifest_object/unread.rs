@@ -23,7 +23,10 @@ pub(crate) fn unread_kind(group: &str, kind: &str) -> Omission {
             _,
         ) => Omission::Irrelevant,
         ("kustomize.config.k8s.io", _) | ("", "Kustomization") => Omission::File(UnreadFile::Kustomization),
-        ("helm.toolkit.fluxcd.io" | "helm.fluxcd.io", "HelmRelease") => Omission::HelmRelease,
+        ("helm.toolkit.fluxcd.io" | "helm.fluxcd.io", "HelmRelease")
+        | ("helm.cattle.io", "HelmChart" | "HelmChartConfig") => Omission::HelmRelease,
+        ("template.openshift.io" | "", "Template") => Omission::File(UnreadFile::Template),
+        _ if kind.starts_with("ENC[") => Omission::Encrypted,
         ("kustomize.toolkit.fluxcd.io", "Kustomization") => Omission::FluxKustomization,
         ("argoproj.io", "Application" | "ApplicationSet") => Omission::Application,
         (_, "DaemonSet" | "Deployment" | "HorizontalPodAutoscaler" | "PodDisruptionBudget" | "StatefulSet")

@@ -105,6 +105,7 @@ pub(super) fn pooler(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     if template.spec.containers.iter().all(|existing| existing.name != MAIN) {
         template.spec.containers.push(container(MAIN, ContainerResources::default()));
     }
+    template.assume_security_contexts();
     template.labels.insert(CNPG_CLUSTER.to_owned(), scope.spec.get("cluster.name").text()?);
     Ok(template)
 }

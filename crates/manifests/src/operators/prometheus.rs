@@ -63,6 +63,7 @@ fn pod(
         template.spec.containers.push(container("thanos-sidecar", read_resources("thanos.resources")?));
     }
     template.merge(Template::read_spec_fields(spec, POD_FIELDS)?);
+    template.assume_security_contexts();
     template.add_metadata(&spec.get("podMetadata"))?;
     add_spread_constraints(&mut template, spec)?;
     add_storage(&mut template, &spec.get("storage"), volume_name)?;

@@ -7,12 +7,18 @@ use super::related::{id_of, subjects};
 use crate::manifest_object::{Manifest, ManifestId};
 use crate::replicas::workloads;
 
+const PRUNED: &str = "the budget is assumed to be deleted. kubectl apply and Argo CD do that only with pruning, and Helm \
+    not with helm.sh/resource-policy: keep. If two budgets select a pod, its eviction fails";
+
 impl Merger {
     pub(super) fn delete(&mut self, manifest: &Manifest) {
         let id = &manifest.id;
         let mut affected = self.related.objects.get(id).map(|object| subjects(id, object)).unwrap_or_default();
         if let Some(object) = self.existing.remove(id) {
             affected.extend(self.protected_by(&object));
+            if let Object::PodDisruptionBudget(_) = object {
+                self.assume(id, PRUNED);
+            }
             self.removed.push(object);
         }
         self.change(id).subjects.extend(affected);
@@ -33,13 +39,11 @@ impl Merger {
         }
     }
 
-    /// Returns the workloads that match a budget's `matchLabels`. This only locates the source of a finding.
+    /// Returns the workloads that a budget selects. This only locates the source of a finding.
     fn protected_by(&self, object: &Object) -> Vec<String> {
         let Object::PodDisruptionBudget(budget) = object else { return Vec::new() };
         let is_selected = |pod: &Pod| {
-            let mut labels = budget.spec.selector.iter().flat_map(|selector| &selector.match_labels);
-            pod.metadata.namespace == budget.metadata.namespace
-                && labels.all(|(key, value)| pod.metadata.label(key) == Some(value))
+            pod.metadata.namespace == budget.metadata.namespace && budget.spec.selects(&pod.metadata.labels)
         };
         self.pods.iter().filter(|(_, pods)| pods.first().is_some_and(is_selected)).map(|(id, _)| id.path()).collect()
     }

@@ -47,8 +47,13 @@ impl Editor {
             match (new.iter_mut().find(|one| one.name == edited.name), old.iter().find(|one| one.name == edited.name)) {
                 (None, None) => new.push(edited.clone()),
                 (Some(new), Some(old)) => {
-                    // Requests default to limits, so the amounts cannot be merged separately.
-                    self.value(&mut new.resources, &old.resources, &edited.resources);
+                    if self == Self::Client {
+                        self.map(&mut new.resources.requests, &old.resources.requests, &edited.resources.requests);
+                        self.map(&mut new.resources.limits, &old.resources.limits, &edited.resources.limits);
+                    } else {
+                        // A pod's requests default to its limits, so its amounts cannot be merged separately.
+                        self.value(&mut new.resources, &old.resources, &edited.resources);
+                    }
                     self.value(&mut new.lifecycle, &old.lifecycle, &edited.lifecycle);
                     self.value(&mut new.security_context, &old.security_context, &edited.security_context);
                 }
@@ -77,11 +82,11 @@ impl Editor {
         }
     }
 
-    pub(super) fn map(
+    pub(super) fn map<T: Clone + PartialEq>(
         self,
-        new: &mut BTreeMap<String, String>,
-        old: &BTreeMap<String, String>,
-        edited: &BTreeMap<String, String>,
+        new: &mut BTreeMap<String, T>,
+        old: &BTreeMap<String, T>,
+        edited: &BTreeMap<String, T>,
     ) {
         for (key, value) in edited {
             if self.keeps_edit(&new.get(key), &old.get(key)) {

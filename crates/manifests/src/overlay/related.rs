@@ -128,6 +128,14 @@ impl RelatedObjects {
         if let RelatedObject::Workload(object) = self.objects.get(workload)? { Some(&object.spec) } else { None }
     }
 
+    /// Returns whether the manifest changes a selector that is immutable. A snapshot can lack the selector.
+    pub(super) fn has_other_selector(&self, manifest: &Manifest) -> bool {
+        let (Some(old), Some(Ok(RelatedObject::Workload(new)))) = (self.spec(&manifest.id), &manifest.related) else {
+            return false;
+        };
+        manifest.id.group == "apps" && old.selector != <_>::default() && old.selector != new.spec.selector
+    }
+
     /// Returns the bounds by workload. A ScaledObject sorts after the HorizontalPodAutoscaler that it owns, and replaces it.
     pub(super) fn autoscalers(&self) -> BTreeMap<ManifestId, Bounds> {
         let bounds = self.objects.iter().filter_map(|(id, object)| {
@@ -202,6 +210,10 @@ impl Merger {
         let affected: Vec<String> = old.iter().chain([&new]).flat_map(|object| subjects(id, object)).collect();
         let mut applied = self.base.get(id).map(|base| base.fields.clone()).unwrap_or_default();
         if let Some(RelatedObject::Workload(old)) = &old {
+            // Server-side apply does not remove a field that another manager, such as an autoscaler, has taken over.
+            if old.applied.is_server_side {
+                applied.spec.remove(&SpecField::Replicas);
+            }
             applied.union_with(old.applied.clone());
         }
 

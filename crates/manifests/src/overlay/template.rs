@@ -83,6 +83,8 @@ fn normalized(pod: &Pod) -> (Meta, PodSpec) {
     };
     spec.tolerations.retain(|toleration| !ADDED_TOLERATIONS.contains(&&*toleration.key));
     spec.volumes.retain(|volume| *volume != Volume { name: volume.name.clone(), ..Volume::default() });
+    // An older snapshot does not classify the path.
+    spec.volumes.iter_mut().flat_map(|volume| &mut volume.host_path).for_each(|path| path.is_system = false);
     spec.volumes.sort_by(|a, b| a.name.cmp(&b.name));
     for list in [&mut spec.containers, &mut spec.init_containers] {
         list.sort_by(|a, b| a.name.cmp(&b.name));

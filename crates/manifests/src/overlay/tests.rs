@@ -27,7 +27,9 @@ fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Clust
     let dir = TempDir::new();
     let dump = Source::from(dir.write("cluster.json", &json!([pods, &[deployment]].concat()).to_string()));
     let mut cluster = Cluster::read_with_related(&[dump], &Progress::default()).unwrap();
-    let manifests = Manifests::read_for(Purpose::Forecast, &[Source::from(dir.write("web.yaml", &manifest))]).unwrap();
+    let manifests =
+        Manifests::read_for(Purpose::Forecast, &[Source::from(dir.write("web.yaml", &manifest))], &mut <_>::default())
+            .unwrap();
     Ok((ChangeSet::new(manifests, None, "shop", &[])?.apply_to(&mut cluster).unwrap(), cluster))
 }
 

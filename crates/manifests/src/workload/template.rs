@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use belay_objects::{
     Affinity, Annotations, Container, ContainerResources, EphemeralVolume, PersistentVolumeClaim,
-    PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Quantity, Resources, Volume,
+    PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Quantity, Resources, SecurityContext, Volume,
 };
 use k8s_openapi::api::core::v1 as api;
 use serde::Deserialize;
@@ -24,6 +24,8 @@ pub(crate) struct Template {
     pub(crate) claim_templates: Vec<PersistentVolumeClaim>,
     /// The PersistentVolumeClaims that an operator creates once for all pods.
     pub(crate) shared_claims: Vec<PersistentVolumeClaim>,
+    /// `serviceAccountName`, or empty.
+    pub(crate) service_account: String,
     /// Whether the pods belong to a PodGroup.
     pub(crate) has_pod_group: bool,
     /// A setting that changes the pods or their placement in a way that Belay does not simulate.
@@ -91,11 +93,22 @@ impl Template {
             }
         }
         let has_pod_group = field.key("schedulingGroup").key("podGroupName").is_set();
-        Ok(Self { spec, ephemeral, has_pod_group, ..Self::default() })
+        let service_account = field.key("serviceAccountName").text()?;
+        Ok(Self { spec, ephemeral, service_account, has_pod_group, ..Self::default() })
     }
 
     pub(crate) fn has_containers(&self) -> bool {
         !self.spec.containers.is_empty()
+    }
+
+    /// Gives the pod and its containers the security contexts that they lack, for an operator that sets its own.
+    pub(crate) fn assume_security_contexts(&mut self) {
+        let PodSpec { containers, init_containers, security_context, .. } = &mut self.spec;
+        for context in
+            containers.iter_mut().chain(init_containers).map(|one| &mut one.security_context).chain([security_context])
+        {
+            context.get_or_insert_with(|| Box::new(SecurityContext::restricted()));
+        }
     }
 
     /// Applies the fields that are set in `other`. Supports the fields that custom kinds have outside a pod template.
@@ -173,8 +186,14 @@ pub(crate) fn claim(name: String, spec: PersistentVolumeClaimSpec) -> Persistent
     claim
 }
 
+/// Returns a container that an operator adds. Its security context is unknown, so it must not cause a rejection.
 pub(crate) fn container(name: &str, resources: ContainerResources) -> Container {
-    Container { name: name.to_owned(), resources, ..Container::default() }
+    Container {
+        name: name.to_owned(),
+        resources,
+        security_context: Some(Box::new(SecurityContext::restricted())),
+        ..Container::default()
+    }
 }
 
 /// Returns an amount of CPU and memory.

@@ -40,7 +40,8 @@ fn only_known_flags_of_autoscalers_are_retained() {
         container.as_object_mut().unwrap().entry("name").or_insert("main".into());
         let container: Container = serde_json::from_value(container).unwrap();
         assert_eq!(format!("{} {}", container.image, container.args.join(" ")).trim(), expected);
-        let serialized = serde_json::to_value(&container).unwrap();
-        assert_eq!(serde_json::from_value::<Container>(serialized).unwrap(), container);
+        let restored: Container = serde_json::from_value(serde_json::to_value(&container).unwrap()).unwrap();
+        // The digests are never serialized.
+        assert_eq!(Container { services: container.services.clone(), ..restored }, container);
     }
 }

@@ -1,10 +1,10 @@
-//! Reads a container, and retains only the flags of autoscalers from its command line.
+//! Reads a container, and reduces its command line to the flags of autoscalers and to references to Services.
 
 use serde::Deserialize;
 
 use super::{Container, ContainerResources, Lifecycle, Port, Present, RestartRule, SecurityContext};
-use crate::autoscaler_flags::{CommandLine, EnvFlag};
-use crate::or_default;
+use crate::autoscaler_flags::{CommandLine, EnvVar};
+use crate::{or_default, service_references};
 
 /// A container as it appears in the input.
 #[derive(Deserialize)]
@@ -26,7 +26,7 @@ pub(super) struct FullContainer {
     #[serde(default, deserialize_with = "or_default")]
     args: Vec<Option<String>>,
     #[serde(default, deserialize_with = "or_default")]
-    env: Vec<Option<EnvFlag>>,
+    env: Vec<Option<EnvVar>>,
     #[serde(default, deserialize_with = "or_default")]
     lifecycle: Lifecycle,
     #[serde(default)]
@@ -45,6 +45,10 @@ impl From<FullContainer> for Container {
             env: &full.env,
         };
         let (image, args) = command_line.autoscaler().unwrap_or_default();
+        let services = service_references::find(
+            full.env.iter().flatten().filter_map(EnvVar::literal),
+            full.command.iter().chain(&full.args).flatten().map(String::as_str),
+        );
         let FullContainer {
             name,
             resources,
@@ -64,6 +68,7 @@ impl From<FullContainer> for Container {
             restart_policy_rules,
             image,
             args,
+            services,
             lifecycle,
             readiness_probe,
             security_context,

@@ -46,6 +46,19 @@ pub struct SecurityContext {
     capabilities: Capabilities,
 }
 
+impl SecurityContext {
+    /// Returns a container's context that every level accepts.
+    pub fn restricted() -> Self {
+        Self {
+            allow_privilege_escalation: Some(false),
+            run_as_non_root: Some(true),
+            seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".to_owned() }),
+            capabilities: Capabilities { add: Vec::new(), drop: vec!["ALL".to_owned()] },
+            ..Self::default()
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct SeccompProfile {
     #[serde(default, rename = "type", deserialize_with = "or_default")]

@@ -59,6 +59,7 @@ pub(crate) struct FullMeta {
     applied_annotations: BTreeSet<String>,
     applied_labels: BTreeSet<String>,
     applied_fields: BTreeSet<SpecField>,
+    applied_server_side: bool,
 }
 
 #[derive(Default)]
@@ -79,16 +80,23 @@ struct ManagedFields {
 }
 
 impl ManagedFields {
-    fn is_from_manifest(&self) -> bool {
+    fn is_server_side(&self) -> bool {
         self.operation.as_deref() == Some("Apply")
-            || self.manager.as_deref().is_some_and(|name| APPLIERS.contains(&name))
+    }
+
+    fn is_from_manifest(&self) -> bool {
+        self.is_server_side() || self.manager.as_deref().is_some_and(|name| APPLIERS.contains(&name))
     }
 }
 
 impl FullMeta {
     /// Returns the fields that came from a manifest. Of the annotations, it has only the [`SETTINGS`].
     pub(crate) fn take_applied(&mut self) -> AppliedFields {
+        let appliers = || self.managed_fields.iter().filter(|entry| entry.is_from_manifest());
+        let is_server_side = appliers().any(|entry| entry.fields.spec.contains(&SpecField::Template))
+            && appliers().all(ManagedFields::is_server_side);
         let mut applied = AppliedFields {
+            is_server_side: is_server_side || self.applied_server_side,
             annotations: take(&mut self.applied_annotations),
             labels: take(&mut self.applied_labels),
             spec: take(&mut self.applied_fields),

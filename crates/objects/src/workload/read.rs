@@ -123,7 +123,9 @@ impl Workload {
             status.current_revision != status.update_revision || status.updated_replicas < status.replicas;
         let is_updating = !status.update_revision.is_empty() && has_other_pods;
         self.generation = None;
-        if kind != RelatedKind::StatefulSet {
+        if kind == RelatedKind::StatefulSet {
+            self.status.available_replicas = status.available_replicas;
+        } else {
             spec.selector = <_>::default();
         }
         if kind == RelatedKind::ReplicaSet {

@@ -30,6 +30,12 @@ pub(super) fn of_candidate(
     let pool = context.cluster.pool_name(candidate.pool);
     let is_auto_mode = context.cluster.pools[candidate.pool].object.as_ref().is_some_and(|one| one.is_eks_auto_mode());
     let fix = match (refusal, obstacle.reason) {
+        (_, Reason::NotCheaper | Reason::SeveralNewNodes) if simulator.is_kept_by_preferences(candidate.node) => {
+            let setting = if is_auto_mode { "" } else { ", or set Karpenter's PREFERENCE_POLICY to Ignore" };
+            Some(format!(
+                "Remove the pods' preferred affinity, anti-affinity or ScheduleAnyway topologySpreadConstraints{setting}"
+            ))
+        }
         (Refusal::Price(NoReplacement::SpotToSpot), _) if !is_auto_mode => {
             would_help(simulator, candidate.node, Assumption::SpotToSpotIsEnabled).then(|| {
                 let advice = context.cluster.options.setting_style.advice(Setting::SpotToSpot);

@@ -396,3 +396,15 @@ proptest! {
         prop_assert_eq!((target.nodes.after, target.cost_per_hour.after), (type_of.len(), HourlyPrice::new(cost(&type_of))));
     }
 }
+
+#[test]
+fn preference_is_a_blocker_only_if_the_pods_fit_without_it() {
+    let spread = json!({"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {}});
+    let prefers = json!({"spec": {"topologySpreadConstraints": [spread]}});
+    for (cpu, expected) in [("1", true), ("3", false)] {
+        let scene =
+            pool(&json!({}), 2, cpu).offer("m4", 4, 0.1, &["a"]).change("web-1", &prefers).change("web-2", &prefers);
+        let blockers = run(&scene).blockers;
+        assert_eq!(blockers.iter().any(|blocker| blocker.fix.contains("PREFERENCE_POLICY")), expected, "{blockers:?}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Groups the findings of a forecast into sections and entries.
 
-use belay_core::wording::plural;
+use belay_core::wording::{MAX_SHOWN, list_at_most, plural};
 use belay_forecast::{Finding, FindingReason, Fold, Forecast, Harm, Severity, duration};
 
 use crate::words::{abbreviated_list, counted, grouped};
@@ -11,8 +11,8 @@ const MAX_LISTED: usize = 18;
 /// The number of lines for the findings of the summary. Their messages and fixes get those that the titles leave.
 const MAX_LINES: usize = 44;
 
-/// The number of lines that a message and a fix usually take.
-const EXPLANATION_LINES: usize = 8;
+/// The number of lines that a message and the heading of its fix usually take.
+const MESSAGE_LINES: usize = 4;
 
 /// How many findings get their own entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,18 +37,21 @@ pub(crate) struct Entry<'a> {
     pub(crate) title: String,
     /// Empty if the entry consists only of its title.
     pub(crate) message: String,
+    /// The sentence that lists the dependents. Even an entry without a message has it.
+    pub(crate) dependents: Option<String>,
     /// The lines of the fix.
     pub(crate) fix: Vec<&'a str>,
     /// `None` for a finding that the manifests remove.
     pub(crate) finding: Option<&'a Finding>,
 }
 
-impl Entry<'_> {
-    /// Returns the ID of the finding in an HTML page.
-    pub(crate) fn anchor(&self) -> Option<String> {
-        let name = self.finding.map(|finding| format!("{:?}-{}", finding.reason, finding.workload))?;
-        Some(name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter), "_"))
-    }
+/// Where an entry lists the nodes of its finding.
+#[derive(Clone, Copy)]
+enum Nodes {
+    InTitle,
+    InMessage,
+    /// The nodes do not exist.
+    Omitted,
 }
 
 /// What the findings of one entry in the summary have in common.
@@ -68,9 +71,10 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
     let section = |(severity, findings): (Severity, Vec<_>)| {
         let entries = match detail {
             Detail::CollapsedWarnings if severity == Severity::Warning => collapse(severity, findings, &mut listed),
-            Detail::Full | Detail::CollapsedWarnings => {
-                findings.into_iter().map(|finding| single(finding, true)).collect()
-            }
+            Detail::Full | Detail::CollapsedWarnings => findings
+                .into_iter()
+                .map(|finding| single(finding, if forecast.input.is_assumed { Nodes::Omitted } else { Nodes::InTitle }))
+                .collect(),
             Detail::Collapsed => collapse(severity, findings, &mut listed),
         };
         Section { title: title(severity), entries }
@@ -79,10 +83,13 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
         grouped(forecast.open_findings(), |finding| finding.severity).into_iter().map(section).collect();
     if detail == Detail::Collapsed {
         let titles: usize = sections.iter().map(|section| 2 + section.entries.len()).sum();
-        let explained = (MAX_LINES.saturating_sub(titles) / EXPLANATION_LINES).max(2);
-        for entry in sections.iter_mut().flat_map(|section| &mut section.entries).skip(explained) {
-            entry.message.clear();
-            entry.fix.clear();
+        let mut lines = titles;
+        for (position, entry) in sections.iter_mut().flat_map(|section| &mut section.entries).enumerate() {
+            lines += MESSAGE_LINES + entry.fix.len().max(MESSAGE_LINES);
+            if lines > MAX_LINES && position >= 2 {
+                entry.message.clear();
+                entry.fix.clear();
+            }
         }
     }
     let entries: Vec<_> = forecast
@@ -129,7 +136,7 @@ fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usi
             Group::Folded(_) => {
                 titled(format!("Short restarts of {count} without a Service, such as {}", name(first)), Some(first))
             }
-            _ if members.len() == 1 => single(first, false),
+            _ if members.len() == 1 => single(first, Nodes::InMessage),
             Group::Listed(_) | Group::Reason(_) => {
                 let doubt = if first.certain { "" } else { " (uncertain)" };
                 let title = format!(
@@ -141,6 +148,7 @@ fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usi
                 Entry {
                     title,
                     message: format!("For the first workload: {}", first.message),
+                    dependents: None,
                     fix: first.fix.lines().collect(),
                     finding: Some(first),
                 }
@@ -165,34 +173,46 @@ fn name(finding: &Finding) -> &str {
 }
 
 fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
-    Entry { title, message: String::new(), fix: Vec::new(), finding }
+    Entry { title, message: String::new(), dependents: None, fix: Vec::new(), finding }
 }
 
 /// Describes one finding. The summary omits the nodes from the title, which must also make sense without the message.
-fn single(finding: &Finding, has_nodes_in_title: bool) -> Entry<'_> {
-    let Finding { reason, workload, nodes, zones, certain, message, fix, impact, .. } = finding;
+fn single(finding: &Finding, place: Nodes) -> Entry<'_> {
+    let Finding { reason, workload, nodes, zones, certain, message, fix, .. } = finding;
     let names = abbreviated_list(nodes.iter().map(String::as_str).collect());
-    let extent = match impact.seconds {
-        _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
-        0 => None,
-        seconds if impact.times > 1 => Some(format!("about {}, {} times", duration(seconds), impact.times)),
-        seconds => Some(format!("about {}", duration(seconds))),
-    };
-    let notes: Vec<String> = extent.into_iter().chain((!certain).then(|| "uncertain".to_owned())).collect();
+    let notes: Vec<String> = extent(finding).into_iter().chain((!certain).then(|| "uncertain".to_owned())).collect();
     let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
-    let (location, message) = match (names.is_empty(), has_nodes_in_title) {
+    let (location, message) = match (names.is_empty(), place) {
         _ if !zones.is_empty() => {
             (format!(" in {} {}", plural(zones.len(), "zone", "zones"), zones.join(", ")), message.clone())
         }
-        (true, _) => (String::new(), message.clone()),
-        (false, true) => (format!(" on {names}"), message.clone()),
-        (false, false) => (String::new(), format!("On {names}: {message}")),
+        (true, _) | (_, Nodes::Omitted) => (String::new(), message.clone()),
+        (false, Nodes::InTitle) => (format!(" on {names}"), message.clone()),
+        (false, Nodes::InMessage) => (String::new(), format!("On {names}: {message}")),
     };
     let source = finding.source.as_ref().map(|source| format!("{}:{}: ", source.file, source.line)).unwrap_or_default();
     Entry {
         title: format!("{source}{reason:?}: {workload}{location}{notes}"),
         message,
+        dependents: dependents(finding, if matches!(place, Nodes::InMessage) { MAX_SHOWN } else { usize::MAX }),
         fix: fix.lines().collect(),
         finding: Some(finding),
     }
+}
+
+/// Returns how long the workload is down, if it is.
+pub(crate) fn extent(Finding { impact, .. }: &Finding) -> Option<String> {
+    match impact.seconds {
+        _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
+        0 => None,
+        seconds if impact.times > 1 => Some(format!("about {}, {} times", duration(seconds), impact.times)),
+        seconds => Some(format!("about {}", duration(seconds))),
+    }
+}
+
+/// Returns the sentence that lists at most `max` dependents.
+pub(super) fn dependents(finding: &Finding, max: usize) -> Option<String> {
+    let names = list_at_most(finding.dependents.iter().map(belay_forecast::WorkloadId::path), max);
+    let limit = if finding.dependents.len() == Finding::MAX_DEPENDENTS { ", and possibly others" } else { "" };
+    (!names.is_empty()).then(|| format!("Probable dependents: {names}{limit}."))
 }

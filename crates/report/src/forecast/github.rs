@@ -6,7 +6,7 @@
 use belay_forecast::{Finding, Forecast, Severity};
 use belay_plan_types::WarningReason;
 
-use super::summary;
+use super::{findings, summary};
 use crate::page::escape_invisible;
 
 /// GitHub shows this many errors and this many warnings per step (`docs/problem-matchers.md` in actions/toolkit).
@@ -41,7 +41,9 @@ pub fn github_annotations(forecast: &Forecast) -> String {
     [command("notice", &notes.join("\n"))].into_iter().chain(mistakes).chain(findings).collect()
 }
 
-fn annotation(Finding { severity, reason, workload, certain, message, fix, source, .. }: &Finding) -> String {
+fn annotation(finding: &Finding) -> String {
+    let Finding { severity, reason, workload, certain, message, fix, source, .. } = finding;
+    let dependents = findings::dependents(finding, MAX_PER_LEVEL).map(|text| format!(" {text}")).unwrap_or_default();
     let level = if *severity == Severity::Warning { "warning" } else { "error" };
     // GitHub matches the path with those in the repository.
     let location = source
@@ -49,7 +51,7 @@ fn annotation(Finding { severity, reason, workload, certain, message, fix, sourc
         .map(|source| format!("file={},line={},", property(source.file.trim_start_matches("./")), source.line));
     let title = property(&format!("{severity:?}: {reason:?}{}", if *certain { "" } else { " (uncertain)" }));
     // The log shows only the message.
-    let body = data(&format!("{reason:?}: {workload}: {message}\nFix:\n{fix}"));
+    let body = data(&format!("{reason:?}: {workload}: {message}{dependents}\nFix:\n{fix}"));
     format!("::{level} {}title={title}::{body}\n", location.unwrap_or_default())
 }
 

@@ -51,11 +51,12 @@ pub fn markdown(forecast: &Forecast) -> String {
     blocks.join("\n\n") + "\n"
 }
 
-fn entry(Entry { title, message, fix, .. }: &Entry<'_>) -> String {
+fn entry(Entry { title, message, dependents, fix, .. }: &Entry<'_>) -> String {
+    let message = format!("{message} {}", dependents.as_deref().unwrap_or_default());
     let fix = fix.iter().copied().map(escape_invisible).collect::<Vec<_>>().join("\n");
     let longest_run = fix.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest_run.max(2) + 1);
-    format!("**{}**\n\n{}\n\n{fence}\n{fix}\n{fence}", text(title), text(message))
+    format!("**{}**\n\n{}\n\n{fence}\n{fix}\n{fence}", text(title), text(&message))
 }
 
 /// Escapes one line of text.

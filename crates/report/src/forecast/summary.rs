@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use belay_core::wording::list_at_most;
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
-    BelayState, ClientSettings, EvictionClient, FindingReason, Forecast, ForecastResult, HANDOVER_ANNOTATION,
+    BelayState, ClientSettings, EvictionClient, FindingReason, Forecast, ForecastResult, Gap, HANDOVER_ANNOTATION,
     NodeResult, OPT_IN, PodForecast, Severity,
 };
-use belay_plan_types::{ManifestAccount, WarningReason};
+use belay_plan_types::{ManifestAccount, Warning};
 
 use crate::page::Tone;
 use crate::words::{abbreviated_list, counted, grouped};
@@ -17,17 +17,13 @@ pub(crate) fn is_outage(forecast: &Forecast) -> bool {
     matches!(forecast.result, ForecastResult::Recovers | ForecastResult::Degraded)
 }
 
-fn has_partial_input(forecast: &Forecast) -> bool {
-    forecast.is_input_incomplete
-        || forecast
-            .warnings
-            .iter()
-            .any(|one| matches!(one.reason, WarningReason::PartialInput | WarningReason::UnreadableObject))
+fn gap(forecast: &Forecast) -> Option<Gap> {
+    forecast.gap(Severity::DataLoss)
 }
 
 /// Returns the color of the result. A drain that completes with downtime, on partial input or with an assumption, is not shown as good.
-pub(super) fn tone(forecast: &Forecast) -> Tone {
-    let has_problem = has_partial_input(forecast)
+pub(crate) fn tone(forecast: &Forecast) -> Tone {
+    let has_problem = gap(forecast).is_some()
         || has_assumption(forecast)
         || forecast.all_findings().any(|finding| finding.severity != Severity::Warning);
     match forecast.result {
@@ -39,7 +35,11 @@ pub(super) fn tone(forecast: &Forecast) -> Tone {
 
 /// Explains the result.
 pub(crate) fn headline(forecast: &Forecast) -> String {
-    let doubt = if has_partial_input(forecast) { "The input looks incomplete, so this may be wrong. " } else { "" };
+    let doubt = match gap(forecast) {
+        Some(Gap::FailedRender(_) | Gap::Proven(_)) => "Some input was not checked, so this may be wrong. ",
+        Some(Gap::Suspected(_)) => "The input looks incomplete, so this may be wrong. ",
+        None => "",
+    };
     format!("{doubt}{}.", explanation(forecast))
 }
 
@@ -65,8 +65,10 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
     let noun = if forecast.removed.is_some() { "new finding" } else { "finding" };
     sentences.extend((omitted > 0).then(|| format!("{} outside the namespaces of -n.", counted(omitted, noun))));
     if !forecast.source.is_empty() {
-        sentences.push(format!("Input: {}.", forecast.source));
+        let time = forecast.input.taken_at.map(|time| time.strftime(", taken %Y-%m-%d %H:%M UTC").to_string());
+        sentences.push(format!("Input: {}{}.", forecast.source, time.unwrap_or_default()));
     }
+    sentences.extend(forecast.input.ignored.map(|count| format!("{} ignored.", counted(count, "path"))));
     let longest = forecast.longest_wait.as_ref().filter(|_| forecast.result == ForecastResult::Completes);
     sentences.extend(longest.map(|wait| {
         let cause = wait.busy_rule.as_ref().map(|rule| format!(", if busy rule {rule} holds it until its deadline"));
@@ -77,9 +79,16 @@ pub(crate) fn overview(forecast: &Forecast) -> String {
 
 /// Returns whether input that can change the result was not read.
 pub(super) fn is_unchecked(forecast: &Forecast) -> bool {
-    forecast.is_input_incomplete
-        || !forecast.unknown_namespaces.is_empty()
-        || forecast.manifests.as_ref().is_some_and(|account| !account.is_complete())
+    matches!(gap(forecast), Some(Gap::FailedRender(_) | Gap::Proven(_)))
+}
+
+/// Returns the warning that belongs below the headline, and the other warnings.
+pub(crate) fn warnings(forecast: &Forecast) -> (Option<String>, Vec<Warning>) {
+    let first = forecast.input.other_client.as_ref();
+    (
+        first.map(|one| one.message.clone()),
+        forecast.warnings.iter().filter(|one| Some(*one) != first).cloned().collect(),
+    )
 }
 
 /// Counts what was done with the manifests.

@@ -1,16 +1,17 @@
-//! Renders a forecast as a self-contained HTML page: a summary, a timeline per node, and all findings.
+//! Renders a forecast as a self-contained HTML page: the verdict, a timeline per node, and a table of workloads.
 
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod workloads;
 
 use askama::Template;
-use belay_forecast::Forecast;
+use belay_forecast::{Finding, Forecast, Severity};
 use belay_plan_types::Warning;
 
 use super::sha256;
-use crate::forecast::findings::{self, Detail, Section};
 use crate::forecast::summary;
+use crate::page::Tone;
 
 /// The maximum number of pods on the page, so that a browser can still open the page of a large cluster.
 const MAX_PODS: usize = 5000;
@@ -27,11 +28,14 @@ struct Page<'a> {
     headline: String,
     overview: String,
     preventable: Option<String>,
-    /// The sections of the text output, of which the page shows only the titles.
-    summary: Vec<Section<'a>>,
-    warnings: &'a [Warning],
+    is_good: bool,
+    other_client: Option<String>,
+    figures: Vec<(usize, &'static str)>,
+    warnings: Vec<Warning>,
     assumptions: Vec<String>,
-    sections: Vec<Section<'a>>,
+    problems: Vec<workloads::Namespace<'a>>,
+    side_effects: Vec<workloads::Namespace<'a>>,
+    removed: &'a [Finding],
     /// The time that the full width of a node's bar stands for.
     time_range: String,
     nodes: Vec<timeline::NodeRow<'a>>,
@@ -40,6 +44,7 @@ struct Page<'a> {
 /// Renders the page for a forecast.
 pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
     let style = concat!(include_str!("style.css"), include_str!("forecast/style.css"));
+    let (other_client, warnings) = summary::warnings(forecast);
     let page = Page {
         style,
         style_digest: sha256(style),
@@ -48,10 +53,14 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
         overview: summary::manifests(forecast).map(|counts| counts + " ").unwrap_or_default()
             + &summary::overview(forecast),
         preventable: summary::preventable(forecast),
-        summary: findings::sections(forecast, Detail::Collapsed),
-        warnings: &forecast.warnings,
+        is_good: matches!(summary::tone(forecast), Tone::Good),
+        other_client,
+        figures: workloads::figures(forecast),
+        warnings,
         assumptions: summary::assumptions(forecast),
-        sections: findings::sections(forecast, Detail::Full),
+        problems: workloads::by_namespace(forecast, |severity| severity != Severity::Warning),
+        side_effects: workloads::by_namespace(forecast, |severity| severity == Severity::Warning),
+        removed: forecast.removed.as_deref().unwrap_or_default(),
         time_range: summary::duration(timeline::total_seconds(&forecast.nodes)),
         nodes: timeline::rows(&forecast.nodes, MAX_PODS),
     };

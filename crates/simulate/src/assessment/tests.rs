@@ -42,10 +42,14 @@ fn plan_fit_and_forecast_report_the_same_gaps() {
         (with_system.clone().pod("dns-1", "n1", "1", &system_pod), dump.clone(), None),
         (with_system.clone(), dump.clone(), Some("only contains pods from shop")),
         (with_system.change("web-1", &system_pod), dump.clone(), Some("only contains pods from kube-system")),
-        (complete().without(&["Namespace"]), dump, Some("only contains pods from shop")),
+        (complete().without(&["Namespace"]), dump.clone(), Some("only contains pods from shop")),
         (complete().without(&["Pod"]), live.clone(), Some("no Pods")),
         (complete().without(&["PodDisruptionBudget"]), failed(Kind::PodDisruptionBudget), Some("it is forbidden")),
-        (complete().pod("web-2", "n9", "1", &json!({})), live.clone(), Some("missing the nodes of 1 pod")),
+        (
+            complete().pod("web-2", "n8", "1", &json!({})).pod("web-3", "n9", "1", &json!({})),
+            dump,
+            Some("missing the nodes of 2 pods"),
+        ),
         (complete().group_node("n2", "general", &json!({"status": null})), live, Some("allocatable for 1 node")),
     ];
     for (scene, source, expected) in table {

@@ -76,7 +76,7 @@ impl Builder {
         } else {
             self.bind_nominated_pods(&mut nodes);
         }
-        let unfinished_pod_count = self.pods.iter().filter(|pod| !pod.is_gone).count();
+        let pods_of_unknown_nodes = self.pods_of_unknown_nodes(&nodes);
         let (mut pods, pod_budgets) = self.all_pods(&nodes, now);
         let idle_volumes = self.idle_local_volumes(&pods);
         let volumes = self.all_volumes(&selection, &nodes, &mut pods);
@@ -117,7 +117,7 @@ impl Builder {
             capacities,
             allocatables,
             free: Vec::new(),
-            pods_of_unknown_nodes: unfinished_pod_count - pods.len(),
+            pods_of_unknown_nodes,
             pods,
             shapes,
             recreations: self.recreations,
@@ -322,6 +322,12 @@ impl Builder {
             });
         }
         nodes.into()
+    }
+
+    fn pods_of_unknown_nodes(&self, nodes: &IdVec<NodeId, Node>) -> Vec<Name> {
+        let known: std::collections::HashSet<Name> = nodes.iter().map(|node| node.name).collect();
+        let names = self.pods.iter().filter(|pod| !pod.is_gone).map(|pod| pod.node);
+        names.filter(|name| name.is_some() && !known.contains(name)).collect()
     }
 
     /// Returns the unfinished pods in Karpenter's scheduling order, largest first (`queue.go`).

@@ -39,7 +39,7 @@ impl Budget {
     /// `SyncFailed`.
     pub fn counts(&self, scale: &dyn Fn(PodIndex) -> Option<Scale>) -> Option<BudgetCounts> {
         // The cause can be a finished pod, which the model does not have.
-        if self.uses_scale() && self.object.has_failed_to_sync() {
+        if self.object.spec.uses_scale() && self.object.has_failed_to_sync() {
             return None;
         }
         let spec = &self.object.spec;
@@ -58,12 +58,6 @@ impl Budget {
             (None, None) => (0, 0),
         };
         Some(BudgetCounts { expected, desired_healthy })
-    }
-
-    /// Returns whether the limit is relative to the replica counts of the pods' controllers.
-    pub fn uses_scale(&self) -> bool {
-        let spec = &self.object.spec;
-        spec.max_unavailable.is_some() || matches!(spec.min_available, Some(IntOrText::Text(_)))
     }
 
     /// Returns the budget's status while `healthy` of its pods are ready.

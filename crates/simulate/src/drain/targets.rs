@@ -47,6 +47,15 @@ pub(super) fn select(builder: &Builder, options: &Options, targets: Targets<'_>)
     Ok(selected)
 }
 
+/// Returns the selected Node objects.
+pub fn selected_nodes<'a>(
+    builder: &'a Builder,
+    options: &Options,
+    targets: Targets<'_>,
+) -> Result<Vec<&'a Node>, NotFound> {
+    Ok(select(builder, options, targets)?.iter().filter_map(|name| builder.node_objects().get(name)).collect())
+}
+
 fn named(nodes: &BTreeMap<String, Node>, names: &[String]) -> Result<Vec<String>, NotFound> {
     if let Some(unknown) = names.iter().find(|name| !nodes.contains_key(name.as_str())) {
         let known: Vec<&String> = nodes.keys().collect();

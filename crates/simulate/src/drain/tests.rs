@@ -99,7 +99,7 @@ fn warnings_report_what_limits_the_forecast() {
     let not_ready = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     let cases = [
         (healthy.clone().without(&["PodDisruptionBudget"]), WarningReason::PartialInput),
-        (healthy.clone().pod("api-1", "n9", "1", &json!({})), WarningReason::PartialInput),
+        (healthy.clone().pod("api-1", "n9", "1", &json!({})), WarningReason::AssumedSetting),
         (healthy.clone().pod("api-1", "n1", "1", &json!({})), WarningReason::NoRequests),
         (
             healthy.clone().change("web-1", &json!({"spec": {"schedulerName": "volcano"}})),

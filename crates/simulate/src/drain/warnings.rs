@@ -25,6 +25,13 @@ pub(super) fn warnings(cluster: &Cluster, initial: &InitialState, targets: &[Nod
     warnings.extend(unknown_admission(cluster, &replaced));
     warnings.extend(missing_requests(cluster, &replaced));
     warnings.extend(unavailable_nodes(cluster, initial));
+    warnings.extend(crate::assessment::has_deleted_nodes(cluster).then(|| {
+        let pods = counted(cluster.pods_of_unknown_nodes.len(), "pod");
+        Warning::new(
+            WarningReason::AssumedSetting,
+            format!("The forecast omits {pods} whose node is assumed to have just been deleted."),
+        )
+    }));
     warnings.extend(cluster.assumptions.iter().cloned());
     warnings
 }

@@ -13,9 +13,15 @@ use crate::model::expression::value_of;
 use crate::names::Name;
 use crate::scheduler::Scheduler;
 
+/// A controller that already uses this many nodes compares only as many for each further pod, which keeps its rollout linear.
+const MAX_COMPARED: usize = 100;
+
 pub(super) struct Spread<'a> {
     cluster: &'a Cluster,
-    previous_nodes: HashMap<PodId, Name>,
+    previous_nodes: HashMap<PodId, NodeId>,
+    nodes: Vec<NodeId>,
+    /// The position in `nodes` at which the next limited comparison starts.
+    next: usize,
     zones: IdVec<NodeId, Name>,
     /// For each namespace and controller, the number of pods by the name of a node or zone.
     counts: HashMap<(Name, Name), HashMap<Name, u32>>,
@@ -29,7 +35,17 @@ impl<'a> Spread<'a> {
             .iter()
             .map(|node| key.and_then(|key| value_of(&node.labels, key)).unwrap_or(Name::NONE))
             .collect();
-        let mut spread = Self { cluster, previous_nodes, zones: zones.into(), counts: HashMap::new() };
+        let ids: HashMap<Name, NodeId> = cluster.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
+        let previous_nodes =
+            previous_nodes.into_iter().filter_map(|(pod, name)| Some((pod, *ids.get(&name)?))).collect();
+        let mut spread = Self {
+            cluster,
+            previous_nodes,
+            nodes: cluster.nodes.ids().collect(),
+            next: 0,
+            zones: zones.into(),
+            counts: HashMap::new(),
+        };
         for (pod, node) in cluster.pods.iter_enumerated().filter_map(|(id, pod)| Some((id, pod.node?))) {
             spread.count(pod, node);
         }
@@ -39,10 +55,14 @@ impl<'a> Spread<'a> {
     pub(super) fn place(&mut self, scheduler: &mut Scheduler<'_>, pod: PodId) -> Option<NodeId> {
         let (counts, previous) = (self.counts.get(&self.controller(pod)), self.previous_nodes.get(&pod));
         let count = |domain: Name| counts.and_then(|counts| counts.get(&domain)).copied();
-        let node = scheduler.place_on_best_node(pod, |node| {
-            let name = self.cluster.nodes[node].name;
-            (previous != Some(&name), count(name), count(self.zones[node]))
+        let is_large = counts.is_some_and(|counts| counts.len() >= MAX_COMPARED);
+        let (start, limit) = if is_large { (self.next, MAX_COMPARED) } else { (0, usize::MAX) };
+        let (earlier, later) = self.nodes.split_at(start);
+        let order = previous.into_iter().chain(later).chain(earlier).copied();
+        let node = scheduler.place_on_best_node(pod, order, limit, |node| {
+            (previous != Some(&node), count(self.cluster.nodes[node].name), count(self.zones[node]))
         })?;
+        self.next = (self.next + MAX_COMPARED) % self.nodes.len();
         self.count(pod, node);
         Some(node)
     }

@@ -182,14 +182,21 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Like [`Self::place_on_node`], but chooses the node with the lowest `rank`, and then the least requested one.
-    pub(crate) fn place_on_best_node<R: Ord>(&mut self, pod: PodId, rank: impl Fn(NodeId) -> R) -> Option<NodeId> {
+    /// It compares only the first `limit` suitable nodes of `order`, which must have all nodes.
+    pub(crate) fn place_on_best_node<R: Ord>(
+        &mut self,
+        pod: PodId,
+        order: impl Iterator<Item = NodeId>,
+        limit: usize,
+        rank: impl Fn(NodeId) -> R,
+    ) -> Option<NodeId> {
         let levels = self.state.levels();
         self.find_node(pod, levels.required(pod))?;
         let mut by_strictness = levels.with_preferences(pod).iter().chain([levels.required(pod)]);
         let level = by_strictness.find(|level| self.find_node(pod, level).is_some())?;
         let (cycle, mut search) = (self.cycle(pod, level), DeviceSearch::default());
-        let suitable = self.open.iter().filter(|node| cycle.has_capacity(*node, &mut search));
-        let node = suitable.min_by_key(|node| (rank(*node), requested_share(&self.state, *node)))?;
+        let suitable = order.filter(|node| self.open.contains(*node) && cycle.has_capacity(*node, &mut search));
+        let node = suitable.take(limit).min_by_key(|node| (rank(*node), requested_share(&self.state, *node)))?;
         self.state.bind(pod, node);
         Some(node)
     }

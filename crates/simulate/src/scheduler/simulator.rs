@@ -210,6 +210,27 @@ impl<'a> Simulator<'a> {
         explained
     }
 
+    /// Returns whether removing the node needs a new node only for pods that fit elsewhere without their preferences.
+    pub fn is_kept_by_preferences(&mut self, node: NodeId) -> bool {
+        let levels = self.state.levels();
+        if self.cluster.nodes[node].pods.iter().all(|pod| levels.with_preferences(*pod).is_empty()) {
+            return false;
+        }
+        let _ = self.run(&[node]);
+        let on_new_node =
+            || self.state.placed().iter().filter(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
+        let fits_without = |pod: PodId| {
+            let mut open = self.state.present().clone();
+            for (_, passing) in self.cycle(pod, levels.required(pod)).passing_by_filter() {
+                open.intersect_with(&passing);
+            }
+            !levels.with_preferences(pod).is_empty() && open.iter().next().is_some()
+        };
+        let is_kept = on_new_node().next().is_some() && on_new_node().all(fits_without);
+        self.state.undo();
+        is_kept
+    }
+
     /// Returns the existing nodes on which pending pods and the pods of nodes that are being removed would be placed.
     pub fn nodes_for_unplaced_pods(&mut self) -> HashMap<NodeId, PodId> {
         self.place_unplaced_pods();

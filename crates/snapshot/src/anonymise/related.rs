@@ -1,6 +1,6 @@
 //! Anonymizes the objects and the busy verdicts that only a forecast reads.
 
-use belay_objects::RelatedKind;
+use belay_objects::{RelatedKind, ServiceRef};
 
 use super::fields::rename_document;
 use super::{Names, parse_json};
@@ -26,6 +26,15 @@ pub(super) fn renamed(related: &Related, names: &mut Names) -> Result<Related, C
     for pod in header.busy_pods.iter_mut().flatten() {
         for name in [&mut pod.namespace, &mut pod.name, &mut pod.rule] {
             *name = names.name(name);
+        }
+    }
+    for (namespace, clients) in std::mem::take(&mut header.used_services) {
+        let renamed = header.used_services.entry(names.name(&namespace)).or_default();
+        for (client, services) in clients {
+            let client = names.name(&client);
+            let rename =
+                |one: &ServiceRef| ServiceRef { namespace: names.name(&one.namespace), name: names.name(&one.name) };
+            renamed.insert(client, services.iter().map(rename).collect());
         }
     }
     Ok(Related { header, store, ..*related })

@@ -193,7 +193,7 @@ fn block_end(text: &mut Text<'_>, mut offset: usize, min_indent: usize, is_list:
 }
 
 /// Returns the document's first key if it is `apiVersion` or `kind`.
-fn first_key(document: &[u8]) -> Option<&'static [u8]> {
+pub(super) fn first_key(document: &[u8]) -> Option<&'static [u8]> {
     [&b"apiVersion:"[..], b"kind:"].into_iter().find(|key| document.starts_with(key))
 }
 

@@ -12,6 +12,7 @@ use crate::header::Header;
 use crate::kinds::{ReadAs, TypeMeta};
 use crate::limits;
 use crate::related::Related;
+use crate::service_clients::References;
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
 use crate::store::Store;
@@ -40,6 +41,7 @@ pub(crate) struct ManifestReader {
 pub(crate) struct Collector {
     pub(crate) store: Store,
     pub(crate) related: Related,
+    pub(crate) references: BTreeSet<References>,
     pub(crate) header: Option<Header>,
     pub(crate) configurations: Vec<Configuration>,
     /// The kinds that had an object or a typed list, even an empty one.
@@ -94,6 +96,11 @@ impl Collector {
 
     pub(super) fn reads_manifests(&self) -> bool {
         self.manifest_reader.is_some()
+    }
+
+    /// Returns whether the input is the manifests of a forecast.
+    pub(super) fn reads_all_manifests(&self) -> bool {
+        self.manifest_reader.is_some_and(|reader| reader.reads_all)
     }
 
     fn read_as(&self, type_meta: &TypeMeta) -> ReadAs {
@@ -213,7 +220,8 @@ impl Collector {
 
     pub(crate) fn add(&mut self, decoded: Decoded) -> Result<(), LineError> {
         match decoded {
-            Decoded::Object(entry) => {
+            Decoded::Object(entry, references) => {
+                self.references.extend(references.map(|boxed| *boxed));
                 self.kinds.insert(entry.kind());
                 self.store.add(entry)?;
             }
@@ -299,6 +307,13 @@ impl<'a> ListReader<'a> {
         }
         let type_meta = match self.collector.type_of(item_text, self.syntax, line) {
             Ok(type_meta) => type_meta,
+            // A JSON array of other values than objects is unrelated data.
+            Err(_)
+                if self.collector.reads_all_manifests()
+                    && serde_json::from_str(item_text).is_ok_and(|item: serde_json::Value| !item.is_object()) =>
+            {
+                return Ok(());
+            }
             Err(error) => return self.skip_item(error, true),
         };
         if type_meta.kind.is_empty() {

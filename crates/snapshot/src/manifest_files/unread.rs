@@ -4,12 +4,15 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+use super::harmless::defines_no_workload;
 use crate::error::Cause;
-use crate::source::{InputFile, Source, unsupported};
+use crate::source::{Ignore, InputFile, Source, unsupported};
 
 /// The extensions of languages that generate manifests.
-const TEMPLATE_EXTENSIONS: [&str; 11] =
-    ["cue", "dhall", "gotmpl", "j2", "jinja", "jinja2", "jsonnet", "libsonnet", "pkl", "tmpl", "tpl"];
+const PROGRAM_EXTENSIONS: [&str; 5] = ["cue", "dhall", "jsonnet", "libsonnet", "pkl"];
+
+/// The extensions of text templates, whose text shows what they define.
+const TEMPLATE_EXTENSIONS: [&str; 6] = ["gotmpl", "j2", "jinja", "jinja2", "tmpl", "tpl"];
 
 /// The number of leading bytes that are searched for objects and template expressions.
 const SEARCHED_BYTES: u64 = 64 << 10;
@@ -17,7 +20,7 @@ const SEARCHED_BYTES: u64 = 64 << 10;
 /// Why a file provides no objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnreadFile {
-    /// Documentation, or the data of Git.
+    /// Documentation, the data of Git, or a kustomization that only lists files.
     Irrelevant,
     Kustomization,
     Chart,
@@ -30,6 +33,8 @@ pub enum UnreadFile {
     NoDocuments,
     /// Its name is not that of a manifest, but it may contain objects.
     MayHaveObjects,
+    /// It may contain objects, but no workload, budget or autoscaler.
+    NoWorkloads,
     /// Neither its name nor its content is that of a manifest.
     OtherFormat,
 }
@@ -40,7 +45,7 @@ impl UnreadFile {
         match path.file_name()?.to_str()? {
             "kustomization.yaml" | "kustomization.yml" | "Kustomization" => Some(Self::Kustomization),
             "Chart.yaml" => Some(Self::Chart),
-            "helmfile.yaml" => Some(Self::Template),
+            "helmfile.yaml" | "helmfile.yml" | "fleet.yaml" | "fleet.yml" => Some(Self::Template),
             _ => None,
         }
     }
@@ -52,17 +57,23 @@ impl UnreadFile {
         let is_documentation = matches!(extension, "md" | "rst" | "adoc") || name == "license";
         if let Some(unread) = Self::from_name(path) {
             unread
-        } else if TEMPLATE_EXTENSIONS.contains(&extension) {
+        } else if PROGRAM_EXTENSIONS.contains(&extension) {
             Self::Template
+        } else if TEMPLATE_EXTENSIONS.contains(&extension) {
+            Self::Template.unless_harmless(path)
         } else if unsupported::entry(path).is_some() {
-            Self::MayHaveObjects
+            Self::MayHaveObjects.unless_harmless(path)
         } else if is_documentation || matches!(&*name, ".git" | ".gitattributes" | ".gitignore" | ".gitkeep") {
             Self::Irrelevant
         } else if may_have_objects(path) {
-            Self::MayHaveObjects
+            Self::MayHaveObjects.unless_harmless(path)
         } else {
             Self::OtherFormat
         }
+    }
+
+    fn unless_harmless(self, path: &Path) -> Self {
+        if defines_no_workload(path) { Self::NoWorkloads } else { self }
     }
 
     /// Returns the reason if an error means that the file is empty or not rendered, rather than wrong.
@@ -74,10 +85,11 @@ impl UnreadFile {
             Cause::HelmTemplate => Some(Self::Chart),
             // A valid manifest can have such expressions in its strings, but does not start a value with one.
             _ => {
-                let text = prefix(file.path().filter(|path| path.is_file())?)?;
+                let path = file.path().filter(|path| path.is_file())?;
+                let text = prefix(path)?;
                 let has_expression =
                     |line: &str| line.starts_with("{{") || line.starts_with("{%") || line.contains(": {{");
-                text.lines().any(has_expression).then_some(Self::Template)
+                text.lines().any(has_expression).then(|| Self::Template.unless_harmless(path))
             }
         }
     }
@@ -85,7 +97,7 @@ impl UnreadFile {
 
 fn may_have_objects(path: &Path) -> bool {
     let has_object = |path: &Path| path.is_file() && prefix(path).is_none_or(|text| text.lines().any(starts_object));
-    match Source::Path(path.to_owned()).files(&mut Vec::new()) {
+    match Source::Path(path.to_owned()).files(&mut Ignore::default(), &mut Vec::new()) {
         Ok(files) => files.iter().filter_map(InputFile::path).any(has_object),
         Err(error) => !matches!(error.cause, Cause::NoFile),
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::ensure;
 
 use super::super::observe::LiveCluster;
-use super::super::output::{Finding, workload_name};
+use super::super::output::{Finding, is_yaml, patches, workload_name};
 use super::run_forecast;
 
 /// The findings whose fixes were run, as the name of the workload and the reason.
@@ -42,8 +42,18 @@ pub(super) async fn apply_fixes(
 async fn run_fixes(live: &LiveCluster<'_>, fixes: BTreeSet<&str>) -> anyhow::Result<()> {
     let cluster = live.ns.cluster();
     for fix in fixes {
-        // A shell runs the fix, as if a user had pasted it.
-        let script = format!("kubectl() {{ \"$KUBECTL\" \"$@\"; }}\n{fix}");
+        for patch in patches(fix)? {
+            let [kind, name] =
+                [&patch["kind"], &patch["metadata"]["name"]].map(|text| text.as_str().unwrap_or_default());
+            if live.ns.get(kind, name).await.is_ok() {
+                live.ns.kubectl(["patch", kind, name, "--type=merge", "--patch", &patch.to_string()]).ok().await?;
+            } else {
+                live.ns.kubectl(["create", "--filename=-"]).stdin(&patch.to_string()).ok().await?;
+            }
+        }
+        // A shell runs the commands, as if a user had pasted them.
+        let commands = if is_yaml(fix) { "" } else { fix };
+        let script = format!("kubectl() {{ \"$KUBECTL\" \"$@\"; }}\n{commands}");
         let shell = cluster.tool(Path::new("/bin/sh"), ["-ec", script.as_str()]);
         shell.env("KUBECTL", &cluster.programs().kubectl).ok().await?;
     }
@@ -54,5 +64,6 @@ async fn run_fixes(live: &LiveCluster<'_>, fixes: BTreeSet<&str>) -> anyhow::Res
 /// The fix of an interrupted Job is omitted, because the simulated Jobs never finish.
 fn is_runnable(Finding { severity, fix, fix_verified, .. }: &Finding) -> bool {
     let has_command = fix.lines().any(|line| line.starts_with("kubectl ")) && !fix.contains("# Install ");
-    *fix_verified && has_command && matches!(severity.as_str(), "Blocked" | "Downtime")
+    let is_complete_yaml = is_yaml(fix) && !fix.contains("\n# kubectl ");
+    *fix_verified && (has_command || is_complete_yaml) && matches!(severity.as_str(), "Blocked" | "Downtime")
 }

@@ -19,7 +19,24 @@ fn each_entry_of_a_directory_is_accounted_for() {
         ("a.json", object("cert-manager.io/v1", "Certificate"), 0, Some("no rules")),
         ("a.json", object("minio.min.io/v2", "Tenant"), 0, Some("no rules")),
         ("a.yaml", "# Disabled.\n".to_owned(), 0, Some("no objects")),
-        ("values.yaml", "image:\n  tag: a\n".to_owned(), 0, Some("no kind")),
+        ("settings.yaml", "image:\n  tag: a\n".to_owned(), 0, Some("no kind")),
+        ("hosts.json", r#"["a", "b c"]"#.to_owned(), 0, Some("no objects")),
+        ("nginx.conf.tmpl", "listen {{ .Port }};\n".to_owned(), 0, Some("no workload")),
+        ("secret.yaml.example", "apiVersion: v1\nkind: Secret\n".to_owned(), 0, Some("no workload")),
+        ("deploy.sh", "cat <<E\napiVersion: v1\nkind: Namespace\nE\n".to_owned(), 0, Some("no workload")),
+        ("kustomization.yaml", "resources: [./known.json]\n".to_owned(), 0, None),
+        ("kustomization.yaml", "resources: []\n".to_owned(), 1, Some("kubectl kustomize")),
+        ("kustomization.yaml", "resources: [known.json, ../dump.json]\n".to_owned(), 1, Some("kubectl kustomize")),
+        ("deploy.sh", "cat <<E\napiVersion: v1\nkind: $KIND\nE\n".to_owned(), 1, Some("Rename")),
+        ("web.j2", "{% extends 'base' %}\n".to_owned(), 1, Some("template")),
+        ("web.yaml.j2", "apiVersion: v1\nkind: Service\n---\n{{ web() }}\n".to_owned(), 1, Some("template")),
+        ("values.yaml.gotmpl", "issuer: {kind: Issuer}\n".to_owned(), 1, Some("template")),
+        ("web.yaml.j2", "apiVersion: apps/v1\nkind: Deployment\n".to_owned(), 1, Some("template")),
+        ("a.yaml", "apiVersion: ENC[a]\nkind: ENC[b]\n".to_owned(), 1, Some("--ignore")),
+        ("values.yaml", "image:\n  tag: a\n".to_owned(), 1, Some("helm template")),
+        ("fleet.yaml", "helm: {chart: a}\n".to_owned(), 1, Some("template")),
+        ("a.json", object("helm.cattle.io/v1", "HelmChart"), 1, Some("helm template")),
+        ("a.json", object("template.openshift.io/v1", "Template"), 1, Some("template")),
         ("deploy.sh", "kubectl apply -f .\n".to_owned(), 0, Some("not YAML")),
         ("a.yaml", String::new(), 1, Some("empty")),
         ("a.yaml", "Error: chart not found\n".to_owned(), 1, Some("error message")),
@@ -34,7 +51,7 @@ fn each_entry_of_a_directory_is_accounted_for() {
         ("a.json", object("helm.toolkit.fluxcd.io/v2", "HelmRelease"), 1, Some("helm template")),
         ("a.json", object("kustomize.toolkit.fluxcd.io/v1", "Kustomization"), 1, Some("flux build")),
         ("a.json", object("argoproj.io/v1alpha1", "ApplicationSet"), 1, Some("argocd app manifests")),
-        ("kustomization.yaml", "resources: [known.json]\n".to_owned(), 1, Some("kubectl kustomize")),
+        ("kustomization.yaml", "resources: [known.json]\nnamespace: a\n".to_owned(), 1, Some("kubectl kustomize")),
         ("Chart.yaml", "apiVersion: v2\nname: a\n".to_owned(), 1, Some("helm template")),
         ("main.jsonnet", "import 'a'\n".to_owned(), 1, Some("template")),
         ("web.txt", known.clone(), 1, Some("Rename")),
@@ -53,7 +70,12 @@ fn each_entry_of_a_directory_is_accounted_for() {
             assert!(entry["file"] == path && entry["why"].as_str().unwrap().contains(why), "{entry}");
             assert_eq!([check.stderr.contains(why), check.warns(why)], [code == 1; 2], "{check:?}");
         }
-        assert_eq!(check_files(&cluster(), &files, &format!("{CHECK} --allow-partial")).code, 0, "{text}");
+        let is_failed_render = matches!(why, Some("empty" | "error message" | "truncated"));
+        assert_eq!(
+            check_files(&cluster(), &files, &format!("{CHECK} --allow-partial")).code,
+            i32::from(is_failed_render),
+            "{text}"
+        );
     }
 }
 
@@ -98,6 +120,7 @@ fn check_passes_only_for_namespaces_that_are_known_to_exist() {
         (vec![limit.clone(), namespace], "-n new", 0),
         (vec![limit.clone(), deployment("web", 3)], "-n new", 0),
         (vec![limit, deployment("web", 3), closed], "-n aps", 1),
+        (vec![manifest("v1", "Service", "web", &json!({}))], "-n new", 0),
         (vec![manifest("v1", "ConfigMap", "web", &json!({}))], "-n new", 0),
     ];
     for (manifests, flags, code) in table {
@@ -143,6 +166,8 @@ fn dump_passes_only_if_its_other_files_hide_no_object() {
     let table = [
         ("version.json", r#"{"info": {"major": "1"}}"#, 0),
         ("pdb.yaml", "Warning: v1 is deprecated\napiVersion: v1\nitems: []\nkind: List\n", 0),
+        ("nodepools.yaml", "", 0),
+        ("poddisruptionbudgets.yaml", "", 1),
         ("pdb.yaml", "", 1),
         ("pdb.yaml", "apiVersion: policy/v1\nkind: PodDisr", 1),
         ("pdb.json", "{\"kind\": \"List\", \"items\": []}\nKilled\n", 1),

@@ -61,3 +61,11 @@ fn flag_is_suggested_without_a_cluster_and_conflicts_with_one() {
         assert!(check.code == code && check.stderr.contains("--assume-cluster"), "{check:?}");
     }
 }
+
+#[test]
+fn large_workload_gets_more_nodes_instead_of_fuller_ones() {
+    let check = check_files(&cluster(), &[("new", &lines(&[deployment("web", 2400)]))], "--assume-cluster -f new");
+    let pods = check.json["nodes"].as_array().unwrap().iter().map(|node| node["pods"].as_array().unwrap().len());
+    assert!(pods.max().unwrap() <= 25);
+    assert_eq!(check.list("findings"), ["NoReplicaLeft web:1"]);
+}

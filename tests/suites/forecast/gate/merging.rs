@@ -130,3 +130,54 @@ fn operator_contributes_its_budgets() {
     let pooler = manifest("postgresql.cnpg.io/v1", "Pooler", "pool", &json!({"cluster": {"name": "pg"}}));
     assert_eq!(apply(&cluster(), &[pooler], "").list("findings"), ["NoReplicaLeft pool:1", "NoPreStop pool:1"]);
 }
+
+#[test]
+fn budget_that_needs_replica_counts_is_closed_by_the_pods_of_a_cron_job() {
+    let job = |app: &str| {
+        let spec = json!({"schedule": "@daily", "jobTemplate": {"spec": {"template": controller(app, 1)["spec"]["template"]}}});
+        manifest("batch/v1", "CronJob", "report", &spec)
+    };
+    let relative = || guarded("web", &[1, 2], &json!({}));
+    let table: [(_, _, _, &[&str]); _] = [
+        (relative(), job("report"), job("web"), &["BudgetAllowsNone web:1"]),
+        (relative(), job("web"), job("web"), &[]),
+        (relative(), job("web"), job("report"), &[]),
+        (web(), job("report"), job("web"), &[]),
+    ];
+    for (dump, old, new, findings) in table {
+        assert_eq!(change(&dump, &[old], &[new]).list("findings"), findings);
+    }
+}
+
+#[test]
+fn fields_of_other_managers_remain() {
+    for (operation, code) in [("Apply", 0), ("Update", 4)] {
+        let applier = json!({"manager": "helm", "operation": operation, "fieldsV1": {"f:spec": {"f:template": {}}}});
+        let dump = web().edit("Deployment", "web", &json!({"metadata": {"managedFields": [applier]}}));
+        assert_eq!(change(&dump, &[deployment("web", 3)], &[deployment("web", ())]).code, code, "{operation}");
+    }
+    let edited = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "1", "memory": "9Gi"}}}]});
+    let dump = guarded("web", &[1, 2], &edited).edit("ReplicaSet", "web", &with_pod(json!({}), &edited));
+    let [old, new] = [2, 4].map(|replicas| with_pod(deployment("web", replicas), &cpu("1")));
+    assert!(change(&dump, &[old], &[new]).list("findings").contains(&"NoNodeForReplacement web:1".to_owned()));
+}
+
+#[test]
+fn deleted_budget_warns_that_it_needs_pruning() {
+    let check = change(&web(), &[budget("web", "minAvailable", 1)], &[deployment("web", 3)]);
+    assert!(check.warns("PodDisruptionBudget apps/web: the budget is assumed to be deleted"), "{check:?}");
+}
+
+#[test]
+fn simplifications_cause_no_finding_or_warning() {
+    let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": "restricted"}}});
+    let objects = [
+        with(manifest("v1", "Namespace", "apps", &json!({})), &labels),
+        manifest("postgresql.cnpg.io/v1", "Cluster", "db", &json!({"instances": 3, "storage": {"size": "1Gi"}})),
+        manifest("monitoring.coreos.com/v1", "Prometheus", "main", &json!({"containers": [{"name": "proxy"}]})),
+    ];
+    let check = check_files(&cluster(), &[("new", &lines(&objects))], "--assume-cluster -f new -n apps");
+    let output = check.json.to_string();
+    assert!(check.json["result"] == "Completes", "{check:?}");
+    assert!(["ReplacementRejected", "NoRequests", " times"].iter().all(|text| !output.contains(text)), "{output}");
+}

@@ -1,18 +1,27 @@
-use belay_forecast::PodOutcome;
+use belay_forecast::{PodOutcome, WorkloadId};
 
 use super::*;
 use crate::forecast::sample::{blocked, pod};
 
+fn with_dependents(prefix: &str) -> Forecast {
+    let mut forecast = blocked(prefix);
+    let id = |(namespace, name)| WorkloadId::deployment(namespace, &format!("{prefix}{name}"));
+    forecast.findings[1].dependents = [("shop", "api"), ("pay", "ledger")].map(id).into();
+    forecast.findings[1].managed_by = Some(format!("{prefix}Helm"));
+    forecast
+}
+
 #[test]
 fn page_shows_the_verdict_the_fixes_and_every_pod() {
-    let page = forecast_page(&blocked("")).unwrap();
+    let page = forecast_page(&with_dependents("")).unwrap();
     for expected in [
-        "<h1>Blocked. The input looks incomplete, so this may be wrong. 1 of 2 nodes will not drain.",
+        "Blocked.</span> The input looks incomplete, so this may be wrong. 1 of 2 nodes will not drain.",
         "<li>The input is incomplete.",
-        "<a href=\"#findings-2\">Downtime</a>",
-        "<section id=\"findings-2\">\n<h2>Downtime</h2>",
-        "<a href=\"#NoReplicaLeft-Deployment_shop_web\">",
-        "<li id=\"NoReplicaLeft-Deployment_shop_web\">",
+        "<strong>1</strong> workload blocks a drain",
+        "colspan=\"4\">shop",
+        "<tr id=\"NoReplicaLeft-Deployment_shop_web\">",
+        "class=\"dependents\">api, pay/ledger",
+        "<em>Verified fix:</em> a second replica",
         "# Comment<br>kubectl scale deployment db<br>",
         "<strong>n1</strong> <span>Drained, 30 s</span>",
         "shop/db<td>Blocked<td>-<td>BudgetAllowsNone",
@@ -23,7 +32,7 @@ fn page_shows_the_verdict_the_fixes_and_every_pod() {
 
 #[test]
 fn policy_allows_the_style_sheet() {
-    let page = forecast_page(&blocked("")).unwrap();
+    let page = forecast_page(&with_dependents("")).unwrap();
     let (style, _) = page.split_once("<style>").unwrap().1.split_once("</style>").unwrap();
     assert!(page.contains(&format!("style-src 'sha256-{}'", sha256(style))));
     assert!(!page.contains(" style="));
@@ -32,7 +41,7 @@ fn policy_allows_the_style_sheet() {
 #[test]
 fn all_untrusted_text_is_escaped() {
     let markup = |prefix: &str| {
-        let page = forecast_page(&blocked(prefix)).unwrap();
+        let page = forecast_page(&with_dependents(prefix)).unwrap();
         ['<', '>', '"', '\'', '\u{202e}'].map(|letter| page.matches(letter).count())
     };
     assert_eq!(markup("</pre><script>\"'\u{202e}"), markup(""));

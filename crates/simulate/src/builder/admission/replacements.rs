@@ -50,6 +50,10 @@ impl Templates {
     /// Returns the index of the pod's entry.
     pub(in crate::builder) fn add(&mut self, pod: &Pod) -> u32 {
         let update = self.updates.add_pod(pod).map(Box::new);
+        self.add_with(pod, update)
+    }
+
+    fn add_with(&mut self, pod: &Pod, update: Option<Box<NewerPod>>) -> u32 {
         let template = Template {
             namespace: pod.metadata.namespace.clone(),
             spec: reduced(&pod.spec),
@@ -143,6 +147,15 @@ impl Builder {
     pub fn add_stateful_set(&mut self, set: &Workload) {
         if let Some(templates) = &mut self.admission.templates {
             Arc::make_mut(templates).updates.add_set(set);
+        }
+    }
+
+    /// Records that the replacement of a pod has this spec instead of the pod's. The pod must have been added.
+    pub fn set_replacement_spec(&mut self, pod: &Pod, spec: &PodSpec) {
+        let index = self.pod_index(&pod.metadata.namespace, &pod.metadata.name);
+        if let Some((index, templates)) = index.zip(self.admission.templates.as_mut()) {
+            let template = Arc::make_mut(templates).add_with(pod, Some(Box::new(NewerPod::new(pod, spec))));
+            Arc::make_mut(&mut self.pods[index]).template = Some(template);
         }
     }
 

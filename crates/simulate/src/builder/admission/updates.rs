@@ -1,4 +1,4 @@
-//! Finds the pods that their StatefulSet would recreate from a newer template.
+//! Finds the pods whose replacement differs from them, because of a newer template or an in-place resize.
 
 use std::collections::HashMap;
 
@@ -25,7 +25,7 @@ struct Latest {
     has_ready_pod: Option<bool>,
 }
 
-/// The pod that a StatefulSet would create from its latest template.
+/// The pod that a controller would create from its latest template.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NewerPod {
     /// A pending pod with the template's spec and the old pod's claims.
@@ -33,6 +33,20 @@ pub(super) struct NewerPod {
     pub(super) needs_more: bool,
     /// See [`PodSpec::security_violation`].
     pub(super) violation: Option<(SecurityLevel, &'static str)>,
+}
+
+impl NewerPod {
+    pub(super) fn new(old: &Pod, spec: &PodSpec) -> Self {
+        // No real pod has a colon in its name.
+        let name = format!("{}:updated", old.metadata.name);
+        let claims = old.spec.volumes.iter().filter(|volume| volume.persistent_volume_claim.is_some());
+        let pod = Pod {
+            metadata: Meta { name, uid: String::new(), deletion_timestamp: None, ..old.metadata.clone() },
+            spec: PodSpec { volumes: claims.cloned().collect(), node_name: String::new(), ..spec.clone() },
+            status: PodStatus { phase: "Pending".to_owned(), ..PodStatus::default() },
+        };
+        Self { pod, needs_more: !needs_no_more(&old.spec, spec), violation: spec.security_violation() }
+    }
 }
 
 /// The StatefulSets with an unfinished update.
@@ -62,16 +76,7 @@ impl Updates {
         if ordinal.is_some_and(|ordinal: u64| ordinal < latest.partition) {
             return None;
         }
-        // No real pod has a colon in its name.
-        let name = format!("{}:updated", pod.metadata.name);
-        let claims = pod.spec.volumes.iter().filter(|volume| volume.persistent_volume_claim.is_some());
-        let new = Pod {
-            metadata: Meta { name, uid: String::new(), deletion_timestamp: None, ..pod.metadata.clone() },
-            spec: PodSpec { volumes: claims.cloned().collect(), node_name: String::new(), ..latest.spec.clone() },
-            status: PodStatus { phase: "Pending".to_owned(), ..PodStatus::default() },
-        };
-        let needs_more = !needs_no_more(&pod.spec, &latest.spec);
-        Some(NewerPod { pod: new, needs_more, violation: latest.spec.security_violation() })
+        Some(NewerPod::new(pod, &latest.spec))
     }
 
     /// Returns whether the pod's StatefulSet has pods from its latest template, and none of them is ready.

@@ -1,0 +1,28 @@
+//! What a forecast reports about its input.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct InputSummary {
+    /// When the snapshot was taken. Omitted for a live cluster, and for a dump.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub taken_at: Option<Timestamp>,
+    /// Number of files and directories that `--ignore` excluded. Omitted without that flag.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ignored: Option<usize>,
+    /// The nodes are those of `--assume-cluster`, so their names mean nothing.
+    #[serde(skip)]
+    pub is_assumed: bool,
+    /// The namespaces in which manifests add, change or delete an object.
+    #[serde(skip)]
+    pub changed_namespaces: BTreeSet<String>,
+    /// The warning that the nodes identify another eviction client. It is also one of the forecast's warnings.
+    #[serde(skip)]
+    pub other_client: Option<belay_plan_types::Warning>,
+}

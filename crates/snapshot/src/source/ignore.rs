@@ -1,0 +1,39 @@
+//! The entries of directories that the user excludes with `--ignore`.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use glob::{MatchOptions, Pattern};
+
+/// Patterns, and the entries that they have excluded.
+#[derive(Debug, Default)]
+pub struct Ignore {
+    patterns: Vec<Pattern>,
+    excluded: BTreeSet<PathBuf>,
+}
+
+impl Ignore {
+    /// # Errors
+    /// Fails with the pattern and its problem.
+    pub fn new(globs: &[String]) -> Result<Self, String> {
+        let compile = |glob: &String| {
+            Pattern::new(glob.trim_start_matches("./").trim_end_matches('/'))
+                .map_err(|error| format!("{glob:?}: {}", error.msg))
+        };
+        Ok(Self { patterns: globs.iter().map(compile).collect::<Result<_, _>>()?, excluded: BTreeSet::new() })
+    }
+
+    /// Returns the number of files and directories that were excluded.
+    pub fn count(&self) -> usize {
+        self.excluded.len()
+    }
+
+    /// Returns whether a pattern matches the last components of the path, and counts it if so.
+    pub(super) fn excludes(&mut self, path: &Path) -> bool {
+        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+        let endings = || path.ancestors().skip(1).filter_map(|start| path.strip_prefix(start).ok()).chain([path]);
+        let is_match = self.patterns.iter().any(|pattern| endings().any(|end| pattern.matches_path_with(end, options)));
+        self.excluded.extend(is_match.then(|| path.to_owned()));
+        is_match
+    }
+}
