@@ -189,7 +189,9 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     if invoked_as == InvokedAs::Completer {
         return report_result(invoked_as, completions::for_kubectl(args).map(success));
     }
-    let cli = invoked_as.parse(&args).and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = invoked_as
+        .parse(&args)
+        .and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
         Ok(cli) => report_result(invoked_as, cli.run(invoked_as)),
         // clap also returns the output of --help and --version as an error.
@@ -205,7 +207,11 @@ fn report_result(invoked_as: InvokedAs, result: anyhow::Result<ExitCode>) -> Exi
         Ok(code) => code,
         Err(error) => {
             output::write_err(format_args!("{}: {error:#}", invoked_as.name()));
-            ExitCode::from(if error.is::<UsageError>() { USAGE } else { FAILED })
+            ExitCode::from(if error.is::<UsageError>() {
+                USAGE
+            } else {
+                FAILED
+            })
         }
     }
 }
@@ -217,23 +223,33 @@ impl Cli {
             Command::Controller(args) => server::controller(args).map(success),
             Command::Crds => crds::run().map(success),
             Command::CheckConfig(args) => check_config::run(&args).map(success),
-            Command::Explain(args) => {
-                logging::start(&args.log).and_then(|()| block_on(explain::run(args))).map(success)
+            Command::Explain(args) => logging::start(&args.log)
+                .and_then(|()| block_on(explain::run(args)))
+                .map(success),
+            Command::Forecast(args) => {
+                logging::start(&args.log).and_then(|()| block_on(forecast::run(args)))
             }
-            Command::Forecast(args) => logging::start(&args.log).and_then(|()| block_on(forecast::run(args))),
-            Command::Drain(args) => logging::start_without_watches(&args.log).and_then(|()| block_on(drain::run(args))),
-            Command::Plan(args) => logging::start(&args.log).and_then(|()| block_on(plan::run(args))).map(success),
-            Command::Fit(args) => logging::start(&args.log).and_then(|()| block_on(fit::run(args))).map(success),
-            Command::Template(args) => {
-                logging::start(&args.log).and_then(|()| block_on(template::run(args))).map(success)
+            Command::Drain(args) => {
+                logging::start_without_watches(&args.log).and_then(|()| block_on(drain::run(args)))
             }
-            Command::Probe(args) => logging::start(&args.log).and_then(|()| block_on(probe::run(args))),
-            Command::Snapshot(args) => {
-                logging::start(&args.log).and_then(|()| block_on(snapshot::run(args))).map(success)
+            Command::Plan(args) => logging::start(&args.log)
+                .and_then(|()| block_on(plan::run(args)))
+                .map(success),
+            Command::Fit(args) => logging::start(&args.log)
+                .and_then(|()| block_on(fit::run(args)))
+                .map(success),
+            Command::Template(args) => logging::start(&args.log)
+                .and_then(|()| block_on(template::run(args)))
+                .map(success),
+            Command::Probe(args) => {
+                logging::start(&args.log).and_then(|()| block_on(probe::run(args)))
             }
-            Command::Cleanup(args) => {
-                logging::start(&args.log).and_then(|()| block_on(cleanup::run(args))).map(success)
-            }
+            Command::Snapshot(args) => logging::start(&args.log)
+                .and_then(|()| block_on(snapshot::run(args)))
+                .map(success),
+            Command::Cleanup(args) => logging::start(&args.log)
+                .and_then(|()| block_on(cleanup::run(args)))
+                .map(success),
             Command::Completions { shell } => completions::run(shell, invoked_as).map(success),
         }
     }

@@ -106,15 +106,28 @@ impl FakeApiServer {
     }
 
     /// Serves the pages of each path. They must include the pods.
-    pub(crate) fn with_pages(pages: impl FnOnce(&CaSecret) -> BTreeMap<String, Vec<Bytes>>) -> anyhow::Result<Self> {
+    pub(crate) fn with_pages(
+        pages: impl FnOnce(&CaSecret) -> BTreeMap<String, Vec<Bytes>>,
+    ) -> anyhow::Result<Self> {
         // One thread sends pages while the other serves live pod reads.
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()?;
         let now = Clock::wall();
-        let ca: CaSecret = plan(None, &[], now).apply(None, "benchmark", now)?.context("no CA was generated")?;
+        let ca: CaSecret = plan(None, &[], now)
+            .apply(None, "benchmark", now)?
+            .context("no CA was generated")?;
         let pages = pages(&ca);
-        let changed_pod_pages =
-            pages[PODS].iter().map(|page| with_unready_pods(page)).collect::<anyhow::Result<_>>()?;
-        let store = Arc::new(Store { pages, changed_pod_pages, ..Store::default() });
+        let changed_pod_pages = pages[PODS]
+            .iter()
+            .map(|page| with_unready_pods(page))
+            .collect::<anyhow::Result<_>>()?;
+        let store = Arc::new(Store {
+            pages,
+            changed_pod_pages,
+            ..Store::default()
+        });
         let router = Router::new().fallback({
             let store = Arc::clone(&store);
             move |request: Request| std::future::ready(respond(&store, &request))
@@ -133,7 +146,12 @@ impl FakeApiServer {
         let config = json!({"certs": {"secretName": "belay-ca", "dnsNames": ["localhost"]},
             "webhookConfigurations": {"validating": "belay", "mutating": "belay"}, "deletionCost": {"enabled": true}});
         folder.write("config.yaml", config.to_string())?;
-        Ok(Self { folder, ca_certificate: CertificateDer::from_pem_slice(&ca.bundle_pem())?, store, _runtime: runtime })
+        Ok(Self {
+            folder,
+            ca_certificate: CertificateDer::from_pem_slice(&ca.bundle_pem())?,
+            store,
+            _runtime: runtime,
+        })
     }
 
     pub(crate) fn start_webhook(&self) -> anyhow::Result<Webhook> {
@@ -150,7 +168,11 @@ impl FakeApiServer {
             .stdout(Stdio::null());
         let mut process = Process::start(&mut command)?;
         process.wait_until("the webhook is ready", || is_ready(admin).then_some(()))?;
-        Ok(Webhook { process, port: listen.port(), admin })
+        Ok(Webhook {
+            process,
+            port: listen.port(),
+            admin,
+        })
     }
 
     /// Forces the webhook to re-list all pods, and returns the time span of the list.
@@ -171,7 +193,9 @@ fn is_ready(admin: SocketAddr) -> bool {
 /// Returns the head and the body of the response.
 pub(crate) fn get(address: SocketAddr, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: belay\r\nConnection: close\r\n\r\n").as_bytes())?;
+    stream.write_all(
+        format!("GET {path} HTTP/1.1\r\nHost: belay\r\nConnection: close\r\n\r\n").as_bytes(),
+    )?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     Ok(response)
@@ -179,7 +203,11 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> std::io::Result<String> {
 
 fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
     let encode = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
-    let data: BTreeMap<_, _> = ca.to_data().iter().map(|(key, value)| (key.clone(), encode(value))).collect();
+    let data: BTreeMap<_, _> = ca
+        .to_data()
+        .iter()
+        .map(|(key, value)| (key.clone(), encode(value)))
+        .collect();
     let secret = json!({"metadata": {"name": "belay-ca", "namespace": "belay-system", "uid": "s"}, "data": data});
     let webhook_configuration = |name: &str| {
         json!({"metadata": {"name": "belay", "uid": name}, "webhooks": [{"name": format!("{name}.belay.dev"),
@@ -191,18 +219,35 @@ fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
     let pods = (0..size.pods).map(|index| full_pod(pod_json(size, index)));
     let unbound = full_pod(unbound_pod(size));
     let path_of = |group: &str, resource: &str, object: &Value| {
-        let [namespace, name] = ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
-        (format!("{group}/namespaces/{namespace}/{resource}/{name}"), vec![Bytes::from(object.to_string())])
+        let [namespace, name] =
+            ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
+        (
+            format!("{group}/namespaces/{namespace}/{resource}/{name}"),
+            vec![Bytes::from(object.to_string())],
+        )
     };
     let hold = path_of("/apis/belay.dev/v1alpha1", "evictionholds", &workload.hold);
-    let objects = [path_of("/api/v1", "pods", &unbound), (format!("{}/status", hold.0), hold.1.clone()), hold];
+    let objects = [
+        path_of("/api/v1", "pods", &unbound),
+        (format!("{}/status", hold.0), hold.1.clone()),
+        hold,
+    ];
     let lists = [
         (PODS, list(pods.chain([workload.pod, unbound]))),
         ("/api/v1/nodes", list((0..size.nodes()).map(node_json))),
-        ("/apis/apps/v1/replicasets", list((0..size.nodes()).map(set_json).chain([workload.set]))),
+        (
+            "/apis/apps/v1/replicasets",
+            list((0..size.nodes()).map(set_json).chain([workload.set])),
+        ),
         ("/apis/apps/v1/deployments", list([workload.deployment])),
-        ("/apis/belay.dev/v1alpha1/handoverpolicies", list([workload.policy])),
-        ("/apis/belay.dev/v1alpha1/evictionholds", list([workload.hold])),
+        (
+            "/apis/belay.dev/v1alpha1/handoverpolicies",
+            list([workload.policy]),
+        ),
+        (
+            "/apis/belay.dev/v1alpha1/evictionholds",
+            list([workload.hold]),
+        ),
         ("/api/v1/namespaces/belay-system/secrets", list([secret])),
         (
             "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
@@ -213,14 +258,22 @@ fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
             list([webhook_configuration("mutating")]),
         ),
     ];
-    lists.into_iter().map(|(path, pages)| (path.to_owned(), pages)).chain(objects).collect()
+    lists
+        .into_iter()
+        .map(|(path, pages)| (path.to_owned(), pages))
+        .chain(objects)
+        .collect()
 }
 
 pub(crate) fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
     let (mut objects, mut pages) = (objects.into_iter().peekable(), Vec::new());
     while objects.peek().is_some() {
         let items: Vec<_> = objects.by_ref().take(PAGE).collect();
-        let continue_token = if objects.peek().is_some() { (pages.len() + 1).to_string() } else { String::new() };
+        let continue_token = if objects.peek().is_some() {
+            (pages.len() + 1).to_string()
+        } else {
+            String::new()
+        };
         let kind = format!("{}List", items[0]["kind"].as_str().unwrap_or_default());
         let version = items[0]["apiVersion"].as_str().unwrap_or("v1");
         let mut page = json!({"kind": kind, "apiVersion": version,
@@ -234,8 +287,14 @@ pub(crate) fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
 /// Marks some pods of a page as not ready. Skips the last page, which has the pods that the requests refer to.
 fn with_unready_pods(page: &[u8]) -> anyhow::Result<Bytes> {
     let page = std::str::from_utf8(page)?;
-    let count = if page.contains(r#""continue":"""#) { 0 } else { CHANGED_PER_PAGE };
-    Ok(page.replacen(r#""status":"True""#, r#""status":"False""#, count).into())
+    let count = if page.contains(r#""continue":"""#) {
+        0
+    } else {
+        CHANGED_PER_PAGE
+    };
+    Ok(page
+        .replacen(r#""status":"True""#, r#""status":"False""#, count)
+        .into())
 }
 
 /// Adds the fields that decisions do not read. They make up most of a pod's size on the wire.
@@ -249,32 +308,60 @@ fn with_full_spec(mut pod: Value, recorded: &Value) -> Value {
 
 fn respond(store: &Arc<Store>, request: &Request) -> Response {
     store.request_count.fetch_add(1, Ordering::Relaxed);
-    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-    let query_param = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='));
+    let (path, query) = (
+        request.uri().path(),
+        request.uri().query().unwrap_or_default(),
+    );
+    let query_param = |key: &str| {
+        query
+            .split('&')
+            .find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='))
+    };
     if matches!(query_param("watch"), Some("true" | "1")) {
         return watch(Arc::clone(store), path == PODS);
     }
-    let page: usize = query_param("continue").and_then(|page| page.parse().ok()).unwrap_or_default();
+    let page: usize = query_param("continue")
+        .and_then(|page| page.parse().ok())
+        .unwrap_or_default();
     if path == PODS && page == 0 {
         *store.relist_times.lock() = (Some(Clock::wall()), None);
         store.pod_list_count.fetch_add(1, Ordering::Relaxed);
     }
     let body = match (path, store.pages.get(path)) {
-        ("/apis", None) => Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#),
-        (PODS, _) if store.pod_list_count.load(Ordering::Relaxed).is_multiple_of(2) => {
-            store.changed_pod_pages.get(page).cloned().unwrap_or_default()
+        ("/apis", None) => {
+            Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#)
+        }
+        (PODS, _)
+            if store
+                .pod_list_count
+                .load(Ordering::Relaxed)
+                .is_multiple_of(2) =>
+        {
+            store
+                .changed_pod_pages
+                .get(page)
+                .cloned()
+                .unwrap_or_default()
         }
         (_, Some(pages)) => pages.get(page).cloned().unwrap_or_default(),
-        (_, None) => {
-            Bytes::from_static(br#"{"kind":"List","apiVersion":"v1","metadata":{"resourceVersion":"1"},"items":[]}"#)
-        }
+        (_, None) => Bytes::from_static(
+            br#"{"kind":"List","apiVersion":"v1","metadata":{"resourceVersion":"1"},"items":[]}"#,
+        ),
     };
-    ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+    (
+        [(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/json"),
+        )],
+        body,
+    )
+        .into_response()
 }
 
 fn watch(store: Arc<Store>, is_pod_watch: bool) -> Response {
     if !is_pod_watch {
-        return Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()).into_response();
+        return Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>())
+            .into_response();
     }
     store.relist_times.lock().1 = Some(Clock::wall());
     let gone = async move {

@@ -26,7 +26,12 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let current_binary = std::env::current_exe()?;
     let turns = Turns::take(
         RANKING_TURNS,
-        || ranking_millis(&current_binary, &[costs::CHILD, &costs::SIZE.pods.to_string()]),
+        || {
+            ranking_millis(
+                &current_binary,
+                &[costs::CHILD, &costs::SIZE.pods.to_string()],
+            )
+        },
         || ranking_millis(&baseline_binary, &["costs"]),
     )?;
     let (current, baseline) = turns.medians();
@@ -38,12 +43,19 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 fn bare_handler(baseline_binary: &Path, table: &mut Table) -> anyhow::Result<()> {
     let load = Load::start()?;
     let mut command = Command::new(baseline_binary);
-    command.args(["serve", &SIZE.pods.to_string()]).envs(environment());
+    command
+        .args(["serve", &SIZE.pods.to_string()])
+        .envs(environment());
     let mut server = Process::start(command.stdout(Stdio::piped()))?;
-    let then = Target { port: server.ports()?.1, path: "/bare", body: load.bare.body.clone() };
+    let then = Target {
+        port: server.ports()?.1,
+        path: "/bare",
+        body: load.bare.body.clone(),
+    };
     let turns = Turns::take(MANY_TURNS, || load.bare.saturated(), || then.saturated())?;
     let (current, then) = turns.medians();
-    let row = format!("bare handler at saturation: {current:.0} requests/s; at `78c12ca`: {then:.0}");
+    let row =
+        format!("bare handler at saturation: {current:.0} requests/s; at `78c12ca`: {then:.0}");
     table.at_least(&row, turns.ratio(), 1.0, "times as many");
     Ok(())
 }
@@ -52,9 +64,23 @@ fn bare_handler(baseline_binary: &Path, table: &mut Table) -> anyhow::Result<()>
 fn ranking_millis(binary: &Path, args: &[&str]) -> anyhow::Result<f64> {
     let output = Command::new(binary).args(args).output();
     let output = output.with_context(|| format!("cannot run {}", binary.display()))?;
-    ensure!(output.status.success(), "{} failed: {}", binary.display(), String::from_utf8_lossy(&output.stderr));
+    ensure!(
+        output.status.success(),
+        "{} failed: {}",
+        binary.display(),
+        String::from_utf8_lossy(&output.stderr)
+    );
     let text = String::from_utf8_lossy(&output.stdout);
-    let row = text.lines().find(|row| row.starts_with("| rank 5000 nodes and 150000 pods from nothing"));
-    let millis = row.and_then(|row| row.split('|').nth(2)?.trim().strip_suffix(" ms")?.parse().ok());
+    let row = text
+        .lines()
+        .find(|row| row.starts_with("| rank 5000 nodes and 150000 pods from nothing"));
+    let millis = row.and_then(|row| {
+        row.split('|')
+            .nth(2)?
+            .trim()
+            .strip_suffix(" ms")?
+            .parse()
+            .ok()
+    });
     millis.with_context(|| format!("{} printed no ranking time: {text}", binary.display()))
 }

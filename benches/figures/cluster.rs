@@ -45,7 +45,8 @@ impl Size {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).unwrap_or_else(|error| unreachable!("invalid generated object: {error}"))
+    serde_json::from_value(value)
+        .unwrap_or_else(|error| unreachable!("invalid generated object: {error}"))
 }
 
 /// Returns a deterministic UID.
@@ -54,7 +55,12 @@ fn uid(kind: u32, index: usize) -> String {
 }
 
 pub(crate) fn node_name(index: usize) -> String {
-    format!("ip-10-{}-{}-{}.eu-central-1.compute.internal", index >> 16, index >> 8 & 255, index & 255)
+    format!(
+        "ip-10-{}-{}-{}.eu-central-1.compute.internal",
+        index >> 16,
+        index >> 8 & 255,
+        index & 255
+    )
 }
 
 pub(crate) fn node_json(index: usize) -> Value {
@@ -115,7 +121,10 @@ pub(crate) fn pod(size: Size, index: usize) -> PodSubset {
 /// Returns the populated index and deletion cost cache.
 pub(crate) fn populated_caches(size: Size) -> (Index, DeletionCostCache) {
     let index = Index::new(Vec::new());
-    let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
+    let costs = DeletionCostCache::new(Cluster::new(
+        Options::default(),
+        SignedDuration::from_mins(10),
+    ));
     populate(&index, &costs, size);
     (index, costs)
 }
@@ -125,7 +134,10 @@ fn populate(index: &Index, costs: &DeletionCostCache, size: Size) {
     let mut sinks = TeeSink(IndexSink(index.clone()), CostSink(Some(costs.clone())));
     let interner = Interner::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
-        let mut observed = ObservedNode { view: project::node(&node), at: now() };
+        let mut observed = ObservedNode {
+            view: project::node(&node),
+            at: now(),
+        };
         let mut facts = project::cost::node(&node, now());
         interner.node(&mut observed.view);
         interner.node_facts(&mut facts);
@@ -143,7 +155,10 @@ fn populate(index: &Index, costs: &DeletionCostCache, size: Size) {
 }
 
 /// Projects every pod for both caches.
-fn pod_views(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
+fn pod_views(
+    size: Size,
+    interner: Interner,
+) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
     (0..size.pods).map(move |index| {
         let pod = pod(size, index);
         let mut view = project::pod(&pod, true);

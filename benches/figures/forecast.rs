@@ -15,7 +15,8 @@ use crate::process::TempDir;
 use crate::table::{Table, millis};
 
 /// Pod counts, each with its time limit in milliseconds and its memory limit in MiB. A node has 30 pods.
-const TARGETS: [(usize, f64, Option<f64>); 2] = [(15_000, 1000.0, None), (150_000, 15_000.0, Some(500.0))];
+const TARGETS: [(usize, f64, Option<f64>); 2] =
+    [(15_000, 1000.0, None), (150_000, 15_000.0, Some(500.0))];
 
 /// The arguments of each forecast, and its expected result.
 const QUERIES: [(&str, &str); 2] = [("--all", "Completes"), ("--outage node", "Recovers")];
@@ -38,11 +39,21 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
             measure_order(table, directory.path(), size)?;
         }
         for (query, expected) in QUERIES {
-            let Run { elapsed, peak, output, .. } =
-                cli::run(directory.path(), &format!("forecast -o json --from dump.json {query}"))?;
+            let Run {
+                elapsed,
+                peak,
+                output,
+                ..
+            } = cli::run(
+                directory.path(),
+                &format!("forecast -o json --from dump.json {query}"),
+            )?;
             let Summary { result, nodes } = serde_json::from_str(&output)?;
             let nodes = nodes.len();
-            ensure!(result == expected && nodes == size.nodes(), "forecast {query} is {result} for {nodes} nodes");
+            ensure!(
+                result == expected && nodes == size.nodes(),
+                "forecast {query} is {result} for {nodes} nodes"
+            );
             let label = format!("forecast {query} of {nodes} nodes with {pods} pods, on one core");
             table.at_most(&label, millis(elapsed), time_limit, "ms");
             match memory_limit {
@@ -57,19 +68,36 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 /// Chooses the order of an upgrade, and simulates every decision about the next node.
 fn measure_order(table: &mut Table, directory: &Path, size: Size) -> anyhow::Result<()> {
     let query = "--all --evictor belay --maintenance 5m --parallel 25%";
-    let Run { elapsed, output, .. } = cli::run(directory, &format!("forecast -o json --from dump.json {query}"))?;
+    let Run {
+        elapsed, output, ..
+    } = cli::run(
+        directory,
+        &format!("forecast -o json --from dump.json {query}"),
+    )?;
     let Summary { result, nodes } = serde_json::from_str(&output)?;
-    ensure!(result == "Completes" && nodes.len() == size.nodes(), "forecast {query} is {result}");
-    table.at_most(&format!("forecast {query} of 500 nodes, on one core"), millis(elapsed), 10_000.0, "ms");
+    ensure!(
+        result == "Completes" && nodes.len() == size.nodes(),
+        "forecast {query} is {result}"
+    );
+    table.at_most(
+        &format!("forecast {query} of 500 nodes, on one core"),
+        millis(elapsed),
+        10_000.0,
+        "ms",
+    );
     Ok(())
 }
 
 /// Checks a chart against a snapshot. The chart raises the requests of ten Deployments, and closes one budget.
 fn measure_chart(table: &mut Table, directory: &Path, size: Size) -> anyhow::Result<()> {
     let objects = (0..10).flat_map(|index| workload(size, index));
-    let mut chart: Vec<Value> =
-        objects.filter(|object| object["kind"] != "Pod" && object["kind"] != "ReplicaSet").collect();
-    for object in chart.iter_mut().filter(|object| object["kind"] == "Deployment") {
+    let mut chart: Vec<Value> = objects
+        .filter(|object| object["kind"] != "Pod" && object["kind"] != "ReplicaSet")
+        .collect();
+    for object in chart
+        .iter_mut()
+        .filter(|object| object["kind"] == "Deployment")
+    {
         let template = &mut object["spec"]["template"];
         template["spec"]["containers"][0]["resources"]["requests"]["memory"] = json!("512Mi");
     }
@@ -78,10 +106,21 @@ fn measure_chart(table: &mut Table, directory: &Path, size: Size) -> anyhow::Res
         directory.join("chart.json"),
         json!({"apiVersion": "v1", "kind": "List", "items": chart}).to_string(),
     )?;
-    cli::run(directory, "snapshot --from dump.json --file snapshot.json.gz")?;
-    let Run { elapsed, output, .. } =
-        cli::run(directory, "forecast --all --from snapshot.json.gz -f chart.json -o github")?;
-    ensure!(output.matches("::error file=chart.json").count() == 1 && output.contains("BudgetAllowsNone"), "{output}");
+    cli::run(
+        directory,
+        "snapshot --from dump.json --file snapshot.json.gz",
+    )?;
+    let Run {
+        elapsed, output, ..
+    } = cli::run(
+        directory,
+        "forecast --all --from snapshot.json.gz -f chart.json -o github",
+    )?;
+    ensure!(
+        output.matches("::error file=chart.json").count() == 1
+            && output.contains("BudgetAllowsNone"),
+        "{output}"
+    );
     table.at_most(
         "forecast --all -f with one chart and a snapshot of 500 nodes, on one core",
         millis(elapsed),
@@ -106,7 +145,9 @@ fn write_dump(path: &Path, size: Size) -> anyhow::Result<()> {
 }
 
 pub(crate) fn objects(size: Size) -> impl Iterator<Item = Value> {
-    (0..size.nodes()).map(node).chain((0..size.nodes()).flat_map(move |index| workload(size, index)))
+    (0..size.nodes())
+        .map(node)
+        .chain((0..size.nodes()).flat_map(move |index| workload(size, index)))
 }
 
 fn with_type(mut object: Value, api_version: &str, kind: &str) -> Value {
@@ -122,8 +163,7 @@ fn node(index: usize) -> Value {
         labels.insert("eks.amazonaws.com/nodegroup".into(), "general".into());
     }
     let resources = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
-    node["status"] =
-        json!({"capacity": resources, "allocatable": resources, "conditions": [{"type": "Ready", "status": "True"}]});
+    node["status"] = json!({"capacity": resources, "allocatable": resources, "conditions": [{"type": "Ready", "status": "True"}]});
     node
 }
 
@@ -136,7 +176,8 @@ fn workload(size: Size, index: usize) -> Vec<Value> {
     let uid = owner["uid"].clone();
     let requests = json!({"cpu": format!("{}m", 100 + index % 10 * 20), "memory": "256Mi"});
     set["spec"]["selector"] = json!({"matchLabels": labels});
-    set["spec"]["template"]["spec"]["containers"] = json!([{"name": "service", "resources": {"requests": requests}}]);
+    set["spec"]["template"]["spec"]["containers"] =
+        json!([{"name": "service", "resources": {"requests": requests}}]);
     let replicas = size.pods / size.nodes();
     let pods = (index * replicas..(index + 1) * replicas).map(|number| {
         let mut pod = with_type(pod_json(size, number), "v1", "Pod");
@@ -147,9 +188,14 @@ fn workload(size: Size, index: usize) -> Vec<Value> {
         pod
     });
     let mut objects: Vec<Value> = pods.collect();
-    let mut deployment = with_type(json!({"metadata": metadata, "spec": set["spec"]}), "apps/v1", "Deployment");
+    let mut deployment = with_type(
+        json!({"metadata": metadata, "spec": set["spec"]}),
+        "apps/v1",
+        "Deployment",
+    );
     deployment["metadata"]["uid"] = uid;
-    let service = json!({"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}});
+    let service =
+        json!({"metadata": metadata, "spec": {"selector": labels, "ports": [{"port": 80}]}});
     let budget = json!({"metadata": metadata, "spec": {"maxUnavailable": 1, "selector": {"matchLabels": labels}}});
     objects.extend([
         deployment,

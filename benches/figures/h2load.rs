@@ -52,7 +52,9 @@ pub(crate) fn describe() -> anyhow::Result<String> {
     let output = Command::new("h2load").arg("--version").output();
     let output = output.context("cannot run h2load; install it (Debian: nghttp2-client)")?;
     let version = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    Ok(format!("{version}, HTTP/1.1 over TLS 1.3, {CONNECTIONS} keep-alive connections"))
+    Ok(format!(
+        "{version}, HTTP/1.1 over TLS 1.3, {CONNECTIONS} keep-alive connections"
+    ))
 }
 
 /// An endpoint and the request to send to it.
@@ -98,7 +100,11 @@ impl Target {
         let mut h2load = Command::new("h2load");
         h2load
             // The cipher that an API server prefers.
-            .args(["--h1", "--threads=1", "--tls13-ciphers=TLS_AES_128_GCM_SHA256"])
+            .args([
+                "--h1",
+                "--threads=1",
+                "--tls13-ciphers=TLS_AES_128_GCM_SHA256",
+            ])
             .arg("--header=content-type: application/json")
             .arg(format!("--clients={CONNECTIONS}"))
             .arg(format!("--data={}", self.body.display()))
@@ -113,7 +119,10 @@ impl Target {
     }
 
     /// Sends requests at [`RATE`] while `action` runs.
-    pub(crate) fn at_rate_while<R>(&self, action: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Samples, R)> {
+    pub(crate) fn at_rate_while<R>(
+        &self,
+        action: impl FnOnce() -> anyhow::Result<R>,
+    ) -> anyhow::Result<(Samples, R)> {
         let log = self.body.with_extension("log");
         // h2load appends to the file.
         fs::write(&log, "")?;
@@ -121,7 +130,10 @@ impl Target {
         h2load
             .arg(format!("--rps={}", RATE / CONNECTIONS))
             .arg(format!("--requests={}", RATE * 600))
-            .args(["--rate=1".to_owned(), format!("--rate-period={}ms", INTERVAL_MS / CONNECTIONS)])
+            .args([
+                "--rate=1".to_owned(),
+                format!("--rate-period={}ms", INTERVAL_MS / CONNECTIONS),
+            ])
             .arg(format!("--log-file={}", log.display()));
         let h2load = Process::start(h2load.stdout(Stdio::null()))?;
         std::thread::sleep(WARM_UP);
@@ -132,9 +144,18 @@ impl Target {
         let mut samples = Vec::new();
         // Each line has the start time (µs since 1970), the HTTP status and the latency in µs.
         for line in fs::read_to_string(&log)?.lines() {
-            let [start, status, latency] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
-            ensure!(status == "200", "{} responded with status {status}", self.path);
-            samples.push((Timestamp::from_microsecond(start.parse()?)?, latency.parse::<f64>()? / 1000.0));
+            let [start, status, latency] = line.split('\t').collect::<Vec<_>>()[..] else {
+                continue;
+            };
+            ensure!(
+                status == "200",
+                "{} responded with status {status}",
+                self.path
+            );
+            samples.push((
+                Timestamp::from_microsecond(start.parse()?)?,
+                latency.parse::<f64>()? / 1000.0,
+            ));
         }
         Ok((Samples(samples), result))
     }
@@ -142,15 +163,36 @@ impl Target {
     /// Measures responses per second for one round without a rate limit.
     pub(crate) fn saturated(&self) -> anyhow::Result<f64> {
         let mut h2load = self.h2load();
-        h2load.arg(format!("--warm-up-time={}ms", SATURATED_WARM_UP.as_millis()));
-        let output =
-            h2load.arg(format!("--duration={}ms", SATURATED_TURN.as_millis())).output().context("cannot run h2load")?;
+        h2load.arg(format!(
+            "--warm-up-time={}ms",
+            SATURATED_WARM_UP.as_millis()
+        ));
+        let output = h2load
+            .arg(format!("--duration={}ms", SATURATED_TURN.as_millis()))
+            .output()
+            .context("cannot run h2load")?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let line = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-        let has_no_error_status = line("status codes:").is_some_and(|codes| codes.ends_with("0 3xx, 0 4xx, 0 5xx"));
-        let none_failed = line("requests:").is_some_and(|it| it.ends_with("0 failed, 0 errored, 0 timeout"));
-        ensure!(output.status.success() && has_no_error_status && none_failed, "h2load: {text}");
-        let rate = line("finished in").and_then(|it| it.split(',').nth(1)?.trim().strip_suffix(" req/s")?.parse().ok());
+        let line = |key: &str| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(key))
+                .map(str::trim)
+        };
+        let has_no_error_status =
+            line("status codes:").is_some_and(|codes| codes.ends_with("0 3xx, 0 4xx, 0 5xx"));
+        let none_failed =
+            line("requests:").is_some_and(|it| it.ends_with("0 failed, 0 errored, 0 timeout"));
+        ensure!(
+            output.status.success() && has_no_error_status && none_failed,
+            "h2load: {text}"
+        );
+        let rate = line("finished in").and_then(|it| {
+            it.split(',')
+                .nth(1)?
+                .trim()
+                .strip_suffix(" req/s")?
+                .parse()
+                .ok()
+        });
         rate.with_context(|| format!("h2load printed no request rate: {text}"))
     }
 
@@ -164,13 +206,28 @@ impl Target {
             .with_root_certificates(roots)
             .with_no_client_auth();
         let connection = ClientConnection::new(Arc::new(config), "localhost".try_into()?)?;
-        let mut stream = StreamOwned::new(connection, TcpStream::connect(("127.0.0.1", self.port))?);
+        let mut stream =
+            StreamOwned::new(connection, TcpStream::connect(("127.0.0.1", self.port))?);
         let body = fs::read_to_string(&self.body)?;
-        let head = format!("POST {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n", self.path);
-        write!(stream, "{head}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
+        let head = format!(
+            "POST {} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n",
+            self.path
+        );
+        write!(
+            stream,
+            "{head}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
-        let review = response.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str::<Value>(body).ok());
-        Ok(review.with_context(|| format!("unexpected response from {}: {response:?}", self.path))?["response"].take())
+        let review = response
+            .split_once("\r\n\r\n")
+            .and_then(|(_, body)| serde_json::from_str::<Value>(body).ok());
+        Ok(
+            review
+                .with_context(|| format!("unexpected response from {}: {response:?}", self.path))?
+                ["response"]
+                .take(),
+        )
     }
 }

@@ -40,7 +40,12 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     load.at_saturation(table)?;
     load.at_rate(table)?;
     let peak_mib = resident(load.server.id(), "VmHWM:");
-    table.at_most(&format!("peak server memory with {} pods", SIZE.pods), peak_mib, 128.0, "MiB");
+    table.at_most(
+        &format!("peak server memory with {} pods", SIZE.pods),
+        peak_mib,
+        128.0,
+        "MiB",
+    );
     Ok(())
 }
 
@@ -62,17 +67,36 @@ impl Load {
         folder.write(served::CERTIFICATE, signed.cert.pem())?;
         folder.write(served::KEY, signed.signing_key.serialize_pem())?;
         let mut command = Command::new(std::env::current_exe()?);
-        command.args([served::CHILD, &SIZE.pods.to_string()]).envs(environment()).current_dir(folder.path());
+        command
+            .args([served::CHILD, &SIZE.pods.to_string()])
+            .envs(environment())
+            .current_dir(folder.path());
         let mut server = Process::start(command.stdout(Stdio::piped()))?;
         let (endpoints, bare) = server.ports()?;
         let creation = folder.write("creation", reviews::creation())?;
         let eviction = folder.write("eviction", reviews::eviction())?;
         Ok(Self {
             server,
-            mutate: Target { port: endpoints, path: PODS_PATH, body: creation.clone() },
-            evict: Target { port: endpoints, path: EVICTION_PATH, body: eviction.clone() },
-            bare: Target { port: bare, path: BARE_PATH, body: creation },
-            bare_eviction: Target { port: bare, path: BARE_PATH, body: eviction },
+            mutate: Target {
+                port: endpoints,
+                path: PODS_PATH,
+                body: creation.clone(),
+            },
+            evict: Target {
+                port: endpoints,
+                path: EVICTION_PATH,
+                body: eviction.clone(),
+            },
+            bare: Target {
+                port: bare,
+                path: BARE_PATH,
+                body: creation,
+            },
+            bare_eviction: Target {
+                port: bare,
+                path: BARE_PATH,
+                body: eviction,
+            },
             certificate: signed.cert,
             folder,
         })
@@ -82,25 +106,45 @@ impl Load {
     fn start_peer(&self) -> anyhow::Result<(Process, Target)> {
         let address = free_address()?;
         let mut command = Command::new(path_from_env(PEER)?);
-        let mut peer = Process::start(command.arg(self.folder.path()).arg(address.port().to_string()))?;
-        peer.wait_until("the Go webhook is listening", || TcpStream::connect(address).ok())?;
-        let target = Target { port: address.port(), path: PODS_PATH, body: self.mutate.body.clone() };
+        let mut peer = Process::start(
+            command
+                .arg(self.folder.path())
+                .arg(address.port().to_string()),
+        )?;
+        peer.wait_until("the Go webhook is listening", || {
+            TcpStream::connect(address).ok()
+        })?;
+        let target = Target {
+            port: address.port(),
+            path: PODS_PATH,
+            body: self.mutate.body.clone(),
+        };
         let (ours, theirs) = (self.patch(&self.mutate)?, self.patch(&target)?);
-        let is_same = serde_json::from_str::<Value>(&ours)? == serde_json::from_str::<Value>(&theirs)?;
-        ensure!(is_same && ours.len() == theirs.len(), "patches differ: Belay: {ours}; controller-runtime: {theirs}");
+        let is_same =
+            serde_json::from_str::<Value>(&ours)? == serde_json::from_str::<Value>(&theirs)?;
+        ensure!(
+            is_same && ours.len() == theirs.len(),
+            "patches differ: Belay: {ours}; controller-runtime: {theirs}"
+        );
         Ok((peer, target))
     }
 
     fn patch(&self, target: &Target) -> anyhow::Result<String> {
         let response = target.send_one(self.certificate.der())?;
-        let patch = response["patch"].as_str().with_context(|| format!("the pod is not patched: {response}"))?;
+        let patch = response["patch"]
+            .as_str()
+            .with_context(|| format!("the pod is not patched: {response}"))?;
         Ok(String::from_utf8(BASE64_STANDARD.decode(patch)?)?)
     }
 
     fn at_saturation(&self, table: &mut Table) -> anyhow::Result<()> {
         let label = format!("patch a pod of {} kB at saturation", CREATION_BYTES / 1024);
         let (_peer, peer) = self.start_peer()?;
-        let samples = Turns::take(MANY_TURNS, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
+        let samples = Turns::take(
+            MANY_TURNS,
+            || self.saturated(&self.mutate),
+            || self.saturated(&self.bare),
+        )?;
         let turns = samples.map(|(rate, _)| *rate);
         let (ours, bare) = turns.medians();
         let row = format!("{label}: {ours:.0} requests/s; bare handler: {bare:.0}");
@@ -113,24 +157,37 @@ impl Load {
         let (ours, theirs) = turns.medians();
         let row = format!("{label}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
         table.at_least(&row, turns.ratio(), 3.0, "times as many");
-        let turns =
-            Turns::take(PEER_TURNS, || self.mutate.at_rate(), || peer.at_rate())?.map(|times| times.percentile(99));
+        let turns = Turns::take(PEER_TURNS, || self.mutate.at_rate(), || peer.at_rate())?
+            .map(|times| times.percentile(99));
         let (ours, theirs) = turns.medians();
-        let row = format!("patch a pod at {RATE} requests/s, p99: {ours:.2} ms; controller-runtime: {theirs:.2} ms");
+        let row = format!(
+            "patch a pod at {RATE} requests/s, p99: {ours:.2} ms; controller-runtime: {theirs:.2} ms"
+        );
         table.note(&row, format!("{:.2} times as long", turns.ratio()));
         Ok(())
     }
 
     fn at_rate(&self, table: &mut Table) -> anyhow::Result<()> {
         let response = self.evict.send_one(self.certificate.der())?;
-        ensure!(response["status"]["code"] == 429, "the eviction is not held: {response}");
+        ensure!(
+            response["status"]["code"] == 429,
+            "the eviction is not held: {response}"
+        );
         for (what, target, bare, max_ratio, turns) in [
             ("patch a pod", &self.mutate, &self.bare, 1.25, MANY_TURNS),
-            ("hold an eviction", &self.evict, &self.bare_eviction, 1.5, MANY_TURNS / 2),
+            (
+                "hold an eviction",
+                &self.evict,
+                &self.bare_eviction,
+                1.5,
+                MANY_TURNS / 2,
+            ),
         ] {
             let turns = Turns::take(turns, || target.at_rate(), || bare.at_rate())?;
-            let (what, median_turns) =
-                (format!("{what} at {RATE} requests/s"), turns.map(|times| times.percentile(50)));
+            let (what, median_turns) = (
+                format!("{what} at {RATE} requests/s"),
+                turns.map(|times| times.percentile(50)),
+            );
             let (ours, bare) = median_turns.medians();
             let row = format!("{what}, median: {ours:.2} ms; bare handler: {bare:.2} ms");
             table.note(&row, format!("{:.2} times as long", median_turns.ratio()));
@@ -143,7 +200,11 @@ impl Load {
     fn saturated(&self, target: &Target) -> anyhow::Result<(f64, f64)> {
         let (before, started) = (self.server.cpu_time()?, Instant::now());
         let rate = target.saturated()?;
-        let cores = self.server.cpu_time()?.saturating_sub(before).div_duration_f64(started.elapsed());
+        let cores = self
+            .server
+            .cpu_time()?
+            .saturating_sub(before)
+            .div_duration_f64(started.elapsed());
         Ok((rate, cores * 1e6 / rate))
     }
 }

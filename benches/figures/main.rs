@@ -62,8 +62,14 @@ fn main() -> ExitCode {
     ];
     // Cargo passes `--bench` to every benchmark.
     let selected: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();
-    if let Some(unknown) = selected.iter().find(|arg| parts.iter().all(|(name, _)| name != *arg)) {
-        eprintln!("error: unknown benchmark {unknown:?}; expected one of {}", parts.map(|(name, _)| name).join(", "));
+    if let Some(unknown) = selected
+        .iter()
+        .find(|arg| parts.iter().all(|(name, _)| name != *arg))
+    {
+        eprintln!(
+            "error: unknown benchmark {unknown:?}; expected one of {}",
+            parts.map(|(name, _)| name).join(", ")
+        );
         return ExitCode::FAILURE;
     }
     let mut table = table::Table::default();

@@ -20,11 +20,26 @@ pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)
 /// Measures cache memory. The targets include startup memory, which is approximated by the child process's.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, limit) in TARGETS {
-        let Resident { before, after, peak } = run(CHILD, pods)?;
-        table.at_most(&format!("handover and deletion cost caches with {pods} pods"), after, limit, "MiB");
+        let Resident {
+            before,
+            after,
+            peak,
+        } = run(CHILD, pods)?;
+        table.at_most(
+            &format!("handover and deletion cost caches with {pods} pods"),
+            after,
+            limit,
+            "MiB",
+        );
         let per_10k_pods = (after - before) / (pods as f64 / 10_000.0);
-        table.note(&format!("memory per 10,000 pods with {pods} pods"), format!("{per_10k_pods:.1} MiB"));
-        table.note(&format!("peak memory while listing {pods} pods"), format!("{peak:.2} MiB"));
+        table.note(
+            &format!("memory per 10,000 pods with {pods} pods"),
+            format!("{per_10k_pods:.1} MiB"),
+        );
+        table.note(
+            &format!("peak memory while listing {pods} pods"),
+            format!("{peak:.2} MiB"),
+        );
     }
     Ok(())
 }
@@ -39,12 +54,25 @@ pub(crate) struct Resident {
 /// Runs a child process and parses the memory use that it prints.
 pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
     let program = std::env::current_exe()?;
-    let output = Command::new(program).args([child, &pods.to_string()]).envs(environment()).output()?;
+    let output = Command::new(program)
+        .args([child, &pods.to_string()])
+        .envs(environment())
+        .output()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let figures: Vec<f64> = text.split_whitespace().map_while(|figure| figure.parse().ok()).collect();
+    let figures: Vec<f64> = text
+        .split_whitespace()
+        .map_while(|figure| figure.parse().ok())
+        .collect();
     match figures.as_slice() {
-        [before, after, peak] => Ok(Resident { before: *before, after: *after, peak: *peak }),
-        _ => anyhow::bail!("{child} with {pods} pods printed {text:?} ({})", output.status),
+        [before, after, peak] => Ok(Resident {
+            before: *before,
+            after: *after,
+            peak: *peak,
+        }),
+        _ => anyhow::bail!(
+            "{child} with {pods} pods printed {text:?} ({})",
+            output.status
+        ),
     }
 }
 
@@ -52,7 +80,11 @@ pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
 pub(crate) fn child(pods: usize) -> ExitCode {
     let before = own_resident("VmRSS:");
     let caches = populated_caches(Size { pods });
-    println!("{before} {} {}", own_resident("VmRSS:"), own_resident("VmHWM:"));
+    println!(
+        "{before} {} {}",
+        own_resident("VmRSS:"),
+        own_resident("VmHWM:")
+    );
     drop(caches);
     ExitCode::SUCCESS
 }
@@ -65,6 +97,8 @@ pub(crate) fn own_resident(key: &str) -> f64 {
 pub(crate) fn resident(process: u32, key: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(key));
-    let kib: f64 = line.and_then(|line| line.split_whitespace().next()?.parse().ok()).unwrap_or_default();
+    let kib: f64 = line
+        .and_then(|line| line.split_whitespace().next()?.parse().ok())
+        .unwrap_or_default();
     kib / 1024.0
 }

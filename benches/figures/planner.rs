@@ -35,10 +35,25 @@ const DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, limit) in TARGETS {
         let Resident { after, peak, .. } = memory::run(CHILD, pods)?;
-        table.at_most(&format!("all caches, including the planner's, with {pods} pods"), after, limit, "MiB");
-        table.at_most(&format!("peak memory while listing and planning {pods} pods"), peak, limit, "MiB");
+        table.at_most(
+            &format!("all caches, including the planner's, with {pods} pods"),
+            after,
+            limit,
+            "MiB",
+        );
+        table.at_most(
+            &format!("peak memory while listing and planning {pods} pods"),
+            peak,
+            limit,
+            "MiB",
+        );
         if pods == CHART_PODS {
-            table.at_most("… to stay well below the chart's memory limit", peak, CHART_TARGET, "MiB");
+            table.at_most(
+                "… to stay well below the chart's memory limit",
+                peak,
+                CHART_TARGET,
+                "MiB",
+            );
         }
     }
     Ok(())
@@ -76,7 +91,8 @@ fn cache(size: Size) -> Objects {
     let pods = (0..size.pods).map(|index| {
         let mut pod = pod_json(size, index);
         let requests = json!({"cpu": "130m", "memory": "256Mi"});
-        pod["spec"]["containers"] = json!([{"name": "service", "resources": {"requests": requests}}]);
+        pod["spec"]["containers"] =
+            json!([{"name": "service", "resources": {"requests": requests}}]);
         objects.entry(read::<Pod>(pod).into())
     });
     objects.sink(Kind::Pod).replace(pods.collect());
@@ -86,12 +102,23 @@ fn cache(size: Size) -> Objects {
 /// Plans as the controller does. Returns whether any node can be removed.
 fn finds_command(objects: &Objects) -> bool {
     let mut builder = Builder::for_evictions();
-    objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.add_object(object));
+    objects
+        .all()
+        .into_iter()
+        .filter_map(|entry| entry.object().ok())
+        .for_each(|object| builder.add_object(object));
     let (options, plan_options) = (Options::default(), PlanOptions::default());
-    let (cluster, started) = (builder.clone().finish(now(), options.clone()), Instant::now());
-    let plan = plan(&cluster, &plan_options, &mut || started.elapsed() < DEADLINE);
+    let (cluster, started) = (
+        builder.clone().finish(now(), options.clone()),
+        Instant::now(),
+    );
+    let plan = plan(&cluster, &plan_options, &mut || {
+        started.elapsed() < DEADLINE
+    });
     drop(cluster);
     let started = Instant::now();
-    let savings = savings(builder, now(), &options, &plan_options, &mut || started.elapsed() < DEADLINE);
+    let savings = savings(builder, now(), &options, &plan_options, &mut || {
+        started.elapsed() < DEADLINE
+    });
     plan.command.is_some() && !savings.target.steps.is_empty()
 }

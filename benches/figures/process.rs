@@ -19,7 +19,9 @@ impl Process {
     /// Starts a child with piped standard input. Servers exit when the pipe closes, so they do not outlive this process.
     pub(crate) fn start(command: &mut Command) -> anyhow::Result<Self> {
         let child = command.stdin(Stdio::piped()).spawn();
-        Ok(Self(child.with_context(|| format!("cannot start {}", command.get_program().display()))?))
+        Ok(Self(child.with_context(|| {
+            format!("cannot start {}", command.get_program().display())
+        })?))
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -34,13 +36,19 @@ impl Process {
 
     /// Reads two ports from the first two lines of the output.
     pub(crate) fn ports(&mut self) -> anyhow::Result<(u16, u16)> {
-        let mut lines = BufReader::new(self.0.stdout.take().context("the server has no output")?).lines();
-        let mut port = || -> anyhow::Result<u16> { Ok(lines.next().context("the server exited")??.parse()?) };
+        let mut lines =
+            BufReader::new(self.0.stdout.take().context("the server has no output")?).lines();
+        let mut port =
+            || -> anyhow::Result<u16> { Ok(lines.next().context("the server exited")??.parse()?) };
         Ok((port()?, port()?))
     }
 
     /// Polls until the closure returns a value. Fails if the process exits or the wait times out.
-    pub(crate) fn wait_until<T>(&mut self, condition: &str, mut poll: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
+    pub(crate) fn wait_until<T>(
+        &mut self,
+        condition: &str,
+        mut poll: impl FnMut() -> Option<T>,
+    ) -> anyhow::Result<T> {
         let started = Instant::now();
         loop {
             if let Some(value) = poll() {
@@ -49,7 +57,10 @@ impl Process {
             if let Some(status) = self.0.try_wait()? {
                 bail!("the process exited before {condition}: {status}");
             }
-            ensure!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting until {condition}");
+            ensure!(
+                started.elapsed() < TIMEOUT,
+                "timed out after {TIMEOUT:?} waiting until {condition}"
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -67,8 +78,10 @@ pub(crate) struct TempDir(PathBuf);
 
 impl TempDir {
     pub(crate) fn new(purpose: &str) -> anyhow::Result<Self> {
-        let path = std::env::temp_dir().join(format!("belay-figures-{}-{purpose}", std::process::id()));
-        std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        let path =
+            std::env::temp_dir().join(format!("belay-figures-{}-{purpose}", std::process::id()));
+        std::fs::create_dir_all(&path)
+            .with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self(path))
     }
 
@@ -79,7 +92,8 @@ impl TempDir {
     /// Writes a file in the directory, and returns its path.
     pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> anyhow::Result<PathBuf> {
         let path = self.0.join(name);
-        std::fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
+        std::fs::write(&path, content)
+            .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(path)
     }
 }
@@ -98,7 +112,9 @@ pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
 /// Returns the path of a binary that `cargo xtask bench` built and passed in `variable`.
 pub(crate) fn path_from_env(variable: &str) -> anyhow::Result<PathBuf> {
     let path = std::env::var_os(variable).map(PathBuf::from);
-    path.with_context(|| format!("{variable} is not set; run this benchmark with `cargo xtask bench`"))
+    path.with_context(|| {
+        format!("{variable} is not set; run this benchmark with `cargo xtask bench`")
+    })
 }
 
 /// Returns the CPU time of the child processes that have exited.
@@ -110,6 +126,14 @@ pub(crate) fn cpu_time_of_children() -> anyhow::Result<Duration> {
 /// Adds two fields of proc_pid_stat(5), which are counted from the end of the name and in hundredths of a second.
 fn cpu_time(process: u32, first_field: usize) -> anyhow::Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(first_field).take(2);
-    Ok(Duration::from_millis(10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+    let fields = stat
+        .rsplit(')')
+        .next()
+        .unwrap_or_default()
+        .split_whitespace()
+        .skip(first_field)
+        .take(2);
+    Ok(Duration::from_millis(
+        10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?,
+    ))
 }

@@ -19,13 +19,26 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let api = FakeApiServer::start(SIZE)?;
-    let starts = (0..REPETITIONS).map(|_| start(&api)).collect::<anyhow::Result<Vec<_>>>()?;
-    let median = |figure: fn(&Start) -> f64| Times::from(starts.iter().map(figure).collect::<Vec<_>>()).percentile(50);
-    let readiness_label = format!("time to readiness with {} pods, median of {REPETITIONS}", SIZE.pods);
+    let starts = (0..REPETITIONS)
+        .map(|_| start(&api))
+        .collect::<anyhow::Result<Vec<_>>>()?;
+    let median = |figure: fn(&Start) -> f64| {
+        Times::from(starts.iter().map(figure).collect::<Vec<_>>()).percentile(50)
+    };
+    let readiness_label = format!(
+        "time to readiness with {} pods, median of {REPETITIONS}",
+        SIZE.pods
+    );
     table.at_most(&readiness_label, median(|start| start.millis), 2000.0, "ms");
-    let memory_label = format!("webhook memory with {} pods, 1 s after readiness", SIZE.pods);
+    let memory_label = format!(
+        "webhook memory with {} pods, 1 s after readiness",
+        SIZE.pods
+    );
     table.at_most(&memory_label, median(|start| start.resident), 64.0, "MiB");
-    table.note("peak webhook memory during startup", format!("{:.2} MiB", median(|start| start.peak)));
+    table.note(
+        "peak webhook memory during startup",
+        format!("{:.2} MiB", median(|start| start.peak)),
+    );
     Ok(())
 }
 
@@ -49,5 +62,9 @@ fn start(api: &FakeApiServer) -> anyhow::Result<Start> {
         ensure!(webhook.is_ready(), "the webhook is no longer ready");
     }
     let process = webhook.process.id();
-    Ok(Start { millis, resident: resident(process, "VmRSS:"), peak: resident(process, "VmHWM:") })
+    Ok(Start {
+        millis,
+        resident: resident(process, "VmRSS:"),
+        peak: resident(process, "VmHWM:"),
+    })
 }

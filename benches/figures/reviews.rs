@@ -29,7 +29,8 @@ pub(crate) struct Workload {
 impl Workload {
     pub(crate) fn new() -> Self {
         let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
-        let (requested_at, deadline) = (Clock::wall(), Clock::wall() + SignedDuration::from_hours(1));
+        let (requested_at, deadline) =
+            (Clock::wall(), Clock::wall() + SignedDuration::from_hours(1));
         let deployment = json!({
             "metadata": {"namespace": "default", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
                 "annotations": {"deployment.kubernetes.io/revision": "1"}},
@@ -60,14 +61,22 @@ impl Workload {
                 "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
                 "requestedAt": requested_at, "deadline": deadline},
         });
-        Self { deployment, set, pod, policy, hold }
+        Self {
+            deployment,
+            set,
+            pod,
+            policy,
+            hold,
+        }
     }
 }
 
 /// Returns the recorded AdmissionReview for the creation of a small pod.
 pub(crate) fn recorded_creation() -> Value {
-    serde_json::from_str(include_str!("../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json"))
-        .unwrap_or_default()
+    serde_json::from_str(include_str!(
+        "../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json"
+    ))
+    .unwrap_or_default()
 }
 
 /// Returns the review for a new pod of the workload. Like a real pod, it gets its size from many small values that are
@@ -85,7 +94,8 @@ pub(crate) fn creation() -> String {
     while text.len() < CREATION_BYTES {
         let name = format!("SETTING_{}", variables.len());
         let pod = &mut review["request"]["object"];
-        let managed = &mut pod["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:containers"];
+        let managed =
+            &mut pod["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:containers"];
         managed[r#"k:{"name":"fake"}"#]["f:env"][format!(r#"k:{{"name":"{name}"}}"#)] =
             json!({".": {}, "f:name": {}, "f:value": {}});
         variables.push(json!({"name": name, "value": "https://shop.example/api"}));
@@ -97,9 +107,12 @@ pub(crate) fn creation() -> String {
 
 /// Returns the recorded review for the eviction of the workload's pod.
 pub(crate) fn eviction() -> String {
-    let text = include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+    let text =
+        include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
     // Compact JSON, as the API server sends it.
-    serde_json::from_str::<Value>(text).unwrap_or_default().to_string()
+    serde_json::from_str::<Value>(text)
+        .unwrap_or_default()
+        .to_string()
 }
 
 /// Returns an unscheduled pod of a ReplicaSet that is spread over zones, so it gets a deletion cost on any node.

@@ -42,7 +42,9 @@ pub(crate) const KEY: &str = "tls.key";
 
 /// Serves until standard input closes. Prints the ports of the webhook's endpoints and of the bare handler.
 pub(crate) fn child(pods: usize) -> ExitCode {
-    let served = runtime().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(serve(pods)));
+    let served = runtime()
+        .map_err(anyhow::Error::from)
+        .and_then(|runtime| runtime.block_on(serve(pods)));
     match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -69,8 +71,13 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     for router in [endpoints, bare] {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         println!("{}", listener.local_addr()?.port());
-        let server = Server::https(Arc::clone(&tls), router).fallback(fail_open).telemetry(telemetry.clone());
-        let options = Options { linger: std::time::Duration::ZERO, ..Options::default() };
+        let server = Server::https(Arc::clone(&tls), router)
+            .fallback(fail_open)
+            .telemetry(telemetry.clone());
+        let options = Options {
+            linger: std::time::Duration::ZERO,
+            ..Options::default()
+        };
         tokio::spawn(server.options(options).serve(listener, stop.clone()));
     }
     tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new())).await??;
@@ -82,28 +89,53 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
 /// Returns a constant response, to measure the fixed cost of a request.
 async fn bare_handler(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1], &'static str) {
     let json = HeaderValue::from_static("application/json");
-    let response =
-        r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":"0","allowed":true}}"#;
+    let response = r#"{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":"0","allowed":true}}"#;
     ([(header::CONTENT_TYPE, json)], response)
 }
 
 fn certificate() -> anyhow::Result<Arc<CertifiedKey>> {
-    let (chain, key) = (vec![CertificateDer::from_pem_file(CERTIFICATE)?], PrivateKeyDer::from_pem_file(KEY)?);
-    Ok(Arc::new(CertifiedKey::from_der(chain, key, &rustls::crypto::aws_lc_rs::default_provider())?))
+    let (chain, key) = (
+        vec![CertificateDer::from_pem_file(CERTIFICATE)?],
+        PrivateKeyDer::from_pem_file(KEY)?,
+    );
+    Ok(Arc::new(CertifiedKey::from_der(
+        chain,
+        key,
+        &rustls::crypto::aws_lc_rs::default_provider(),
+    )?))
 }
 
-fn handlers(index: Index, metrics: Arc<Metrics>, stop: &CancellationToken) -> anyhow::Result<Handlers> {
+fn handlers(
+    index: Index,
+    metrics: Arc<Metrics>,
+    stop: &CancellationToken,
+) -> anyhow::Result<Handlers> {
     let text = "certs: {secretName: ca, dnsNames: [localhost]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
     let config = Config::parse("benchmark.yaml".as_ref(), text)?;
     // There is no API server. The request path does not need one, and the recorder's writes fail.
     let client = kube::Client::try_from(kube::Config::new("http://127.0.0.1:1".parse()?))?;
-    let recorder = Recorder::start(&client, 20, Arc::clone(&metrics), &Tasks::new(stop.clone()), stop);
-    let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system")));
+    let recorder = Recorder::start(
+        &client,
+        20,
+        Arc::clone(&metrics),
+        &Tasks::new(stop.clone()),
+        stop,
+    );
+    let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(
+        &config,
+        "belay-system",
+    )));
     Ok(Handlers::new(index, settings, recorder, metrics))
 }
 
 fn insert_workload(index: &Index) {
-    let Workload { deployment, set, pod, policy, hold } = Workload::new();
+    let Workload {
+        deployment,
+        set,
+        pod,
+        policy,
+        hold,
+    } = Workload::new();
     let mut sink = IndexSink(index.clone());
     sink.apply(project::deployment(&read(deployment)));
     sink.apply(project::replica_set(&read(set)));
@@ -111,6 +143,13 @@ fn insert_workload(index: &Index) {
     let view = project::policy(&read(policy));
     let target = Target::parse(Some("web"), None);
     let (resource_version, uid) = ("1".to_owned(), "h".to_owned());
-    sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
+    sink.apply(Policy {
+        view,
+        target,
+        generation: 1,
+        resource_version,
+        uid,
+        status: None,
+    });
     sink.apply(project::hold(&read(hold)));
 }

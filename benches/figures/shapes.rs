@@ -19,7 +19,11 @@ const PLAN: &str = "plan --from dump.json --prices prices.csv";
 const SHAPES: [(Shape, &str, Option<f64>); 4] = [
     (Shape::Plain, "in three node groups", Some(3.75)),
     (Shape::Types, "with 900 instance types", Some(7.5)),
-    (Shape::Spread, "with zone spread and anti-affinity", Some(3.5)),
+    (
+        Shape::Spread,
+        "with zone spread and anti-affinity",
+        Some(3.5),
+    ),
     (Shape::Budgets, "with a budget for every 3 pods", None),
 ];
 
@@ -31,7 +35,12 @@ pub(crate) fn measure_reading(table: &mut Table) -> anyhow::Result<()> {
     dump::write(&directory, Shape::Spread, 2000)?;
     let label = "reading 2000 nodes with zone spread and anti-affinity: CPU time, compared with jq";
     table.at_most(label, ratio_to_jq(&directory, READ)?, 0.6, "times");
-    table.at_most("… belay forecast, including the reading", ratio_to_jq(&directory, FORECAST)?, 1.7, "times");
+    table.at_most(
+        "… belay forecast, including the reading",
+        ratio_to_jq(&directory, FORECAST)?,
+        1.7,
+        "times",
+    );
     Ok(())
 }
 
@@ -45,16 +54,38 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         } else {
             dump::write(&large, shape, 2000)?;
             let label = format!("reading 2000 nodes {name}: CPU time, compared with 500");
-            let growth = ratio(|| cli::run(large.path(), READ), || cli::run(small.path(), READ))?;
+            let growth = ratio(
+                || cli::run(large.path(), READ),
+                || cli::run(small.path(), READ),
+            )?;
             table.at_most(&label, growth, 5.0, "times");
         }
         dump::write(&large, shape, 5000)?;
-        let Run { elapsed, peak, output, .. } = cli::run(large.path(), &format!("{PLAN} -o json"))?;
-        ensure!(output.contains("newNodes") && !output.contains("SearchTimedOut"), "the plan {name} is incomplete");
-        table.at_most("… belay plan -o json of 5000 nodes, on one core", elapsed.as_secs_f64(), 30.0, "s");
+        let Run {
+            elapsed,
+            peak,
+            output,
+            ..
+        } = cli::run(large.path(), &format!("{PLAN} -o json"))?;
+        ensure!(
+            output.contains("newNodes") && !output.contains("SearchTimedOut"),
+            "the plan {name} is incomplete"
+        );
+        table.at_most(
+            "… belay plan -o json of 5000 nodes, on one core",
+            elapsed.as_secs_f64(),
+            30.0,
+            "s",
+        );
         table.at_most("… peak memory", peak, 500.0, "MiB");
-        let limited = cli::run(large.path(), &format!("{PLAN} --deadline {DEADLINE_SECONDS}s"))?.elapsed;
-        let after_reading = limited.saturating_sub(cli::run(large.path(), READ)?.elapsed).as_secs_f64();
+        let limited = cli::run(
+            large.path(),
+            &format!("{PLAN} --deadline {DEADLINE_SECONDS}s"),
+        )?
+        .elapsed;
+        let after_reading = limited
+            .saturating_sub(cli::run(large.path(), READ)?.elapsed)
+            .as_secs_f64();
         let label = format!("… time after reading, with --deadline {DEADLINE_SECONDS}s");
         table.at_most(&label, after_reading, DEADLINE_SECONDS, "s");
     }
@@ -62,10 +93,18 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
 }
 
 fn ratio_to_jq(directory: &TempDir, args: &str) -> anyhow::Result<f64> {
-    ratio(|| cli::run(directory.path(), args), || cli::run_jq(directory.path()))
+    ratio(
+        || cli::run(directory.path(), args),
+        || cli::run_jq(directory.path()),
+    )
 }
 
 /// Runs two commands alternately, and returns the median ratio of their CPU times.
-fn ratio(one: impl Fn() -> anyhow::Result<Run>, other: impl Fn() -> anyhow::Result<Run>) -> anyhow::Result<f64> {
-    Ok(Turns::take(RUNS, one, other)?.map(|run| run.cpu_time.as_secs_f64()).ratio())
+fn ratio(
+    one: impl Fn() -> anyhow::Result<Run>,
+    other: impl Fn() -> anyhow::Result<Run>,
+) -> anyhow::Result<f64> {
+    Ok(Turns::take(RUNS, one, other)?
+        .map(|run| run.cpu_time.as_secs_f64())
+        .ratio())
 }

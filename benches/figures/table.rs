@@ -17,20 +17,41 @@ pub(crate) struct Table(Vec<Line>);
 impl Table {
     /// Adds a result with an upper limit.
     pub(crate) fn at_most(&mut self, what: &str, measured: f64, most: f64, unit: &str) {
-        let (measured_text, target) = (format!("{measured:.2} {unit}"), format!("at most {most} {unit}"));
-        self.0.push(Line { what: what.to_owned(), measured: measured_text, target, met: Some(measured <= most) });
+        let (measured_text, target) = (
+            format!("{measured:.2} {unit}"),
+            format!("at most {most} {unit}"),
+        );
+        self.0.push(Line {
+            what: what.to_owned(),
+            measured: measured_text,
+            target,
+            met: Some(measured <= most),
+        });
     }
 
     /// Adds a result with a lower limit.
     pub(crate) fn at_least(&mut self, what: &str, measured: f64, least: f64, unit: &str) {
         let digits = if least < 10.0 { 2 } else { 0 };
-        let (measured_text, target) = (format!("{measured:.digits$} {unit}"), format!("at least {least} {unit}"));
-        self.0.push(Line { what: what.to_owned(), measured: measured_text, target, met: Some(measured >= least) });
+        let (measured_text, target) = (
+            format!("{measured:.digits$} {unit}"),
+            format!("at least {least} {unit}"),
+        );
+        self.0.push(Line {
+            what: what.to_owned(),
+            measured: measured_text,
+            target,
+            met: Some(measured >= least),
+        });
     }
 
     /// Adds a result without a target.
     pub(crate) fn note(&mut self, what: &str, measured: String) {
-        self.0.push(Line { what: what.to_owned(), measured, target: String::new(), met: None });
+        self.0.push(Line {
+            what: what.to_owned(),
+            measured,
+            target: String::new(),
+            met: None,
+        });
     }
 }
 
@@ -38,7 +59,13 @@ impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "| Benchmark | Measured | Target | |")?;
         writeln!(f, "|---|---|---|---|")?;
-        for Line { what, measured, target, met } in &self.0 {
+        for Line {
+            what,
+            measured,
+            target,
+            met,
+        } in &self.0
+        {
             let verdict = met.map_or("", |met| if met { "met" } else { "missed" });
             writeln!(f, "| {what} | {measured} | {target} | {verdict} |")?;
         }
@@ -69,7 +96,10 @@ impl Times {
 
     pub(crate) fn percentile(&self, percent: usize) -> f64 {
         let last = self.0.len().saturating_sub(1);
-        self.0.get(last * percent / 100).copied().unwrap_or_default()
+        self.0
+            .get(last * percent / 100)
+            .copied()
+            .unwrap_or_default()
     }
 }
 
@@ -97,12 +127,20 @@ impl<T> Turns<T> {
             let first = other()?;
             Ok((one()?, first))
         };
-        (0..turns).map(pair).collect::<anyhow::Result<_>>().map(Self)
+        (0..turns)
+            .map(pair)
+            .collect::<anyhow::Result<_>>()
+            .map(Self)
     }
 
     /// Reduces each measurement to one number.
     pub(crate) fn map(&self, figure: impl Fn(&T) -> f64) -> Turns {
-        Turns(self.0.iter().map(|(one, other)| (figure(one), figure(other))).collect())
+        Turns(
+            self.0
+                .iter()
+                .map(|(one, other)| (figure(one), figure(other)))
+                .collect(),
+        )
     }
 }
 
@@ -119,10 +157,20 @@ impl Turns<Times> {
             "times as long",
         );
         let together = |of: fn(&(Times, Times)) -> &Times| {
-            Times::from(self.0.iter().flat_map(|pair| &of(pair).0).copied().collect::<Vec<_>>()).percentile(99)
+            Times::from(
+                self.0
+                    .iter()
+                    .flat_map(|pair| &of(pair).0)
+                    .copied()
+                    .collect::<Vec<_>>(),
+            )
+            .percentile(99)
         };
         let (one, other) = (together(|pair| &pair.0), together(|pair| &pair.1));
-        table.note("… p99 over all rounds", format!("{one:.2} and {other:.2} ms"));
+        table.note(
+            "… p99 over all rounds",
+            format!("{one:.2} and {other:.2} ms"),
+        );
     }
 }
 

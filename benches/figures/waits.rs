@@ -22,24 +22,48 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let api = FakeApiServer::start(SIZE)?;
     let mut webhook = api.start_webhook()?;
     let port = webhook.port;
-    let eviction = Target { port, path: EVICTION_PATH, body: api.folder.write("eviction", reviews::eviction())? };
-    let bind = Target { port, path: BINDINGS_PATH, body: api.folder.write("binding", reviews::binding(SIZE))? };
+    let eviction = Target {
+        port,
+        path: EVICTION_PATH,
+        body: api.folder.write("eviction", reviews::eviction())?,
+    };
+    let bind = Target {
+        port,
+        path: BINDINGS_PATH,
+        body: api.folder.write("binding", reviews::binding(SIZE))?,
+    };
     let mut relist_seconds = Vec::new();
-    for (what, target, expected_field) in
-        [("hold an eviction", &eviction, "status"), ("patch a binding", &bind, "patch")]
-    {
+    for (what, target, expected_field) in [
+        ("hold an eviction", &eviction, "status"),
+        ("patch a binding", &bind, "patch"),
+    ] {
         let mut turns = Vec::new();
         for _ in 0..TURNS {
             let (samples, (idle_span, relist_span)) =
                 target.at_rate_while(|| Ok((wait_turns(IDLE_TURNS), api.relist(&mut webhook)?)))?;
             turns.push((samples.during(&relist_span)?, samples.during(&idle_span)?));
-            relist_seconds.push(relist_span.end.duration_since(relist_span.start).as_secs_f64());
+            relist_seconds.push(
+                relist_span
+                    .end
+                    .duration_since(relist_span.start)
+                    .as_secs_f64(),
+            );
             let response = target.send_one(&api.ca_certificate)?;
-            ensure!(!response[expected_field].is_null(), "{} allowed the request unchanged: {response}", target.path);
+            ensure!(
+                !response[expected_field].is_null(),
+                "{} allowed the request unchanged: {response}",
+                target.path
+            );
         }
-        let what = format!("{what} at {RATE} requests/s while re-listing {} pods", SIZE.pods);
+        let what = format!(
+            "{what} at {RATE} requests/s while re-listing {} pods",
+            SIZE.pods
+        );
         Turns::from(turns).slowest(table, &what, "idle", 2.0);
     }
-    table.note("duration of one re-list", format!("{:.1} s", Times::from(relist_seconds).percentile(50)));
+    table.note(
+        "duration of one re-list",
+        format!("{:.1} s", Times::from(relist_seconds).percentile(50)),
+    );
     Ok(())
 }

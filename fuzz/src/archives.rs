@@ -16,8 +16,15 @@ use zip::write::SimpleFileOptions;
 use super::{assert_one_line, split_first_line, text, utf16, with_file, written};
 
 /// The first lines of the archives that must have the same objects as their dump.
-pub const LOSSLESS: [&str; 7] =
-    ["utf16 -", "gz -", "tar a.yaml", "tar.gz a.yaml", "gz.tar a.yaml.gz", "zip a.yaml", "zip64 a.yaml"];
+pub const LOSSLESS: [&str; 7] = [
+    "utf16 -",
+    "gz -",
+    "tar a.yaml",
+    "tar.gz a.yaml",
+    "gz.tar a.yaml.gz",
+    "zip a.yaml",
+    "zip64 a.yaml",
+];
 
 const MAX_FORMATS: usize = 3;
 
@@ -29,7 +36,9 @@ pub fn check(data: &[u8]) -> Option<BTreeSet<&str>> {
     let mut parts = rest.splitn(2, |byte| *byte == 0);
     let (dump, edits) = (parts.next()?, parts.next().unwrap_or_default());
     let mut formats = formats.split('.').take(MAX_FORMATS);
-    let mut archive = formats.try_fold(dump.to_vec(), |bytes, format| pack(format, member, &bytes)).ok()?;
+    let mut archive = formats
+        .try_fold(dump.to_vec(), |bytes, format| pack(format, member, &bytes))
+        .ok()?;
     corrupt(&mut archive, edits);
 
     let result = read(&archive);
@@ -39,11 +48,19 @@ pub fn check(data: &[u8]) -> Option<BTreeSet<&str>> {
         && let Ok(plain) = read(dump)
         && plain.info.input_warnings.is_empty()
     {
-        assert_eq!(snapshot(result.as_ref().expect("a packed dump can be read")), snapshot(&plain));
+        assert_eq!(
+            snapshot(result.as_ref().expect("a packed dump can be read")),
+            snapshot(&plain)
+        );
     }
-    let cluster = result.inspect_err(|error| assert_one_line(&error.to_string())).ok()?;
+    let cluster = result
+        .inspect_err(|error| assert_one_line(&error.to_string()))
+        .ok()?;
     let has_objects = |kind: &RelatedKind| cluster.related.objects(*kind).next().is_some();
-    let kinds = RelatedKind::ALL.into_iter().filter(has_objects).map(RelatedKind::name);
+    let kinds = RelatedKind::ALL
+        .into_iter()
+        .filter(has_objects)
+        .map(RelatedKind::name);
     let mut reached: BTreeSet<&str> = kinds.collect::<BTreeSet<_>>();
     reached.insert(first_line);
     check_snapshot(cluster);
@@ -52,11 +69,16 @@ pub fn check(data: &[u8]) -> Option<BTreeSet<&str>> {
 
 fn check_snapshot(cluster: Cluster) {
     let text = snapshot(&cluster);
-    assert_eq!(snapshot(&read(text.as_bytes()).expect("a snapshot can be read")), text);
+    assert_eq!(
+        snapshot(&read(text.as_bytes()).expect("a snapshot can be read")),
+        text
+    );
     // Only an invalid configuration can make anonymization fail.
     let has_configuration = !cluster.info.configurations.is_empty();
     match cluster.anonymised() {
-        Ok(anonymized) => drop(read(&written(&anonymized)).expect("an anonymized snapshot can be read")),
+        Ok(anonymized) => {
+            drop(read(&written(&anonymized)).expect("an anonymized snapshot can be read"))
+        }
         Err(error) => assert!(has_configuration, "{error}"),
     }
 }
@@ -66,7 +88,9 @@ fn snapshot(cluster: &Cluster) -> String {
 }
 
 fn read(bytes: &[u8]) -> Result<Cluster, ReadError> {
-    with_file(bytes, |path| Cluster::read_with_related(&[Source::Path(path.to_owned())], &Progress::default()))
+    with_file(bytes, |path| {
+        Cluster::read_with_related(&[Source::Path(path.to_owned())], &Progress::default())
+    })
 }
 
 /// Packs `bytes` in memory. An unknown format leaves them unchanged.
@@ -86,7 +110,10 @@ fn pack(format: &str, member: &str, bytes: &[u8]) -> io::Result<Vec<u8>> {
         }
         "zip" | "zip64" => {
             let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
-            archive.start_file(member, SimpleFileOptions::default().large_file(format == "zip64"))?;
+            archive.start_file(
+                member,
+                SimpleFileOptions::default().large_file(format == "zip64"),
+            )?;
             archive.write_all(bytes)?;
             Ok(archive.finish()?.into_inner())
         }

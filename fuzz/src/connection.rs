@@ -36,18 +36,39 @@ fn check_error(error: &str) {
 /// Checks that paths are resolved, and that saving an OIDC token succeeds and changes nothing else.
 fn kubeconfig(bytes: &[u8]) -> Option<&'static str> {
     let dir = Path::new("/kube");
-    let mut config = parsers::kubeconfig(bytes, dir).inspect_err(|error| check_error(error)).ok()?;
-    let clusters = config.clusters.iter().filter_map(|named| named.cluster.as_ref());
-    let users = config.auth_infos.iter().filter_map(|named| named.auth_info.as_ref());
-    let paths = users.flat_map(|user| [&user.token_file, &user.client_certificate, &user.client_key]);
-    for path in paths.chain(clusters.map(|cluster| &cluster.certificate_authority)).flatten() {
+    let mut config = parsers::kubeconfig(bytes, dir)
+        .inspect_err(|error| check_error(error))
+        .ok()?;
+    let clusters = config
+        .clusters
+        .iter()
+        .filter_map(|named| named.cluster.as_ref());
+    let users = config
+        .auth_infos
+        .iter()
+        .filter_map(|named| named.auth_info.as_ref());
+    let paths =
+        users.flat_map(|user| [&user.token_file, &user.client_certificate, &user.client_key]);
+    for path in paths
+        .chain(clusters.map(|cluster| &cluster.certificate_authority))
+        .flatten()
+    {
         assert!(Path::new(path).has_root(), "{path:?}");
     }
     let user = config.auth_infos.first_mut()?;
-    let Some(provider) = user.auth_info.as_mut()?.auth_provider.as_mut() else { return Some("kubeconfig") };
-    provider.config.insert("id-token".to_owned(), "new".to_owned());
-    let saved = parsers::with_id_token(bytes, &user.name, "new").expect("a valid kubeconfig can be saved");
-    assert_eq!(parsers::kubeconfig(saved.as_bytes(), dir).map(|saved| json!(saved)), Ok(json!(config)), "{saved}");
+    let Some(provider) = user.auth_info.as_mut()?.auth_provider.as_mut() else {
+        return Some("kubeconfig");
+    };
+    provider
+        .config
+        .insert("id-token".to_owned(), "new".to_owned());
+    let saved =
+        parsers::with_id_token(bytes, &user.name, "new").expect("a valid kubeconfig can be saved");
+    assert_eq!(
+        parsers::kubeconfig(saved.as_bytes(), dir).map(|saved| json!(saved)),
+        Ok(json!(config)),
+        "{saved}"
+    );
     Some("rewrite")
 }
 
@@ -55,22 +76,48 @@ fn kubeconfig(bytes: &[u8]) -> Option<&'static str> {
 /// that a proxy is shown as an equivalent URL with a port and without credentials.
 fn proxy(text: &str) -> Option<&'static str> {
     let mut lines = text.splitn(3, '\n');
-    let (server, url, no_proxy) = (lines.next()?.parse::<Uri>().ok()?, lines.next()?, lines.next()?);
-    let select = |url, no_proxy| parsers::proxy(&server, url, no_proxy).map_err(|error| error.to_string());
-    let selected = select(url, no_proxy).inspect_err(|error| check_error(error)).ok()?;
-    assert_eq!(selected.is_none(), no_proxy.split(',').any(|entry| select(url, entry) == Ok(None)));
-    let Some(shown) = &selected else { return Some("direct") };
-    assert!(!shown.contains('@') && shown.parse::<Uri>().is_ok_and(|url| url.port().is_some()), "{shown}");
+    let (server, url, no_proxy) = (
+        lines.next()?.parse::<Uri>().ok()?,
+        lines.next()?,
+        lines.next()?,
+    );
+    let select =
+        |url, no_proxy| parsers::proxy(&server, url, no_proxy).map_err(|error| error.to_string());
+    let selected = select(url, no_proxy)
+        .inspect_err(|error| check_error(error))
+        .ok()?;
+    assert_eq!(
+        selected.is_none(),
+        no_proxy
+            .split(',')
+            .any(|entry| select(url, entry) == Ok(None))
+    );
+    let Some(shown) = &selected else {
+        return Some("direct");
+    };
+    assert!(
+        !shown.contains('@') && shown.parse::<Uri>().is_ok_and(|url| url.port().is_some()),
+        "{shown}"
+    );
     assert_eq!(select(shown, no_proxy).as_ref(), Ok(&selected));
     Some("proxy")
 }
 
 /// Checks that a token's expiry is the `exp` of its claims, with or without base64 padding.
 fn claims(bytes: &[u8]) -> Option<&'static str> {
-    assert!(text(bytes).and_then(parsers::token_expiry).is_none_or(f64::is_finite));
-    let expected = serde_json::from_slice::<Value>(bytes).ok().and_then(|claims| claims["exp"].as_f64());
+    assert!(
+        text(bytes)
+            .and_then(parsers::token_expiry)
+            .is_none_or(f64::is_finite)
+    );
+    let expected = serde_json::from_slice::<Value>(bytes)
+        .ok()
+        .and_then(|claims| claims["exp"].as_f64());
     for padding in ["", "=="] {
-        let token = format!("header.{}{padding}.signature", BASE64_URL_SAFE_NO_PAD.encode(bytes));
+        let token = format!(
+            "header.{}{padding}.signature",
+            BASE64_URL_SAFE_NO_PAD.encode(bytes)
+        );
         assert_eq!(parsers::token_expiry(&token), expected);
     }
     expected.map(|_| "claims")
@@ -78,7 +125,9 @@ fn claims(bytes: &[u8]) -> Option<&'static str> {
 
 /// Checks that an accepted ExecCredential has a credential.
 fn exec_output(bytes: &[u8]) -> Option<&'static str> {
-    let credential = parsers::exec_credential(bytes).inspect_err(|error| check_error(error)).ok()?;
+    let credential = parsers::exec_credential(bytes)
+        .inspect_err(|error| check_error(error))
+        .ok()?;
     assert!(credential.is_some_and(|credential| !credential.is_empty()));
     Some("exec")
 }

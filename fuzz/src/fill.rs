@@ -2,7 +2,9 @@
 
 use belay_api::config::DeletionCost;
 use belay_cluster::cache::costs::DeletionCostCache;
-use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink, Policy, Target};
+use belay_cluster::cache::index::{
+    BusyPodSink, Index, IndexSink, ObservedNode, OwnerSink, Policy, Target,
+};
 use belay_cluster::clock::Clock;
 use belay_cluster::project;
 use belay_cluster::project::busy::OwnerFields;
@@ -57,7 +59,10 @@ pub(crate) fn index(index: &Index) {
     let mut sink = IndexSink(index.clone());
     for name in ["node-1", "node-2"] {
         let node: NodeSubset = read(json!({ "metadata": { "name": name } }));
-        sink.apply(ObservedNode { view: project::node(&node), at: Clock::wall() });
+        sink.apply(ObservedNode {
+            view: project::node(&node),
+            at: Clock::wall(),
+        });
     }
     sink.apply(project::deployment(&read::<DeploymentSubset>(json!({
         "metadata": { "namespace": NAMESPACE, "name": "web", "uid": "web-uid", "generation": 1, "resourceVersion": "1",
@@ -67,7 +72,12 @@ pub(crate) fn index(index: &Index) {
     }))));
     let set = replica_set("web-d7f965486", "d7f965486", Some("web"), 1);
     sink.apply(project::replica_set(&read::<ReplicaSetSubset>(set)));
-    let victim = pod("web-d7f965486", "d7f965486", "web-d7f965486-ppzlz", &json!({ "app": "web" }));
+    let victim = pod(
+        "web-d7f965486",
+        "d7f965486",
+        "web-d7f965486-ppzlz",
+        &json!({ "app": "web" }),
+    );
     sink.apply(project::pod(&read::<PodSubset>(victim), false));
     let policy: belay_api::HandoverPolicy = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
@@ -76,7 +86,14 @@ pub(crate) fn index(index: &Index) {
     let view = project::policy(&policy);
     let (resource_version, uid) = ("1".into(), "h".into());
     let target = Target::parse(Some("web"), None);
-    sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
+    sink.apply(Policy {
+        view,
+        target,
+        generation: 1,
+        resource_version,
+        uid,
+        status: None,
+    });
     let hold: belay_api::EvictionHold = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
         "metadata": { "namespace": NAMESPACE, "name": "web-d7f965486-ppzlz", "uid": "e" },
@@ -87,16 +104,31 @@ pub(crate) fn index(index: &Index) {
             "requestedAt": "2026-11-29T23:25:18Z", "deadline": "2226-11-29T23:35:18Z" },
     }));
     sink.apply(project::hold(&hold));
-    for (name, labels, rule) in
-        [("busy", json!({ "app": "rec" }), 0), ("idle", json!({ "app": "rec" }), 0), ("bare", json!({}), 1)]
-    {
+    for (name, labels, rule) in [
+        ("busy", json!({ "app": "rec" }), 0),
+        ("idle", json!({ "app": "rec" }), 0),
+        ("bare", json!({}), 1),
+    ] {
         let pod = pod(name, "1", &format!("{name}-1"), &labels);
         sink.apply(project::pod(&read::<PodSubset>(pod.clone()), false));
         let governed = project::busy::pod(&read(pod), &index.rules()[rule], Clock::wall());
-        BusyPodSink { index: index.clone(), rule }.apply(governed);
-        let mut owners = OwnerSink { index: index.clone(), kind: GroupKind::new("apps", "ReplicaSet") };
-        let fields = OwnerFields { read: owners.fields().read, job_fields: Vec::new() };
-        owners.apply(project::busy::owner(&read(replica_set(name, "1", None, 1)), &fields));
+        BusyPodSink {
+            index: index.clone(),
+            rule,
+        }
+        .apply(governed);
+        let mut owners = OwnerSink {
+            index: index.clone(),
+            kind: GroupKind::new("apps", "ReplicaSet"),
+        };
+        let fields = OwnerFields {
+            read: owners.fields().read,
+            job_fields: Vec::new(),
+        };
+        owners.apply(project::busy::owner(
+            &read(replica_set(name, "1", None, 1)),
+            &fields,
+        ));
     }
 }
 
@@ -105,7 +137,8 @@ pub(crate) fn costs(options: &DeletionCost) -> DeletionCostCache {
     let mut cluster = Cluster::new(options.options(), SignedDuration::from_mins(10)).only_ranks();
     let now = Clock::wall();
     for name in ["node-1", "node-2"] {
-        let node = json!({ "metadata": { "name": name, "creationTimestamp": "2026-01-01T00:00:00Z" } });
+        let node =
+            json!({ "metadata": { "name": name, "creationTimestamp": "2026-01-01T00:00:00Z" } });
         cluster.put_node(project::cost::node(&read(node), now));
     }
     cluster.put_set(project::cost::set(&read(replica_set("many", "1", None, 3))));

@@ -54,13 +54,18 @@ fn with_file<T>(data: &[u8], read: impl FnOnce(&Path) -> T) -> T {
 
 /// Encodes text as Windows PowerShell does.
 fn utf16(text: &str) -> Vec<u8> {
-    std::iter::once(0xfeff).chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
+    std::iter::once(0xfeff)
+        .chain(text.encode_utf16())
+        .flat_map(u16::to_le_bytes)
+        .collect()
 }
 
 /// Returns the snapshot of a cluster.
 fn written(cluster: &Cluster) -> Vec<u8> {
     let mut text = Vec::new();
-    cluster.write(&mut text).expect("writing to memory succeeds");
+    cluster
+        .write(&mut text)
+        .expect("writing to memory succeeds");
     text
 }
 
@@ -70,7 +75,9 @@ fn assert_one_line(message: &str) {
 
 /// Checks that the review parser agrees with serde_json, and that the response is valid JSON with the request's UID.
 pub fn review(data: &[u8]) {
-    let Ok(review) = Review::parse(data) else { return };
+    let Ok(review) = Review::parse(data) else {
+        return;
+    };
     if let Ok(strictly) = serde_json::from_slice::<Review<'_>>(data) {
         // Only serde accepts a JSON array as a struct.
         let whole: Value = serde_json::from_slice(data).unwrap_or_default();
@@ -79,16 +86,23 @@ pub fn review(data: &[u8]) {
             assert_eq!(format!("{skimmed:?}"), format!("{:?}", Some(strictly)));
         }
     }
-    let Some(request) = &review.request else { return };
-    let eviction = request.object.and_then(|object| serde_json::from_str::<Eviction<'_>>(object.get()).ok());
+    let Some(request) = &review.request else {
+        return;
+    };
+    let eviction = request
+        .object
+        .and_then(|object| serde_json::from_str::<Eviction<'_>>(object.get()).ok());
     if let Some(eviction) = eviction {
         assert!(eviction.uid().is_none_or(|uid| !uid.is_empty()));
     }
     let words = format!("{} {eviction:?}", request.user(), eviction = request.name);
-    let bytes =
-        AdmissionResponse::allow_with_warning(words.clone()).encode(review.api_version.as_deref(), &request.uid);
+    let bytes = AdmissionResponse::allow_with_warning(words.clone())
+        .encode(review.api_version.as_deref(), &request.uid);
     let answer: Value = serde_json::from_slice(&bytes).expect("the response is JSON");
-    assert_eq!(answer["response"], json!({ "uid": request.uid, "allowed": true, "warnings": [words] }));
+    assert_eq!(
+        answer["response"],
+        json!({ "uid": request.uid, "allowed": true, "warnings": [words] })
+    );
 }
 
 /// Posts a body to every endpoint of a webhook with a populated cache. See [`stage::Stage::check`].
@@ -108,12 +122,20 @@ pub fn config(data: &[u8]) {
     let Some(text) = text(data) else { return };
     match Config::parse(Path::new("config.yaml"), text) {
         Ok(config) => {
-            let (rules, selects) = config.busy_hints.compile().expect("an accepted configuration compiles");
+            let (rules, selects) = config
+                .busy_hints
+                .compile()
+                .expect("an accepted configuration compiles");
             assert_eq!(rules.len(), selects.len());
             let settings = Settings::from_config(&config, "belay-system");
-            assert!(settings.rules.excludes("belay-system") && settings.rules.excludes("kube-system"));
+            assert!(
+                settings.rules.excludes("belay-system") && settings.rules.excludes("kube-system")
+            );
             assert!(config.leader_election.renew_deadline < config.leader_election.lease_duration);
-            assert_eq!(Config::parse(Path::new("config.yaml"), text).expect("it was accepted"), config);
+            assert_eq!(
+                Config::parse(Path::new("config.yaml"), text).expect("it was accepted"),
+                config
+            );
         }
         Err(error) => assert!(error.to_string().contains("config.yaml"), "{error}"),
     }
@@ -122,17 +144,27 @@ pub fn config(data: &[u8]) {
 /// Checks that a busy rule expression that compiles evaluates deterministically on any input.
 pub fn expression(data: &[u8]) {
     let Some(text) = text(data) else { return };
-    let Ok(expression) = Expression::compile(text, &["pod", "owner", "linked", "related", "now", "maxBusy"]) else {
+    let Ok(expression) = Expression::compile(
+        text,
+        &["pod", "owner", "linked", "related", "now", "maxBusy"],
+    ) else {
         return;
     };
     let pod = json!({ "metadata": { "name": "runner", "labels": { "a": "b", "c": "" }, "annotations": {} },
         "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }], "count": 3 } });
     let owner = json!({ "status": { "jobId": "7", "ready": true, "items": [1, 2.5, null, "x"], "map": { "k": [] } } });
     let now = Timestamp::UNIX_EPOCH;
-    for (owner, linked) in
-        [(Some(&owner), vec![&pod, &owner]), (Some(&Value::Null), vec![]), (None, vec![&Value::Null])]
-    {
-        let inputs = Inputs { pod: &pod, owner, linked: &linked, now };
+    for (owner, linked) in [
+        (Some(&owner), vec![&pod, &owner]),
+        (Some(&Value::Null), vec![]),
+        (None, vec![&Value::Null]),
+    ] {
+        let inputs = Inputs {
+            pod: &pod,
+            owner,
+            linked: &linked,
+            now,
+        };
         let (first, second) = (expression.evaluate(&inputs), expression.evaluate(&inputs));
         assert_eq!(first, second, "{text}");
     }
@@ -143,7 +175,8 @@ pub fn snapshot(data: &[u8]) {
     match Cluster::from_reader("a file", data) {
         Ok(cluster) => {
             let text = written(&cluster);
-            let again = Cluster::from_reader("a snapshot", text.as_slice()).expect("a written snapshot can be read");
+            let again = Cluster::from_reader("a snapshot", text.as_slice())
+                .expect("a written snapshot can be read");
             assert_eq!(String::from_utf8(written(&again)), String::from_utf8(text));
             // Only an invalid configuration can make anonymization fail.
             let has_configuration = !cluster.info.configurations.is_empty();
@@ -151,7 +184,10 @@ pub fn snapshot(data: &[u8]) {
         }
         Err(error) => {
             let error = error.to_string();
-            assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");
+            assert!(
+                error.starts_with("cannot read a file") && !error.contains('\n'),
+                "{error}"
+            );
         }
     }
 }
@@ -160,15 +196,29 @@ pub fn snapshot(data: &[u8]) {
 pub fn manifests(data: &[u8]) {
     match Manifests::from_reader("a file", data).map(|manifests| manifests.apply("default")) {
         Ok(Ok(applied)) => {
-            let names: BTreeSet<_> =
-                applied.pods.iter().map(|pod| (&pod.metadata.namespace, &pod.metadata.name)).collect();
+            let names: BTreeSet<_> = applied
+                .pods
+                .iter()
+                .map(|pod| (&pod.metadata.namespace, &pod.metadata.name))
+                .collect();
             assert_eq!(names.len(), applied.pods.len());
-            assert!(names.iter().all(|(namespace, name)| !namespace.is_empty() && !name.is_empty()));
+            assert!(
+                names
+                    .iter()
+                    .all(|(namespace, name)| !namespace.is_empty() && !name.is_empty())
+            );
         }
-        Ok(Err(too_much)) => assert!(too_much.to_string().ends_with("reduce the number of replicas in the file")),
+        Ok(Err(too_much)) => assert!(
+            too_much
+                .to_string()
+                .ends_with("reduce the number of replicas in the file")
+        ),
         Err(error) => {
             let error = error.to_string();
-            assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");
+            assert!(
+                error.starts_with("cannot read a file") && !error.contains('\n'),
+                "{error}"
+            );
         }
     }
 }

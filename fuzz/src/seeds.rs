@@ -50,13 +50,22 @@ pub fn seeds(repository: &Path, target: &str) -> io::Result<Vec<(String, Vec<u8>
 /// Returns the recorded reviews, plus variants of the eviction for other cached pods and for a binding.
 fn reviews(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut all = read_all(&repository.join(REVIEWS))?;
-    let recorded = all.iter().find(|(name, _)| name == "pod-eviction-by-kubectl-drain.json");
-    let eviction = recorded.map(|(_, text)| String::from_utf8_lossy(text).into_owned()).unwrap_or_default();
+    let recorded = all
+        .iter()
+        .find(|(name, _)| name == "pod-eviction-by-kubectl-drain.json");
+    let eviction = recorded
+        .map(|(_, text)| String::from_utf8_lossy(text).into_owned())
+        .unwrap_or_default();
     for pod in ["busy-1", "idle-1", "bare-1"] {
-        all.push((pod.to_owned(), eviction.replace("web-d7f965486-ppzlz", pod).into_bytes()));
+        all.push((
+            pod.to_owned(),
+            eviction.replace("web-d7f965486-ppzlz", pod).into_bytes(),
+        ));
     }
     let bind = r#""target": {"kind": "Node", "name": "node-2"}, "deleteOptions""#;
-    let bind = eviction.replace("web-d7f965486-ppzlz", "many-1").replace(r#""deleteOptions""#, bind);
+    let bind = eviction
+        .replace("web-d7f965486-ppzlz", "many-1")
+        .replace(r#""deleteOptions""#, bind);
     all.push(("bind".to_owned(), bind.into_bytes()));
     Ok(all)
 }
@@ -64,45 +73,85 @@ fn reviews(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
 /// Returns the rendered chart as YAML documents and as a List, plus a pod in JSON and a node in YAML.
 fn clusters(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let documents = fs::read_to_string(repository.join(CHART))?;
-    let items = documents.split("---\n").filter(|document| !document.trim().is_empty());
-    let items: Vec<String> = items.map(|document| document.trim_end().replace('\n', "\n  ")).collect();
+    let items = documents
+        .split("---\n")
+        .filter(|document| !document.trim().is_empty());
+    let items: Vec<String> = items
+        .map(|document| document.trim_end().replace('\n', "\n  "))
+        .collect();
     let items = items.join("\n- ");
     let pod = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "labels": {"b": "c"}}, "spec": {"volumes": null}}"#;
-    let node =
-        "apiVersion: v1\nkind: Node\nmetadata:\n  name: &a 'b'\n  labels: {c: *a}\nstatus:\n  capacity:\n    cpu: 2\n";
+    let node = "apiVersion: v1\nkind: Node\nmetadata:\n  name: &a 'b'\n  labels: {c: *a}\nstatus:\n  capacity:\n    cpu: 2\n";
     Ok(vec![
-        ("list.yaml".to_owned(), format!("apiVersion: v1\nitems:\n- {items}\nkind: List\n").into_bytes()),
+        (
+            "list.yaml".to_owned(),
+            format!("apiVersion: v1\nitems:\n- {items}\nkind: List\n").into_bytes(),
+        ),
         ("documents.yaml".to_owned(), documents.into_bytes()),
-        ("list.json".to_owned(), format!("{{\"items\": [\n{pod},\n{pod}], \"kind\": \"List\"}}\n{pod}").into_bytes()),
+        (
+            "list.json".to_owned(),
+            format!("{{\"items\": [\n{pod},\n{pod}], \"kind\": \"List\"}}\n{pod}").into_bytes(),
+        ),
         ("node.yaml".to_owned(), node.as_bytes().to_vec()),
-        ("truncated.json".to_owned(), format!("{{\"items\": [\n{pod},\n{{\"kind\": \"Pod\"}},\n{{\"ki").into_bytes()),
-        ("untyped.json".to_owned(), br#"[{"metadata": {"name": "a"}, "spec": {"containers": []}}, "text"]"#.to_vec()),
+        (
+            "truncated.json".to_owned(),
+            format!("{{\"items\": [\n{pod},\n{{\"kind\": \"Pod\"}},\n{{\"ki").into_bytes(),
+        ),
+        (
+            "untyped.json".to_owned(),
+            br#"[{"metadata": {"name": "a"}, "spec": {"containers": []}}, "text"]"#.to_vec(),
+        ),
     ])
 }
 
 /// Reads the files of a directory, sorted by name.
 fn read_all(folder: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
-    let mut paths: Vec<PathBuf> = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
+    let mut paths: Vec<PathBuf> = fs::read_dir(folder)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<_>>()?;
     paths.sort();
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    paths.iter().map(|path| Ok((name(path), fs::read(path)?))).collect()
+    let name = |path: &Path| {
+        path.file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned()
+    };
+    paths
+        .iter()
+        .map(|path| Ok((name(path), fs::read(path)?)))
+        .collect()
 }
 
 /// Returns the default configuration, and one variant for each preset.
 fn configurations(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let chart = fs::read_to_string(repository.join(CHART))?;
-    let lines = chart.lines().skip_while(|line| *line != "  config.yaml: |").skip(1);
+    let lines = chart
+        .lines()
+        .skip_while(|line| *line != "  config.yaml: |")
+        .skip(1);
     // A literal block ends where a line is indented less.
-    let lines = lines.map_while(|line| if line.is_empty() { Some("") } else { line.strip_prefix("    ") });
+    let lines = lines.map_while(|line| {
+        if line.is_empty() {
+            Some("")
+        } else {
+            line.strip_prefix("    ")
+        }
+    });
     let plain: Vec<&str> = lines.collect();
     let plain = plain.join("\n") + "\n";
     let mut all = vec![("default.yaml".to_owned(), plain.clone().into_bytes())];
     // Remove any existing `busyHints` section. The chart omits it while the feature is disabled.
     let plain: Vec<&str> = plain.split_inclusive('\n').collect();
-    let others = sections(&plain).into_iter().filter(|section| !section.starts_with("busyHints:")).collect::<String>();
+    let others = sections(&plain)
+        .into_iter()
+        .filter(|section| !section.starts_with("busyHints:"))
+        .collect::<String>();
     for (name, rules) in read_all(&repository.join(PRESETS))? {
         let rules = String::from_utf8_lossy(&rules).replace('\n', "\n    ");
-        all.push((name, format!("{others}busyHints:\n  enabled: true\n  rules:\n    {rules}\n").into_bytes()));
+        all.push((
+            name,
+            format!("{others}busyHints:\n  enabled: true\n  rules:\n    {rules}\n").into_bytes(),
+        ));
     }
     Ok(all)
 }
@@ -126,24 +175,36 @@ fn expressions(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
         let preset = String::from_utf8_lossy(&preset).into_owned();
         let mut lines = preset.lines().peekable();
         while let Some(line) = lines.next() {
-            let Some((before, written)) = line.split_once("when: ") else { continue };
+            let Some((before, written)) = line.split_once("when: ") else {
+                continue;
+            };
             let quote = |text: &&str| text.len() > 1 && text.starts_with(['\'', '"']);
             let mut text = match Some(written.trim()).filter(quote) {
                 Some(quoted) => quoted[1..quoted.len() - 1].to_owned(),
-                None => written.trim_start_matches(['>', '|', '-']).trim().to_owned(),
+                None => written
+                    .trim_start_matches(['>', '|', '-'])
+                    .trim()
+                    .to_owned(),
             };
             let is_more = |line: &&str| line.len() - line.trim_start().len() > before.len();
             while let Some(more) = lines.next_if(is_more) {
                 text = format!("{text} {}", more.trim());
             }
-            all.push((format!("{name}-{}", all.len()), text.trim().as_bytes().to_vec()));
+            all.push((
+                format!("{name}-{}", all.len()),
+                text.trim().as_bytes().to_vec(),
+            ));
         }
     }
     Ok(all)
 }
 
 fn numbered(seeds: Vec<String>) -> Vec<(String, Vec<u8>)> {
-    seeds.into_iter().enumerate().map(|(index, seed)| (format!("seed-{index}"), seed.into_bytes())).collect()
+    seeds
+        .into_iter()
+        .enumerate()
+        .map(|(index, seed)| (format!("seed-{index}"), seed.into_bytes()))
+        .collect()
 }
 
 /// Returns the string literals in the unit tests of a module that contain `marker`. Only common escapes are decoded.
@@ -151,13 +212,23 @@ fn test_literals(repository: &Path, module: &str, marker: &str) -> io::Result<Ve
     let source = fs::read_to_string(repository.join("crates").join(module).join("tests.rs"))?;
     // Hide escaped quotation marks, so that they do not end a literal.
     let source = source.replace("\\\"", "\0");
-    let escapes = [("\0", "\""), ("\\\n", ""), ("\\n", "\n"), ("\\r", "\r"), ("\\t", "\t"), ("\\u{feff}", "\u{feff}")];
+    let escapes = [
+        ("\0", "\""),
+        ("\\\n", ""),
+        ("\\n", "\n"),
+        ("\\r", "\r"),
+        ("\\t", "\t"),
+        ("\\u{feff}", "\u{feff}"),
+    ];
     let (mut rest, mut literals) = (source.as_str(), Vec::new());
     while let Some((before, opened)) = rest.split_once('"')
-        && let Some((literal, after)) = opened.split_once(if before.ends_with("r#") { "\"#" } else { "\"" })
+        && let Some((literal, after)) =
+            opened.split_once(if before.ends_with("r#") { "\"#" } else { "\"" })
     {
         if literal.contains(marker) {
-            literals.push(escapes.iter().fold(literal.to_owned(), |text, (from, to)| text.replace(from, to)));
+            literals.push(escapes.iter().fold(literal.to_owned(), |text, (from, to)| {
+                text.replace(from, to)
+            }));
         }
         rest = after;
     }
@@ -187,7 +258,12 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
         all.extend(["", "\0\0\x0a1\0\x7f7"].map(|edits| format!("{first_line}\n{node}{edits}")));
     }
     let cluster = fs::read_to_string(repository.join(UPGRADE_CLUSTER))?;
-    all.extend(cluster.split("\n- ").skip(1).map(|item| format!("plain -\n{}\n", item.replace("\n  ", "\n"))));
+    all.extend(
+        cluster
+            .split("\n- ")
+            .skip(1)
+            .map(|item| format!("plain -\n{}\n", item.replace("\n  ", "\n"))),
+    );
     let target = "{apiVersion: apps/v1, kind: Deployment, name: a}";
     let scaler = format!("spec: {{scaleTargetRef: {target}, minReplicas: 1, maxReplicaCount: 2}}");
     let update = "spec: {template: {spec: {containers: [{name: a}]}}}\nstatus: {currentRevision: a, updateRevision: b}";
@@ -195,11 +271,23 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
     for (version, kind, fields) in [
         ("v1", "ReplicationController", "spec: {replicas: 1}"),
         ("apps/v1", "StatefulSet", update),
-        ("argoproj.io/v1alpha1", "Rollout", "spec: {strategy: {canary: {maxSurge: 1}}}\nstatus: {stableRS: a}"),
+        (
+            "argoproj.io/v1alpha1",
+            "Rollout",
+            "spec: {strategy: {canary: {maxSurge: 1}}}\nstatus: {stableRS: a}",
+        ),
         ("autoscaling/v2", "HorizontalPodAutoscaler", &scaler),
         ("keda.sh/v1alpha1", "ScaledObject", &scaler),
-        ("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", webhooks),
-        ("belay.dev/v1alpha1", "HandoverPolicy", &format!("spec: {{targetRef: {target}, ignoreEvictors: [a]}}")),
+        (
+            "admissionregistration.k8s.io/v1",
+            "MutatingWebhookConfiguration",
+            webhooks,
+        ),
+        (
+            "belay.dev/v1alpha1",
+            "HandoverPolicy",
+            &format!("spec: {{targetRef: {target}, ignoreEvictors: [a]}}"),
+        ),
         ("belay.dev/v1alpha1", "EvictionHold", "spec: {}"),
     ] {
         all.push(format!(
@@ -212,8 +300,15 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
 /// Returns the price tables and the metrics of the unit tests.
 fn prices(repository: &Path) -> io::Result<Vec<String>> {
     let mut all = test_literals(repository, "prices/src", "large")?;
-    all.extend(test_literals(repository, "snapshot/src/karpenter_metrics", "karpenter_")?);
-    all.push("type,vcpu,memory,arch,price,timestamp\nbig,4,16 GiB,x86_64,0.2,2026-01-01T00:00:00Z\n".to_owned());
+    all.extend(test_literals(
+        repository,
+        "snapshot/src/karpenter_metrics",
+        "karpenter_",
+    )?);
+    all.push(
+        "type,vcpu,memory,arch,price,timestamp\nbig,4,16 GiB,x86_64,0.2,2026-01-01T00:00:00Z\n"
+            .to_owned(),
+    );
     Ok(all)
 }
 
@@ -228,10 +323,14 @@ fn connection(repository: &Path) -> io::Result<Vec<String>> {
         "auth-provider: {name: oidc, config: {id-token: hunter2, client-id: '1'}}",
         "auth-provider: {name: oidc}\n    as: |\n      a\n    extensions: [{name: a, extension: [1.5, null, \"b\\n\"]}]",
     ];
-    let mut all = Vec::from(users.map(|user| format!("{kubeconfig}users:\n- name: a\n  user:\n    {user}\n")));
+    let mut all = Vec::from(
+        users.map(|user| format!("{kubeconfig}users:\n- name: a\n  user:\n    {user}\n")),
+    );
     for url in test_literals(repository, "cluster/src/client/proxy", "://")? {
         all.push(format!("proxy\nhttps://api.example\n{url}\n"));
-        all.push(format!("proxy\n{url}\nme:hunter2@proxy.example:1\n*.example:443, 10.0.0.0/8,[fd00::1]:1"));
+        all.push(format!(
+            "proxy\n{url}\nme:hunter2@proxy.example:1\n*.example:443, 10.0.0.0/8,[fd00::1]:1"
+        ));
     }
     all.push("claims\n{\"exp\": 1800000000}".to_owned());
     all.push(
@@ -262,13 +361,22 @@ fn simulation(repository: &Path) -> io::Result<Vec<String>> {
         "flags\ncontroller\n--feature-gates=A=1,SpotToSpotConsolidation=true\n--preference-policy=Ignore",
     ];
     let mut all = Vec::from(values.map(str::to_owned));
-    for (parser, module, marker) in
-        [("status", "objects/src/autoscaler_groups", "odeGroups"), ("priorities", "snapshot/src/priorities", ":")]
-    {
-        all.extend(test_literals(repository, module, marker)?.iter().map(|text| format!("{parser}\n{text}")));
+    for (parser, module, marker) in [
+        ("status", "objects/src/autoscaler_groups", "odeGroups"),
+        ("priorities", "snapshot/src/priorities", ":"),
+    ] {
+        all.extend(
+            test_literals(repository, module, marker)?
+                .iter()
+                .map(|text| format!("{parser}\n{text}")),
+        );
     }
     let selectors = fs::read_to_string(repository.join(DEVICE_SELECTORS))?;
     let selectors = selectors.replace('%', "device.attributes[device.driver].value");
-    all.extend(selectors.lines().map(|selector| format!("device\n{selector}")));
+    all.extend(
+        selectors
+            .lines()
+            .map(|selector| format!("device\n{selector}")),
+    );
     Ok(all)
 }

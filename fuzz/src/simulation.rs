@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use belay_devices::{Catalog, Features, Inventory, Usage};
 use belay_objects::{
-    AutoscalerGroup, Budget, KubernetesVersion, PodSpec, Quantity, ResourceSliceSpec, quantity, sizes,
+    AutoscalerGroup, Budget, KubernetesVersion, PodSpec, Quantity, ResourceSliceSpec, quantity,
+    sizes,
 };
 use belay_simulate::drain::check_selector;
 use belay_simulate::node_budget::next_window_boundary;
@@ -46,7 +47,10 @@ fn from_json<T: DeserializeOwned>(json: Value) -> T {
 /// Checks that other requirements and whitespace do not change whether a selector is valid.
 fn label_selector(text: &str) -> Option<()> {
     let result = check_selector(text).ok();
-    assert_eq!(check_selector(&format!("a in (b,c), {text} ,!d")).ok(), result);
+    assert_eq!(
+        check_selector(&format!("a in (b,c), {text} ,!d")).ok(),
+        result
+    );
     result
 }
 
@@ -54,27 +58,40 @@ fn label_selector(text: &str) -> Option<()> {
 /// until it is reached.
 fn schedule(text: &str) -> Option<()> {
     let (schedule, duration) = text.split_once('\n')?;
-    let budget = Budget { schedule: Some(schedule.into()), duration: Some(duration.into()), ..Budget::default() };
+    let budget = Budget {
+        schedule: Some(schedule.into()),
+        duration: Some(duration.into()),
+        ..Budget::default()
+    };
     let now = Timestamp::constant(1_800_000_030, 0);
     let boundary = next_window_boundary(&budget, now)?;
     assert!(boundary > now, "{boundary}");
     // The NodePool CRD rejects a negative duration.
     if !duration.starts_with('-') {
-        assert_eq!(next_window_boundary(&budget, boundary - SignedDuration::from_nanos(1)), Some(boundary));
+        assert_eq!(
+            next_window_boundary(&budget, boundary - SignedDuration::from_nanos(1)),
+            Some(boundary)
+        );
     }
     Some(())
 }
 
 fn duration(text: &str) -> Option<()> {
     let parsed = belay_core::duration::parse(text)?;
-    assert_eq!(belay_core::duration::parse(&format!("{}ns", parsed.as_nanos())), Some(parsed));
+    assert_eq!(
+        belay_core::duration::parse(&format!("{}ns", parsed.as_nanos())),
+        Some(parsed)
+    );
     Some(())
 }
 
 fn quantity(text: &str) -> Option<()> {
     let parsed = Quantity::parse(text).ok()?;
     for resource in ["cpu", "memory"] {
-        assert_eq!(Quantity::parse(&quantity::format_amount(resource, parsed)), Ok(parsed));
+        assert_eq!(
+            Quantity::parse(&quantity::format_amount(resource, parsed)),
+            Ok(parsed)
+        );
     }
     Some(())
 }
@@ -88,17 +105,32 @@ fn version(text: &str) -> Option<()> {
 /// Checks that a type with a known size has CPUs, memory and an architecture.
 fn instance_type(name: &str) -> Option<()> {
     let has_architecture = sizes::architecture(name).is_some();
-    assert!(has_architecture || (sizes::aws_cpu_manufacturer(name), sizes::aws_hypervisor(name)) == (None, None));
+    assert!(
+        has_architecture
+            || (
+                sizes::aws_cpu_manufacturer(name),
+                sizes::aws_hypervisor(name)
+            ) == (None, None)
+    );
     let resources = sizes::Size::from_name(name)?.resources();
-    assert!(has_architecture && resources.contains_key("cpu") && resources.contains_key("memory"), "{resources:?}");
+    assert!(
+        has_architecture && resources.contains_key("cpu") && resources.contains_key("memory"),
+        "{resources:?}"
+    );
     Some(())
 }
 
 /// Checks that node groups round-trip, except for their error messages.
 fn autoscaler_status(text: &str) -> Option<()> {
     let mut groups = AutoscalerGroup::from_status(text);
-    groups.iter_mut().filter_map(|group| group.backoff.as_mut()).for_each(String::clear);
-    assert_eq!(AutoscalerGroup::from_status(&AutoscalerGroup::to_status(&groups)), groups);
+    groups
+        .iter_mut()
+        .filter_map(|group| group.backoff.as_mut())
+        .for_each(String::clear);
+    assert_eq!(
+        AutoscalerGroup::from_status(&AutoscalerGroup::to_status(&groups)),
+        groups
+    );
     groups.first().map(|_| ())
 }
 
@@ -114,14 +146,20 @@ fn autoscaler_flags(text: &str) -> Option<()> {
 /// Checks that only existing node groups get a priority.
 fn priorities(text: &str) -> Option<()> {
     let names = ["eks-spot-1", "eks-main-1"];
-    let groups = names.map(|name| AutoscalerGroup { name: name.to_owned(), ..AutoscalerGroup::default() });
+    let groups = names.map(|name| AutoscalerGroup {
+        name: name.to_owned(),
+        ..AutoscalerGroup::default()
+    });
     let info = InputInfo {
         autoscaler_status: Some(AutoscalerGroup::to_status(&groups)),
         autoscaler_priorities: Some(text.to_owned()),
         ..InputInfo::default()
     };
     let priorities = info.context().group_priorities?;
-    assert!(priorities.keys().all(|name| names.contains(&name.as_str())), "{priorities:?}");
+    assert!(
+        priorities.keys().all(|name| names.contains(&name.as_str())),
+        "{priorities:?}"
+    );
     (!priorities.is_empty()).then_some(())
 }
 
@@ -142,32 +180,53 @@ fn device_selector(expression: &str) -> Option<()> {
             "capacity": {"memory": {"value": format!("{}Gi", 40 << (index % 3))}}})
     });
     let matches = matching_devices(expression, &devices.clone().collect())?;
-    assert_eq!(matching_devices(expression, &devices.rev().collect()).as_ref(), Some(&matches));
+    assert_eq!(
+        matching_devices(expression, &devices.rev().collect()).as_ref(),
+        Some(&matches)
+    );
     (!matches.is_empty()).then_some(())
 }
 
 /// Returns the sorted names of the matching devices, or `None` if the selector does not compile. Checks that only a
 /// matching device is allocated.
 fn matching_devices(expression: &str, devices: &Value) -> Option<Vec<String>> {
-    let mut catalog = Catalog::new(Features::default(), &[from_json(json!({"metadata": {"name": "any"}}))], &[]);
-    let request = json!({"deviceClassName": "any", "selectors": [{"cel": {"expression": expression}}]});
-    let claim = catalog.intern_claim(&from_json(json!({"devices": {"requests": [{"name": "a", "exactly": request}]}})));
+    let mut catalog = Catalog::new(
+        Features::default(),
+        &[from_json(json!({"metadata": {"name": "any"}}))],
+        &[],
+    );
+    let request =
+        json!({"deviceClassName": "any", "selectors": [{"cel": {"expression": expression}}]});
+    let claim = catalog.intern_claim(&from_json(
+        json!({"devices": {"requests": [{"name": "a", "exactly": request}]}}),
+    ));
     if catalog.fault(claim).is_some() {
         return None;
     }
-    let slice: ResourceSliceSpec = from_json(json!({"driver": "gpu.example.com", "nodeName": "node",
+    let slice: ResourceSliceSpec =
+        from_json(json!({"driver": "gpu.example.com", "nodeName": "node",
         "pool": {"name": "node", "resourceSliceCount": 1}, "devices": devices}));
     let inventory = Inventory::new(&mut catalog, &[&slice], &[("node", &BTreeMap::new())]);
-    let (selected, usage) = (inventory.selected(&catalog, claim).pop()?.devices, Usage::new(&inventory));
+    let (selected, usage) = (
+        inventory.selected(&catalog, claim).pop()?.devices,
+        Usage::new(&inventory),
+    );
     match inventory.allocate(&catalog, &usage, 0, &[claim]) {
         Ok(allocations) => {
             for result in allocations[0].results() {
                 assert!(selected.contains(&result.device));
             }
         }
-        Err(error) => assert!(!inventory.explain(&catalog, &usage, 0, &[claim], error).is_empty()),
+        Err(error) => assert!(
+            !inventory
+                .explain(&catalog, &usage, 0, &[claim], error)
+                .is_empty()
+        ),
     }
-    let mut names: Vec<_> = selected.iter().map(|id| inventory.device(*id).name.to_owned()).collect();
+    let mut names: Vec<_> = selected
+        .iter()
+        .map(|id| inventory.device(*id).name.to_owned())
+        .collect();
     names.sort();
     Some(names)
 }

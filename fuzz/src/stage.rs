@@ -23,7 +23,9 @@ use belay_webhook::bindings::BindingState;
 use belay_webhook::pods;
 use belay_webhook::recorder::Recorder;
 use belay_webhook::review::Review;
-use belay_webhook::{BINDINGS_PATH, BUSY_PATH, EVICTION_PATH, Handlers, PODS_PATH, STEERING_PATH, fail_open, router};
+use belay_webhook::{
+    BINDINGS_PATH, BUSY_PATH, EVICTION_PATH, Handlers, PODS_PATH, STEERING_PATH, fail_open, router,
+};
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -86,9 +88,13 @@ pub(crate) struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .expect("a runtime");
         let entered = runtime.enter();
-        let config = Config::parse("config.yaml".as_ref(), CONFIG).expect("the configuration is valid");
+        let config =
+            Config::parse("config.yaml".as_ref(), CONFIG).expect("the configuration is valid");
         let (rules, selects) = config.busy_hints.compile().expect("the rules are valid");
         let left_out = CostExclusions::new(config.rules("belay-system"), &selects, &rules);
         let index = Index::new(rules);
@@ -99,25 +105,53 @@ impl Stage {
         let client = Client::new(api_server, "default");
         let metrics = Arc::new(Metrics::default());
         let stop = CancellationToken::new();
-        let recorder = Recorder::start(&client, 20, Arc::clone(&metrics), &Tasks::new(stop.clone()), &stop);
+        let recorder = Recorder::start(
+            &client,
+            20,
+            Arc::clone(&metrics),
+            &Tasks::new(stop.clone()),
+            &stop,
+        );
         drop(entered);
         let (selects, clock) = (Arc::new(selects), Clock::start());
-        Self { runtime, config, index, selects, left_out, client, resources, recorder, metrics, clock }
+        Self {
+            runtime,
+            config,
+            index,
+            selects,
+            left_out,
+            client,
+            resources,
+            recorder,
+            metrics,
+            clock,
+        }
     }
 
     /// Returns a webhook that has not handled any request.
     fn webhook(&self) -> Router {
         let live = LiveReader::new(self.client.clone(), self.resources.clone());
         let costs = fill::costs(&self.config.deletion_cost);
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&self.config, "belay-system")));
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(
+            &self.config,
+            "belay-system",
+        )));
         router(Arc::new(Handlers {
-            rule_health: RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(); self.index.rules().len()] },
+            rule_health: RuleHealth {
+                pods: Vec::new(),
+                inputs: vec![Vec::new(); self.index.rules().len()],
+            },
             selects: Arc::clone(&self.selects),
             bindings: Some(BindingState::new(costs, Vec::new(), self.left_out.clone())),
             live: Some(live),
             resources: self.resources.clone(),
             clock: self.clock,
-            ..Handlers::new(self.index.clone(), settings, self.recorder.clone(), Arc::clone(&self.metrics))
+            ..Handlers::new(
+                self.index.clone(),
+                settings,
+                self.recorder.clone(),
+                Arc::clone(&self.metrics),
+            )
         }))
     }
 
@@ -127,22 +161,34 @@ impl Stage {
     /// - only evictions are denied, and only creations and bindings are patched;
     /// - a patch applies and changes no existing value.
     pub(crate) fn check(&self, body: &[u8]) -> Vec<String> {
-        let readable = Review::parse(body).ok().and_then(|review| Some(review.request?.uid.into_owned()));
+        let readable = Review::parse(body)
+            .ok()
+            .and_then(|review| Some(review.request?.uid.into_owned()));
         // Most fields of a new pod are skipped without validation.
-        let readable_pod =
-            Review::<pods::Pod<'_>>::parse_with_object(body).and_then(|review| Some(review.request?.uid));
+        let readable_pod = Review::<pods::Pod<'_>>::parse_with_object(body)
+            .and_then(|review| Some(review.request?.uid));
         let webhook = self.webhook();
         let mut kinds = Vec::new();
         for path in [EVICTION_PATH, STEERING_PATH].into_iter().chain(MUTATING) {
             let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
             let request = request.body(Body::from(body.to_vec())).expect("a request");
-            let response = self.runtime.block_on(webhook.clone().oneshot(request)).expect("routers do not fail");
-            let uid = readable.as_deref().or(readable_pod.as_deref().filter(|_| path == PODS_PATH));
-            let Some(response) = self.judge(uid, response) else { continue };
+            let response = self
+                .runtime
+                .block_on(webhook.clone().oneshot(request))
+                .expect("routers do not fail");
+            let uid = readable
+                .as_deref()
+                .or(readable_pod.as_deref().filter(|_| path == PODS_PATH));
+            let Some(response) = self.judge(uid, response) else {
+                continue;
+            };
             let is_allowed = response["allowed"] == true;
             assert!(is_allowed || path == EVICTION_PATH, "{path}: {response}");
             let code = &response["status"]["code"];
-            assert!(is_allowed == code.is_null() && (is_allowed || *code == 429), "{path}: {response}");
+            assert!(
+                is_allowed == code.is_null() && (is_allowed || *code == 429),
+                "{path}: {response}"
+            );
             if let Some(patch) = response["patch"].as_str() {
                 assert!(MUTATING.contains(&path), "{path}: {response}");
                 check_patch(body, patch);
@@ -158,11 +204,26 @@ impl Stage {
             kinds.push(format!("{path} {kind}"));
         }
         let bytes = Bytes::copy_from_slice(body);
-        let (uri, json) = (Uri::from_static(EVICTION_PATH), HeaderValue::from_static("application/json"));
-        for reason in [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut] {
-            let response = fail_open(Unserved { reason, uri: &uri, content_type: Some(&json), body: &bytes });
+        let (uri, json) = (
+            Uri::from_static(EVICTION_PATH),
+            HeaderValue::from_static("application/json"),
+        );
+        for reason in [
+            UnservedReason::Overloaded,
+            UnservedReason::Panicked,
+            UnservedReason::TimedOut,
+        ] {
+            let response = fail_open(Unserved {
+                reason,
+                uri: &uri,
+                content_type: Some(&json),
+                body: &bytes,
+            });
             if let Some(response) = self.judge(readable.as_deref(), response) {
-                assert!(response["allowed"] == true && response["warnings"].is_array(), "{response}");
+                assert!(
+                    response["allowed"] == true && response["warnings"].is_array(),
+                    "{response}"
+                );
             }
         }
         kinds
@@ -172,7 +233,10 @@ impl Stage {
     /// `None`, the request was not a parsable review: the status must be 400, and the result is `None`.
     fn judge(&self, readable: Option<&str>, response: Response<Body>) -> Option<Value> {
         let status = response.status();
-        let bytes = self.runtime.block_on(to_bytes(response.into_body(), usize::MAX)).expect("a body");
+        let bytes = self
+            .runtime
+            .block_on(to_bytes(response.into_body(), usize::MAX))
+            .expect("a body");
         let Some(uid) = readable else {
             assert_eq!(status, StatusCode::BAD_REQUEST);
             assert!(bytes.len() < 1024, "{} bytes", bytes.len());
@@ -180,7 +244,10 @@ impl Stage {
         };
         assert_eq!(status, StatusCode::OK);
         let answer: Value = serde_json::from_slice(&bytes).expect("the response is JSON");
-        assert_eq!((&answer["kind"], &answer["response"]["uid"]), (&json!("AdmissionReview"), &json!(uid)));
+        assert_eq!(
+            (&answer["kind"], &answer["response"]["uid"]),
+            (&json!("AdmissionReview"), &json!(uid))
+        );
         Some(answer["response"].clone())
     }
 }
@@ -188,8 +255,14 @@ impl Stage {
 /// Simulates an API server that contains only one unscheduled pod.
 fn serve(request: &Request<kube::client::Body>) -> Response<kube::client::Body> {
     let (status, body) = match request.uri().path() {
-        "/api/v1/namespaces/default/pods/many-1" => (200, fill::pod("many", "1", "many-1", &json!({ "app": "many" }))),
-        _ => (404, json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 404 })),
+        "/api/v1/namespaces/default/pods/many-1" => (
+            200,
+            fill::pod("many", "1", "many-1", &json!({ "app": "many" })),
+        ),
+        _ => (
+            404,
+            json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 404 }),
+        ),
     };
     let mut response = Response::new(body.to_string().into_bytes().into());
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or_default();
@@ -200,12 +273,17 @@ fn serve(request: &Request<kube::client::Body>) -> Response<kube::client::Body> 
 fn check_patch(body: &[u8], patch: &str) {
     // Fields that the webhook skips can be invalid UTF-8, invalid JSON, or unrepresentable in a `Value` (`1e999`, a lone
     // surrogate). In that case there is no object to patch.
-    let Ok(review) = serde_json::from_str::<Value>(&String::from_utf8_lossy(body)) else { return };
+    let Ok(review) = serde_json::from_str::<Value>(&String::from_utf8_lossy(body)) else {
+        return;
+    };
     let before = &review["request"]["object"];
-    let patch = base64::engine::general_purpose::STANDARD.decode(patch).expect("base64");
+    let patch = base64::engine::general_purpose::STANDARD
+        .decode(patch)
+        .expect("base64");
     let patch: json_patch::Patch = serde_json::from_slice(&patch).expect("a JSON Patch");
     let mut after = before.clone();
-    json_patch::patch(&mut after, &patch).unwrap_or_else(|error| panic!("{error}: {patch} of {before}"));
+    json_patch::patch(&mut after, &patch)
+        .unwrap_or_else(|error| panic!("{error}: {patch} of {before}"));
     assert!(contains(&after, before), "{patch} of {before}");
 }
 
@@ -214,11 +292,15 @@ fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (_, Value::Null) => true,
         (_, Value::String(text)) if text.is_empty() => true,
-        (Value::Object(whole), Value::Object(part)) => {
-            part.iter().all(|(key, value)| whole.get(key).is_some_and(|found| contains(found, value)))
-        }
+        (Value::Object(whole), Value::Object(part)) => part
+            .iter()
+            .all(|(key, value)| whole.get(key).is_some_and(|found| contains(found, value))),
         (Value::Array(whole), Value::Array(part)) => {
-            whole.len() >= part.len() && part.iter().zip(whole).all(|(part, whole)| contains(whole, part))
+            whole.len() >= part.len()
+                && part
+                    .iter()
+                    .zip(whole)
+                    .all(|(part, whole)| contains(whole, part))
         }
         _ => whole == part,
     }

@@ -32,7 +32,10 @@ fn target_fn(target: &str) -> Option<fn(&[u8])> {
 #[test]
 fn targets_pass_on_seeds_and_corrupted_seeds() {
     for target in TARGETS {
-        let (seeds, run) = (seeds(repository(), target).unwrap(), target_fn(target).expect(target));
+        let (seeds, run) = (
+            seeds(repository(), target).unwrap(),
+            target_fn(target).expect(target),
+        );
         assert!(seeds.len() > 2, "{target} has {} seeds", seeds.len());
         for (_, seed) in &seeds {
             run(seed);
@@ -69,7 +72,11 @@ fn review_seeds_cover_every_outcome() {
     for (_, seed) in seeds(repository(), "answer").unwrap() {
         kinds.extend(fuzz::kinds_of_answers(&seed));
     }
-    let expected = ["/mutate/bindings patched", "/mutate/busy patched", "/validate/eviction denied"];
+    let expected = [
+        "/mutate/bindings patched",
+        "/mutate/busy patched",
+        "/validate/eviction denied",
+    ];
     for kind in expected {
         assert!(kinds.contains(kind), "{kind} is not among {kinds:?}");
     }
@@ -81,31 +88,66 @@ fn target_list_matches_fuzz_manifest() {
     let found: BTreeSet<&str> = manifest
         .split("[[bin]]")
         .skip(1)
-        .map(|bin| bin.split_once("name = \"").unwrap().1.split_once('"').unwrap().0)
+        .map(|bin| {
+            bin.split_once("name = \"")
+                .unwrap()
+                .1
+                .split_once('"')
+                .unwrap()
+                .0
+        })
         .collect();
     assert_eq!(found, BTreeSet::from(TARGETS));
     for target in TARGETS {
-        let program = std::fs::read_to_string(repository().join(format!("fuzz/fuzz_targets/{target}.rs"))).unwrap();
-        assert!(program.contains(&format!("belay_fuzz::{target}(data)")), "{program}");
+        let program =
+            std::fs::read_to_string(repository().join(format!("fuzz/fuzz_targets/{target}.rs")))
+                .unwrap();
+        assert!(
+            program.contains(&format!("belay_fuzz::{target}(data)")),
+            "{program}"
+        );
     }
 }
 
 #[test]
 fn seeds_reach_every_parser() {
     let outcomes = |target: &str, check: fn(&[u8]) -> Option<&'static str>| -> BTreeSet<&str> {
-        seeds(repository(), target).unwrap().iter().filter_map(|(_, seed)| check(seed)).collect()
+        seeds(repository(), target)
+            .unwrap()
+            .iter()
+            .filter_map(|(_, seed)| check(seed))
+            .collect()
     };
-    assert_eq!(outcomes("prices", fuzz::prices::check), ["metrics", "table"].into());
+    assert_eq!(
+        outcomes("prices", fuzz::prices::check),
+        ["metrics", "table"].into()
+    );
     let connection = ["claims", "direct", "exec", "kubeconfig", "proxy", "rewrite"];
-    assert_eq!(outcomes("connection", fuzz::connection::check), connection.into());
-    assert_eq!(outcomes("simulation", fuzz::simulation::check), fuzz::simulation::PARSERS.map(|(name, _)| name).into());
+    assert_eq!(
+        outcomes("connection", fuzz::connection::check),
+        connection.into()
+    );
+    assert_eq!(
+        outcomes("simulation", fuzz::simulation::check),
+        fuzz::simulation::PARSERS.map(|(name, _)| name).into()
+    );
 }
 
 #[test]
 fn archive_seeds_cover_every_format_and_related_kind() {
     let seeds = seeds(repository(), "archives").unwrap();
-    let reached: BTreeSet<&str> = seeds.iter().filter_map(|(_, seed)| fuzz::archives::check(seed)).flatten().collect();
-    for expected in fuzz::archives::LOSSLESS.into_iter().chain(RelatedKind::ALL.map(RelatedKind::name)) {
-        assert!(reached.contains(expected), "{expected} is not among {reached:?}");
+    let reached: BTreeSet<&str> = seeds
+        .iter()
+        .filter_map(|(_, seed)| fuzz::archives::check(seed))
+        .flatten()
+        .collect();
+    for expected in fuzz::archives::LOSSLESS
+        .into_iter()
+        .chain(RelatedKind::ALL.map(RelatedKind::name))
+    {
+        assert!(
+            reached.contains(expected),
+            "{expected} is not among {reached:?}"
+        );
     }
 }

@@ -81,18 +81,31 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
     let (mistakes, unread) = match &config {
         Ok(config) => {
             let (schemas, mut unread) = schemas_for(config, args);
-            unread.extend(is_values.then(|| "the chart's rules for Helm values: run helm template".to_owned()));
+            unread.extend(
+                is_values
+                    .then(|| "the chart's rules for Helm values: run helm template".to_owned()),
+            );
             (config.mistakes(&schemas), unread)
         }
         Err(_) => Default::default(),
     };
     let is_upgrade = args.installed.as_deref().is_some_and(Path::exists);
     let fatal_mistake = mistakes.first().filter(|_| !is_upgrade).cloned();
-    let mistake_error =
-        fatal_mistake.map(|Mistake { key, problem }| ConfigError::Value { path: args.file.clone(), key, problem });
+    let mistake_error = fatal_mistake.map(|Mistake { key, problem }| ConfigError::Value {
+        path: args.file.clone(),
+        key,
+        problem,
+    });
     let error = config.err().or(mistake_error);
-    let problems = mistakes.iter().map(|mistake| Problem { key: Some(mistake.key), message: mistake.problem.clone() });
-    let report = Report { mistakes: problems.collect(), unread, ..Report::new(&args.file, error.as_ref()) };
+    let problems = mistakes.iter().map(|mistake| Problem {
+        key: Some(mistake.key),
+        message: mistake.problem.clone(),
+    });
+    let report = Report {
+        mistakes: problems.collect(),
+        unread,
+        ..Report::new(&args.file, error.as_ref())
+    };
     // In text mode, an invalid file is reported only on standard error.
     if report.good || args.output.is_json() {
         args.output.print(&report)?;
@@ -115,43 +128,75 @@ fn read(file: &Path) -> Result<String, ConfigError> {
     let text = read_text(file.to_owned().into()).map_err(|error| {
         let source = match error.cause {
             Cause::Io(source) => source,
-            Cause::ObjectTooLarge => {
-                io::Error::other(format!("it exceeds the limit of {} MiB", MAX_OBJECT_BYTES >> 20))
-            }
+            Cause::ObjectTooLarge => io::Error::other(format!(
+                "it exceeds the limit of {} MiB",
+                MAX_OBJECT_BYTES >> 20
+            )),
             other => io::Error::other(other),
         };
-        ConfigError::Read { path: file.into(), source }
+        ConfigError::Read {
+            path: file.into(),
+            source,
+        }
     })?;
     // Helm also reads UTF-16, which the servers do not.
-    if file != Path::new("-") && file.is_file() && !Config::is_values(&text) { Config::read(file) } else { Ok(text) }
+    if file != Path::new("-") && file.is_file() && !Config::is_values(&text) {
+        Config::read(file)
+    } else {
+        Ok(text)
+    }
 }
 
 /// Unlike `--config`, this command rejects an incomplete configuration file, because the servers would.
 fn parse(file: &Path, text: &str) -> Result<Config, ConfigError> {
-    if Config::is_values(text) { Config::parse_values(file, text) } else { Config::parse(file, text) }
+    if Config::is_values(text) {
+        Config::parse_values(file, text)
+    } else {
+        Config::parse(file, text)
+    }
 }
 
 /// Returns the available schemas of the kinds that rules read, and the reason for each missing schema.
 fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>) {
     let built_in = Schemas::built_in();
-    let kinds: BTreeSet<_> = config.rule_kinds().filter(|kind| !built_in.has(kind)).collect();
+    let kinds: BTreeSet<_> = config
+        .rule_kinds()
+        .filter(|kind| !built_in.has(kind))
+        .collect();
     let reason = if args.read_schemas && !kinds.is_empty() {
-        match block_on(async { Ok(schemas::read(&args.connect.connect().await?, kinds.clone()).await) }) {
+        match block_on(async {
+            Ok(schemas::read(&args.connect.connect().await?, kinds.clone()).await)
+        }) {
             Ok(read) => return read,
             Err(error) => format!("{error:#}"),
         }
     } else {
         "use --read-schemas to read it from the cluster".to_owned()
     };
-    (built_in, kinds.iter().map(|kind| format!("the schema of {kind}: {reason}")).collect())
+    (
+        built_in,
+        kinds
+            .iter()
+            .map(|kind| format!("the schema of {kind}: {reason}"))
+            .collect(),
+    )
 }
 
 impl Report {
     fn new(file: &Path, error: Option<&ConfigError>) -> Self {
         let problem = error.map(|error| match error {
-            ConfigError::Read { source, .. } => Problem { key: None, message: format!("cannot be read: {source}") },
-            ConfigError::Parse { message, .. } => Problem { key: None, message: message.clone() },
-            ConfigError::Value { key, problem, .. } => Problem { key: Some(key), message: problem.clone() },
+            ConfigError::Read { source, .. } => Problem {
+                key: None,
+                message: format!("cannot be read: {source}"),
+            },
+            ConfigError::Parse { message, .. } => Problem {
+                key: None,
+                message: message.clone(),
+            },
+            ConfigError::Value { key, problem, .. } => Problem {
+                key: Some(key),
+                message: problem.clone(),
+            },
         });
         Self {
             file: file.display().to_string(),
@@ -168,7 +213,10 @@ impl HumanReadable for Report {
         let (verdict, tone) = if self.mistakes.is_empty() {
             ("valid", Tone::Good)
         } else {
-            ("WARNING: Belay will start, but these settings will not work as intended", Tone::Waiting)
+            (
+                "WARNING: Belay will start, but these settings will not work as intended",
+                Tone::Waiting,
+            )
         };
         page.verdict(&format!("{}:", self.file), verdict, tone, "");
         for Problem { key, message } in &self.mistakes {

@@ -88,7 +88,9 @@ struct KeepArgs {
 
 /// Rejects a name that matches no namespace, with which the cleanup would revert running handovers.
 fn namespace(name: &str) -> Result<String, &'static str> {
-    is_dns_label(name).then(|| name.to_owned()).ok_or("list the namespaces by name, separated only by commas")
+    is_dns_label(name)
+        .then(|| name.to_owned())
+        .ok_or("list the namespaces by name, separated only by commas")
 }
 
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
@@ -97,10 +99,17 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
         client: &client,
         namespace: &args.belay.belay_namespace,
         controller: &args.controller,
-        validating: args.validating_configuration.as_ref().unwrap_or(&args.mutating_configuration),
+        validating: args
+            .validating_configuration
+            .as_ref()
+            .unwrap_or(&args.mutating_configuration),
         mutating: &args.mutating_configuration,
     };
-    let KeepArgs { busy_hints, deletion_costs, handovers } = args.keep;
+    let KeepArgs {
+        busy_hints,
+        deletion_costs,
+        handovers,
+    } = args.keep;
     let options = Options {
         stop_controller: args.stop_controller,
         as_hook: args.as_hook,

@@ -26,7 +26,12 @@ Exit codes:
 
 pub(super) fn run(shell: Shell, invoked_as: InvokedAs) -> anyhow::Result<()> {
     let mut script = Vec::new();
-    generate(shell, &mut invoked_as.command(), invoked_as.executable(), &mut script);
+    generate(
+        shell,
+        &mut invoked_as.command(),
+        invoked_as.executable(),
+        &mut script,
+    );
     write_out(&script)
 }
 
@@ -39,12 +44,21 @@ pub(super) fn for_kubectl(args: Vec<OsString>) -> anyhow::Result<()> {
 fn candidates(args: Vec<OsString>) -> anyhow::Result<Vec<u8>> {
     let working_dir = std::env::current_dir().ok();
     let last = args.len().saturating_sub(1);
-    let completions = complete(&mut InvokedAs::Completer.command(), args, last, working_dir.as_deref());
+    let completions = complete(
+        &mut InvokedAs::Completer.command(),
+        args,
+        last,
+        working_dir.as_deref(),
+    );
     let mut output = Vec::new();
     for candidate in completions.context("cannot complete the arguments")? {
         output.extend_from_slice(candidate.get_value().as_encoded_bytes());
         if let Some(help) = candidate.get_help() {
-            write!(output, "\t{}", help.to_string().lines().next().unwrap_or_default())?;
+            write!(
+                output,
+                "\t{}",
+                help.to_string().lines().next().unwrap_or_default()
+            )?;
         }
         output.push(b'\n');
     }

@@ -68,7 +68,9 @@ impl BelayNamespace {
     /// returns the namespace of the cluster's only Belay installation.
     pub(super) async fn resolve(&self, client: &Client) -> String {
         if self.belay_namespace == DEFAULT_NAMESPACE
-            && let Ok([(namespace, _)]) = belay_cluster::live::probe::find_installations(client).await.as_deref()
+            && let Ok([(namespace, _)]) = belay_cluster::live::probe::find_installations(client)
+                .await
+                .as_deref()
         {
             return namespace.clone();
         }
@@ -79,8 +81,17 @@ impl BelayNamespace {
 impl ConnectArgs {
     /// Returns the command's client. As in kubectl, its default namespace is the context's.
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
-        let create = async || anyhow::Ok(client::for_cli(self.config().await?, &ProxyEnvironment::from_process())?);
-        self.connection.client.get_or_try_init(create).await.cloned()
+        let create = async || {
+            anyhow::Ok(client::for_cli(
+                self.config().await?,
+                &ProxyEnvironment::from_process(),
+            )?)
+        };
+        self.connection
+            .client
+            .get_or_try_init(create)
+            .await
+            .cloned()
     }
 
     /// Like [`Self::connect`]. Also returns the context that the user selected, or else the API server's host.
@@ -88,7 +99,10 @@ impl ConnectArgs {
         let config = self.config().await?;
         let name = match &self.context {
             Some(context) => format!("context {context}"),
-            None => format!("the cluster at {}", config.kube.cluster_url.host().unwrap_or_default()),
+            None => format!(
+                "the cluster at {}",
+                config.kube.cluster_url.host().unwrap_or_default()
+            ),
         };
         Ok((self.connect().await?, name))
     }
@@ -96,29 +110,46 @@ impl ConnectArgs {
     /// Returns the flags that select the same cluster for kubectl, each quoted for a shell and preceded by a space.
     pub(super) fn kubectl_flags(&self) -> String {
         let kubeconfig = self.kubeconfig.as_deref().map(Path::to_string_lossy);
-        let flags = [("kubeconfig", kubeconfig.as_deref()), ("context", self.context.as_deref())];
-        flags.into_iter().filter_map(|(flag, value)| Some(format!(" --{flag}={}", shell_word(value?)))).collect()
+        let flags = [
+            ("kubeconfig", kubeconfig.as_deref()),
+            ("context", self.context.as_deref()),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(flag, value)| Some(format!(" --{flag}={}", shell_word(value?))))
+            .collect()
     }
 
     /// Returns the context's namespace, or `default` if there is no context. Reading files does not need a context.
     pub(super) async fn namespace(&self) -> String {
-        self.config().await.map_or_else(|_| "default".to_owned(), |config| config.kube.default_namespace.clone())
+        self.config().await.map_or_else(
+            |_| "default".to_owned(),
+            |config| config.kube.default_namespace.clone(),
+        )
     }
 
     async fn config(&self) -> anyhow::Result<&ClientConfig> {
-        Ok(self.connection.config.get_or_try_init(|| Box::pin(self.load())).await?)
+        Ok(self
+            .connection
+            .config
+            .get_or_try_init(|| Box::pin(self.load()))
+            .await?)
     }
 
     async fn load(&self) -> anyhow::Result<Box<ClientConfig>> {
-        let mut loaded = Box::new(ClientConfig::load(self.kubeconfig.as_deref(), self.context.as_deref()).await?);
+        let mut loaded = Box::new(
+            ClientConfig::load(self.kubeconfig.as_deref(), self.context.as_deref()).await?,
+        );
         let config = &mut loaded.kube;
         if let Some(user) = &self.user {
             config.auth_info.impersonate = Some(user.clone());
-            config.auth_info.impersonate_groups = Some(self.groups.clone()).filter(|groups| !groups.is_empty());
+            config.auth_info.impersonate_groups =
+                Some(self.groups.clone()).filter(|groups| !groups.is_empty());
         }
         let request_timeout = Some(self.request_timeout).filter(|limit| !limit.is_zero());
         (config.read_timeout, config.write_timeout) = (request_timeout, request_timeout);
-        config.connect_timeout = Some(request_timeout.map_or(CONNECT_TIMEOUT, |limit| limit.min(CONNECT_TIMEOUT)));
+        config.connect_timeout =
+            Some(request_timeout.map_or(CONNECT_TIMEOUT, |limit| limit.min(CONNECT_TIMEOUT)));
         // Otherwise the idle time of a pooled connection would count toward the read timeout.
         config.reset_reader_on_write = true;
         Ok(loaded)
@@ -131,12 +162,19 @@ fn shell_word(text: &str) -> String {
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.to_owned();
     }
-    format!("'{}'", text.replace(char::is_control, "?").replace('\'', r"'\''"))
+    format!(
+        "'{}'",
+        text.replace(char::is_control, "?").replace('\'', r"'\''")
+    )
 }
 
 /// Parses a timeout as kubectl does: a duration with a unit, or `0`.
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
-    if text == "0" { Ok(Duration::ZERO) } else { parse_duration(text) }
+    if text == "0" {
+        Ok(Duration::ZERO)
+    } else {
+        parse_duration(text)
+    }
 }
 
 #[cfg(test)]

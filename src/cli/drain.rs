@@ -43,12 +43,16 @@ Exit codes:
 pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
     let mode = args.mode();
     if mode == Mode::Prompt && !stdin().is_terminal() {
-        return Err(UsageError("there is no terminal to confirm the drain on: pass --yes or --dry-run".into()).into());
+        return Err(UsageError(
+            "there is no terminal to confirm the drain on: pass --yes or --dry-run".into(),
+        )
+        .into());
     }
     let format = match args.output {
         Output::Json => Format::Json,
         Output::Text
-            if stdout().is_terminal() && std::env::var_os("TERM").map_or(cfg!(windows), |term| term != "dumb") =>
+            if stdout().is_terminal()
+                && std::env::var_os("TERM").map_or(cfg!(windows), |term| term != "dumb") =>
         {
             Format::Live
         }
@@ -123,8 +127,13 @@ fn confirm(proposal: &Proposal, is_shown: bool) -> anyhow::Result<()> {
 #[cfg(unix)]
 fn is_under_nohup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    ignored.map_or_else(|| !stdout().is_terminal() && !stderr().is_terminal(), |signals| signals & 1 == 1)
+    let ignored = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.map_or_else(
+        || !stdout().is_terminal() && !stderr().is_terminal(),
+        |signals| signals & 1 == 1,
+    )
 }
 
 /// Listens for Ctrl-C, a termination request and a closed terminal.
@@ -133,7 +142,10 @@ fn on_signal() -> std::io::Result<Signals> {
     let signals = {
         use tokio::signal::unix::{SignalKind, signal};
         let hangup = (!is_under_nohup()).then(SignalKind::hangup);
-        [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup).map(signal)
+        [SignalKind::interrupt(), SignalKind::terminate()]
+            .into_iter()
+            .chain(hangup)
+            .map(signal)
     };
     #[cfg(windows)]
     let signals = [tokio::signal::windows::ctrl_c()];
@@ -144,7 +156,9 @@ fn on_signal() -> std::io::Result<Signals> {
             signal.recv().await;
             tokens.interrupted.cancel();
             let copies = async { while signal.recv().await.is_some() {} };
-            tokio::time::timeout(SAME_SIGNAL, copies).await.unwrap_or_default();
+            tokio::time::timeout(SAME_SIGNAL, copies)
+                .await
+                .unwrap_or_default();
             signal.recv().await;
             tokens.aborted.cancel();
         });

@@ -67,7 +67,9 @@ pub(super) struct ExplainArgs {
 }
 
 pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
-    let object = args.subject.resolve(args.name.as_deref(), args.namespace.as_deref())?;
+    let object = args
+        .subject
+        .resolve(args.name.as_deref(), args.namespace.as_deref())?;
     let explainer = if args.source.is_live() {
         let client = args.connect.connect().await?;
         let belay_namespace = args.belay.resolve(&client).await;
@@ -88,7 +90,15 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     match args.subject.kind {
         Kind::Pod => args.output.print(&explainer.pod(namespace, name).await?),
         Kind::Node => args.output.print(&explainer.node(name).await?),
-        Kind::Workload => args.output.print(&explainer.workload(WorkloadKind::Deployment, namespace, name).await?),
-        Kind::Rollout => args.output.print(&explainer.workload(WorkloadKind::Rollout, namespace, name).await?),
+        Kind::Workload => args.output.print(
+            &explainer
+                .workload(WorkloadKind::Deployment, namespace, name)
+                .await?,
+        ),
+        Kind::Rollout => args.output.print(
+            &explainer
+                .workload(WorkloadKind::Rollout, namespace, name)
+                .await?,
+        ),
     }
 }

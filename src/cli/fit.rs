@@ -81,12 +81,20 @@ pub(super) async fn run(args: FitArgs) -> anyhow::Result<()> {
 impl FitArgs {
     async fn compute_report(&self) -> anyhow::Result<FitReport> {
         // The shell expands `-f *.yaml` to `-f a.yaml b.yaml`.
-        let is_manifest = |arg: &&String| !self.manifests.is_empty() && Source::is_supported_file(Path::new(arg));
+        let is_manifest =
+            |arg: &&String| !self.manifests.is_empty() && Source::is_supported_file(Path::new(arg));
         let (files, pods): (Vec<&String>, Vec<&String>) = self.pods.iter().partition(is_manifest);
-        let files = self.manifests.iter().cloned().chain(files.into_iter().map(PathBuf::from));
+        let files = self
+            .manifests
+            .iter()
+            .cloned()
+            .chain(files.into_iter().map(PathBuf::from));
         let sources: Vec<Source> = files.map(Source::from).collect();
         if sources.contains(&Source::Stdin) && self.input.source.reads_stdin() {
-            return Err(UsageError("standard input can be read only once: pass - to either -f or --from".into()).into());
+            return Err(UsageError(
+                "standard input can be read only once: pass - to either -f or --from".into(),
+            )
+            .into());
         }
         let checks_pending_pods = pods.is_empty() && sources.is_empty();
         let namespace = match &self.namespace {
@@ -94,15 +102,22 @@ impl FitArgs {
             None if checks_pending_pods => String::new(),
             None => self.connect.namespace().await,
         };
-        let pod_args = pods.into_iter().map(|word| PodArg::parse(word, &namespace, self.all_namespaces));
+        let pod_args = pods
+            .into_iter()
+            .map(|word| PodArg::parse(word, &namespace, self.all_namespaces));
         let mut pod_args = pod_args.collect::<Result<Vec<_>, _>>()?;
         let mut applied = Manifests::read(&sources)?.apply(&namespace)?;
         applied.remarks.iter().for_each(write_err);
 
-        let checks_one_namespace = checks_pending_pods && self.namespace.is_some() && !self.all_namespaces;
+        let checks_one_namespace =
+            checks_pending_pods && self.namespace.is_some() && !self.all_namespaces;
         let mut named = Vec::new();
         let mut on_object = |object: &Object| match object {
-            Object::Pod(pod) if checks_one_namespace && pod.metadata.namespace == namespace && is_pending(pod) => {
+            Object::Pod(pod)
+                if checks_one_namespace
+                    && pod.metadata.namespace == namespace
+                    && is_pending(pod) =>
+            {
                 named.push((namespace.clone(), pod.metadata.name.clone()));
             }
             Object::Pod(pod) => {
@@ -112,10 +127,20 @@ impl FitArgs {
             }
             other => applied.merge_existing(other),
         };
-        let mut input = self.input.read(Builder::default(), &self.connect, &self.belay, &mut on_object).await?;
+        let mut input = self
+            .input
+            .read(
+                Builder::default(),
+                &self.connect,
+                &self.belay,
+                &mut on_object,
+            )
+            .await?;
         named.extend(pod_args.into_iter().flat_map(PodArg::into_pods));
         if checks_one_namespace && named.is_empty() {
-            write_err(format!("no pending pods in namespace {namespace:?}; use -A to check all namespaces"));
+            write_err(format!(
+                "no pending pods in namespace {namespace:?}; use -A to check all namespaces"
+            ));
         }
         // If the namespace has no pending pods, do not fall back to the pending pods of all namespaces.
         let has_manifests = !sources.is_empty() || checks_one_namespace && named.is_empty();
@@ -131,8 +156,15 @@ impl FitArgs {
 
         // Incomplete input can be the reason why a pod is not found.
         let about = input.about.clone();
-        let mut report = answer_fit(input, FitQuery { named, has_manifests, ..query })
-            .inspect_err(|_| super::source::print_warnings(&about))?;
+        let mut report = answer_fit(
+            input,
+            FitQuery {
+                named,
+                has_manifests,
+                ..query
+            },
+        )
+        .inspect_err(|_| super::source::print_warnings(&about))?;
         add_warnings(&mut report.warnings, manifest_warnings);
         Ok(report)
     }

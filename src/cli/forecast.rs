@@ -69,7 +69,9 @@ pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
     args.collect_manifests()?;
     args.check_client()?;
     if let Some(address) = args.serve {
-        return Box::pin(serve::run(&args, address)).await.map(|()| ExitCode::SUCCESS);
+        return Box::pin(serve::run(&args, address))
+            .await
+            .map(|()| ExitCode::SUCCESS);
     }
     let forecast = Box::pin(compute(&args)).await?;
     match args.output {
@@ -77,7 +79,10 @@ pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
         Format::Markdown => write_out(markdown(&forecast).as_bytes())?,
         Format::Github => write_out(github_annotations(&forecast).as_bytes())?,
         Format::Text | Format::Wide | Format::Json => {
-            let report = Report { forecast: &forecast, is_wide: args.output == Format::Wide };
+            let report = Report {
+                forecast: &forecast,
+                is_wide: args.output == Format::Wide,
+            };
             OutputArgs::new(args.output == Format::Json, args.color).print(&report)?;
         }
     }
@@ -85,7 +90,10 @@ pub(super) async fn run(mut args: ForecastArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
-    let mut entries = forecast.manifests.iter().flat_map(|account| &account.not_checked);
+    let mut entries = forecast
+        .manifests
+        .iter()
+        .flat_map(|account| &account.not_checked);
     let is_in_directory = |file: &str| {
         args.manifests
             .iter()
@@ -93,7 +101,11 @@ fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
             .any(|path| path.is_dir() && std::path::Path::new(file).starts_with(path))
     };
     let can_ignore = entries.any(|entry| entry.fails_check && is_in_directory(&entry.file));
-    let hint = if can_ignore { " To skip an unrelated file, pass --ignore GLOB." } else { "" };
+    let hint = if can_ignore {
+        " To skip an unrelated file, pass --ignore GLOB."
+    } else {
+        ""
+    };
     let threshold = args.fail_on.map(args::Threshold::severity);
     if threshold.is_some_and(|threshold| forecast.has_finding_at_least(threshold)) {
         write_err(
@@ -110,10 +122,14 @@ fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
                 args.allow_partial,
                 "--fail-on cannot check {cause}{hint} To accept all unchecked input, pass --allow-partial"
             );
-            write_err(format!("--allow-partial is set, so the check passes without {cause}"));
+            write_err(format!(
+                "--allow-partial is set, so the check passes without {cause}"
+            ));
         }
         Some(Gap::Suspected(signs)) if threshold.is_some() => {
-            write_err(format!("the check passes, but its input may be incomplete. {signs}"));
+            write_err(format!(
+                "the check passes, but its input may be incomplete. {signs}"
+            ));
         }
         _ => {}
     }

@@ -57,13 +57,19 @@ pub(super) struct InputArgs {
 }
 
 fn time(text: &str) -> Result<Timestamp, &'static str> {
-    text.parse().map_err(|_| "expected an RFC 3339 time, such as 2026-12-24T12:00:00Z")
+    text.parse()
+        .map_err(|_| "expected an RFC 3339 time, such as 2026-12-24T12:00:00Z")
 }
 
 fn gate(text: &str) -> Result<(String, bool), String> {
-    let (name, value) =
-        text.split_once('=').ok_or_else(|| format!("expected NAME=BOOL, such as {SPOT_TO_SPOT}=true"))?;
-    let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("expected true or false, got {value:?}"))?;
+    let (name, value) = text
+        .split_once('=')
+        .ok_or_else(|| format!("expected NAME=BOOL, such as {SPOT_TO_SPOT}=true"))?;
+    let is_on = value
+        .trim()
+        .to_lowercase()
+        .parse()
+        .map_err(|_| format!("expected true or false, got {value:?}"))?;
     Ok((name.trim().to_owned(), is_on))
 }
 
@@ -77,17 +83,27 @@ impl InputArgs {
         on_object: &mut dyn FnMut(&Object),
     ) -> anyhow::Result<Input> {
         let types = self.load_before_cluster()?;
-        let input = Input::with_builder(builder, self.source.read(connect, belay).await?, on_object)?;
+        let input =
+            Input::with_builder(builder, self.source.read(connect, belay).await?, on_object)?;
         Ok(self.apply(input, types))
     }
 
     /// Loads the instance types and reports ignored gates, so that a mistake shows before the slow read of the cluster.
     pub(super) fn load_before_cluster(&self) -> anyhow::Result<Vec<InstanceType>> {
-        let types = self.prices.as_deref().or(self.instance_types.as_deref()).map(belay_prices::load).transpose()?;
+        let types = self
+            .prices
+            .as_deref()
+            .or(self.instance_types.as_deref())
+            .map(belay_prices::load)
+            .transpose()?;
         if let Some(warning) = self.ignored_gates_warning() {
             write_err(warning);
         }
-        Ok(types.unwrap_or_default().into_iter().map(Into::into).collect())
+        Ok(types
+            .unwrap_or_default()
+            .into_iter()
+            .map(Into::into)
+            .collect())
     }
 
     /// Applies the flags to the input.
@@ -106,7 +122,10 @@ impl InputArgs {
 
     /// Overrides the Karpenter settings in `options` with the flags.
     pub(super) fn override_options(&self, options: Options) -> Options {
-        let gate = self.feature_gates.iter().rfind(|(name, _)| name == SPOT_TO_SPOT);
+        let gate = self
+            .feature_gates
+            .iter()
+            .rfind(|(name, _)| name == SPOT_TO_SPOT);
         Options {
             preferences: self.preferences.map_or(options.preferences, Into::into),
             is_preferences_set: options.is_preferences_set || self.preferences.is_some(),
@@ -119,7 +138,9 @@ impl InputArgs {
     /// gates.
     fn ignored_gates_warning(&self) -> Option<String> {
         let names = self.feature_gates.iter().map(|(name, _)| &**name);
-        let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !Features::GATES.contains(name)).collect();
+        let idle: Vec<&str> = names
+            .filter(|name| *name != SPOT_TO_SPOT && !Features::GATES.contains(name))
+            .collect();
         (!idle.is_empty()).then(|| {
             let (idle, supported) = (idle.join(", "), Features::GATES.join(", "));
             format!("--feature-gates: ignoring {idle}; the simulation uses only {SPOT_TO_SPOT}, {supported}")

@@ -58,12 +58,15 @@ impl InvokedAs {
     /// Parses the arguments. `args[0]` is the binary's name.
     pub(super) fn parse(self, args: &[OsString]) -> Result<ArgMatches, clap::Error> {
         let subcommand = args.get(1).and_then(|arg| arg.to_str()).unwrap_or_default();
-        self.command().try_get_matches_from(args).map_err(|error| tips::with_tip(error, subcommand))
+        self.command()
+            .try_get_matches_from(args)
+            .map_err(|error| tips::with_tip(error, subcommand))
     }
 
     /// Returns the command line definition, with this name in the usage and examples.
     pub(super) fn command(self) -> Command {
-        with_name_in_examples(Cli::command().bin_name(self.name()), self.name()).mut_subcommands(with_short_help)
+        with_name_in_examples(Cli::command().bin_name(self.name()), self.name())
+            .mut_subcommands(with_short_help)
     }
 }
 
@@ -90,14 +93,19 @@ const RARE_FLAGS: [&str; 17] = [
 
 fn with_short_help(command: Command) -> Command {
     command.mut_args(|arg| {
-        let is_rare = arg.get_long().is_some_and(|name| RARE_FLAGS.contains(&name));
+        let is_rare = arg
+            .get_long()
+            .is_some_and(|name| RARE_FLAGS.contains(&name));
         arg.hide_short_help(is_rare)
     })
 }
 
 fn with_name_in_examples(command: Command, name: &str) -> Command {
     let command = command.mut_subcommands(|command| with_name_in_examples(command, name));
-    match command.get_after_help().map(|help| help.to_string().replace("\n  belay ", &format!("\n  {name} "))) {
+    match command.get_after_help().map(|help| {
+        help.to_string()
+            .replace("\n  belay ", &format!("\n  {name} "))
+    }) {
         Some(help) => command.after_help(help),
         None => command,
     }

@@ -11,7 +11,13 @@ pub(super) struct LogArgs {
     #[arg(long, env = "BELAY_LOG", value_name = "FILTER", help_heading = "Log")]
     log: Option<String>,
     /// Log format. Logs are written to standard error.
-    #[arg(long, env = "BELAY_LOG_FORMAT", value_name = "FORMAT", default_value = "text", help_heading = "Log")]
+    #[arg(
+        long,
+        env = "BELAY_LOG_FORMAT",
+        value_name = "FORMAT",
+        default_value = "text",
+        help_heading = "Log"
+    )]
     log_format: LogFormat,
 }
 
@@ -29,19 +35,29 @@ const QUIET: &str = "kube_client::client=off,kube_runtime::watcher=off";
 
 /// Starts logging to standard error.
 pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
-    start_with(args, filter(args.log.as_deref(), std::env::var("RUST_LOG").ok().as_deref())?);
+    start_with(
+        args,
+        filter(
+            args.log.as_deref(),
+            std::env::var("RUST_LOG").ok().as_deref(),
+        )?,
+    );
     Ok(())
 }
 
 /// Like [`start`], for a command that shows a failing watch in its own output.
 pub(super) fn start_without_watches(args: &LogArgs) -> anyhow::Result<()> {
-    let rust_log = std::env::var("RUST_LOG").unwrap_or_else(|_| "info,belay_cluster::watch=off".to_owned());
+    let rust_log =
+        std::env::var("RUST_LOG").unwrap_or_else(|_| "info,belay_cluster::watch=off".to_owned());
     start_with(args, filter(args.log.as_deref(), Some(&rust_log))?);
     Ok(())
 }
 
 fn start_with(args: &LogArgs, filter: EnvFilter) {
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr);
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_ansi(false)
+        .with_writer(std::io::stderr);
     match args.log_format {
         LogFormat::Text => builder.init(),
         LogFormat::Json => builder.json().init(),
@@ -50,20 +66,37 @@ fn start_with(args: &LogArgs, filter: EnvFilter) {
 
 fn filter(belay_log: Option<&str>, rust_log: Option<&str>) -> anyhow::Result<EnvFilter> {
     let (name, text) = select_filter(belay_log, rust_log);
-    let invalid_message =
-        || format!("{name}: {text:?} is not a log filter; use a value such as info or info,belay=debug");
+    let invalid_message = || {
+        format!(
+            "{name}: {text:?} is not a log filter; use a value such as info or info,belay=debug"
+        )
+    };
     let warning_to_warn = |word: &str| match word.rsplit('=').next() {
-        Some(level) if level.eq_ignore_ascii_case("warning") => word[..word.len() - "ing".len()].to_owned(),
+        Some(level) if level.eq_ignore_ascii_case("warning") => {
+            word[..word.len() - "ing".len()].to_owned()
+        }
         _ => word.to_owned(),
     };
-    let directives: Vec<String> = text.split(',').map(str::trim).map(warning_to_warn).collect();
+    let directives: Vec<String> = text
+        .split(',')
+        .map(str::trim)
+        .map(warning_to_warn)
+        .collect();
     // RUST_LOG is shared with other programs, so it can include their modules.
-    ensure!(name == "RUST_LOG" || directives.iter().all(|word| is_valid_directive(word)), invalid_message());
-    let mut translated: Vec<(usize, String)> = directives.iter().flat_map(|word| aliases(word)).collect();
+    ensure!(
+        name == "RUST_LOG" || directives.iter().all(|word| is_valid_directive(word)),
+        invalid_message()
+    );
+    let mut translated: Vec<(usize, String)> =
+        directives.iter().flat_map(|word| aliases(word)).collect();
     // The last directive for a target wins, so put the most specific alias last.
     translated.sort_by_key(|(length, _)| *length);
     let translated: Vec<String> = translated.into_iter().map(|(_, word)| word).collect();
-    EnvFilter::try_new(format!("{QUIET},{}", [translated, directives].concat().join(","))).with_context(invalid_message)
+    EnvFilter::try_new(format!(
+        "{QUIET},{}",
+        [translated, directives].concat().join(",")
+    ))
+    .with_context(invalid_message)
 }
 
 /// Targets that users write in filters, and the modules that log for them. A target can have several rows.
@@ -75,7 +108,10 @@ const ALIASES: [(&str, &str); 19] = [
     ("belay::webhook::admin", "belay::server::admin"),
     ("belay::cluster", "belay_cluster"),
     ("belay::controllers", "belay_controllers"),
-    ("belay::controllers::mistakes", "belay_controllers::config_check"),
+    (
+        "belay::controllers::mistakes",
+        "belay_controllers::config_check",
+    ),
     ("belay::webhook::unseen", "belay_webhook::stale_cache"),
     ("belay::settings", "belay_cluster::settings"),
     ("belay::tasks", "belay_cluster::tasks"),
@@ -91,28 +127,42 @@ const ALIASES: [(&str, &str); 19] = [
 
 /// Translates a directive using [`ALIASES`]. Returns each result with the alias's length; longer is more specific.
 fn aliases(directive: &str) -> impl Iterator<Item = (usize, String)> {
-    let (target, selector) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
-    let selector = if selector.is_empty() { "=trace" } else { selector };
+    let (target, selector) =
+        directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
+    let selector = if selector.is_empty() {
+        "=trace"
+    } else {
+        selector
+    };
     ALIASES.iter().filter_map(move |(alias, module)| {
-        let submodule =
-            target.strip_prefix(alias).filter(|submodule| submodule.is_empty() || submodule.starts_with("::"))?;
+        let submodule = target
+            .strip_prefix(alias)
+            .filter(|submodule| submodule.is_empty() || submodule.starts_with("::"))?;
         Some((alias.len(), format!("{module}{submodule}{selector}")))
     })
 }
 
 /// The first word of the name of each crate that logs. The chart validates `logLevel` against the same list.
-const LOGGING_CRATES: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
+const LOGGING_CRATES: [&str; 9] = [
+    "belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum",
+];
 
 /// Rejects a bare word that is neither a level nor a known crate. `EnvFilter` would treat it as a module and disable
 /// all other modules, so `verbose` would hide errors.
 fn is_valid_directive(directive: &str) -> bool {
     directive.contains(['=', '[', ']', ':'])
         || directive.parse::<LevelFilter>().is_ok()
-        || directive.split('_').next().is_some_and(|first| LOGGING_CRATES.contains(&first))
+        || directive
+            .split('_')
+            .next()
+            .is_some_and(|first| LOGGING_CRATES.contains(&first))
 }
 
 /// Returns the variable name and the value of the filter to use: `BELAY_LOG`, then `RUST_LOG`, then `info`.
-fn select_filter<'a>(belay_log: Option<&'a str>, rust_log: Option<&'a str>) -> (&'static str, &'a str) {
+fn select_filter<'a>(
+    belay_log: Option<&'a str>,
+    rust_log: Option<&'a str>,
+) -> (&'static str, &'a str) {
     let is_nonempty = |text: &&str| !text.is_empty();
     match (belay_log.filter(is_nonempty), rust_log.filter(is_nonempty)) {
         (Some(belay_filter), _) => ("BELAY_LOG", belay_filter),

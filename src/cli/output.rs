@@ -37,7 +37,10 @@ enum Output {
 impl OutputArgs {
     /// Creates the arguments for a command that defines its own `--output` flag.
     pub(super) const fn new(is_json: bool, color: ColorChoice) -> Self {
-        Self { output: if is_json { Output::Json } else { Output::Text }, color }
+        Self {
+            output: if is_json { Output::Json } else { Output::Text },
+            color,
+        }
     }
 
     /// Prints a report to standard output.
@@ -67,18 +70,30 @@ impl OutputArgs {
         let size = is_terminal.then(|| terminal_size_of(out)).flatten();
         Page::new(
             is_terminal.then(|| width(size.map(|(Width(columns), _)| columns))),
-            use_color(self.color, is_terminal, no_color.as_deref(), term.as_deref()),
+            use_color(
+                self.color,
+                is_terminal,
+                no_color.as_deref(),
+                term.as_deref(),
+            ),
         )
     }
 }
 
 /// Returns whether to use color. `NO_COLOR` applies only if it is set and not empty (no-color.org).
-fn use_color(choice: ColorChoice, is_terminal: bool, no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
+fn use_color(
+    choice: ColorChoice,
+    is_terminal: bool,
+    no_color: Option<&OsStr>,
+    term: Option<&OsStr>,
+) -> bool {
     match choice {
         ColorChoice::Always => true,
         ColorChoice::Never => false,
         ColorChoice::Auto => {
-            is_terminal && no_color.is_none_or(OsStr::is_empty) && term.is_some_and(|term| term != "dumb")
+            is_terminal
+                && no_color.is_none_or(OsStr::is_empty)
+                && term.is_some_and(|term| term != "dumb")
         }
     }
 }

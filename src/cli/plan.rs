@@ -34,7 +34,10 @@ const OPTIONAL_INPUTS: [(&str, &str); 2] = [
         karpenter_metrics::KIND,
         "Karpenter's prices and failure counts are unknown; provide them with --karpenter-metrics",
     ),
-    ("ConfigMap", "Belay's configuration, including its zoneBudgets, is unknown; provide it with --config"),
+    (
+        "ConfigMap",
+        "Belay's configuration, including its zoneBudgets, is unknown; provide it with --config",
+    ),
 ];
 
 pub(super) const HELP: &str = "Examples:
@@ -99,60 +102,118 @@ impl HumanReadable for Report {
 pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let (report, picture) = compute(&args).await?;
     match args.output {
-        PlanFormat::Html => write_out(html::page(&report.status.savings, &report.status.plan, &picture)?.as_bytes()),
+        PlanFormat::Html => {
+            write_out(html::page(&report.status.savings, &report.status.plan, &picture)?.as_bytes())
+        }
         format => OutputArgs::new(format == PlanFormat::Json, args.color).print(&report),
     }
 }
 
 /// Reads the input and computes the report. For the HTML page, it also returns the nodes to draw.
 async fn compute(args: &PlanArgs) -> anyhow::Result<(Report, Vec<NodePicture>)> {
-    let configured = args.config.as_deref().map(configuration::load).transpose()?;
-    let Input { builder, now, options, about } =
-        args.input.read(Builder::for_evictions(), &args.connect, &args.belay, &mut |_| {}).await?;
+    let configured = args
+        .config
+        .as_deref()
+        .map(configuration::load)
+        .transpose()?;
+    let Input {
+        builder,
+        now,
+        options,
+        about,
+    } = args
+        .input
+        .read(
+            Builder::for_evictions(),
+            &args.connect,
+            &args.belay,
+            &mut |_| {},
+        )
+        .await?;
     let consolidation = match configured {
         Some(configured) => configured,
-        None => configuration::from_input(&about.configurations, &args.belay.belay_namespace)?.unwrap_or_default(),
+        None => configuration::from_input(&about.configurations, &args.belay.belay_namespace)?
+            .unwrap_or_default(),
     };
-    let options = args.input.override_options(consolidation.simulation_options(options));
+    let options = args
+        .input
+        .override_options(consolidation.simulation_options(options));
     let plan_options = args.search.options(&consolidation);
     let started = Instant::now();
     let cluster = builder.clone().finish(now, options.clone());
     let pools = cluster.pool_names();
-    if let Some(unknown) = plan_options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
+    if let Some(unknown) = plan_options
+        .node_pools
+        .iter()
+        .find(|name| !pools.contains(&name.as_str()))
+    {
         anyhow::bail!(
             "--node-pool: pool {unknown} not found; available pools: {}",
-            if pools.is_empty() { "none".to_owned() } else { pools.join(", ") }
+            if pools.is_empty() {
+                "none".to_owned()
+            } else {
+                pools.join(", ")
+            }
         );
     }
     let deadline = search_time_limit(args.search.deadline(&consolidation), started.elapsed());
     let command_limit = command_time_limit(args.output, deadline);
-    let mut plan = plan(&cluster, &plan_options, &mut || started.elapsed() < command_limit);
+    let mut plan = plan(&cluster, &plan_options, &mut || {
+        started.elapsed() < command_limit
+    });
     let spent = started.elapsed().min(command_limit);
     about.add_unread_reasons(&OPTIONAL_INPUTS, &mut plan.unread);
     plan.diagnosis.extend(deadline_hint(&plan, spent));
-    let picture = if args.output == PlanFormat::Html { cluster.picture() } else { Vec::new() };
+    let picture = if args.output == PlanFormat::Html {
+        cluster.picture()
+    } else {
+        Vec::new()
+    };
     // `savings` builds its own clusters, so free this one first.
     drop(cluster);
 
-    let mut savings = savings(builder, now, &options, &plan_options, &mut || started.elapsed() < deadline);
+    let mut savings = savings(builder, now, &options, &plan_options, &mut || {
+        started.elapsed() < deadline
+    });
     savings.warnings.extend(about.input_warnings());
     savings.warnings.sort_by_key(|warning| warning.reason);
 
-    let ConsolidationPlanStatus { execution, concurrent_executions, refused, .. } = if args.input.source.is_live() {
+    let ConsolidationPlanStatus {
+        execution,
+        concurrent_executions,
+        refused,
+        ..
+    } = if args.input.source.is_live() {
         execution::read(args.connect.connect().await?).await
     } else {
         ConsolidationPlanStatus::default()
     };
-    let status = Status { savings, plan, execution, concurrent_executions, refused };
+    let status = Status {
+        savings,
+        plan,
+        execution,
+        concurrent_executions,
+        refused,
+    };
     let is_wide = args.output == PlanFormat::Wide;
-    Ok((Report { api_version: BELAY_V1ALPHA1, kind: "ConsolidationPlan", status, is_wide }, picture))
+    Ok((
+        Report {
+            api_version: BELAY_V1ALPHA1,
+            kind: "ConsolidationPlan",
+            status,
+            is_wide,
+        },
+        picture,
+    ))
 }
 
 /// Returns when the searches must stop, so that their steps can still be validated and described before the deadline.
 /// That work takes a multiple of the `model_time` in which one model of the cluster is built.
 fn search_time_limit(deadline: Duration, model_time: Duration) -> Duration {
     const MODELS_AFTER_SEARCH: u32 = 5;
-    deadline.saturating_sub(model_time * MODELS_AFTER_SEARCH).max(deadline / 2)
+    deadline
+        .saturating_sub(model_time * MODELS_AFTER_SEARCH)
+        .max(deadline / 2)
 }
 
 /// Returns the part of the deadline that the search for the next command can use. The target gets the rest. Formats

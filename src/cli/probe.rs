@@ -60,7 +60,12 @@ pub(super) struct ProbeArgs {
     #[arg(short, long, visible_alias = "belay-namespace", env = "POD_NAMESPACE")]
     namespace: Option<String>,
     /// Name of Belay's ValidatingWebhookConfiguration. Requires --namespace. Detected automatically by default.
-    #[arg(long, value_name = "NAME", env = "BELAY_VALIDATING_CONFIGURATION", requires = "namespace")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "BELAY_VALIDATING_CONFIGURATION",
+        requires = "namespace"
+    )]
     configuration: Option<String>,
     /// Minimum number of requests to send, from 1 to 1000. More are sent until every Ready webhook replica has responded.
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -102,7 +107,10 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    fn from_attempts(outcomes: Vec<ProbeOutcome>, ready: Result<Vec<String>, String>) -> Option<Self> {
+    fn from_attempts(
+        outcomes: Vec<ProbeOutcome>,
+        ready: Result<Vec<String>, String>,
+    ) -> Option<Self> {
         let unreached_replicas = unreached(&outcomes, ready.as_deref().unwrap_or_default());
         let (mut attempts, mut replicas) = (BTreeMap::new(), BTreeMap::new());
         for ProbeOutcome { verdict, .. } in &outcomes {
@@ -112,14 +120,21 @@ impl Report {
             }
         }
         // Report the first attempt with the worst result.
-        let ProbeOutcome { verdict, unread } =
-            outcomes.into_iter().min_by_key(|outcome| severity_order(&outcome.verdict))?;
+        let ProbeOutcome { verdict, unread } = outcomes
+            .into_iter()
+            .min_by_key(|outcome| severity_order(&outcome.verdict))?;
         let verdict = if replicas.is_empty() || unreached_replicas.is_empty() {
             verdict
         } else {
-            Verdict::NotReached(NotReachedReason::ReplicaNotReached { replicas: unreached_replicas.clone() })
+            Verdict::NotReached(NotReachedReason::ReplicaNotReached {
+                replicas: unreached_replicas.clone(),
+            })
         };
-        let reason = if let Verdict::NotReached(miss) = &verdict { Some(miss.reason()) } else { None };
+        let reason = if let Verdict::NotReached(miss) = &verdict {
+            Some(miss.reason())
+        } else {
+            None
+        };
         Some(Self {
             result: verdict.result(),
             reason,
@@ -181,7 +196,12 @@ async fn probe_replicas(prober: &Prober, requested: usize) -> Option<Report> {
     let still_ready = match ready {
         Ok(before) => {
             let after = prober.ready_replicas().await;
-            after.map(|after| before.into_iter().filter(|name| after.contains(name)).collect())
+            after.map(|after| {
+                before
+                    .into_iter()
+                    .filter(|name| after.contains(name))
+                    .collect()
+            })
         }
         Err(error) => Err(error),
     };
@@ -222,14 +242,22 @@ impl HumanReadable for Report {
         }
         let total: usize = self.attempts.values().sum();
         if total > 1 {
-            let counts: Vec<_> = self.attempts.iter().map(|(result, count)| format!("{count} {result}")).collect();
+            let counts: Vec<_> = self
+                .attempts
+                .iter()
+                .map(|(result, count)| format!("{count} {result}"))
+                .collect();
             page.line(0, &format!("{total} attempts: {}", counts.join(", ")));
         }
         if !self.replicas.is_empty() {
             page.line(0, "Answered by:");
         }
         for (replica, count) in &self.replicas {
-            let times = if *count == 1 { "once".to_owned() } else { format!("{count} times") };
+            let times = if *count == 1 {
+                "once".to_owned()
+            } else {
+                format!("{count} times")
+            };
             page.line(2, &format!("{replica}, {times}"));
         }
         if !self.unreached_replicas.is_empty() {
@@ -239,10 +267,14 @@ impl HumanReadable for Report {
             page.line(2, replica);
         }
         if let Some(error) = &self.replicas_error {
-            page.problem(&format!("Could not check that every webhook replica responded: {error}"));
+            page.problem(&format!(
+                "Could not check that every webhook replica responded: {error}"
+            ));
         }
         for unread in &self.unread {
-            page.problem(&format!("Could not check webhook entry {EVICTION_ENTRY}: {unread}"));
+            page.problem(&format!(
+                "Could not check webhook entry {EVICTION_ENTRY}: {unread}"
+            ));
         }
     }
 }
@@ -254,9 +286,10 @@ pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
             let prober = Prober::new(client, namespace, configuration);
             wait_for_watches(async || probe_replicas(&prober, args.attempts.into()).await).await
         }
-        None => {
-            Report::from_attempts(vec![Verdict::NotReached(NotReachedReason::NoConfiguration).into()], Ok(Vec::new()))
-        }
+        None => Report::from_attempts(
+            vec![Verdict::NotReached(NotReachedReason::NoConfiguration).into()],
+            Ok(Vec::new()),
+        ),
     };
     let report = report.context("no probe was sent")?;
     args.output.print(&report)?;
@@ -264,7 +297,10 @@ pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Returns the namespace and the ValidatingWebhookConfiguration of the installation to probe, or `None` if none exists.
-async fn find_installation(client: &Client, args: &ProbeArgs) -> anyhow::Result<Option<(String, String)>> {
+async fn find_installation(
+    client: &Client,
+    args: &ProbeArgs,
+) -> anyhow::Result<Option<(String, String)>> {
     if let (Some(namespace), Some(configuration)) = (&args.namespace, &args.configuration) {
         return Ok(Some((namespace.clone(), configuration.clone())));
     }
@@ -272,9 +308,16 @@ async fn find_installation(client: &Client, args: &ProbeArgs) -> anyhow::Result<
         .await
         .map_err(|error| with_advice(&error))
         .context("cannot find Belay's webhook configuration")?;
-    candidates.retain(|(namespace, _)| args.namespace.as_ref().is_none_or(|wanted| wanted == namespace));
+    candidates.retain(|(namespace, _)| {
+        args.namespace
+            .as_ref()
+            .is_none_or(|wanted| wanted == namespace)
+    });
     if candidates.len() > 1 {
-        let namespaces: Vec<_> = candidates.iter().map(|(namespace, name)| format!("{namespace} ({name})")).collect();
+        let namespaces: Vec<_> = candidates
+            .iter()
+            .map(|(namespace, name)| format!("{namespace} ({name})"))
+            .collect();
         bail!(
             "found several Belay installations: {}; select one with --namespace and, if needed, --configuration",
             namespaces.join(", ")

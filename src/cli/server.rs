@@ -86,9 +86,24 @@ pub(super) struct ControllerArgs {
 impl ServerArgs {
     /// Starts logging, and returns the options of the server.
     fn start_logging(self) -> anyhow::Result<Options> {
-        let Self { config, certs, admin_listen, namespace, pod_name, pod_uid, log } = self;
+        let Self {
+            config,
+            certs,
+            admin_listen,
+            namespace,
+            pod_name,
+            pod_uid,
+            log,
+        } = self;
         logging::start(&log)?;
-        Ok(Options { config, certs, admin_listen, namespace, pod_name, pod_uid })
+        Ok(Options {
+            config,
+            certs,
+            admin_listen,
+            namespace,
+            pod_name,
+            pod_uid,
+        })
     }
 }
 
@@ -96,10 +111,17 @@ pub(super) fn webhook(args: WebhookArgs) -> anyhow::Result<()> {
     let clients = args.client_ca.map(|file| {
         let load = || anyhow::Ok(ClientAuth::new(&std::fs::read(&file)?, args.client_name)?);
         load().with_context(|| {
-            format!("cannot use the client CAs in {} (check webhook.clientAuth.caBundle)", file.display())
+            format!(
+                "cannot use the client CAs in {} (check webhook.clientAuth.caBundle)",
+                file.display()
+            )
         })
     });
-    server::webhook::run(&args.server.start_logging()?, args.listen, clients.transpose()?)
+    server::webhook::run(
+        &args.server.start_logging()?,
+        args.listen,
+        clients.transpose()?,
+    )
 }
 
 pub(super) fn controller(args: ControllerArgs) -> anyhow::Result<()> {

@@ -53,17 +53,31 @@ pub(super) struct SnapshotArgs {
 }
 
 pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
-    let (mut cluster, _) = args.source.read_with_related(&args.connect, &args.belay, None, &mut <_>::default()).await?;
+    let (mut cluster, _) = args
+        .source
+        .read_with_related(&args.connect, &args.belay, None, &mut <_>::default())
+        .await?;
     super::source::print_warnings(&cluster.info);
-    for unread in cluster.info.header.iter().flat_map(|header| &header.unread).chain(&cluster.related.header.unread) {
-        super::output::write_err(format_args!("snapshot omits {}: {}", unread.kind, unread.message));
+    for unread in cluster
+        .info
+        .header
+        .iter()
+        .flat_map(|header| &header.unread)
+        .chain(&cluster.related.header.unread)
+    {
+        super::output::write_err(format_args!(
+            "snapshot omits {}: {}",
+            unread.kind, unread.message
+        ));
     }
     if args.anonymise {
         cluster.store_namespace_warnings();
         cluster = cluster.anonymised()?;
     }
     match args.file.as_deref().filter(|file| *file != Path::new("-")) {
-        Some(file) => save(&cluster, file).with_context(|| format!("cannot write {}", file.display())),
+        Some(file) => {
+            save(&cluster, file).with_context(|| format!("cannot write {}", file.display()))
+        }
         None => match write(&cluster, io::stdout().lock()) {
             // The reader closed the pipe, as `head` does.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -99,7 +113,9 @@ fn save(cluster: &Cluster, file: &Path) -> io::Result<()> {
         mode.map_or(Ok(()), |mode| out.set_permissions(mode))?;
         Ok(out)
     };
-    let result = create().and_then(write_into).and_then(|()| std::fs::rename(&unfinished, file));
+    let result = create()
+        .and_then(write_into)
+        .and_then(|()| std::fs::rename(&unfinished, file));
     if result.is_err() {
         let _ = std::fs::remove_file(&unfinished);
     }

@@ -31,13 +31,22 @@ pub(super) struct SourceArgs {
 
 /// Prints the input's warnings to standard error.
 pub(super) fn print_warnings(info: &InputInfo) {
-    info.input_warnings().iter().for_each(|warning| super::output::write_err(&warning.message));
+    info.input_warnings()
+        .iter()
+        .for_each(|warning| super::output::write_err(&warning.message));
 }
 
 impl SourceArgs {
     /// Reads the `--from` files, or the live cluster if there are none. The caller must report the input's warnings.
-    pub(super) async fn read(&self, connect: &ConnectArgs, belay: &BelayNamespace) -> anyhow::Result<Cluster> {
-        Ok(self.read_kinds(connect, belay, Kinds::Scheduling, &mut Ignore::default()).await?.0)
+    pub(super) async fn read(
+        &self,
+        connect: &ConnectArgs,
+        belay: &BelayNamespace,
+    ) -> anyhow::Result<Cluster> {
+        Ok(self
+            .read_kinds(connect, belay, Kinds::Scheduling, &mut Ignore::default())
+            .await?
+            .0)
     }
 
     /// Like [`Self::read`], but also reads what a forecast needs. `config` replaces the cluster's Belay configuration.
@@ -49,14 +58,20 @@ impl SourceArgs {
         ignore: &mut Ignore,
     ) -> anyhow::Result<(Cluster, Installation)> {
         let assumed = config.map(installation::load_config).transpose()?;
-        let (mut cluster, client) = Box::pin(self.read_kinds(connect, belay, Kinds::WithRelated, ignore)).await?;
+        let (mut cluster, client) =
+            Box::pin(self.read_kinds(connect, belay, Kinds::WithRelated, ignore)).await?;
         let installation = Installation::find(&cluster, assumed, &belay.belay_namespace)?;
         if config.is_some() {
             // A snapshot's verdicts come from the rules of another configuration.
             cluster.related.header.busy_pods = None;
         }
         if let Some(client) = &client {
-            Box::pin(busy::record_verdicts(client, &installation, &mut cluster.related.header)).await;
+            Box::pin(busy::record_verdicts(
+                client,
+                &installation,
+                &mut cluster.related.header,
+            ))
+            .await;
         }
         Ok((cluster, installation))
     }
@@ -69,7 +84,11 @@ impl SourceArgs {
         kinds: Kinds,
         ignore: &mut Ignore,
     ) -> anyhow::Result<(Cluster, Option<Client>)> {
-        let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
+        let metrics = self
+            .karpenter_metrics
+            .as_deref()
+            .map(karpenter_metrics::load)
+            .transpose()?;
         let (mut cluster, client) = if self.is_live() {
             let (client, name) = connect.connect_and_describe().await?;
             let mut cluster = read_live_cluster(&client, &belay.belay_namespace, kinds).await?;
@@ -81,7 +100,9 @@ impl SourceArgs {
         } else {
             let flags = connect.kubectl_flags();
             if !flags.is_empty() {
-                super::output::write_err(format!("--from is set, so the cluster of{flags} is not read"));
+                super::output::write_err(format!(
+                    "--from is set, so the cluster of{flags} is not read"
+                ));
             }
             let sources: Vec<Source> = self.from.iter().cloned().map(Source::from).collect();
             let line = ProgressLine::on_stderr("Reading the input");
@@ -102,7 +123,11 @@ impl SourceArgs {
     fn file_names(&self) -> String {
         let name = |path: &PathBuf| match Source::from(path.clone()) {
             Source::Stdin => "standard input".to_owned(),
-            Source::Path(_) => path.file_name().unwrap_or(path.as_os_str()).to_string_lossy().into_owned(),
+            Source::Path(_) => path
+                .file_name()
+                .unwrap_or(path.as_os_str())
+                .to_string_lossy()
+                .into_owned(),
         };
         abbreviated_list(&self.from.iter().map(name).collect::<Vec<_>>())
     }
@@ -113,6 +138,8 @@ impl SourceArgs {
     }
 
     pub(super) fn reads_stdin(&self) -> bool {
-        self.from.iter().any(|path| Source::from(path.clone()) == Source::Stdin)
+        self.from
+            .iter()
+            .any(|path| Source::from(path.clone()) == Source::Stdin)
     }
 }

@@ -41,11 +41,18 @@ pub(super) struct TemplateArgs {
 }
 
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
-    let Input { builder, now, options, about } =
-        args.input.read(Builder::default(), &args.connect, &args.belay, &mut |_| {}).await?;
+    let Input {
+        builder,
+        now,
+        options,
+        about,
+    } = args
+        .input
+        .read(Builder::default(), &args.connect, &args.belay, &mut |_| {})
+        .await?;
     // Incomplete input can be the reason why a name is not found.
-    let mut report =
-        templates(builder, now, options, &args.names).inspect_err(|_| super::source::print_warnings(&about))?;
+    let mut report = templates(builder, now, options, &args.names)
+        .inspect_err(|_| super::source::print_warnings(&about))?;
     add_warnings(&mut report.warnings, about.input_warnings());
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     args.output.print(&report)

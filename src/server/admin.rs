@@ -22,7 +22,10 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 
 /// A readiness condition: its name, and a check that returns why it is not met. Every probe runs it, so it must be
 /// cheap.
-pub(super) type Condition = (&'static str, Arc<dyn Fn() -> Result<(), String> + Send + Sync>);
+pub(super) type Condition = (
+    &'static str,
+    Arc<dyn Fn() -> Result<(), String> + Send + Sync>,
+);
 
 /// The state of the admin server.
 #[derive(Clone)]
@@ -55,16 +58,29 @@ pub(super) fn options() -> Options {
 ///
 /// # Errors
 /// Never fails. Socket errors are retried.
-pub(super) async fn serve(listener: TcpListener, admin: Admin, stop: CancellationToken) -> std::io::Result<()> {
-    Server::http(router(admin)).options(options()).serve(listener, stop).await;
+pub(super) async fn serve(
+    listener: TcpListener,
+    admin: Admin,
+    stop: CancellationToken,
+) -> std::io::Result<()> {
+    Server::http(router(admin))
+        .options(options())
+        .serve(listener, stop)
+        .await;
     Ok(())
 }
 
 fn router(admin: Admin) -> Router {
     Router::new()
         .route("/livez", get(async || "ok\n"))
-        .route("/readyz", get(async |State(admin): State<Admin>| readiness(&admin)))
-        .route("/metrics", get(async |State(admin): State<Admin>| metrics(&admin)))
+        .route(
+            "/readyz",
+            get(async |State(admin): State<Admin>| readiness(&admin)),
+        )
+        .route(
+            "/metrics",
+            get(async |State(admin): State<Admin>| metrics(&admin)),
+        )
         .with_state(admin)
 }
 
@@ -90,9 +106,11 @@ fn line(name: &str, reason: &str) -> String {
 fn metrics(admin: &Admin) -> Response {
     match (admin.metrics)() {
         Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
-        Err(error) => {
-            (StatusCode::INTERNAL_SERVER_ERROR, format!("belay: failed to encode metrics: {error}\n")).into_response()
-        }
+        Err(error) => (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("belay: failed to encode metrics: {error}\n"),
+        )
+            .into_response(),
     }
 }
 

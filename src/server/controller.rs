@@ -29,8 +29,8 @@ use belay_cluster::watch::discovery::Resources;
 use belay_cluster::watch::{Health, RuleHealth, Watches, settled, synced};
 use belay_controllers::queue::PendingWrites;
 use belay_controllers::{
-    OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, policies, probe, standby,
-    unprotected,
+    OwnPod, Shared, busy, certificates, config_check, costs, eviction_requests, handover, policies,
+    probe, standby, unprotected,
 };
 
 pub(crate) async fn run(
@@ -42,10 +42,23 @@ pub(crate) async fn run(
     let mut startup = StartupConfig::load(&options)?;
     let (index, dirty) = Index::with_dirty_tracking(std::mem::take(&mut startup.rules));
     let cluster = startup.cluster();
-    let process = Process::start(&options, startup, index, cluster, tokio::runtime::Handle::current(), None).await?;
+    let process = Process::start(
+        &options,
+        startup,
+        index,
+        cluster,
+        tokio::runtime::Handle::current(),
+        None,
+    )
+    .await?;
     let admin_listener = TcpListener::bind(options.admin_listen)
         .await
-        .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", options.admin_listen))?;
+        .with_context(|| {
+            format!(
+                "cannot listen on BELAY_ADMIN_LISTEN {}",
+                options.admin_listen
+            )
+        })?;
     let Process {
         client,
         config,
@@ -70,8 +83,22 @@ pub(crate) async fn run(
     let election = tasks.spawn("leader election", {
         let (client, namespace) = (client.clone(), options.namespace.clone());
         let identity = identity(options.pod_name.as_deref());
-        let cache_health = (health.clone(), costs.iter().flat_map(|cost_cache| cost_cache.health.clone()).collect());
-        elect(client, namespace, identity, config.clone(), Arc::clone(&leadership), resign.clone(), cache_health)
+        let cache_health = (
+            health.clone(),
+            costs
+                .iter()
+                .flat_map(|cost_cache| cost_cache.health.clone())
+                .collect(),
+        );
+        elect(
+            client,
+            namespace,
+            identity,
+            config.clone(),
+            Arc::clone(&leadership),
+            resign.clone(),
+            cache_health,
+        )
     });
     let applier = applier(&options, &config, &watches, &leadership, &resources);
     let shared = Shared {
@@ -84,9 +111,15 @@ pub(crate) async fn run(
         metrics: Arc::clone(&metrics),
         health: health.clone(),
     };
-    let exclusions = CostExclusions::new(config.rules(&options.namespace), &selects, shared.index.rules());
-    let webhook_pods =
-        webhook_pods.map(|selector| handover::WebhookPods { namespace: options.namespace.clone(), selector });
+    let exclusions = CostExclusions::new(
+        config.rules(&options.namespace),
+        &selects,
+        shared.index.rules(),
+    );
+    let webhook_pods = webhook_pods.map(|selector| handover::WebhookPods {
+        namespace: options.namespace.clone(),
+        selector,
+    });
     let handover = handover::Controller::new(shared.clone(), exclusions, webhook_pods);
     let busy = busy_controller(&options, &shared, selects, &rule_health);
     let plans = plans::start(
@@ -99,45 +132,83 @@ pub(crate) async fn run(
     );
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|CostCache { costs, health, .. }| {
-        costs::Controller::new(shared.clone(), costs, health, own_pod(&options), cost_writes)
+        costs::Controller::new(
+            shared.clone(),
+            costs,
+            health,
+            own_pod(&options),
+            cost_writes,
+        )
     });
-    let eviction_responder =
-        config.holds_evictions().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
-    let requests = eviction_responder.as_ref().map(|responder| responder.evictions.clone());
-    let probe = config.is_probe_enabled().then(|| probe_controller(&options, &config, &shared));
+    let eviction_responder = config
+        .holds_evictions()
+        .then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
+    let requests = eviction_responder
+        .as_ref()
+        .map(|responder| responder.evictions.clone());
+    let probe = config
+        .is_probe_enabled()
+        .then(|| probe_controller(&options, &config, &shared));
     let policies = policy_controller(&options, &config, &watches, &shared, probe.as_ref());
-    let certificates = certificates(&options, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
-    let certificates =
-        certificates.map(|cert_controller| tasks.spawn("certificates", cert_controller.run(terminate.clone())));
+    let certificates = certificates(
+        &options,
+        &config,
+        &watches,
+        (leadership, applier, Arc::clone(&metrics)),
+    );
+    let certificates = certificates
+        .map(|cert_controller| tasks.spawn("certificates", cert_controller.run(terminate.clone())));
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
-    let responder_task =
-        eviction_responder.map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
+    let responder_task = eviction_responder
+        .map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
     let probe_task = probe.map(|probe| tasks.spawn("probe", probe.run(terminate.clone())));
-    let standby =
-        standby_pods.map(|pods| standby::Controller::new(shared.clone(), &watches, &options.namespace, &pods));
+    let standby = standby_pods
+        .map(|pods| standby::Controller::new(shared.clone(), &watches, &options.namespace, &pods));
     let standby = standby.map(|standby| tasks.spawn("standby", standby.run(terminate.clone())));
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
-        tasks.spawn("unprotected evictions", unprotected::run(shared.clone(), terminate.clone())),
-        tasks.spawn("mistakes", config_check::run(shared, config, own_pod(&options), terminate.clone())),
+        tasks.spawn(
+            "unprotected evictions",
+            unprotected::run(shared.clone(), terminate.clone()),
+        ),
+        tasks.spawn(
+            "mistakes",
+            config_check::run(shared, config, own_pod(&options), terminate.clone()),
+        ),
         tasks.spawn("policies", policies.run(terminate.clone())),
     ];
-    let conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
-    let admin = Admin { conditions: Arc::new(conditions), metrics: Arc::new(move || metrics.encode()) };
+    let conditions = conditions(
+        &terminate,
+        health,
+        &rule_health,
+        costs.as_ref(),
+        requests.as_ref(),
+    );
+    let admin = Admin {
+        conditions: Arc::new(conditions),
+        metrics: Arc::new(move || metrics.encode()),
+    };
     let admin_server = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     let failed = wait_for_shutdown(&tasks, &terminate).await;
-    let optional = [certificates, ranking, responder_task, probe_task, standby].into_iter().flatten();
+    let optional = [certificates, ranking, responder_task, probe_task, standby]
+        .into_iter()
+        .flatten();
     for task in loops.into_iter().chain(optional).chain(plans) {
         task.await.context("a controller loop failed")?;
     }
     resign.cancel();
     election.await.context("leader election failed")?;
     stop.cancel();
-    admin_server.await.context("the admin server failed")?.context("the admin server failed")?;
+    admin_server
+        .await
+        .context("the admin server failed")?
+        .context("the admin server failed")?;
     match failed {
-        Some(task) => bail!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"),
+        Some(task) => bail!(
+            "task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"
+        ),
         None => Ok(()),
     }
 }
@@ -146,11 +217,19 @@ pub(crate) async fn run(
 fn applier(
     options: &Options,
     config: &Config,
-    Watches { client, tasks, metrics, .. }: &Watches,
+    Watches {
+        client,
+        tasks,
+        metrics,
+        ..
+    }: &Watches,
     leadership: &Arc<Leadership>,
     resources: &Resources,
 ) -> Arc<Applier> {
-    let (rate, pod_name) = (Arc::new(TokenBucket::new(config.writes_per_second)), options.pod_name.clone());
+    let (rate, pod_name) = (
+        Arc::new(TokenBucket::new(config.writes_per_second)),
+        options.pod_name.clone(),
+    );
     Applier::start(
         client.clone(),
         Arc::clone(leadership),
@@ -191,7 +270,12 @@ fn policy_controller(
     if config.eviction_hold.enabled {
         quotas.watch(watches);
     }
-    policies::Controller::new(shared.clone(), WorkloadKey::for_controller(config, &options.namespace), quotas, probe)
+    policies::Controller::new(
+        shared.clone(),
+        WorkloadKey::for_controller(config, &options.namespace),
+        quotas,
+        probe,
+    )
 }
 
 /// Creates the certificate controller. Returns `None` if cert-manager's cainjector manages the CA bundle, in which case
@@ -205,7 +289,9 @@ fn certificates(
     let source = match config.certs.mode {
         CertsMode::CertManager if config.certs.ca_injector => return None,
         CertsMode::Auto => certificates::CaSource::Generated(config.certs.secret_name.clone()),
-        CertsMode::CertManager | CertsMode::ExistingSecret => certificates::CaSource::files(options.certs.clone()),
+        CertsMode::CertManager | CertsMode::ExistingSecret => {
+            certificates::CaSource::files(options.certs.clone())
+        }
     };
     Some(certificates::Controller {
         client: watches.client.clone(),
@@ -238,7 +324,10 @@ fn eviction_requests_controller(
 
 /// Creates the self-probe, which checks that evictions reach the webhook.
 fn probe_controller(options: &Options, config: &Config, shared: &Shared) -> probe::Controller {
-    let (client, configuration) = (shared.client.clone(), config.webhook_configurations.validating.clone());
+    let (client, configuration) = (
+        shared.client.clone(),
+        config.webhook_configurations.validating.clone(),
+    );
     probe::Controller {
         prober: Prober::new(client, options.namespace.clone(), configuration),
         interval: config.probe.interval,
@@ -265,7 +354,16 @@ async fn elect(
 ) {
     if synced(&health, &resign).await && settled(cost_health.iter(), &resign).await {
         let timing = lease::Timing::from(&config.leader_election);
-        lease::run(client, namespace, config.leader_election.lease_name, identity, timing, leadership, resign).await;
+        lease::run(
+            client,
+            namespace,
+            config.leader_election.lease_name,
+            identity,
+            timing,
+            leadership,
+            resign,
+        )
+        .await;
     }
 }
 

@@ -35,13 +35,20 @@ struct Results {
 impl Results {
     fn replace(&self, forecasts: &[Forecast]) -> anyhow::Result<()> {
         self.pages.store(Some(Arc::new(Pages::render(forecasts)?)));
-        self.summary.store(Arc::new(self.summary.load().next(forecasts)));
+        self.summary
+            .store(Arc::new(self.summary.load().next(forecasts)));
         Ok(())
     }
 
     fn admin(self: Arc<Self>) -> Admin {
         let pages = Arc::clone(&self.pages);
-        let has_result = move || if pages.load().is_some() { Ok(()) } else { Err(pages::NO_RESULT.to_owned()) };
+        let has_result = move || {
+            if pages.load().is_some() {
+                Ok(())
+            } else {
+                Err(pages::NO_RESULT.to_owned())
+            }
+        };
         Admin {
             conditions: Arc::new(vec![("forecast", Arc::new(has_result))]),
             metrics: Arc::new(move || self.summary.load().encode()),
@@ -60,27 +67,45 @@ pub(crate) async fn run(
     let metrics = bind(address, "the metrics").await?;
     let page = bind(page_address(address)?, "the page, which uses the next port").await?;
     let addresses = [metrics.local_addr()?, page.local_addr()?];
-    tracing::info!("serving http://{}/metrics, and the page at http://{}/", addresses[0], addresses[1]);
+    tracing::info!(
+        "serving http://{}/metrics, and the page at http://{}/",
+        addresses[0],
+        addresses[1]
+    );
     let results = Arc::new(Results::default());
-    let page_server = Server::http(pages::router(Arc::clone(&results.pages))).options(admin::options());
+    let page_server =
+        Server::http(pages::router(Arc::clone(&results.pages))).options(admin::options());
     let page_server = tokio::spawn(page_server.serve(page, stop.clone()));
-    let admin_server = tokio::spawn(admin::serve(metrics, Arc::clone(&results).admin(), stop.clone()));
-    stop.run_until_cancelled(repeat(&results, interval, compute)).await;
+    let admin_server = tokio::spawn(admin::serve(
+        metrics,
+        Arc::clone(&results).admin(),
+        stop.clone(),
+    ));
+    stop.run_until_cancelled(repeat(&results, interval, compute))
+        .await;
     page_server.await?;
     Ok(admin_server.await??)
 }
 
 async fn bind(address: SocketAddr, purpose: &str) -> anyhow::Result<TcpListener> {
     let listener = TcpListener::bind(address).await;
-    listener.with_context(|| format!("cannot listen on {address} for {purpose} (pass another address to --serve)"))
+    listener.with_context(|| {
+        format!("cannot listen on {address} for {purpose} (pass another address to --serve)")
+    })
 }
 
 /// The page lists pods, nodes and fixes, so only loopback clients such as `kubectl port-forward` can reach it.
 fn page_address(metrics: SocketAddr) -> anyhow::Result<SocketAddr> {
-    let host = if metrics.ip().is_loopback() { metrics.ip() } else { Ipv4Addr::LOCALHOST.into() };
+    let host = if metrics.ip().is_loopback() {
+        metrics.ip()
+    } else {
+        Ipv4Addr::LOCALHOST.into()
+    };
     let port = match metrics.port() {
         0 => 0,
-        port => port.checked_add(1).context("the page uses the next port, so pass a lower one to --serve")?,
+        port => port
+            .checked_add(1)
+            .context("the page uses the next port, so pass a lower one to --serve")?,
     };
     Ok(SocketAddr::new(host, port))
 }
@@ -92,7 +117,10 @@ async fn repeat(
 ) {
     let mut retry = FIRST_RETRY;
     loop {
-        let delay = match compute().await.and_then(|forecasts| results.replace(&forecasts)) {
+        let delay = match compute()
+            .await
+            .and_then(|forecasts| results.replace(&forecasts))
+        {
             Ok(()) => {
                 results.summary.load().log();
                 retry = FIRST_RETRY;

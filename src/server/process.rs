@@ -71,15 +71,25 @@ pub(super) struct StartupConfig {
 impl StartupConfig {
     /// Reads the configuration file.
     pub(super) fn load(options: &Options) -> anyhow::Result<Self> {
-        let config = Config::load(&options.config).context("failed to load --config (BELAY_CONFIG)")?;
-        let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
-        Ok(Self { config, selects: Arc::new(selects), rules })
+        let config =
+            Config::load(&options.config).context("failed to load --config (BELAY_CONFIG)")?;
+        let (rules, selects) = config
+            .busy_hints
+            .compile()
+            .map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+        Ok(Self {
+            config,
+            selects: Arc::new(selects),
+            rules,
+        })
     }
 
     /// Returns an empty cluster model for deletion costs, or `None` if they are disabled.
     pub(super) fn cluster(&self) -> Option<Cluster> {
         let costs = &self.config.deletion_cost;
-        costs.enabled.then(|| Cluster::new(costs.options(), costs.initial_pause()))
+        costs
+            .enabled
+            .then(|| Cluster::new(costs.options(), costs.initial_pause()))
     }
 }
 
@@ -94,16 +104,25 @@ impl Process {
         background: Handle,
         lists: Option<Handle>,
     ) -> anyhow::Result<Self> {
-        let StartupConfig { config, selects, .. } = startup;
+        let StartupConfig {
+            config, selects, ..
+        } = startup;
         let index = index.with_controller(WorkloadKey::for_controller(&config, &options.namespace));
         let client = client::connect().await?;
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, &options.namespace)));
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(
+            &config,
+            &options.namespace,
+        )));
         let stop = CancellationToken::new();
         let terminate = on_signal().context("failed to install signal handlers")?;
         let metrics = Arc::new(Metrics::default());
         let tasks = Tasks::new(terminate.clone()).with_runtimes(background, lists);
-        let watches =
-            Watches { client: client.clone(), tasks: tasks.clone(), metrics: metrics.clone(), stop: stop.clone() };
+        let watches = Watches {
+            client: client.clone(),
+            tasks: tasks.clone(),
+            metrics: metrics.clone(),
+            stop: stop.clone(),
+        };
         let resources = Resources::default();
         let rules = config.rules(&options.namespace);
         let costs = cluster.map(DeletionCostCache::new);
@@ -118,10 +137,20 @@ impl Process {
         let costs = costs.map(|costs| {
             let cost_input_health = watch_cost_inputs(&watches, &resources, &costs);
             let has_plans = config.consolidation.mode != belay_api::config::ConsolidationMode::Off;
-            let plan_health =
-                has_plans.then(|| watch_consolidation_plan(&watches, &resources, &costs, config.consolidation.clone()));
-            let health = watch_health.costs.into_iter().chain(cost_input_health).chain(plan_health).collect();
-            CostCache { costs, health, left_out: needs.exclusions }
+            let plan_health = has_plans.then(|| {
+                watch_consolidation_plan(&watches, &resources, &costs, config.consolidation.clone())
+            });
+            let health = watch_health
+                .costs
+                .into_iter()
+                .chain(cost_input_health)
+                .chain(plan_health)
+                .collect();
+            CostCache {
+                costs,
+                health,
+                left_out: needs.exclusions,
+            }
         });
         let rule_health = watch_busy_inputs(&watches, &index, &resources, &selects, &rules);
         let (reload_index, current_settings) = (index.clone(), Arc::clone(&settings));
@@ -172,14 +201,27 @@ pub(super) fn conditions(
     requests: Option<&Health>,
 ) -> Vec<Condition> {
     let terminating = terminate.clone();
-    let serving = move || if terminating.is_cancelled() { Err("shutting down".to_owned()) } else { Ok(()) };
-    let caches = health.into_iter().map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
+    let serving = move || {
+        if terminating.is_cancelled() {
+            Err("shutting down".to_owned())
+        } else {
+            Ok(())
+        }
+    };
+    let caches = health
+        .into_iter()
+        .map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
     let rule_pod_health = rule_health.pods.iter().cloned();
-    let rule_pod_caches = rule_pod_health.map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
-    let input_health =
-        rule_health.inputs.iter().flatten().chain(costs.iter().flat_map(|cost_cache| &cost_cache.health));
+    let rule_pod_caches =
+        rule_pod_health.map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
+    let input_health = rule_health
+        .inputs
+        .iter()
+        .flatten()
+        .chain(costs.iter().flat_map(|cost_cache| &cost_cache.health));
     let optional_health = input_health.chain(requests).cloned();
-    let optional_caches = optional_health.map(|health| -> Condition { ("cache", Arc::new(move || health.settled())) });
+    let optional_caches = optional_health
+        .map(|health| -> Condition { ("cache", Arc::new(move || health.settled())) });
     std::iter::once::<Condition>(("serving", Arc::new(serving)))
         .chain(caches)
         .chain(rule_pod_caches)
@@ -190,7 +232,10 @@ pub(super) fn conditions(
 /// Returns this replica's identity for leader election and probes. Without a pod name it is random, so that it is
 /// unique.
 pub(super) fn identity(pod_name: Option<&str>) -> String {
-    pod_name.map_or_else(|| format!("belay-{:016x}", RandomState::new().build_hasher().finish()), str::to_owned)
+    pod_name.map_or_else(
+        || format!("belay-{:016x}", RandomState::new().build_hasher().finish()),
+        str::to_owned,
+    )
 }
 
 /// Returns a token that SIGTERM or SIGINT cancels.
@@ -198,10 +243,16 @@ pub(super) fn on_signal() -> std::io::Result<CancellationToken> {
     #[cfg(unix)]
     let (mut terminate, mut interrupt) = {
         use tokio::signal::unix::{SignalKind, signal};
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+        (
+            signal(SignalKind::terminate())?,
+            signal(SignalKind::interrupt())?,
+        )
     };
     #[cfg(windows)]
-    let (mut terminate, mut interrupt) = (tokio::signal::windows::ctrl_shutdown()?, tokio::signal::windows::ctrl_c()?);
+    let (mut terminate, mut interrupt) = (
+        tokio::signal::windows::ctrl_shutdown()?,
+        tokio::signal::windows::ctrl_c()?,
+    );
     let token = CancellationToken::new();
     let cancelled = token.clone();
     tokio::spawn(async move {

@@ -49,18 +49,34 @@ const LIST_NICENESS: i32 = 10;
 ///
 /// A watch occupies its thread for milliseconds per page of a list, and much longer for the complete list. In a shared
 /// runtime, a request would wait for it even if another thread were idle.
-pub(crate) fn run(options: &Options, listen: SocketAddr, clients: Option<ClientAuth>) -> anyhow::Result<()> {
+pub(crate) fn run(
+    options: &Options,
+    listen: SocketAddr,
+    clients: Option<ClientAuth>,
+) -> anyhow::Result<()> {
     let low_priority_runtime = |name: &str, niceness: i32| {
         let mut builder = Builder::new_multi_thread();
-        builder.worker_threads(BACKGROUND_THREADS).thread_name(name).enable_all();
+        builder
+            .worker_threads(BACKGROUND_THREADS)
+            .thread_name(name)
+            .enable_all();
         builder.on_thread_start(move || lower_thread_priority(niceness));
-        builder.build().context("cannot start the threads for watches")
+        builder
+            .build()
+            .context("cannot start the threads for watches")
     };
-    let (background, lists) =
-        (low_priority_runtime("background", BACKGROUND_NICENESS)?, low_priority_runtime("lists", LIST_NICENESS)?);
+    let (background, lists) = (
+        low_priority_runtime("background", BACKGROUND_NICENESS)?,
+        low_priority_runtime("lists", LIST_NICENESS)?,
+    );
     let requests = runtime().context("cannot start the thread for requests")?;
-    let result =
-        requests.block_on(serve(options, listen, clients, background.handle().clone(), lists.handle().clone()));
+    let result = requests.block_on(serve(
+        options,
+        listen,
+        clients,
+        background.handle().clone(),
+        lists.handle().clone(),
+    ));
     background.shutdown_background();
     lists.shutdown_background();
     result
@@ -81,11 +97,17 @@ async fn serve(
     let live_client = client::connect().await?;
     let live = LiveReader::new(live_client.clone(), process.resources.clone())
         .with_fallback(client::connect_unpooled().await?);
-    let listener =
-        TcpListener::bind(listen).await.with_context(|| format!("cannot listen on BELAY_LISTEN {listen}"))?;
+    let listener = TcpListener::bind(listen)
+        .await
+        .with_context(|| format!("cannot listen on BELAY_LISTEN {listen}"))?;
     let admin_listener = TcpListener::bind(options.admin_listen)
         .await
-        .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", options.admin_listen))?;
+        .with_context(|| {
+            format!(
+                "cannot listen on BELAY_ADMIN_LISTEN {}",
+                options.admin_listen
+            )
+        })?;
     let Process {
         client,
         config,
@@ -103,21 +125,43 @@ async fn serve(
         stop,
     } = process;
 
-    let requests = config.holds_evictions().then(|| detect_eviction_requests(&watches, &resources));
+    let requests = config
+        .holds_evictions()
+        .then(|| detect_eviction_requests(&watches, &resources));
     let trust = Trust::watch(&watches, &options.namespace, &config);
     let resolver = CertResolver::new();
     let source = source(&config.certs, options);
-    let leaf = ServingLeaf::spawn(trust, source, Arc::clone(&resolver), Arc::clone(&metrics), &tasks, stop.clone());
-    let tls = resolver.server_config(clients).context("cannot set up TLS")?;
+    let leaf = ServingLeaf::spawn(
+        trust,
+        source,
+        Arc::clone(&resolver),
+        Arc::clone(&metrics),
+        &tasks,
+        stop.clone(),
+    );
+    let tls = resolver
+        .server_config(clients)
+        .context("cannot set up TLS")?;
 
-    let recorder = Recorder::start(&client, config.writes_per_second, Arc::clone(&metrics), &tasks, &stop);
+    let recorder = Recorder::start(
+        &client,
+        config.writes_per_second,
+        Arc::clone(&metrics),
+        &tasks,
+        &stop,
+    );
     // Steering fails open, so its watch is not a readiness condition.
-    let steering_cache = config.consolidation.steers_pods().then(|| SteeringCache::watch(&watches));
+    let steering_cache = config
+        .consolidation
+        .steers_pods()
+        .then(|| SteeringCache::watch(&watches));
     let handlers = Arc::new(Handlers {
         health: health.clone(),
         rule_health: rule_health.clone(),
         selects,
-        bindings: costs.clone().map(|cache| BindingState::new(cache.costs, cache.health, cache.left_out)),
+        bindings: costs
+            .clone()
+            .map(|cache| BindingState::new(cache.costs, cache.health, cache.left_out)),
         steering: steering_cache.map(|cache| SteeringState::new(cache, live_client)),
         live: Some(live),
         resources,
@@ -126,16 +170,34 @@ async fn serve(
     });
     tasks.spawn(
         "last requests",
-        handlers.recorder.clone().flush_periodically(handlers.index.clone(), handlers.clock, stop.clone()),
+        handlers.recorder.clone().flush_periodically(
+            handlers.index.clone(),
+            handlers.clock,
+            stop.clone(),
+        ),
     );
     if let Some(cost_cache) = costs.clone() {
-        tasks.spawn("ranks", cost_cache.costs.keep_ranked(cost_cache.health, stop.clone()));
+        tasks.spawn(
+            "ranks",
+            cost_cache
+                .costs
+                .keep_ranked(cost_cache.health, stop.clone()),
+        );
     }
     let required_caches: Vec<Health> = health.iter().chain(&rule_health.pods).cloned().collect();
-    let mut conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
+    let mut conditions = conditions(
+        &terminate,
+        health,
+        &rule_health,
+        costs.as_ref(),
+        requests.as_ref(),
+    );
     conditions.push(("certificate", Arc::new(move || leaf.ready())));
     let telemetry = metrics.register(Telemetry::register);
-    let admin = Admin { conditions: Arc::new(conditions), metrics: Arc::new(move || metrics.encode()) };
+    let admin = Admin {
+        conditions: Arc::new(conditions),
+        metrics: Arc::new(move || metrics.encode()),
+    };
     let admin_server = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     tracing::info!(%listen, admin = %options.admin_listen, "serving");
@@ -150,7 +212,10 @@ async fn serve(
         }
     });
     let server = Server::https(tls, router(Arc::clone(&handlers)));
-    let server = server.options(server_options()).fallback(fallback(handlers)).telemetry(telemetry);
+    let server = server
+        .options(server_options())
+        .fallback(fallback(handlers))
+        .telemetry(telemetry);
     wait_for_caches(&required_caches, &terminate).await;
     let drained = server.serve(listener, terminate).await;
     tracing::info!(
@@ -159,9 +224,14 @@ async fn serve(
         "stopped serving"
     );
     stop.cancel();
-    admin_server.await.context("the admin server failed")?.context("the admin server failed")?;
+    admin_server
+        .await
+        .context("the admin server failed")?
+        .context("the admin server failed")?;
     match failed_task.now_or_never() {
-        Some(Ok(task)) => bail!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"),
+        Some(Ok(task)) => bail!(
+            "task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"
+        ),
         _ => Ok(()),
     }
 }
@@ -173,7 +243,13 @@ async fn serve(
 /// replica that cannot sync starts anyway and allows evictions with a warning. Otherwise every eviction would wait for
 /// that timeout.
 async fn wait_for_caches(required_caches: &[Health], terminate: &CancellationToken) {
-    if tokio::time::timeout(CACHE_SYNC_TIMEOUT, watch::settled(required_caches.iter(), terminate)).await.is_err() {
+    if tokio::time::timeout(
+        CACHE_SYNC_TIMEOUT,
+        watch::settled(required_caches.iter(), terminate),
+    )
+    .await
+    .is_err()
+    {
         tracing::warn!(
             after = ?CACHE_SYNC_TIMEOUT,
             "serving before caches have synced; evictions are allowed until they sync (/readyz shows which resource is \
@@ -188,7 +264,10 @@ fn source(certs: &Certs, options: &Options) -> Source {
         CertsMode::Auto => Source::Own(LeafRequest {
             dns_names: certs.dns_names.clone(),
             ips: Vec::new(),
-            jitter: options.pod_name.as_deref().map_or(Jitter::NONE, Jitter::from_name),
+            jitter: options
+                .pod_name
+                .as_deref()
+                .map_or(Jitter::NONE, Jitter::from_name),
         }),
         CertsMode::CertManager | CertsMode::ExistingSecret => {
             Source::Files(options.certs.clone(), certs.dns_names.clone())

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use belay_api::testing::REQUIRED_KEYS;
 use belay_cluster::testing::{ApiServer, Reply};
 use belay_forecast::{
-    Drain, EvictionClient, FindingReason, Forecast, NodeSelection, Outage, PodForecast, Query, Severity,
+    Drain, EvictionClient, FindingReason, Forecast, NodeSelection, Outage, PodForecast, Query,
+    Severity,
 };
 use belay_plan_types::{PlanOptions, Reason};
 use belay_simulate::{Builder, NotRecreated, Recreation, recreation_of};
@@ -66,7 +67,10 @@ impl Dump {
             | Recreation::Updated { .. }
             | Recreation::AlreadyReplaced
             | Recreation::NotRecreated(
-                NotRecreated::BelongsToNode | NotRecreated::Unmanaged | NotRecreated::Task | NotRecreated::Ended,
+                NotRecreated::BelongsToNode
+                | NotRecreated::Unmanaged
+                | NotRecreated::Task
+                | NotRecreated::Ended,
             )
             | Recreation::Unknown) => format!("{other:?}"),
         })
@@ -76,61 +80,108 @@ impl Dump {
     async fn explained_recreation(&self) -> Value {
         let cluster = self.read();
         let installation = Installation::find(&cluster, None, "belay-system").unwrap();
-        let report = Explainer::from_dump(cluster, installation).unwrap().pod(NAMESPACE, POD).await.unwrap();
+        let report = Explainer::from_dump(cluster, installation)
+            .unwrap()
+            .pod(NAMESPACE, POD)
+            .await
+            .unwrap();
         serde_json::to_value(report).unwrap()["recreation"].take()
     }
 
     /// Returns the verdict of `belay plan`, and why the node remains.
     fn plan(&self) -> (Verdict, Option<Reason>) {
-        let Input { builder, now, options, .. } = self.input();
+        let Input {
+            builder,
+            now,
+            options,
+            ..
+        } = self.input();
         let plan_options = PlanOptions::default();
-        let plan = belay_planner::plan(&builder.clone().finish(now, options.clone()), &plan_options, &mut || true);
+        let plan = belay_planner::plan(
+            &builder.clone().finish(now, options.clone()),
+            &plan_options,
+            &mut || true,
+        );
         if let Some(excluded) = plan.excluded.iter().find(|excluded| excluded.node == NODE) {
             return (Verdict::Blocks, Some(excluded.reason));
         }
         let savings = belay_planner::savings(builder, now, &options, &plan_options, &mut || true);
-        let [step] = &savings.target.steps[..] else { panic!("the plan does not remove the node: {savings:#?}") };
+        let [step] = &savings.target.steps[..] else {
+            panic!("the plan does not remove the node: {savings:#?}")
+        };
         let pod = format!("{NAMESPACE}/{POD}");
-        (Verdict::new(false, step.moves.iter().any(|one| one.pod == pod)), None)
+        (
+            Verdict::new(false, step.moves.iter().any(|one| one.pod == pod)),
+            None,
+        )
     }
 
     fn forecast(&self, query: &Query) -> Forecast {
         let cluster = self.read();
         let installation = Installation::find(&cluster, None, "belay-system").unwrap();
-        let client = if let Query::Drain(drain) = query { Some(drain.client) } else { None };
-        let ForecastInput { input, facts } = ForecastInput::from_cluster(cluster, installation, client, None).unwrap();
+        let client = if let Query::Drain(drain) = query {
+            Some(drain.client)
+        } else {
+            None
+        };
+        let ForecastInput { input, facts } =
+            ForecastInput::from_cluster(cluster, installation, client, None).unwrap();
         belay_forecast::forecast(input.builder, input.now, input.options, facts, query).unwrap()
     }
 
     /// Returns the verdict of `belay forecast`, and the finding that blocks the drain.
     fn drain(&self, client: EvictionClient) -> (Verdict, Option<FindingReason>) {
         let nodes = NodeSelection::Named(vec![NODE.to_owned()]);
-        let forecast = self.forecast(&Query::Drain(Drain { nodes, client, ..Drain::default() }));
+        let forecast = self.forecast(&Query::Drain(Drain {
+            nodes,
+            client,
+            ..Drain::default()
+        }));
         // `explain` and `plan` decide whether a pod is evicted, and not whether it finishes terminating.
         let reasons = forecast.findings.iter().map(|finding| finding.reason);
         let mut reasons = reasons.filter(|reason| *reason != FindingReason::PodNeverTerminates);
-        let reason = reasons
-            .find(|reason| reason.severity() == Severity::Blocked || *reason == FindingReason::BudgetManagedByOperator);
+        let reason = reasons.find(|reason| {
+            reason.severity() == Severity::Blocked
+                || *reason == FindingReason::BudgetManagedByOperator
+        });
         let row = row(&forecast);
         let waits = row.is_some_and(|row| row.evicted_seconds != Some(0));
-        (Verdict::new(reason.is_some() || waits, row.is_some_and(|row| row.to.is_some())), reason)
+        (
+            Verdict::new(
+                reason.is_some() || waits,
+                row.is_some_and(|row| row.to.is_some()),
+            ),
+            reason,
+        )
     }
 
     /// Returns whether the pod is recreated if its node is lost, which nothing can block.
     fn is_recreated_after_outage(&self) -> bool {
-        let forecast = self.forecast(&Query::Outage(Outage { names: vec![NODE.to_owned()], ..Outage::default() }));
+        let forecast = self.forecast(&Query::Outage(Outage {
+            names: vec![NODE.to_owned()],
+            ..Outage::default()
+        }));
         row(&forecast).is_some_and(|row| row.to.is_some())
     }
 }
 
 fn row(forecast: &Forecast) -> Option<&PodForecast> {
-    forecast.nodes[0].pods.iter().find(|row| row.pod == format!("{NAMESPACE}/{POD}"))
+    forecast.nodes[0]
+        .pods
+        .iter()
+        .find(|row| row.pod == format!("{NAMESPACE}/{POD}"))
 }
 
 /// Returns the verdict of `belay explain pod` for a client.
 fn explained(report: &Value, client: EvictionClient) -> Option<Verdict> {
-    let prediction = report["removers"].as_array()?.iter().find(|one| one["remover"] == client.evictor.name)?;
-    Some(Verdict::new(prediction["verdict"] == "Stays", report["recreation"]["elsewhere"] == true))
+    let prediction = report["removers"]
+        .as_array()?
+        .iter()
+        .find(|one| one["remover"] == client.evictor.name)?;
+    Some(Verdict::new(
+        prediction["verdict"] == "Stays",
+        report["recreation"]["elsewhere"] == true,
+    ))
 }
 
 /// Serves the objects of the current case, except its nodes.
@@ -149,23 +200,41 @@ fn serve(case: &Case, request_line: &str) -> Reply {
         ("StatefulSet", "statefulsets"),
     ];
     for (kind, plural) in kinds {
-        let mut items = case.objects().into_iter().filter(|object| object["kind"] == kind);
+        let mut items = case
+            .objects()
+            .into_iter()
+            .filter(|object| object["kind"] == kind);
         if path.ends_with(&format!("/{plural}")) {
             let items: Vec<Value> = items.collect();
-            return Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}));
+            return Reply::Json(
+                json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items}),
+            );
         }
-        let is_requested =
-            |object: &Value| path.ends_with(&format!("/{plural}/{}", object["metadata"]["name"].as_str().unwrap()));
+        let is_requested = |object: &Value| {
+            path.ends_with(&format!(
+                "/{plural}/{}",
+                object["metadata"]["name"].as_str().unwrap()
+            ))
+        };
         if let Some(object) = items.find(is_requested) {
             return Reply::Json(object);
         }
     }
     // Cluster Autoscaler looks up the pod's controller. A forecast assumes that a built-in one exists.
-    let owners = case.objects().into_iter().map(|object| object["metadata"]["ownerReferences"][0].clone());
+    let owners = case
+        .objects()
+        .into_iter()
+        .map(|object| object["metadata"]["ownerReferences"][0].clone());
     for owner in owners.filter(Value::is_object) {
-        let [version, kind, name] = ["apiVersion", "kind", "name"].map(|field| owner[field].as_str().unwrap());
-        if path.ends_with(&format!("/{version}/namespaces/{NAMESPACE}/{}s/{name}", kind.to_lowercase())) {
-            return Reply::Json(json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}}));
+        let [version, kind, name] =
+            ["apiVersion", "kind", "name"].map(|field| owner[field].as_str().unwrap());
+        if path.ends_with(&format!(
+            "/{version}/namespaces/{NAMESPACE}/{}s/{name}",
+            kind.to_lowercase()
+        )) {
+            return Reply::Json(
+                json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}}),
+            );
         }
     }
     Reply::Status(404, "not found")
@@ -176,16 +245,24 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
     let cases = Case::generate(CASES);
     let current = Arc::new(Mutex::new(cases[0].clone()));
     let served = Arc::clone(&current);
-    let api = ApiServer::start(move |request| serve(&served.lock(), &request.method_and_path)).await;
+    let api =
+        ApiServer::start(move |request| serve(&served.lock(), &request.method_and_path)).await;
     let directory = TempDir::new();
-    let config = directory.write("config.yaml", &format!("{REQUIRED_KEYS}evictionHold: {{enabled: false}}"));
-    let explainer = Explainer::new(api.client.clone(), Some(&config), "belay-system".to_owned()).await.unwrap();
+    let config = directory.write(
+        "config.yaml",
+        &format!("{REQUIRED_KEYS}evictionHold: {{enabled: false}}"),
+    );
+    let explainer = Explainer::new(api.client.clone(), Some(&config), "belay-system".to_owned())
+        .await
+        .unwrap();
     let karpenter = EvictionClient::from_flag("karpenter").unwrap();
 
     let mut differences = Vec::new();
     let mut reached = BTreeSet::new();
     for case in cases {
-        let dump = Dump(Source::from(directory.write("cluster.json", &json!(case.objects()).to_string())));
+        let dump = Dump(Source::from(
+            directory.write("cluster.json", &json!(case.objects()).to_string()),
+        ));
         *current.lock() = case.clone();
         let report = serde_json::to_value(explainer.pod(NAMESPACE, POD).await.unwrap()).unwrap();
 
@@ -193,32 +270,52 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
         let (planned, reason) = dump.plan();
         // It also keeps nodes that Karpenter would remove.
         let followed = match reason {
-            Some(Reason::Dedicated | Reason::NotRecreated | Reason::ReplacementRejected) => Verdict::NotRecreated,
+            Some(Reason::Dedicated | Reason::NotRecreated | Reason::ReplacementRejected) => {
+                Verdict::NotRecreated
+            }
             Some(Reason::TemplateChanged) => Verdict::Recreated,
             _ => planned,
         };
         if Some(followed) != explained(&report, karpenter) {
-            differences.push(format!("plan: {planned:?}, explain: {:?}, {case:?}", explained(&report, karpenter)));
+            differences.push(format!(
+                "plan: {planned:?}, explain: {:?}, {case:?}",
+                explained(&report, karpenter)
+            ));
         }
         reached.insert(format!("plan {planned:?} {reason:?}"));
         for client in [karpenter, case.client()] {
             let (forecast, reason) = dump.drain(client);
-            if let Some(explained) = explained(&report, client).filter(|explained| *explained != forecast) {
-                differences
-                    .push(format!("{}: forecast: {forecast:?}, explain: {explained:?}, {case:?}", client.flag()));
+            if let Some(explained) =
+                explained(&report, client).filter(|explained| *explained != forecast)
+            {
+                differences.push(format!(
+                    "{}: forecast: {forecast:?}, explain: {explained:?}, {case:?}",
+                    client.flag()
+                ));
             }
             reached.insert(format!("forecast {forecast:?} {reason:?}"));
         }
         reached.extend(dump.recreation().map(|variant| format!("pod {variant}")));
         let from_dump = dump.explained_recreation().await;
         if report["recreation"] != from_dump {
-            differences.push(format!("live: {}, dump: {from_dump}, {case:?}", report["recreation"]));
+            differences.push(format!(
+                "live: {}, dump: {from_dump}, {case:?}",
+                report["recreation"]
+            ));
         }
         if report["recreation"]["elsewhere"] != dump.is_recreated_after_outage() {
-            differences.push(format!("the outage forecast contradicts {}, {case:?}", report["recreation"]));
+            differences.push(format!(
+                "the outage forecast contradicts {}, {case:?}",
+                report["recreation"]
+            ));
         }
     }
-    assert!(differences.is_empty(), "{} differences:\n{}", differences.len(), differences.join("\n"));
+    assert!(
+        differences.is_empty(),
+        "{} differences:\n{}",
+        differences.len(),
+        differences.join("\n")
+    );
     let expected = [
         "forecast Blocks None",
         "forecast Blocks Some(BudgetAllowsNone)",
@@ -250,5 +347,9 @@ async fn commands_agree_on_whether_a_pod_is_evicted_and_recreated() {
         "pod Updated { needs_more: false, has_failed: true }",
         "pod Updated { needs_more: true, has_failed: false }",
     ];
-    assert_eq!(Vec::from_iter(reached), expected, "the cases must reach every verdict, and no other");
+    assert_eq!(
+        Vec::from_iter(reached),
+        expected,
+        "the cases must reach every verdict, and no other"
+    );
 }

@@ -24,13 +24,17 @@ fn read(file: &str) -> String {
 }
 
 fn read_path(path: &Path) -> String {
-    std::fs::read_to_string(path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
+    std::fs::read_to_string(path)
+        .unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
 /// Asserts that each word appears in the page as inline code.
 fn assert_documented<'a>(page: &str, words: impl IntoIterator<Item = &'a str>) {
     let text = read(page);
-    let missing: Vec<_> = words.into_iter().filter(|word| !text.contains(&format!("`{word}`"))).collect();
+    let missing: Vec<_> = words
+        .into_iter()
+        .filter(|word| !text.contains(&format!("`{word}`")))
+        .collect();
     assert!(missing.is_empty(), "{page} does not mention {missing:?}");
 }
 
@@ -61,22 +65,33 @@ fn pages() -> Vec<PathBuf> {
         .filter(|path| has_extension(path, "md"));
     manual
         .chain(
-            ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "charts/belay/README.md"]
-                .map(|file| root().join(file)),
+            [
+                "README.md",
+                "CHANGELOG.md",
+                "CONTRIBUTING.md",
+                "SECURITY.md",
+                "charts/belay/README.md",
+            ]
+            .map(|file| root().join(file)),
         )
         .collect()
 }
 
 /// Returns the Rust files of the product, without test code, sorted by path.
 fn product_sources() -> Vec<PathBuf> {
-    let mut files: Vec<_> = product_crates().iter().flat_map(|directory| sources(&directory.join("src"))).collect();
+    let mut files: Vec<_> = product_crates()
+        .iter()
+        .flat_map(|directory| sources(&directory.join("src")))
+        .collect();
     files.sort();
     files
 }
 
 /// Returns the lines of Rust source that are not comments.
 fn code_lines(source: &str) -> impl Iterator<Item = &str> {
-    source.lines().filter(|line| !line.trim_start().starts_with("//"))
+    source
+        .lines()
+        .filter(|line| !line.trim_start().starts_with("//"))
 }
 
 /// Returns Markdown without its fenced code blocks.
@@ -84,7 +99,11 @@ fn prose(markdown: &str) -> String {
     let mut open_fence = None;
     let mut lines = Vec::new();
     for line in markdown.lines() {
-        let backticks = line.trim_start().chars().take_while(|letter| *letter == '`').count();
+        let backticks = line
+            .trim_start()
+            .chars()
+            .take_while(|letter| *letter == '`')
+            .count();
         match open_fence {
             None if backticks >= 3 => open_fence = Some(backticks),
             None => lines.push(line),
@@ -105,7 +124,11 @@ fn links(markdown: &str) -> Vec<String> {
     let mut targets = Vec::new();
     for paragraph in prose(markdown).split("\n\n") {
         let text: String = paragraph.split('`').step_by(2).collect();
-        targets.extend(text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0.to_owned())));
+        targets.extend(
+            text.split("](")
+                .skip(1)
+                .filter_map(|rest| Some(rest.split_once(')')?.0.to_owned())),
+        );
     }
     targets
 }
@@ -114,9 +137,15 @@ fn links(markdown: &str) -> Vec<String> {
 fn anchors(markdown: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for line in prose(markdown).lines().filter(|line| line.starts_with('#')) {
-        let heading = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-        let slug: String =
-            heading.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).collect();
+        let heading = line
+            .trim_start_matches('#')
+            .trim()
+            .to_lowercase()
+            .replace(' ', "-");
+        let slug: String = heading
+            .chars()
+            .filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter))
+            .collect();
         let mut anchor = slug.clone();
         let mut repeats = 0;
         while !anchors.insert(anchor) {
@@ -129,10 +158,12 @@ fn anchors(markdown: &str) -> BTreeSet<String> {
 
 #[test]
 fn links_and_anchors_ignore_code() {
-    let page =
-        "# `a.b`: C … d\n\n```sh\n# comment [x](block.md)\n```\n\n[`x`](one.md) `[y](span.md)`\n\n## E\n\n## E\n";
+    let page = "# `a.b`: C … d\n\n```sh\n# comment [x](block.md)\n```\n\n[`x`](one.md) `[y](span.md)`\n\n## E\n\n## E\n";
     assert_eq!(links(page), ["one.md"]);
-    assert_eq!(anchors(page), BTreeSet::from(["ab-c--d", "e", "e-1"].map(str::to_owned)));
+    assert_eq!(
+        anchors(page),
+        BTreeSet::from(["ab-c--d", "e", "e-1"].map(str::to_owned))
+    );
 }
 
 #[test]
@@ -144,8 +175,13 @@ fn links_resolve() {
                 continue;
             }
             let (file, anchor) = link.split_once('#').unwrap_or((link.as_str(), ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let resolves = target.exists() && (anchor.is_empty() || anchors(&read_path(&target)).contains(anchor));
+            let target = if file.is_empty() {
+                page.clone()
+            } else {
+                page.with_file_name(file)
+            };
+            let resolves = target.exists()
+                && (anchor.is_empty() || anchors(&read_path(&target)).contains(anchor));
             if !resolves {
                 broken.push(format!("{}: {link}", page.display()));
             }
@@ -158,18 +194,34 @@ fn links_resolve() {
 #[test]
 fn summary_lists_every_page() {
     let manual = root().join("docs");
-    let mut listed: BTreeSet<_> = links(&read("docs/SUMMARY.md")).iter().map(|link| manual.join(link)).collect();
+    let mut listed: BTreeSet<_> = links(&read("docs/SUMMARY.md"))
+        .iter()
+        .map(|link| manual.join(link))
+        .collect();
     listed.extend(["SUMMARY.md", "architecture.md"].map(|page| manual.join(page)));
-    let missing: Vec<_> =
-        pages().into_iter().filter(|page| page.starts_with(&manual) && !listed.contains(page)).collect();
-    assert!(missing.is_empty(), "docs/SUMMARY.md does not list {missing:#?}");
+    let missing: Vec<_> = pages()
+        .into_iter()
+        .filter(|page| page.starts_with(&manual) && !listed.contains(page))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "docs/SUMMARY.md does not list {missing:#?}"
+    );
 }
 
 #[test]
 fn manual_has_at_most_60_000_words() {
-    let book = links(&read("docs/SUMMARY.md")).into_iter().map(|page| format!("docs/{page}"));
-    let words: usize = book.chain(["README.md".to_owned()]).map(|page| read(&page).split_whitespace().count()).sum();
-    assert!(words <= 60_000, "the manual has {words} words; remove repetition, or move algorithms to module comments");
+    let book = links(&read("docs/SUMMARY.md"))
+        .into_iter()
+        .map(|page| format!("docs/{page}"));
+    let words: usize = book
+        .chain(["README.md".to_owned()])
+        .map(|page| read(&page).split_whitespace().count())
+        .sum();
+    assert!(
+        words <= 60_000,
+        "the manual has {words} words; remove repetition, or move algorithms to module comments"
+    );
 }
 
 /// A list item that starts with a Rust file continues with the names of tests in that file.
@@ -177,19 +229,31 @@ fn manual_has_at_most_60_000_words() {
 fn tests_in_invariants_page_exist() {
     const PAGE: &str = "contributing/invariants.md";
     let mut count = 0;
-    for item in prose(&read(PAGE)).split("\n\n").flat_map(|paragraph| paragraph.split("\n- ")) {
+    for item in prose(&read(PAGE))
+        .split("\n\n")
+        .flat_map(|paragraph| paragraph.split("\n- "))
+    {
         let mut spans = code_spans(item);
         let starts_with_code = item.trim_start_matches("- ").starts_with('`');
-        let Some(file) = spans.next().filter(|span| starts_with_code && has_extension(Path::new(span), "rs")) else {
+        let Some(file) = spans
+            .next()
+            .filter(|span| starts_with_code && has_extension(Path::new(span), "rs"))
+        else {
             continue;
         };
         let source = read(file);
         for test in spans {
-            assert!(source.contains(&format!("fn {test}(")), "{PAGE}: {file} has no test {test}");
+            assert!(
+                source.contains(&format!("fn {test}(")),
+                "{PAGE}: {file} has no test {test}"
+            );
             count += 1;
         }
     }
-    assert!(count > 20, "found only {count} tests in {PAGE}; check whether its format has changed");
+    assert!(
+        count > 20,
+        "found only {count} tests in {PAGE}; check whether its format has changed"
+    );
 }
 
 /// Checks inline code of the forms `directory/`, `file.rs` and `file.rs::item`.
@@ -203,14 +267,21 @@ fn paths_in_architecture_page_exist() {
         let name = item.rsplit("::").next().unwrap_or_default();
         let defines_item = |path: &Path| {
             let source = read_path(path);
-            ["fn", "struct", "enum"].iter().any(|keyword| source.contains(&format!("{keyword} {name}")))
+            ["fn", "struct", "enum"]
+                .iter()
+                .any(|keyword| source.contains(&format!("{keyword} {name}")))
         };
         let exists = if has_extension(Path::new(file), "rs") {
             let from_root = root().join(file);
-            let mut paths = files.iter().filter(|path| path.ends_with(file)).chain([&from_root]);
+            let mut paths = files
+                .iter()
+                .filter(|path| path.ends_with(file))
+                .chain([&from_root]);
             paths.any(|path| path.is_file() && (name.is_empty() || defines_item(path)))
         } else {
-            !span.ends_with('/') || root().join(span).is_dir() || root().join("crates").join(span).is_dir()
+            !span.ends_with('/')
+                || root().join(span).is_dir()
+                || root().join("crates").join(span).is_dir()
         };
         assert!(exists, "{PAGE} mentions {span}, which does not exist");
     }
@@ -225,14 +296,21 @@ fn node_removal_table_matches_signals() {
             SignalKind::Taint => format!("`{}`", signal.key),
             SignalKind::Condition => format!("condition `{}`", signal.key),
         };
-        let row = page.lines().find(|line| line.starts_with("| ") && line.contains(&key));
+        let row = page
+            .lines()
+            .find(|line| line.starts_with("| ") && line.contains(&key));
         let row = row.unwrap_or_else(|| panic!("{PAGE} has no row for {key}"));
         let columns: Vec<_> = row.trim_matches('|').split('|').map(str::trim).collect();
-        let [_, set_by, kind, notice] = columns[..] else { panic!("expected four columns: {row}") };
+        let [_, set_by, kind, notice] = columns[..] else {
+            panic!("expected four columns: {row}")
+        };
         assert!(set_by.starts_with(signal.by), "{row}");
         assert_eq!(kind, if signal.soft { "soft" } else { "hard" }, "{row}");
         match signal.notice {
-            Some(period) => assert!(notice.starts_with(&format!("{} s", period.as_secs())), "{row}"),
+            Some(period) => assert!(
+                notice.starts_with(&format!("{} s", period.as_secs())),
+                "{row}"
+            ),
             None => assert_eq!(notice, "", "{row}"),
         }
     }
@@ -240,7 +318,10 @@ fn node_removal_table_matches_signals() {
 
 /// Returns Rust source without comments, with continued string lines joined and quotes unescaped.
 fn searchable(source: &str) -> String {
-    let code = code_lines(source).map(str::trim_start).collect::<Vec<_>>().join("\n");
+    let code = code_lines(source)
+        .map(str::trim_start)
+        .collect::<Vec<_>>()
+        .join("\n");
     code.replace("\\\n", "").replace("\\\"", "\"")
 }
 
@@ -248,16 +329,34 @@ fn searchable(source: &str) -> String {
 #[test]
 fn troubleshooting_headings_quote_real_messages() {
     const PAGE: &str = "docs/operations/troubleshooting.md";
-    let mut texts: Vec<_> = product_sources().iter().map(|path| searchable(&read_path(path))).collect();
-    texts.extend(files_below(&root().join("charts/belay/templates")).iter().map(|path| read_path(path)));
+    let mut texts: Vec<_> = product_sources()
+        .iter()
+        .map(|path| searchable(&read_path(path)))
+        .collect();
+    texts.extend(
+        files_below(&root().join("charts/belay/templates"))
+            .iter()
+            .map(|path| read_path(path)),
+    );
     let page = prose(&read(PAGE));
-    let headings = page.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+    let headings = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
     let parts: Vec<_> = headings
         .filter(|heading| !heading.contains('`'))
         .flat_map(|heading| heading.split('…'))
         .map(str::trim)
         .collect();
-    assert!(!parts.is_empty(), "found no quoted messages in {PAGE}; check whether its format has changed");
-    let unknown: Vec<_> = parts.into_iter().filter(|part| !texts.iter().any(|text| text.contains(*part))).collect();
-    assert!(unknown.is_empty(), "{PAGE} quotes messages that are not in the source or the chart: {unknown:#?}");
+    assert!(
+        !parts.is_empty(),
+        "found no quoted messages in {PAGE}; check whether its format has changed"
+    );
+    let unknown: Vec<_> = parts
+        .into_iter()
+        .filter(|part| !texts.iter().any(|text| text.contains(*part)))
+        .collect();
+    assert!(
+        unknown.is_empty(),
+        "{PAGE} quotes messages that are not in the source or the chart: {unknown:#?}"
+    );
 }

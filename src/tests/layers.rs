@@ -13,29 +13,45 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 /// Returns the imports between the submodules of a module, ignoring test code. `parent` is empty for the crate root.
 fn module_graph(source_directory: &Path, parent: &Path) -> Graph {
     let directory = source_directory.join(parent);
-    let roots = [directory.join("lib.rs"), directory.join("main.rs"), directory.with_extension("rs")];
+    let roots = [
+        directory.join("lib.rs"),
+        directory.join("main.rs"),
+        directory.with_extension("rs"),
+    ];
     let reexports = reexports(&code_of(roots.iter().find(|file| file.is_file()).unwrap()));
-    let absolute = parent.iter().fold("crate::".to_owned(), |path, name| path + name.to_str().unwrap() + "::");
+    let absolute = parent.iter().fold("crate::".to_owned(), |path, name| {
+        path + name.to_str().unwrap() + "::"
+    });
     let mut graph = Graph::new();
     for file in sources(&directory) {
         let path = file.strip_prefix(&directory).unwrap().with_extension("");
         let module = path.iter().next().unwrap().to_str().unwrap();
         let imported = imports(&code_of(&file), &absolute, path.iter().count());
-        let imported = imported.into_iter().map(|name| reexports.get(&name).cloned().unwrap_or(name));
-        graph.entry(module.to_owned()).or_default().extend(imported.filter(|name| name != module));
+        let imported = imported
+            .into_iter()
+            .map(|name| reexports.get(&name).cloned().unwrap_or(name));
+        graph
+            .entry(module.to_owned())
+            .or_default()
+            .extend(imported.filter(|name| name != module));
     }
     graph
 }
 
 fn code_of(file: &Path) -> String {
     let text = std::fs::read_to_string(file).unwrap();
-    text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+    text.lines()
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Returns the items of an ancestor that a module uses. The ancestor has the path `absolute`, and is `depth` levels up.
 fn imports(code: &str, absolute: &str, depth: usize) -> BTreeSet<String> {
     let relative = "super::".repeat(depth);
-    let paths = [absolute, &relative].into_iter().flat_map(|prefix| code.match_indices(prefix));
+    let paths = [absolute, &relative]
+        .into_iter()
+        .flat_map(|prefix| code.match_indices(prefix));
     let paths = paths.filter(|(start, _)| !code[..*start].ends_with("::"));
     let names = paths.flat_map(|(start, prefix)| first_segments(&code[start + prefix.len()..]));
     names.filter(|name| name != "super").collect()
@@ -43,7 +59,12 @@ fn imports(code: &str, absolute: &str, depth: usize) -> BTreeSet<String> {
 
 /// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
 fn first_segments(path: &str) -> Vec<String> {
-    let word = |text: &str| text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+    let word = |text: &str| {
+        text.trim_start()
+            .chars()
+            .take_while(|c| c.is_alphanumeric() || *c == '_')
+            .collect()
+    };
     if !path.starts_with('{') {
         return vec![word(path)];
     }
@@ -62,15 +83,28 @@ fn first_segments(path: &str) -> Vec<String> {
 
 /// Maps each name that `lib.rs` imports to the module that it comes from, so that a re-export hides no cycle.
 fn reexports(code: &str) -> BTreeMap<String, String> {
-    let paths = code.split("use ").skip(1).filter_map(|rest| rest.split(';').next());
-    let paths =
-        paths.filter_map(|path| path.trim_start_matches("self::").trim_start_matches("crate::").split_once("::"));
+    let paths = code
+        .split("use ")
+        .skip(1)
+        .filter_map(|rest| rest.split(';').next());
+    let paths = paths.filter_map(|path| {
+        path.trim_start_matches("self::")
+            .trim_start_matches("crate::")
+            .split_once("::")
+    });
     let names = |(module, rest): (&str, &str)| {
-        let names = rest.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|name| !name.is_empty());
-        names.map(|name| (name.to_owned(), module.to_owned())).collect::<Vec<_>>()
+        let names = rest
+            .split(|c: char| !c.is_alphanumeric() && c != '_')
+            .filter(|name| !name.is_empty());
+        names
+            .map(|name| (name.to_owned(), module.to_owned()))
+            .collect::<Vec<_>>()
     };
     let is_module = |name: &str| code.contains(&format!("mod {name};"));
-    paths.flat_map(names).filter(|(name, module)| is_module(module) && !is_module(name)).collect()
+    paths
+        .flat_map(names)
+        .filter(|(name, module)| is_module(module) && !is_module(name))
+        .collect()
 }
 
 /// Returns the members of all import cycles, and any modules between two cycles.
@@ -88,31 +122,60 @@ fn cycles(mut graph: Graph) -> Vec<String> {
 /// Returns the workspace crates and libraries in the `[dependencies]` of a crate.
 fn dependencies(directory: &Path) -> BTreeSet<String> {
     let manifest = std::fs::read_to_string(directory.join("Cargo.toml")).unwrap();
-    let lines = manifest.lines().skip_while(|line| *line != "[dependencies]").skip(1);
+    let lines = manifest
+        .lines()
+        .skip_while(|line| *line != "[dependencies]")
+        .skip(1);
     let lines = lines.take_while(|line| !line.starts_with('['));
-    lines.filter_map(|line| line.split(['.', ' ']).next()).map(str::to_owned).collect()
+    lines
+        .filter_map(|line| line.split(['.', ' ']).next())
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the product's crates that depend on a library, directly or through other crates.
 fn dependents(library: &str) -> BTreeSet<String> {
     let name_of = |directory: &Path| {
         let manifest = std::fs::read_to_string(directory.join("Cargo.toml")).unwrap();
-        manifest.split("[package]\nname = \"").nth(1).unwrap().split('"').next().unwrap().to_owned()
+        manifest
+            .split("[package]\nname = \"")
+            .nth(1)
+            .unwrap()
+            .split('"')
+            .next()
+            .unwrap()
+            .to_owned()
     };
     let crates = product_crates();
-    let direct = crates.iter().filter(|directory| dependencies(directory).contains(library));
-    direct.map(|directory| name_of(directory)).flat_map(|name| dependents(&name).into_iter().chain([name])).collect()
+    let direct = crates
+        .iter()
+        .filter(|directory| dependencies(directory).contains(library));
+    direct
+        .map(|directory| name_of(directory))
+        .flat_map(|name| dependents(&name).into_iter().chain([name]))
+        .collect()
 }
 
 #[test]
 fn modules_of_every_crate_form_layers() {
-    let tools =
-        ["tests", "tests/oracles", "tests/programs", "xtask", "xtask/cluster"].map(|path| repository().join(path));
+    let tools = [
+        "tests",
+        "tests/oracles",
+        "tests/programs",
+        "xtask",
+        "xtask/cluster",
+    ]
+    .map(|path| repository().join(path));
     let crates: Vec<PathBuf> = product_crates().into_iter().chain(tools).collect();
     assert!(crates.len() > 12, "{crates:?}");
     let cycles_by_crate: BTreeMap<_, _> = crates
         .iter()
-        .map(|directory| (directory, cycles(module_graph(&directory.join("src"), Path::new("")))))
+        .map(|directory| {
+            (
+                directory,
+                cycles(module_graph(&directory.join("src"), Path::new(""))),
+            )
+        })
         .filter(|(_, modules)| !modules.is_empty())
         .collect();
     assert!(
@@ -123,13 +186,26 @@ fn modules_of_every_crate_form_layers() {
 
 #[test]
 fn sibling_modules_of_the_simulation_and_the_cli_form_layers() {
-    for name in ["crates/core", "crates/simulate", "crates/planner", "crates/forecast", "crates/inspect", "."] {
+    for name in [
+        "crates/core",
+        "crates/simulate",
+        "crates/planner",
+        "crates/forecast",
+        "crates/inspect",
+        ".",
+    ] {
         let source_directory = repository().join(name).join("src");
         let files = sources(&source_directory);
-        let parents = files.iter().filter_map(|file| file.strip_prefix(&source_directory).unwrap().parent());
+        let parents = files
+            .iter()
+            .filter_map(|file| file.strip_prefix(&source_directory).unwrap().parent());
         for parent in parents.collect::<BTreeSet<_>>() {
             let modules = cycles(module_graph(&source_directory, parent));
-            assert!(modules.is_empty(), "in {name}/src/{}, {modules:?} import each other", parent.display());
+            assert!(
+                modules.is_empty(),
+                "in {name}/src/{}, {modules:?} import each other",
+                parent.display()
+            );
         }
     }
 }
@@ -139,7 +215,10 @@ fn added_cycle_is_found() {
     let mut graph = module_graph(&repository().join("crates/decide/src"), Path::new(""));
     graph.get_mut("view").unwrap().insert("hold".to_owned());
     let in_cycles = cycles(graph);
-    assert!(in_cycles.contains(&"view".to_owned()) && in_cycles.contains(&"hold".to_owned()), "{in_cycles:?}");
+    assert!(
+        in_cycles.contains(&"view".to_owned()) && in_cycles.contains(&"hold".to_owned()),
+        "{in_cycles:?}"
+    );
 }
 
 #[test]
@@ -152,7 +231,14 @@ fn imports_are_found_in_every_form() {
         ("use super::super::a::B;", 2, "a"),
         ("use super::super::a::B;", 1, ""),
     ] {
-        assert_eq!(imports(code, "crate::", depth).into_iter().collect::<Vec<_>>().join(" "), expected, "{code}");
+        assert_eq!(
+            imports(code, "crate::", depth)
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(" "),
+            expected,
+            "{code}"
+        );
     }
     let exported = reexports("mod a;\nmod c;\npub use self::a::{B, c};\nuse std::fmt;");
     assert_eq!(exported, BTreeMap::from([("B".to_owned(), "a".to_owned())]));
@@ -160,7 +246,14 @@ fn imports_are_found_in_every_form() {
 
 #[test]
 fn crates_do_not_depend_on_what_their_layer_forbids() {
-    const IO: &[&str] = &["tokio", "kube", "k8s-openapi", "hyper", "belay-api", "belay-cluster"];
+    const IO: &[&str] = &[
+        "tokio",
+        "kube",
+        "k8s-openapi",
+        "hyper",
+        "belay-api",
+        "belay-cluster",
+    ];
     for (directory, required, forbidden) in [
         ("crates/core", "jiff", IO),
         ("crates/decide", "belay-core", IO),
@@ -172,22 +265,47 @@ fn crates_do_not_depend_on_what_their_layer_forbids() {
         ("crates/snapshot", "belay-objects", IO),
         ("crates/prices", "belay-snapshot", IO),
         // Manifests are checked against the schemas of k8s-openapi, which has no client.
-        ("crates/manifests", "belay-snapshot", &["tokio", "kube", "hyper", "belay-api", "belay-cluster"]),
+        (
+            "crates/manifests",
+            "belay-snapshot",
+            &["tokio", "kube", "hyper", "belay-api", "belay-cluster"],
+        ),
         ("crates/forecast", "belay-decide", IO),
         ("crates/report", "belay-simulate", IO),
         ("webhook-certs", "rcgen", IO),
         ("crates/api", "kube", &["belay-cluster", "tokio"]),
-        ("crates/inspect", "belay-forecast", &["belay-controllers", "belay-webhook", "clap"]),
-        ("crates/drain", "belay-decide", &["belay-controllers", "belay-webhook", "clap"]),
+        (
+            "crates/inspect",
+            "belay-forecast",
+            &["belay-controllers", "belay-webhook", "clap"],
+        ),
+        (
+            "crates/drain",
+            "belay-decide",
+            &["belay-controllers", "belay-webhook", "clap"],
+        ),
         ("crates/webhook", "belay-cluster", &["belay-controllers"]),
         ("crates/controllers", "belay-cluster", &["belay-webhook"]),
-        ("tests", "kube", &["belay-api", "belay-cluster", "belay-decide", "belay-objects", "belay-simulate"]),
+        (
+            "tests",
+            "kube",
+            &[
+                "belay-api",
+                "belay-cluster",
+                "belay-decide",
+                "belay-objects",
+                "belay-simulate",
+            ],
+        ),
         ("xtask", "clap", &["belay-e2e", "kube", "tokio"]),
     ] {
         let actual = dependencies(&repository().join(directory));
         assert!(actual.contains(required), "{directory}: {actual:?}");
         for name in forbidden {
-            assert!(!actual.contains(*name), "{directory} must not depend on {name}");
+            assert!(
+                !actual.contains(*name),
+                "{directory} must not depend on {name}"
+            );
         }
     }
 }
@@ -202,26 +320,53 @@ fn only_listed_crates_depend_on_the_simulator_or_the_planner() {
             "belay belay-cleanup belay-controllers belay-drain belay-forecast belay-inspect belay-planner belay-report",
         ),
     ] {
-        assert_eq!(dependents(library).into_iter().collect::<Vec<_>>().join(" "), expected, "{library}");
+        assert_eq!(
+            dependents(library)
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(" "),
+            expected,
+            "{library}"
+        );
     }
 }
 
 #[test]
 fn webhook_depends_on_neither_manifests_nor_price_files() {
     for (library, expected) in [
-        ("belay-manifests", "belay belay-cleanup belay-drain belay-inspect"),
+        (
+            "belay-manifests",
+            "belay belay-cleanup belay-drain belay-inspect",
+        ),
         ("belay-prices", "belay belay-controllers"),
     ] {
-        assert_eq!(dependents(library).into_iter().collect::<Vec<_>>().join(" "), expected, "{library}");
+        assert_eq!(
+            dependents(library)
+                .into_iter()
+                .collect::<Vec<_>>()
+                .join(" "),
+            expected,
+            "{library}"
+        );
     }
 }
 
 #[test]
 fn tests_are_in_files_named_tests() {
-    for file in product_crates().iter().flat_map(|directory| sources(&directory.join("src"))) {
+    for file in product_crates()
+        .iter()
+        .flat_map(|directory| sources(&directory.join("src")))
+    {
         let code = code_of(&file);
-        let has_tests =
-            code.lines().any(|line| ["#[test]", "#[tokio::test"].iter().any(|mark| line.trim().starts_with(mark)));
-        assert!(!has_tests, "move the tests in {} to tests.rs in the module's directory", file.display());
+        let has_tests = code.lines().any(|line| {
+            ["#[test]", "#[tokio::test"]
+                .iter()
+                .any(|mark| line.trim().starts_with(mark))
+        });
+        assert!(
+            !has_tests,
+            "move the tests in {} to tests.rs in the module's directory",
+            file.display()
+        );
     }
 }

@@ -1,7 +1,10 @@
 //! Measures the overhead of `consolidation.mode: Advise` on a real control plane with 500 nodes in 9 pools: writes while
 //! idle, and the latency of a held eviction. Run it with `cargo xtask bench advise`.
 
-#![allow(dead_code, reason = "the table module is shared with the other benchmarks")]
+#![allow(
+    dead_code,
+    reason = "the table module is shared with the other benchmarks"
+)]
 
 #[path = "../../benches/figures/table.rs"]
 mod table;
@@ -45,8 +48,10 @@ fn values(mode: &str) -> Value {
 /// Creates half-full nodes.
 async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
     let (nodes, pods) = (&Api::<Node>::all(ns.client()), &ns.api::<Pod>());
-    let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "650m"}}});
-    let template = &json!({"metadata": {"labels": {"app": "idle"}}, "spec": {"containers": [container]}});
+    let container =
+        json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "650m"}}});
+    let template =
+        &json!({"metadata": {"labels": {"app": "idle"}}, "spec": {"containers": [container]}});
     let create_node = async |number: usize| {
         let (name, params) = (format!("node-{number}"), PostParams::default());
         let labels = json!({"eks.amazonaws.com/nodegroup": format!("pool-{}", number % POOLS), "kubernetes.io/hostname": name,
@@ -54,7 +59,9 @@ async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
             "node.kubernetes.io/instance-type": "m8", SIMULATED: "true"});
         let resources = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
         let node = json!({"metadata": {"name": name, "labels": labels}, "status": {"capacity": resources, "allocatable": resources}});
-        nodes.create(&params, &serde_json::from_value(node)?).await?;
+        nodes
+            .create(&params, &serde_json::from_value(node)?)
+            .await?;
         for index in 0..PODS_PER_NODE {
             let mut pod = template.clone();
             pod["metadata"]["name"] = json!(format!("{name}-{index}"));
@@ -63,7 +70,11 @@ async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
         }
         anyhow::Ok(())
     };
-    stream::iter(0..NODES).map(create_node).buffer_unordered(4).try_collect::<()>().await?;
+    stream::iter(0..NODES)
+        .map(create_node)
+        .buffer_unordered(4)
+        .try_collect::<()>()
+        .await?;
     // A plan keeps the node of a pod that has no controller, so a ReplicaSet adopts the pods.
     let replicas = NODES * PODS_PER_NODE;
     let spec = json!({"replicas": replicas, "selector": {"matchLabels": template["metadata"]["labels"]}, "template": template});
@@ -80,7 +91,11 @@ async fn create_nodes(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 async fn plans(belay: &Belay) -> anyhow::Result<f64> {
-    metrics::sum(&belay.metrics(&belay.leader().await?).await?, "belay_plans_total", "")
+    metrics::sum(
+        &belay.metrics(&belay.leader().await?).await?,
+        "belay_plans_total",
+        "",
+    )
 }
 
 /// Measures the latency of held evictions in milliseconds, while a node changes twice per second.
@@ -90,7 +105,9 @@ async fn eviction_latencies(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<
     for number in 0..EVICTIONS.0 {
         if number % 25 == 0 {
             let patch = Patch::Merge(json!({"metadata": {"labels": {"turn": number.to_string()}}}));
-            nodes.patch("node-0", &PatchParams::default(), &patch).await?;
+            nodes
+                .patch("node-0", &PatchParams::default(), &patch)
+                .await?;
         }
         ticks.tick().await;
         let started = Instant::now();
@@ -105,18 +122,26 @@ async fn eviction_latencies(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<
 }
 
 async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
-    let (mut table, belay) = (Table::default(), ns.cluster().install_belay(values("Advise")).await?);
+    let (mut table, belay) = (
+        Table::default(),
+        ns.cluster().install_belay(values("Advise")).await?,
+    );
     ns.nodes(1).await?;
     let web = ns.web("web").create().await?;
     web.available(TIMEOUT).await?;
     let victim = web.only_pod().await?;
-    ns.apply(&policy("web", "readinessDeadlineSeconds: 3600")).await?;
+    ns.apply(&policy("web", "readinessDeadlineSeconds: 3600"))
+        .await?;
     // The replacement pod cannot be scheduled, so the hold lasts for the whole benchmark.
     ns.cordon(&victim.node).await?;
     create_nodes(ns).await?;
     ns.eventually("the plan covers all nodes", TIMEOUT, async || {
         let status = &ns.get("consolidationplan", "cluster").await?["status"];
-        ensure!(status["exhausted"] == true && status["total"]["nodes"].as_u64() > Some(100), "{}", status["total"]);
+        ensure!(
+            status["exhausted"] == true && status["total"]["nodes"].as_u64() > Some(100),
+            "{}",
+            status["total"]
+        );
         Ok(())
     })
     .await?;

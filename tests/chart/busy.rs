@@ -37,7 +37,10 @@ const PRESETS: &[(&str, &str)] = &[
     ),
     ("broken", "podSelector: {}\n"),
     ("empty", "# nothing\n"),
-    ("boundless", "- {name: boundless, podSelector: {matchLabels: {}}, states: [{state: Busy, when: 'true'}]}\n"),
+    (
+        "boundless",
+        "- {name: boundless, podSelector: {matchLabels: {}}, states: [{state: Busy, when: 'true'}]}\n",
+    ),
 ];
 
 /// A copy of the chart that contains only the test presets.
@@ -49,7 +52,8 @@ pub(crate) static WITH_PRESETS: LazyLock<PathBuf> = LazyLock::new(|| {
     let _ = std::fs::remove_dir_all(&presets);
     std::fs::create_dir_all(&presets).expect("the directory can be created");
     for (name, text) in PRESETS {
-        std::fs::write(presets.join(format!("{name}.yaml")), text).expect("the preset can be written");
+        std::fs::write(presets.join(format!("{name}.yaml")), text)
+            .expect("the preset can be written");
     }
     copy
 });
@@ -76,18 +80,25 @@ fn busy(settings: &Value) -> Value {
 
 /// Returns the rules in the rendered configuration file.
 fn rules(objects: &Objects) -> Vec<Value> {
-    objects.config()["busyHints"]["rules"].as_array().expect("a list of rules").clone()
+    objects.config()["busyHints"]["rules"]
+        .as_array()
+        .expect("a list of rules")
+        .clone()
 }
 
 fn names(rules: &[Value]) -> Vec<&str> {
-    rules.iter().map(|rule| rule["name"].as_str().expect("a rule has a name")).collect()
+    rules
+        .iter()
+        .map(|rule| rule["name"].as_str().expect("a rule has a name"))
+        .collect()
 }
 
 #[test]
 fn rules_are_rendered_unchanged() {
     let mut tricky_rule = matrix::plain_rule();
     tricky_rule["name"] = json!("odd");
-    tricky_rule["podSelector"] = json!({ "matchLabels": { "a": "on", "b": "1e3", "c": "", "d": "null" } });
+    tricky_rule["podSelector"] =
+        json!({ "matchLabels": { "a": "on", "b": "1e3", "c": "", "d": "null" } });
     tricky_rule["states"] = json!([
         { "state": "Busy", "when": "pod.metadata.name.matches('^a\\\\.b$') && 1 < 2 && \"{{ x }}\" != '#'" },
         { "state": "Starting", "when": "  true ||\n  'ä: & <b>' == ''\n\n" },
@@ -97,7 +108,10 @@ fn rules_are_rendered_unchanged() {
     tricky_rule["startupGrace"] = json!("1h30m");
     let expected = vec![matrix::runner_rule(), tricky_rule, matrix::plain_rule()];
     let objects = Objects::render(&busy(&json!({ "rules": expected })));
-    assert_eq!(objects.config()["busyHints"], json!({ "enabled": true, "rules": expected }));
+    assert_eq!(
+        objects.config()["busyHints"],
+        json!({ "enabled": true, "rules": expected })
+    );
 }
 
 #[test]
@@ -111,7 +125,9 @@ fn disabled_busy_hints_render_nothing() {
 #[test]
 fn each_rule_has_a_webhook_entry_with_its_selector() {
     let objects = Objects::render(&matrix::busy_alone());
-    let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
+    let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"]
+        .as_array()
+        .expect("entries");
     let entry = |rule: &Value, namespaces: Value| {
         let service = json!({ "name": "belay-webhook", "namespace": NAMESPACE, "path": "/mutate/busy", "port": 443 });
         json!({
@@ -132,10 +148,14 @@ fn each_rule_has_a_webhook_entry_with_its_selector() {
         })
     };
     let name = "kubernetes.io/metadata.name";
-    let excluded = json!({ "key": name, "operator": "NotIn", "values": [NAMESPACE, "kube-system"] });
+    let excluded =
+        json!({ "key": name, "operator": "NotIn", "values": [NAMESPACE, "kube-system"] });
     let ignored = json!({ "key": "belay.dev/ignore", "operator": "NotIn", "values": ["true"] });
     let expected = [
-        entry(&matrix::runner_rule(), json!([excluded, ignored, { "key": name, "operator": "In", "values": ["ci"] }])),
+        entry(
+            &matrix::runner_rule(),
+            json!([excluded, ignored, { "key": name, "operator": "In", "values": ["ci"] }]),
+        ),
         entry(&matrix::plain_rule(), json!([excluded, ignored])),
     ];
     assert_eq!(*entries, expected);
@@ -144,16 +164,39 @@ fn each_rule_has_a_webhook_entry_with_its_selector() {
 #[test]
 fn entries_follow_the_settings_of_pod_creation() {
     let objects = Objects::render(&matrix::everything());
-    let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
-    let names: Vec<&str> = entries.iter().filter_map(|entry| entry["name"].as_str()).collect();
-    let non_preset_entries = ["pod.handover.belay.dev", "runner.busy.belay.dev", "plain.busy.belay.dev"];
+    let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"]
+        .as_array()
+        .expect("entries");
+    let names: Vec<&str> = entries
+        .iter()
+        .filter_map(|entry| entry["name"].as_str())
+        .collect();
+    let non_preset_entries = [
+        "pod.handover.belay.dev",
+        "runner.busy.belay.dev",
+        "plain.busy.belay.dev",
+    ];
     let presets = ["arc-runner.busy.belay.dev", "arc-job.busy.belay.dev"];
-    assert_eq!(names, [&non_preset_entries[..], &presets, &["binding.cost.belay.dev"]].concat());
-    for entry in entries.iter().filter(|entry| entry["name"] != "binding.cost.belay.dev") {
+    assert_eq!(
+        names,
+        [
+            &non_preset_entries[..],
+            &presets,
+            &["binding.cost.belay.dev"]
+        ]
+        .concat()
+    );
+    for entry in entries
+        .iter()
+        .filter(|entry| entry["name"] != "binding.cost.belay.dev")
+    {
         assert_eq!(entry["failurePolicy"], "Fail");
         assert_eq!(entry["timeoutSeconds"], 1);
         assert_eq!(entry["reinvocationPolicy"], "Never");
-        assert_eq!(entry["namespaceSelector"]["matchLabels"], json!({ "example.com/belay": "on" }));
+        assert_eq!(
+            entry["namespaceSelector"]["matchLabels"],
+            json!({ "example.com/belay": "on" })
+        );
     }
 }
 
@@ -161,26 +204,38 @@ fn entries_follow_the_settings_of_pod_creation() {
 fn busy_hints_use_the_same_eviction_webhook() {
     let busy_only = Objects::render(&matrix::busy_alone());
     let hold_only = Objects::render(&json!({}));
-    let entries = |objects: &Objects| objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].clone();
+    let entries = |objects: &Objects| {
+        objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].clone()
+    };
     let mut expected = entries(&hold_only);
-    expected.as_array_mut().expect("entries").retain(|entry| entry["name"] != chart::DRY_RUN);
+    expected
+        .as_array_mut()
+        .expect("entries")
+        .retain(|entry| entry["name"] != chart::DRY_RUN);
     assert_eq!(entries(&busy_only), expected);
 }
 
 #[test]
 fn custom_rules_precede_presets_in_values_order() {
-    let values = busy(&json!({ "presets": ["two", "one"], "rules": [matrix::plain_rule(), matrix::runner_rule()] }));
+    let values = busy(
+        &json!({ "presets": ["two", "one"], "rules": [matrix::plain_rule(), matrix::runner_rule()] }),
+    );
     let objects = Objects::render_from(&WITH_PRESETS, &values);
     let rules = rules(&objects);
     assert_eq!(names(&rules), ["plain", "runner", "two-a", "two-b", "one"]);
     let preset: Value = chart::parse(PRESETS[0].1).remove(0);
     assert_eq!(rules[4], preset[0]);
 
-    let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
-    let entries = entries.iter().filter_map(|entry| entry["name"].as_str()?.strip_suffix(".busy.belay.dev"));
+    let entries = objects.get("MutatingWebhookConfiguration", "belay")["webhooks"]
+        .as_array()
+        .expect("entries");
+    let entries = entries
+        .iter()
+        .filter_map(|entry| entry["name"].as_str()?.strip_suffix(".busy.belay.dev"));
     assert_eq!(entries.collect::<Vec<_>>(), names(&rules));
     let owner_rbac_rule = "apiGroups: [\"example.com\"]\n    resources: [\"workers\"]";
-    let manifest = chart::template_from(&WITH_PRESETS, &values, &[]).expect("the same values rendered above");
+    let manifest =
+        chart::template_from(&WITH_PRESETS, &values, &[]).expect("the same values rendered above");
     assert_eq!(
         manifest.matches(owner_rbac_rule).count(),
         3,
@@ -227,7 +282,9 @@ pub(crate) fn presets() -> Vec<String> {
     let files = std::fs::read_dir(folder).into_iter().flatten();
     let names = files.filter_map(|file| {
         let file = file.expect("the entry can be read").file_name();
-        file.to_str().and_then(|name| name.strip_suffix(".yaml")).map(str::to_owned)
+        file.to_str()
+            .and_then(|name| name.strip_suffix(".yaml"))
+            .map(str::to_owned)
     });
     let mut names: Vec<String> = names.collect();
     names.sort();
@@ -258,8 +315,17 @@ fn preset_equals_its_rules_passed_as_values() {
         assert_eq!(from_preset.config(), from_rules.config(), "{preset}");
         assert_eq!(from_preset.webhooks(), from_rules.webhooks(), "{preset}");
     }
-    let row = documentation::rows().into_iter().find(|row| row.path == "busyHints.presets").expect("a documented key");
-    assert!(known.iter().all(|preset| row.description.contains(&format!("`{preset}`"))), "{}", row.description);
+    let row = documentation::rows()
+        .into_iter()
+        .find(|row| row.path == "busyHints.presets")
+        .expect("a documented key");
+    assert!(
+        known
+            .iter()
+            .all(|preset| row.description.contains(&format!("`{preset}`"))),
+        "{}",
+        row.description
+    );
     // Enabling all presets checks that their rule names are unique.
     Objects::render(&busy(&json!({ "presets": known })));
 }
@@ -267,7 +333,9 @@ fn preset_equals_its_rules_passed_as_values() {
 /// Returns the example rule from the comment in values.yaml.
 pub(crate) fn documented_rule() -> Value {
     let values = chart::read("values.yaml");
-    let lines = values.lines().skip_while(|line| !line.starts_with("#   - name:"));
+    let lines = values
+        .lines()
+        .skip_while(|line| !line.starts_with("#   - name:"));
     let lines = lines.map_while(|line| line.strip_prefix("#   "));
     let text: Vec<&str> = lines.collect();
     chart::parse(&text.join("\n")).remove(0)[0].take()
@@ -276,7 +344,9 @@ pub(crate) fn documented_rule() -> Value {
 #[test]
 fn the_documented_rule_is_accepted_and_shows_every_key() {
     fn collect_key_paths(schema: &Value, root: &Value, path: &str, found: &mut Vec<String>) {
-        let referred = schema["$ref"].as_str().and_then(|reference| root.pointer(&reference[1..]));
+        let referred = schema["$ref"]
+            .as_str()
+            .and_then(|reference| root.pointer(&reference[1..]));
         let schema = referred.unwrap_or(schema);
         let schema = schema.get("items").unwrap_or(schema);
         for (key, property) in schema["properties"].as_object().into_iter().flatten() {
@@ -288,13 +358,22 @@ fn the_documented_rule_is_accepted_and_shows_every_key() {
     let rule = documented_rule();
     Objects::render(&busy(&json!({ "rules": [rule] })));
 
-    let schema: Value = serde_json::from_str(&chart::read("values.schema.json")).expect("the schema is JSON");
+    let schema: Value =
+        serde_json::from_str(&chart::read("values.schema.json")).expect("the schema is JSON");
     let mut found = Vec::new();
     collect_key_paths(&schema["$defs"]["busyRule"], &schema, "", &mut found);
-    assert!(found.len() > 30, "too few keys were found in the schema: {found:?}");
+    assert!(
+        found.len() > 30,
+        "too few keys were found in the schema: {found:?}"
+    );
     for path in found {
-        let pointer = path.replace("/states/", "/states/1/").replace("/matchExpressions/", "/matchExpressions/0/");
-        assert!(rule.pointer(&pointer).is_some(), "{path} is not in the comment of values.yaml");
+        let pointer = path
+            .replace("/states/", "/states/1/")
+            .replace("/matchExpressions/", "/matchExpressions/0/");
+        assert!(
+            rule.pointer(&pointer).is_some(),
+            "{path} is not in the comment of values.yaml"
+        );
     }
 }
 
@@ -302,9 +381,14 @@ fn the_documented_rule_is_accepted_and_shows_every_key() {
 fn values_in_the_guides_are_accepted() {
     for guide in ["ci-runners", "custom-busy-rule", "statefulsets"] {
         let page = chart::read(&format!("../../docs/guides/{guide}.md"));
-        let (_, rest) = page.split_once("```yaml\n").expect("the guide has no YAML example");
+        let (_, rest) = page
+            .split_once("```yaml\n")
+            .expect("the guide has no YAML example");
         let (example, _) = rest.split_once("```").expect("the example has no end");
-        assert!(!rules(&Objects::render(&chart::parse(example)[0])).is_empty(), "{guide}: {example}");
+        assert!(
+            !rules(&Objects::render(&chart::parse(example)[0])).is_empty(),
+            "{guide}: {example}"
+        );
     }
 }
 
@@ -312,15 +396,23 @@ fn values_in_the_guides_are_accepted() {
 fn check_job_runs_for_custom_rules_unless_disabled() {
     let table = [
         (json!({}), true),
-        (json!({ "busyHints": { "rules": [], "presets": ["arc"] } }), false),
+        (
+            json!({ "busyHints": { "rules": [], "presets": ["arc"] } }),
+            false,
+        ),
         (json!({ "busyHints": { "checkRules": false } }), false),
         (json!({ "cleanup": { "enabled": false } }), false),
-        (json!({ "controller": { "serviceAccount": { "create": false, "name": "own" } } }), false),
+        (
+            json!({ "controller": { "serviceAccount": { "create": false, "name": "own" } } }),
+            false,
+        ),
     ];
     for (overrides, expected) in table {
         let mut values = crate::matrix::busy_alone();
         belay_e2e::world::merge(&mut values, &overrides);
-        let has_check_job = Objects::render(&values).iter().any(|object| object["metadata"]["name"] == "belay-check");
+        let has_check_job = Objects::render(&values)
+            .iter()
+            .any(|object| object["metadata"]["name"] == "belay-check");
         assert_eq!(has_check_job, expected, "{overrides}");
     }
 }
@@ -328,10 +420,20 @@ fn check_job_runs_for_custom_rules_unless_disabled() {
 /// Returns the cluster-wide permissions of both components.
 fn permissions(objects: &Objects) -> std::collections::BTreeSet<String> {
     let of_role = |name: &'static str| {
-        let rules = objects.get("ClusterRole", name)["rules"].as_array().expect("a list of rules");
-        rules.iter().map(move |rule| format!("{name} {} {} {}", rule["apiGroups"], rule["resources"], rule["verbs"]))
+        let rules = objects.get("ClusterRole", name)["rules"]
+            .as_array()
+            .expect("a list of rules");
+        rules.iter().map(move |rule| {
+            format!(
+                "{name} {} {} {}",
+                rule["apiGroups"], rule["resources"], rule["verbs"]
+            )
+        })
     };
-    of_role("belay-controller").chain(of_role("belay-webhook")).map(|line| line.replace('"', "")).collect()
+    of_role("belay-controller")
+        .chain(of_role("belay-webhook"))
+        .map(|line| line.replace('"', ""))
+        .collect()
 }
 
 #[test]
@@ -344,21 +446,45 @@ fn recovery_presets_add_only_read_permissions_and_no_webhook_entry() {
         "belay-webhook [apps] [statefulsets] [get,list,watch]",
         "belay-webhook [longhorn.io] [volumes] [list,watch]",
     ];
-    assert_eq!(permissions(&objects).difference(&plain).collect::<Vec<_>>(), expected);
+    assert_eq!(
+        permissions(&objects).difference(&plain).collect::<Vec<_>>(),
+        expected
+    );
     assert_eq!(objects.webhooks(), Objects::render(&json!({})).webhooks());
 }
 
 #[test]
 fn invalid_recovery_keys_are_rejected() {
     let table = [
-        (json!({ "related": { "group": "", "kind": "Secret" } }), "reads Secrets"),
-        (json!({ "related": { "group": "", "kind": "ConfigMap", "resource": "secrets" } }), "reads Secrets"),
-        (json!({ "related": { "group": "", "kind": "ConfigMap", "resource": "*" } }), "/related/resource"),
-        (json!({ "related": { "group": "*", "kind": "Secret" } }), "/related/group"),
-        (json!({ "states": [{ "state": "Busy", "when": "related.size() > 0" }] }), "Add related"),
-        (json!({ "states": [{ "state": "Busy", "when": "true", "message": "a\nb" }] }), "/message"),
+        (
+            json!({ "related": { "group": "", "kind": "Secret" } }),
+            "reads Secrets",
+        ),
+        (
+            json!({ "related": { "group": "", "kind": "ConfigMap", "resource": "secrets" } }),
+            "reads Secrets",
+        ),
+        (
+            json!({ "related": { "group": "", "kind": "ConfigMap", "resource": "*" } }),
+            "/related/resource",
+        ),
+        (
+            json!({ "related": { "group": "*", "kind": "Secret" } }),
+            "/related/group",
+        ),
+        (
+            json!({ "states": [{ "state": "Busy", "when": "related.size() > 0" }] }),
+            "Add related",
+        ),
+        (
+            json!({ "states": [{ "state": "Busy", "when": "true", "message": "a\nb" }] }),
+            "/message",
+        ),
         (json!({ "waitFor": "StatefulSet" }), "Set owner"),
-        (json!({ "waitFor": "Recovery", "eviction": { "idle": "DeleteOwner" } }), "requires waitFor Job"),
+        (
+            json!({ "waitFor": "Recovery", "eviction": { "idle": "DeleteOwner" } }),
+            "requires waitFor Job",
+        ),
     ];
     for (keys, expected) in table {
         let mut rule = matrix::plain_rule();

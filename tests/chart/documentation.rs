@@ -73,7 +73,9 @@ pub(crate) fn rows() -> Vec<Row> {
             comment.push_str(comment_line);
             continue;
         }
-        let (key, rest) = text.split_once(':').unwrap_or_else(|| panic!("not a key: {line}"));
+        let (key, rest) = text
+            .split_once(':')
+            .unwrap_or_else(|| panic!("not a key: {line}"));
         sections.truncate(depth);
         sections.push(key.to_owned());
         let path = sections.join(".");
@@ -81,9 +83,15 @@ pub(crate) fn rows() -> Vec<Row> {
             assert!(rest.is_empty(), "{path} has no comment in values.yaml");
             continue;
         }
-        let default = defaults.pointer(&format!("/{}", sections.join("/"))).cloned();
+        let default = defaults
+            .pointer(&format!("/{}", sections.join("/")))
+            .cloned();
         let default = default.unwrap_or_else(|| panic!("{path} is not in the parsed values.yaml"));
-        rows.push(Row { path, default, description: std::mem::take(&mut comment) });
+        rows.push(Row {
+            path,
+            default,
+            description: std::mem::take(&mut comment),
+        });
         documented_depth = Some(depth);
     }
     rows
@@ -92,21 +100,35 @@ pub(crate) fn rows() -> Vec<Row> {
 /// Renders the page. Values with the same default and description share an item, as most pod settings do.
 fn render_page(rows: &[Row]) -> String {
     for (path, _) in SECTIONS {
-        assert!(rows.iter().any(|row| row.path == *path), "{path} is not in values.yaml");
+        assert!(
+            rows.iter().any(|row| row.path == *path),
+            "{path} is not in values.yaml"
+        );
     }
     let mut page = PAGE_HEADER.to_owned();
     for row in rows {
         if let Some((_, heading)) = SECTIONS.iter().find(|(first, _)| *first == row.path) {
             let _ = writeln!(page, "\n## {heading}\n");
         }
-        let alike = rows.iter().filter(|other| other.default == row.default && other.description == row.description);
+        let alike = rows
+            .iter()
+            .filter(|other| other.default == row.default && other.description == row.description);
         let names: Vec<_> = alike.map(|other| other.path.as_str()).collect();
         if names[0] != row.path {
             continue;
         }
         let json = row.default.to_string();
-        let default = if json.len() > 60 { "see values.yaml".to_owned() } else { format!("`{json}`") };
-        let _ = writeln!(page, "- `{}` ({default}): {}", names.join("`, `"), row.description);
+        let default = if json.len() > 60 {
+            "see values.yaml".to_owned()
+        } else {
+            format!("`{json}`")
+        };
+        let _ = writeln!(
+            page,
+            "- `{}` ({default}): {}",
+            names.join("`, `"),
+            row.description
+        );
     }
     page
 }
@@ -119,14 +141,23 @@ fn values_reference_is_up_to_date() {
 
 #[test]
 fn every_value_is_documented() {
-    fn collect_undocumented(value: &Value, path: &str, documented: &[String], missing: &mut Vec<String>) {
+    fn collect_undocumented(
+        value: &Value,
+        path: &str,
+        documented: &[String],
+        missing: &mut Vec<String>,
+    ) {
         if documented.iter().any(|row| row == path) {
             return;
         }
         match value.as_object().filter(|map| !map.is_empty()) {
             Some(map) => {
                 for (key, value) in map {
-                    let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                    let path = if path.is_empty() {
+                        key.clone()
+                    } else {
+                        format!("{path}.{key}")
+                    };
                     collect_undocumented(value, &path, documented, missing);
                 }
             }
@@ -135,9 +166,18 @@ fn every_value_is_documented() {
     }
     let documented: Vec<String> = rows().into_iter().map(|row| row.path).collect();
     let mut missing = Vec::new();
-    collect_undocumented(&chart::read_yaml("values.yaml"), "", &documented, &mut missing);
+    collect_undocumented(
+        &chart::read_yaml("values.yaml"),
+        "",
+        &documented,
+        &mut missing,
+    );
     assert_eq!(missing, Vec::<String>::new());
-    assert!(documented.len() > 60, "only {} values were found", documented.len());
+    assert!(
+        documented.len() > 60,
+        "only {} values were found",
+        documented.len()
+    );
 }
 
 /// A node of the JSON schema, with the root for resolving `$ref`.
@@ -148,15 +188,24 @@ struct Schema<'a> {
 
 impl<'a> Schema<'a> {
     fn resolved(&self) -> &'a Value {
-        match self.node["$ref"].as_str().and_then(|reference| reference.strip_prefix('#')) {
-            Some(pointer) => self.root.pointer(pointer).unwrap_or_else(|| panic!("{pointer} is not in the schema")),
+        match self.node["$ref"]
+            .as_str()
+            .and_then(|reference| reference.strip_prefix('#'))
+        {
+            Some(pointer) => self
+                .root
+                .pointer(pointer)
+                .unwrap_or_else(|| panic!("{pointer} is not in the schema")),
             None => self.node,
         }
     }
 
     fn property(&self, key: &str) -> Option<Self> {
         let node = self.resolved()["properties"].get(key)?;
-        Some(Self { root: self.root, node })
+        Some(Self {
+            root: self.root,
+            node,
+        })
     }
 
     fn has_description(&self) -> bool {
@@ -167,25 +216,53 @@ impl<'a> Schema<'a> {
 #[test]
 fn schema_has_exactly_the_keys_of_the_values() {
     fn check(schema: &Schema<'_>, value: &Value, path: &str, documented: &[String]) {
-        assert!(path.is_empty() || schema.has_description(), "{path} has no description in the schema");
+        assert!(
+            path.is_empty() || schema.has_description(),
+            "{path} has no description in the schema"
+        );
         if documented.iter().any(|row| row == path) {
             return;
         }
-        assert_eq!(schema.resolved()["additionalProperties"], false, "the schema allows unknown keys in `{path}`");
-        let known = schema.resolved()["properties"].as_object().unwrap_or_else(|| panic!("{path} has no properties"));
-        let values = value.as_object().unwrap_or_else(|| panic!("{path} is not an object"));
+        assert_eq!(
+            schema.resolved()["additionalProperties"],
+            false,
+            "the schema allows unknown keys in `{path}`"
+        );
+        let known = schema.resolved()["properties"]
+            .as_object()
+            .unwrap_or_else(|| panic!("{path} has no properties"));
+        let values = value
+            .as_object()
+            .unwrap_or_else(|| panic!("{path} is not an object"));
         for key in known.keys() {
             let allowed = path.is_empty() && FOR_PARENT_CHARTS.contains(&key.as_str());
-            assert!(allowed || values.contains_key(key), "the schema has {path}.{key}, values.yaml does not");
+            assert!(
+                allowed || values.contains_key(key),
+                "the schema has {path}.{key}, values.yaml does not"
+            );
         }
         for (key, value) in values {
-            let child_path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            let property = schema.property(key).unwrap_or_else(|| panic!("{child_path} is not in the schema"));
+            let child_path = if path.is_empty() {
+                key.clone()
+            } else {
+                format!("{path}.{key}")
+            };
+            let property = schema
+                .property(key)
+                .unwrap_or_else(|| panic!("{child_path} is not in the schema"));
             check(&property, value, &child_path, documented);
         }
     }
     let text = chart::read("values.schema.json");
     let root: Value = serde_json::from_str(&text).expect("the schema is JSON");
     let documented: Vec<String> = rows().into_iter().map(|row| row.path).collect();
-    check(&Schema { root: &root, node: &root }, &chart::read_yaml("values.yaml"), "", &documented);
+    check(
+        &Schema {
+            root: &root,
+            node: &root,
+        },
+        &chart::read_yaml("values.yaml"),
+        "",
+        &documented,
+    );
 }

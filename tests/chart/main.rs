@@ -3,7 +3,11 @@
 //!
 //! `UPDATE_GOLDEN=1` rewrites the golden render, `files/defaults.json` and `docs/reference/values.md`.
 
-#![expect(clippy::expect_used, clippy::panic, reason = "a helper that cannot go on fails the test that called it")]
+#![expect(
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a helper that cannot go on fails the test that called it"
+)]
 
 mod busy;
 mod certs;

@@ -12,16 +12,46 @@ pub(crate) struct Case {
 /// Returns all cases, starting with the defaults.
 pub(crate) fn cases() -> Vec<Case> {
     vec![
-        Case { name: "defaults", values: json!({}) },
-        Case { name: "nothing enabled", values: json!({ "evictionHold": { "enabled": false } }) },
-        Case { name: "busy hints alone", values: busy_alone() },
-        Case { name: "deletion costs alone", values: cost_alone() },
-        Case { name: "plans", values: json!({ "consolidation": { "mode": "Execute", "instanceTypes": "types" } }) },
-        Case { name: "small", values: small() },
-        Case { name: "a service monitor", values: with_service_monitor(&everything()) },
-        Case { name: "an existing Secret", values: existing_secret() },
-        Case { name: "a CA from cert-manager", values: json!({ "certs": { "mode": "certManager" } }) },
-        Case { name: "everything", values: everything() },
+        Case {
+            name: "defaults",
+            values: json!({}),
+        },
+        Case {
+            name: "nothing enabled",
+            values: json!({ "evictionHold": { "enabled": false } }),
+        },
+        Case {
+            name: "busy hints alone",
+            values: busy_alone(),
+        },
+        Case {
+            name: "deletion costs alone",
+            values: cost_alone(),
+        },
+        Case {
+            name: "plans",
+            values: json!({ "consolidation": { "mode": "Execute", "instanceTypes": "types" } }),
+        },
+        Case {
+            name: "small",
+            values: small(),
+        },
+        Case {
+            name: "a service monitor",
+            values: with_service_monitor(&everything()),
+        },
+        Case {
+            name: "an existing Secret",
+            values: existing_secret(),
+        },
+        Case {
+            name: "a CA from cert-manager",
+            values: json!({ "certs": { "mode": "certManager" } }),
+        },
+        Case {
+            name: "everything",
+            values: everything(),
+        },
     ]
 }
 
@@ -236,7 +266,8 @@ fn everything_but_monitoring() -> Value {
     webhook["hostNetwork"] = json!(true);
     webhook["service"] = json!({ "ipFamilyPolicy": "PreferDualStack", "ipFamilies": ["IPv4"] });
     let mut controller = component("control");
-    controller["leaderElection"] = json!({ "leaseDuration": "20s", "renewDeadline": "12s", "retryPeriod": "3s" });
+    controller["leaderElection"] =
+        json!({ "leaseDuration": "20s", "renewDeadline": "12s", "retryPeriod": "3s" });
     json!({
         "nameOverride": "rope",
         "fullnameOverride": "belay",

@@ -41,7 +41,8 @@ struct Alert {
 
 /// Evaluates a rule file, expressions and scenes with Prometheus's libraries.
 fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> PromqlResponse {
-    let request = json!({ "rules": rules.to_string(), "expressions": expressions, "scenes": scenes });
+    let request =
+        json!({ "rules": rules.to_string(), "expressions": expressions, "scenes": scenes });
     let program = programs::promql().expect("the promql helper can be built");
     let mut child = process::guarded(&program)
         .stdin(Stdio::piped())
@@ -51,10 +52,16 @@ fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> Promql
         .expect("the promql helper starts");
     // The helper reads all of its input before it responds, so this cannot deadlock.
     let mut input = child.stdin.take().expect("stdin is piped");
-    input.write_all(request.to_string().as_bytes()).expect("the promql helper reads the request");
+    input
+        .write_all(request.to_string().as_bytes())
+        .expect("the promql helper reads the request");
     drop(input);
     let output = child.wait_with_output().expect("the promql helper exits");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     serde_json::from_slice(&output.stdout).expect("the response is valid JSON")
 }
 
@@ -70,9 +77,18 @@ const PROMETHEUS_METRICS: &[&str] = &["up"];
 /// The API server metrics that the alerts and dashboard read, with their labels. Source: `k8s.io/apiserver`,
 /// `pkg/admission/metrics/metrics.go`.
 const API_SERVER_METRICS: &[(&str, &[&str])] = &[
-    ("apiserver_admission_webhook_fail_open_count", &["name", "type"]),
-    ("apiserver_admission_webhook_rejection_count", &["name", "type", "operation", "error_type", "rejection_code"]),
-    ("apiserver_admission_webhook_admission_duration_seconds_bucket", &["name", "type", "operation", "rejected", "le"]),
+    (
+        "apiserver_admission_webhook_fail_open_count",
+        &["name", "type"],
+    ),
+    (
+        "apiserver_admission_webhook_rejection_count",
+        &["name", "type", "operation", "error_type", "rejection_code"],
+    ),
+    (
+        "apiserver_admission_webhook_admission_duration_seconds_bucket",
+        &["name", "type", "operation", "rejected", "le"],
+    ),
 ];
 
 /// Returns Belay's metrics and their labels from `docs/reference/metrics.md`, which is generated from the code.
@@ -87,20 +103,28 @@ fn exported_metrics() -> BTreeMap<String, BTreeSet<String>> {
             (names.next().expect("a name"), names.collect())
         })
         .collect();
-    assert!(metrics.len() > 25, "too few metrics were found: {metrics:?}");
+    assert!(
+        metrics.len() > 25,
+        "too few metrics were found: {metrics:?}"
+    );
     metrics
 }
 
 /// Reads a page of the manual by its path in `docs/`.
 fn read_page(path: &str) -> String {
     let path = belay_testing::repository().join("docs").join(path);
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
+    std::fs::read_to_string(&path)
+        .unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
 /// Returns a series' metric name without any histogram suffix, and whether the series is a bucket.
 fn family(series: &str) -> (&str, bool) {
-    let parts = ["_bucket", "_count", "_sum"].iter().find_map(|part| series.strip_suffix(part));
-    parts.map_or((series, false), |family| (family, series.ends_with("_bucket")))
+    let parts = ["_bucket", "_count", "_sum"]
+        .iter()
+        .find_map(|part| series.strip_suffix(part));
+    parts.map_or((series, false), |family| {
+        (family, series.ends_with("_bucket"))
+    })
 }
 
 /// Asserts that every selector uses only metrics and labels that exist.
@@ -109,21 +133,39 @@ fn assert_metrics_exist(selectors: &[Vec<Selector>]) {
     for selector in selectors.iter().flatten() {
         let Selector { metric, labels } = selector;
         if PROMETHEUS_METRICS.contains(&metric.as_str()) {
-            assert!(labels.iter().all(|label| TARGET_LABELS.contains(&label.as_str())), "{metric}: {labels:?}");
+            assert!(
+                labels
+                    .iter()
+                    .all(|label| TARGET_LABELS.contains(&label.as_str())),
+                "{metric}: {labels:?}"
+            );
             continue;
         }
         let (name, is_bucket) = family(metric);
-        let api_server_labels = API_SERVER_METRICS.iter().find(|(name, _)| name == metric).map(|(_, labels)| *labels);
-        let known = match (api_server_labels, exported.get(metric).or_else(|| exported.get(name))) {
+        let api_server_labels = API_SERVER_METRICS
+            .iter()
+            .find(|(name, _)| name == metric)
+            .map(|(_, labels)| *labels);
+        let known = match (
+            api_server_labels,
+            exported.get(metric).or_else(|| exported.get(name)),
+        ) {
             (Some(labels), _) => labels.iter().map(|&label| label.to_owned()).collect(),
             (None, Some(labels)) => labels.clone(),
             (None, None) => panic!("{metric} is not exported"),
         };
         for label in labels {
-            let target_labels = if api_server_labels.is_some() { COMMON_TARGET_LABELS } else { TARGET_LABELS };
+            let target_labels = if api_server_labels.is_some() {
+                COMMON_TARGET_LABELS
+            } else {
+                TARGET_LABELS
+            };
             let is_target_label = target_labels.contains(&label.as_str());
             let is_bucket_bound = label == "le" && is_bucket;
-            assert!(known.contains(label) || is_target_label || is_bucket_bound, "{metric} has no label {label}");
+            assert!(
+                known.contains(label) || is_target_label || is_bucket_bound,
+                "{metric} has no label {label}"
+            );
         }
     }
 }
@@ -132,22 +174,38 @@ fn assert_metrics_exist(selectors: &[Vec<Selector>]) {
 fn unknown_metrics_and_syntax_errors_are_detected() {
     let selectors = |metric: &str, labels: &[&str]| {
         let labels = labels.iter().map(|&label| label.to_owned()).collect();
-        vec![vec![Selector { metric: metric.to_owned(), labels }]]
+        vec![vec![Selector {
+            metric: metric.to_owned(),
+            labels,
+        }]]
     };
     assert_metrics_exist(&selectors("belay_holds", &["phase", "namespace"]));
-    assert_metrics_exist(&selectors("belay_review_duration_seconds_bucket", &["path", "le"]));
+    assert_metrics_exist(&selectors(
+        "belay_review_duration_seconds_bucket",
+        &["path", "le"],
+    ));
     for (metric, label) in [
         ("belay_hold", "phase"),
         ("belay_holds", "reason"),
         ("belay_holds", "le"),
         ("apiserver_admission_webhook_fail_open_count", "namespace"),
     ] {
-        let result = std::panic::catch_unwind(|| assert_metrics_exist(&selectors(metric, &[label])));
+        let result =
+            std::panic::catch_unwind(|| assert_metrics_exist(&selectors(metric, &[label])));
         assert!(result.is_err(), "{metric} {label}");
     }
     let response = prometheus(&json!({ "groups": [] }), &["sum by (x)".to_owned()], &[]);
     assert_eq!(response.wrong.len(), 1, "{:?}", response.wrong);
-    let rule = json!({ "alert": "A", "expr": "up", "annotations": { "summary": "{{ $label.x }}" } });
-    let response = prometheus(&json!({ "groups": [{ "name": "g", "rules": [rule] }] }), &[], &[]);
-    assert!(response.wrong.iter().any(|error| error.contains("$label")), "{:?}", response.wrong);
+    let rule =
+        json!({ "alert": "A", "expr": "up", "annotations": { "summary": "{{ $label.x }}" } });
+    let response = prometheus(
+        &json!({ "groups": [{ "name": "g", "rules": [rule] }] }),
+        &[],
+        &[],
+    );
+    assert!(
+        response.wrong.iter().any(|error| error.contains("$label")),
+        "{:?}",
+        response.wrong
+    );
 }

@@ -16,8 +16,7 @@ fn mode_off_renders_nothing() {
     let manifest = |values: &Value| chart::template(values, &[]).expect("the values are valid");
     // Helm parses an unquoted `Off` as `false`.
     for mode in [json!("Off"), json!(false)] {
-        let off =
-            json!({"mode": mode, "instanceTypes": "types", "interval": "5s", "steerPods": false, "maxConcurrent": 2});
+        let off = json!({"mode": mode, "instanceTypes": "types", "interval": "5s", "steerPods": false, "maxConcurrent": 2});
         assert_eq!(
             manifest(&json!({"consolidation": off, "rbac": {"karpenterNamespace": "karpenter"}})),
             manifest(&json!({}))
@@ -39,8 +38,15 @@ fn explicit_karpenter_settings_are_rendered_even_if_they_are_karpenters_defaults
 
 #[test]
 fn search_settings_are_rendered_only_if_they_differ_from_the_defaults() {
-    assert_eq!(render(&json!({"search": "Full", "minSavings": 0})).config()["consolidation"], Value::Null);
-    for values in [json!({"search": "Prefixes"}), json!({"minSavings": 0.05}), json!({"minSavings": "5%"})] {
+    assert_eq!(
+        render(&json!({"search": "Full", "minSavings": 0})).config()["consolidation"],
+        Value::Null
+    );
+    for values in [
+        json!({"search": "Prefixes"}),
+        json!({"minSavings": 0.05}),
+        json!({"minSavings": "5%"}),
+    ] {
         assert_eq!(render(&values).config()["consolidation"], values);
     }
 }
@@ -59,9 +65,13 @@ fn invalid_values_are_rejected_with_their_key() {
         (json!({"maxConcurrent": 6}), "maxConcurrent"),
         (json!({"minSavings": -1}), "minSavings"),
         (json!({"minSavings": "101%"}), "minSavings"),
-        (json!({"mode": "Advise", "instanceTypes": "kube-system/types"}), "instanceTypes"),
+        (
+            json!({"mode": "Advise", "instanceTypes": "kube-system/types"}),
+            "instanceTypes",
+        ),
     ] {
-        let error = chart::template(&json!({ "consolidation": values }), &[]).expect_err("the values are rejected");
+        let error = chart::template(&json!({ "consolidation": values }), &[])
+            .expect_err("the values are rejected");
         assert!(format!("{error:?}").contains(key), "{error:?}");
     }
 }
@@ -95,14 +105,22 @@ fn each_mode_adds_exact_controller_permissions() {
     ];
     assert_eq!(&execute[1] - &advise[1], grant("cluster", &write));
     assert_eq!([&advise[0], &execute[0]], [&off[0]; 2]);
-    let with_instance_types = components(&render(&json!({"mode": "Advise", "instanceTypes": "types"})));
-    assert_eq!(&with_instance_types[1] - &advise[1], grant(NAMESPACE, &["configmaps[types]: list watch"]));
+    let with_instance_types = components(&render(
+        &json!({"mode": "Advise", "instanceTypes": "types"}),
+    ));
+    assert_eq!(
+        &with_instance_types[1] - &advise[1],
+        grant(NAMESPACE, &["configmaps[types]: list watch"])
+    );
 }
 
 #[test]
 fn execution_settings_are_rendered_only_if_they_differ_from_the_defaults() {
     let config = |values: &Value| render(values).config()["consolidation"].clone();
-    assert_eq!(config(&json!({"mode": "Execute", "steerPods": true, "maxConcurrent": 1})), json!({"mode": "Execute"}));
+    assert_eq!(
+        config(&json!({"mode": "Execute", "steerPods": true, "maxConcurrent": 1})),
+        json!({"mode": "Execute"})
+    );
     let changed = json!({"mode": "Execute", "steerPods": false, "maxConcurrent": 5});
     assert_eq!(config(&changed), changed);
 }
@@ -113,12 +131,22 @@ fn steering_entry_is_rendered_only_if_pods_are_steered() {
         (json!({"mode": "Advise"}), false),
         (json!({"mode": "Execute"}), true),
         // As after `helm upgrade --reuse-values` from a chart without these values.
-        (json!({"mode": "Execute", "steerPods": null, "maxConcurrent": null, "search": null}), true),
+        (
+            json!({"mode": "Execute", "steerPods": null, "maxConcurrent": null, "search": null}),
+            true,
+        ),
         (json!({"mode": "Execute", "steerPods": false}), false),
         (json!({"mode": "Execute", "search": "Prefixes"}), false),
     ];
     for (values, expected) in table {
-        assert_eq!(render(&values).webhooks().iter().any(|entry| entry["name"] == STEERING), expected, "{values}");
+        assert_eq!(
+            render(&values)
+                .webhooks()
+                .iter()
+                .any(|entry| entry["name"] == STEERING),
+            expected,
+            "{values}"
+        );
     }
 }
 
@@ -129,8 +157,12 @@ fn steering_entry_always_fails_open_and_needs_no_other_capability() {
         "evictionHold": {"enabled": false},
         "admission": {"binding": {"failurePolicy": "Fail"}},
     }));
-    let entries = objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
-    let [entry] = &entries[..] else { panic!("expected one entry: {entries:?}") };
+    let entries = objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"]
+        .as_array()
+        .expect("entries");
+    let [entry] = &entries[..] else {
+        panic!("expected one entry: {entries:?}")
+    };
     for (pointer, expected) in [
         ("/name", json!(STEERING)),
         ("/clientConfig/service/path", json!("/validate/steering")),
@@ -146,39 +178,75 @@ fn steering_entry_always_fails_open_and_needs_no_other_capability() {
 
 #[test]
 fn steering_adds_exact_permissions() {
-    for (holds, without_holds) in [(false, &["pods: get", "pods/eviction: create"][..]), (true, &[])] {
+    for (holds, without_holds) in [
+        (false, &["pods: get", "pods/eviction: create"][..]),
+        (true, &[]),
+    ] {
         let [off, on] = [false, true].map(|steer_pods| {
             let consolidation = json!({"mode": "Execute", "steerPods": steer_pods});
-            components(&Objects::render(&json!({"consolidation": consolidation, "evictionHold": {"enabled": holds}})))
+            components(&Objects::render(
+                &json!({"consolidation": consolidation, "evictionHold": {"enabled": holds}}),
+            ))
         });
-        assert_eq!(&on[0] - &off[0], grant("cluster", &["belay.dev/consolidationplans[cluster]: list watch"]));
+        assert_eq!(
+            &on[0] - &off[0],
+            grant(
+                "cluster",
+                &["belay.dev/consolidationplans[cluster]: list watch"]
+            )
+        );
         let writes = grant("cluster", &["pods/status: patch"]);
-        assert_eq!(&on[1] - &off[1], &writes | &grant("cluster", without_holds), "holds: {holds}");
+        assert_eq!(
+            &on[1] - &off[1],
+            &writes | &grant("cluster", without_holds),
+            "holds: {holds}"
+        );
     }
 }
 
 #[test]
 fn pod_proxy_is_granted_only_in_karpenter_namespace() {
-    let objects =
-        Objects::render(&json!({"consolidation": {"mode": "Advise"}, "rbac": {"karpenterNamespace": "karpenter"}}));
+    let objects = Objects::render(
+        &json!({"consolidation": {"mode": "Advise"}, "rbac": {"karpenterNamespace": "karpenter"}}),
+    );
     let role = objects.get("Role", "belay-planner");
     assert_eq!(role["metadata"]["namespace"], "karpenter");
-    assert_eq!(role["rules"], json!([{"apiGroups": [""], "resources": ["pods/proxy"], "verbs": ["get"]}]));
+    assert_eq!(
+        role["rules"],
+        json!([{"apiGroups": [""], "resources": ["pods/proxy"], "verbs": ["get"]}])
+    );
 }
 
 #[test]
 fn cleanup_gets_node_permissions_only_after_execute() {
     let table = [
         (json!({"mode": "Advise"}), [false, false]),
-        (json!({"mode": "Execute", "executeNodePools": ["a"]}), [false, true]),
-        (json!({"mode": "Advise", "executeNodePools": ["a"]}), [true, true]),
-        (json!({"mode": false, "executeNodePools": ["a"]}), [true, true]),
+        (
+            json!({"mode": "Execute", "executeNodePools": ["a"]}),
+            [false, true],
+        ),
+        (
+            json!({"mode": "Advise", "executeNodePools": ["a"]}),
+            [true, true],
+        ),
+        (
+            json!({"mode": false, "executeNodePools": ["a"]}),
+            [true, true],
+        ),
     ];
     for (values, expected) in table {
         let objects = render(&values);
         for resource in ["nodeclaims", "pods/status"] {
-            let is_granted = |role| objects.get("ClusterRole", role)["rules"].to_string().contains(resource);
-            assert_eq!(["belay-leftovers", "belay-cleanup"].map(is_granted), expected, "{values}: {resource}");
+            let is_granted = |role| {
+                objects.get("ClusterRole", role)["rules"]
+                    .to_string()
+                    .contains(resource)
+            };
+            assert_eq!(
+                ["belay-leftovers", "belay-cleanup"].map(is_granted),
+                expected,
+                "{values}: {resource}"
+            );
         }
     }
 }
@@ -186,8 +254,12 @@ fn cleanup_gets_node_permissions_only_after_execute() {
 #[test]
 fn upgrade_to_advise_can_revert_a_command_without_pools() {
     for (mode, expected) in [("Advise", true), ("Off", false)] {
-        let text =
-            chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"]).expect("the chart renders");
-        assert_eq!(text.contains("Reverts an unfinished consolidation"), expected, "{mode}");
+        let text = chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"])
+            .expect("the chart renders");
+        assert_eq!(
+            text.contains("Reverts an unfinished consolidation"),
+            expected,
+            "{mode}"
+        );
     }
 }

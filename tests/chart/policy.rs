@@ -18,7 +18,9 @@ fn for_every_case(check: impl Fn(&str, &Objects)) {
 /// Returns whether a key occurs anywhere in a value.
 fn has_key(value: &Value, key: &str) -> bool {
     match value {
-        Value::Object(map) => map.iter().any(|(name, value)| name == key || has_key(value, key)),
+        Value::Object(map) => map
+            .iter()
+            .any(|(name, value)| name == key || has_key(value, key)),
         Value::Array(items) => items.iter().any(|item| has_key(item, key)),
         _ => false,
     }
@@ -27,11 +29,18 @@ fn has_key(value: &Value, key: &str) -> bool {
 /// Evaluates a namespaceSelector against a namespace's labels, as the API server does.
 fn selects(selector: &Value, labels: &Value) -> bool {
     let match_labels = selector["matchLabels"].as_object().into_iter().flatten();
-    let expressions = selector["matchExpressions"].as_array().into_iter().flatten();
-    match_labels.into_iter().all(|(key, value)| labels[key] == *value)
+    let expressions = selector["matchExpressions"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    match_labels
+        .into_iter()
+        .all(|(key, value)| labels[key] == *value)
         && expressions.into_iter().all(|expression| {
             let label = &labels[expression["key"].as_str().expect("an expression has a key")];
-            let listed = expression["values"].as_array().is_some_and(|values| values.contains(label));
+            let listed = expression["values"]
+                .as_array()
+                .is_some_and(|values| values.contains(label));
             match expression["operator"].as_str() {
                 Some("In") => listed,
                 Some("NotIn") => !listed,
@@ -60,16 +69,30 @@ fn pods_meet_the_restricted_standard() {
             let pod = &template["spec"];
             let context = &pod["securityContext"];
             assert_eq!(context["runAsNonRoot"], true, "{case}");
-            assert_eq!(context["seccompProfile"], json!({ "type": "RuntimeDefault" }), "{case}");
+            assert_eq!(
+                context["seccompProfile"],
+                json!({ "type": "RuntimeDefault" }),
+                "{case}"
+            );
             assert_ne!(context["runAsUser"], 0, "{case}");
             let containers = pod["containers"].as_array().expect("a pod has containers");
-            assert!(pod.get("initContainers").is_none() && containers.len() == 1, "{case}");
+            assert!(
+                pod.get("initContainers").is_none() && containers.len() == 1,
+                "{case}"
+            );
             let context = &containers[0]["securityContext"];
             assert_eq!(context["allowPrivilegeEscalation"], false, "{case}");
             assert_eq!(context["readOnlyRootFilesystem"], true, "{case}");
-            assert_eq!(context["capabilities"], json!({ "drop": ["ALL"] }), "{case}");
+            assert_eq!(
+                context["capabilities"],
+                json!({ "drop": ["ALL"] }),
+                "{case}"
+            );
             let mut volumes = pod["volumes"].as_array().into_iter().flatten();
-            assert!(volumes.all(|volume| volume.get("configMap").or(volume.get("secret")).is_some()), "{case}: {pod}");
+            assert!(
+                volumes.all(|volume| volume.get("configMap").or(volume.get("secret")).is_some()),
+                "{case}: {pod}"
+            );
         }
     });
 }
@@ -85,7 +108,11 @@ fn webhooks_exclude_release_namespace_and_kube_system() {
             "everything" | "a service monitor" => 7,
             _ => 2,
         };
-        assert_eq!(hooks.iter().filter(|hook| !is_standby(hook)).count(), expected, "{case}");
+        assert_eq!(
+            hooks.iter().filter(|hook| !is_standby(hook)).count(),
+            expected,
+            "{case}"
+        );
         for hook in hooks {
             let selector = &hook["namespaceSelector"];
             let labels = |namespace: &str| {
@@ -94,8 +121,14 @@ fn webhooks_exclude_release_namespace_and_kube_system() {
                 labels
             };
             // All rules except `plain` apply only to the namespace `ci`.
-            let rule = hook["name"].as_str().and_then(|name| name.strip_suffix(".busy.belay.dev"));
-            assert_eq!(selects(selector, &labels("shop")), rule.is_none_or(|rule| rule == "plain"), "{case}");
+            let rule = hook["name"]
+                .as_str()
+                .and_then(|name| name.strip_suffix(".busy.belay.dev"));
+            assert_eq!(
+                selects(selector, &labels("shop")),
+                rule.is_none_or(|rule| rule == "plain"),
+                "{case}"
+            );
             assert!(selects(selector, &labels("ci")), "{case}");
             assert!(!selects(selector, &labels(NAMESPACE)), "{case}");
             assert!(!selects(selector, &labels("kube-system")), "{case}");
@@ -113,9 +146,18 @@ fn webhooks_exclude_release_namespace_and_kube_system() {
 fn canary_mirrors_the_eviction_entry_and_fails_open() {
     for_every_case(|case, objects| {
         let hooks = objects.webhooks();
-        let named = |name: &str| hooks.iter().filter(|hook| hook["name"] == name).collect::<Vec<_>>();
+        let named = |name: &str| {
+            hooks
+                .iter()
+                .filter(|hook| hook["name"] == name)
+                .collect::<Vec<_>>()
+        };
         let (eviction, canary) = (named("eviction.hold.belay.dev"), named(CANARY));
-        assert_eq!(canary.len(), eviction.len(), "{case}: the canary must exist exactly if the eviction entry does");
+        assert_eq!(
+            canary.len(),
+            eviction.len(),
+            "{case}: the canary must exist exactly if the eviction entry does"
+        );
         for (eviction, canary) in eviction.iter().zip(&canary) {
             // The canary has the same Service, rules and timeout, but a different path, and always fails open.
             let mut expected = (**eviction).clone();
@@ -141,8 +183,7 @@ fn canary_mirrors_the_eviction_entry_and_fails_open() {
 
 #[test]
 fn excluded_namespaces_apply_to_webhooks_and_config() {
-    let values =
-        json!({ "evictionHold": { "excludedNamespaces": ["istio-system"] }, "deletionCost": { "enabled": true } });
+    let values = json!({ "evictionHold": { "excludedNamespaces": ["istio-system"] }, "deletionCost": { "enabled": true } });
     let objects = Objects::render(&values);
     assert_eq!(objects.webhooks_for_real_requests().len(), 5);
     for hook in objects.webhooks_for_real_requests() {
@@ -153,7 +194,10 @@ fn excluded_namespaces_apply_to_webhooks_and_config() {
         }, { "key": "belay.dev/ignore", "operator": "NotIn", "values": ["true"] }]);
         assert_eq!(hook["namespaceSelector"]["matchExpressions"], expected);
     }
-    assert_eq!(objects.config()["evictionHold"]["excludedNamespaces"], json!(["istio-system"]));
+    assert_eq!(
+        objects.config()["evictionHold"]["excludedNamespaces"],
+        json!(["istio-system"])
+    );
 }
 
 #[test]
@@ -163,10 +207,22 @@ fn only_dry_runs_reach_the_webhook_in_excluded_namespaces() {
         "admission": { "eviction": { "failurePolicy": "Fail" } },
     }));
     let hooks = objects.webhooks();
-    let hook = hooks.iter().find(|hook| hook["name"] == DRY_RUN).expect("the dry-run entry");
-    for (namespace, expected) in [("kube-system", true), ("istio-system", true), (NAMESPACE, false), ("shop", false)] {
+    let hook = hooks
+        .iter()
+        .find(|hook| hook["name"] == DRY_RUN)
+        .expect("the dry-run entry");
+    for (namespace, expected) in [
+        ("kube-system", true),
+        ("istio-system", true),
+        (NAMESPACE, false),
+        ("shop", false),
+    ] {
         let labels = json!({ "kubernetes.io/metadata.name": namespace });
-        assert_eq!(selects(&hook["namespaceSelector"], &labels), expected, "{namespace}");
+        assert_eq!(
+            selects(&hook["namespaceSelector"], &labels),
+            expected,
+            "{namespace}"
+        );
     }
     assert_eq!(hook["failurePolicy"], "Ignore");
     assert_eq!(hook["clientConfig"], hooks[0]["clientConfig"]);
@@ -187,8 +243,16 @@ fn host_network_rollout_needs_no_spare_node() {
 fn webhook_configuration_has_the_labels_by_which_the_probe_finds_replicas() {
     let objects = Objects::render(&matrix::everything());
     let labels = &objects.get("ValidatingWebhookConfiguration", "belay")["metadata"]["labels"];
-    for key in ["app.kubernetes.io/name", "app.kubernetes.io/instance", "app.kubernetes.io/component"] {
-        assert_eq!(labels[key], objects.get("Service", "belay-webhook")["spec"]["selector"][key], "{key}");
+    for key in [
+        "app.kubernetes.io/name",
+        "app.kubernetes.io/instance",
+        "app.kubernetes.io/component",
+    ] {
+        assert_eq!(
+            labels[key],
+            objects.get("Service", "belay-webhook")["spec"]["selector"][key],
+            "{key}"
+        );
     }
 }
 
@@ -199,11 +263,18 @@ fn webhooks_default_to_fail_open_and_short_timeouts() {
     let mutating = &objects.get("MutatingWebhookConfiguration", "belay")["webhooks"];
     let (pods, bindings) = (&mutating[0], &mutating[1]);
     for (hook, resource, path, timeout, effects) in [
-        (eviction, "pods/eviction", "/validate/eviction", 3, "NoneOnDryRun"),
+        (
+            eviction,
+            "pods/eviction",
+            "/validate/eviction",
+            3,
+            "NoneOnDryRun",
+        ),
         (pods, "pods", "/mutate/pods", 2, "None"),
         (bindings, "pods/binding", "/mutate/bindings", 2, "None"),
     ] {
-        let service = json!({ "name": "belay-webhook", "namespace": NAMESPACE, "path": path, "port": 443 });
+        let service =
+            json!({ "name": "belay-webhook", "namespace": NAMESPACE, "path": path, "port": 443 });
         assert_eq!(hook["clientConfig"], json!({ "service": service }));
         assert_eq!(hook["rules"][0]["resources"], json!([resource]));
         assert_eq!(hook["rules"][0]["operations"], json!(["CREATE"]));
@@ -223,13 +294,43 @@ fn every_object_has_the_standard_labels() {
             let labels = &object["metadata"]["labels"];
             let is_everything = matches!(case, "everything" | "a service monitor");
             let component_name = if is_everything { "rope" } else { "belay" };
-            assert_eq!(labels["app.kubernetes.io/name"], component_name, "{case}: {}", name(object));
-            assert_eq!(labels["app.kubernetes.io/instance"], "belay", "{case}: {}", name(object));
-            assert_eq!(labels["app.kubernetes.io/part-of"], "belay", "{case}: {}", name(object));
-            assert_eq!(labels["app.kubernetes.io/managed-by"], "Helm", "{case}: {}", name(object));
+            assert_eq!(
+                labels["app.kubernetes.io/name"],
+                component_name,
+                "{case}: {}",
+                name(object)
+            );
+            assert_eq!(
+                labels["app.kubernetes.io/instance"],
+                "belay",
+                "{case}: {}",
+                name(object)
+            );
+            assert_eq!(
+                labels["app.kubernetes.io/part-of"],
+                "belay",
+                "{case}: {}",
+                name(object)
+            );
+            assert_eq!(
+                labels["app.kubernetes.io/managed-by"],
+                "Helm",
+                "{case}: {}",
+                name(object)
+            );
             let version = env!("CARGO_PKG_VERSION");
-            assert_eq!(labels["app.kubernetes.io/version"], version, "{case}: {}", name(object));
-            assert_eq!(labels["helm.sh/chart"], format!("belay-{version}"), "{case}: {}", name(object));
+            assert_eq!(
+                labels["app.kubernetes.io/version"],
+                version,
+                "{case}: {}",
+                name(object)
+            );
+            assert_eq!(
+                labels["helm.sh/chart"],
+                format!("belay-{version}"),
+                "{case}: {}",
+                name(object)
+            );
             if is_everything {
                 assert_eq!(labels["example.com/team"], "platform", "{}", name(object));
             }
@@ -245,24 +346,50 @@ fn selectors_find_just_the_pods_of_their_component() {
             let component = &labels["app.kubernetes.io/component"];
             let matches = |selector: &Value, component: &Value| {
                 selector["app.kubernetes.io/component"] == *component
-                    && selector.as_object().expect("a selector").iter().all(|(key, value)| labels[key] == *value)
+                    && selector
+                        .as_object()
+                        .expect("a selector")
+                        .iter()
+                        .all(|(key, value)| labels[key] == *value)
             };
-            assert!(matches(&deployment["spec"]["selector"]["matchLabels"], component), "{case}");
+            assert!(
+                matches(&deployment["spec"]["selector"]["matchLabels"], component),
+                "{case}"
+            );
             for budget in objects.of_kind("PodDisruptionBudget") {
-                let is_for_deployment = budget["metadata"]["name"] == deployment["metadata"]["name"];
-                assert_eq!(matches(&budget["spec"]["selector"]["matchLabels"], component), is_for_deployment, "{case}");
-                assert_eq!(budget["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow", "{case}");
+                let is_for_deployment =
+                    budget["metadata"]["name"] == deployment["metadata"]["name"];
+                assert_eq!(
+                    matches(&budget["spec"]["selector"]["matchLabels"], component),
+                    is_for_deployment,
+                    "{case}"
+                );
+                assert_eq!(
+                    budget["spec"]["unhealthyPodEvictionPolicy"], "AlwaysAllow",
+                    "{case}"
+                );
             }
-            for service in objects.of_kind("Service").filter(|service| service["spec"]["clusterIP"] != "None") {
+            for service in objects
+                .of_kind("Service")
+                .filter(|service| service["spec"]["clusterIP"] != "None")
+            {
                 let is_webhook = component == "webhook";
                 let mut selector = service["spec"]["selector"].clone();
-                selector.as_object_mut().expect("a selector").remove("belay.dev/standby");
+                selector
+                    .as_object_mut()
+                    .expect("a selector")
+                    .remove("belay.dev/standby");
                 assert_eq!(matches(&selector, component), is_webhook, "{case}");
             }
-            for constraint in
-                deployment["spec"]["template"]["spec"]["topologySpreadConstraints"].as_array().into_iter().flatten()
+            for constraint in deployment["spec"]["template"]["spec"]["topologySpreadConstraints"]
+                .as_array()
+                .into_iter()
+                .flatten()
             {
-                assert!(matches(&constraint["labelSelector"]["matchLabels"], component), "{case}");
+                assert!(
+                    matches(&constraint["labelSelector"]["matchLabels"], component),
+                    "{case}"
+                );
             }
         }
     });
@@ -274,12 +401,20 @@ fn probes_services_and_listeners_agree_on_the_ports() {
         for deployment in objects.of_kind("Deployment") {
             let container = &deployment["spec"]["template"]["spec"]["containers"][0];
             let port = |name: &str| {
-                let ports = container["ports"].as_array().expect("a container has ports");
-                ports.iter().find(|port| port["name"] == name).map(|port| port["containerPort"].to_string())
+                let ports = container["ports"]
+                    .as_array()
+                    .expect("a container has ports");
+                ports
+                    .iter()
+                    .find(|port| port["name"] == name)
+                    .map(|port| port["containerPort"].to_string())
             };
             let listen_port = |variable: &str| {
-                let variables = container["env"].as_array().expect("a container has variables");
-                let value = variables.iter().find(|entry| entry["name"] == variable)?["value"].as_str()?;
+                let variables = container["env"]
+                    .as_array()
+                    .expect("a container has variables");
+                let value =
+                    variables.iter().find(|entry| entry["name"] == variable)?["value"].as_str()?;
                 value.rsplit_once(':').map(|(_, port)| port.to_owned())
             };
             assert!(port("admin").is_some(), "{case}");
@@ -288,10 +423,19 @@ fn probes_services_and_listeners_agree_on_the_ports() {
             for probe in ["startupProbe", "readinessProbe", "livenessProbe"] {
                 assert_eq!(container[probe]["httpGet"]["port"], "admin", "{case}");
             }
-            assert_eq!(container["readinessProbe"]["httpGet"]["path"], "/readyz", "{case}");
-            assert_eq!(container["livenessProbe"]["httpGet"]["path"], "/livez", "{case}");
+            assert_eq!(
+                container["readinessProbe"]["httpGet"]["path"], "/readyz",
+                "{case}"
+            );
+            assert_eq!(
+                container["livenessProbe"]["httpGet"]["path"], "/livez",
+                "{case}"
+            );
         }
-        for service in objects.of_kind("Service").filter(|service| service["spec"]["clusterIP"] != "None") {
+        for service in objects
+            .of_kind("Service")
+            .filter(|service| service["spec"]["clusterIP"] != "None")
+        {
             assert_eq!(service["spec"]["ports"][0]["targetPort"], "https", "{case}");
             assert_eq!(service["spec"]["ports"][0]["port"], 443, "{case}");
         }
@@ -302,13 +446,23 @@ fn probes_services_and_listeners_agree_on_the_ports() {
 fn tokens_are_mounted_only_in_the_charts_pods() {
     for_every_case(|case, objects| {
         for account in objects.of_kind("ServiceAccount") {
-            assert_eq!(account["automountServiceAccountToken"], false, "{case}: {}", name(account));
+            assert_eq!(
+                account["automountServiceAccountToken"],
+                false,
+                "{case}: {}",
+                name(account)
+            );
         }
         for (owner, template) in objects.pods() {
-            assert_eq!(template["spec"]["automountServiceAccountToken"], true, "{case}: {owner}");
+            assert_eq!(
+                template["spec"]["automountServiceAccountToken"], true,
+                "{case}: {owner}"
+            );
             let volumes = template["spec"]["volumes"].as_array().into_iter().flatten();
             assert!(
-                volumes.into_iter().all(|volume| volume.get("projected").is_none()),
+                volumes
+                    .into_iter()
+                    .all(|volume| volume.get("projected").is_none()),
                 "{case}: {owner}: a projected volume would mount a second token"
             );
         }
@@ -319,8 +473,13 @@ fn tokens_are_mounted_only_in_the_charts_pods() {
 fn environment_variables_are_set_once() {
     for_every_case(|case, objects| {
         for (owner, template) in objects.pods() {
-            let entries = template["spec"]["containers"][0]["env"].as_array().expect("variables");
-            let names: BTreeSet<&str> = entries.iter().filter_map(|entry| entry["name"].as_str()).collect();
+            let entries = template["spec"]["containers"][0]["env"]
+                .as_array()
+                .expect("variables");
+            let names: BTreeSet<&str> = entries
+                .iter()
+                .filter_map(|entry| entry["name"].as_str())
+                .collect();
             assert_eq!(names.len(), entries.len(), "{case}: {owner}: {entries:?}");
         }
     });
@@ -332,23 +491,48 @@ fn is_standby(hook: &Value) -> bool {
 
 #[test]
 fn standby_entries_mirror_the_first_entry_when_enabled() {
-    let values_with =
-        |eviction: Value, mode| json!({ "admission": { "eviction": eviction }, "certs": { "mode": mode } });
+    let values_with = |eviction: Value, mode| json!({ "admission": { "eviction": eviction }, "certs": { "mode": mode } });
     let conditions = json!([{ "name": "some", "expression": "true" }]);
     for (values, expected) in [
-        (values_with(json!({ "timeoutSeconds": 7, "matchConditions": conditions }), "auto"), 2),
+        (
+            values_with(
+                json!({ "timeoutSeconds": 7, "matchConditions": conditions }),
+                "auto",
+            ),
+            2,
+        ),
         (values_with(json!({ "standby": "Never" }), "auto"), 0),
-        (values_with(json!({ "standby": "Always", "failurePolicy": "Fail" }), "auto"), 0),
+        (
+            values_with(
+                json!({ "standby": "Always", "failurePolicy": "Fail" }),
+                "auto",
+            ),
+            0,
+        ),
         (values_with(json!({}), "certManager"), 0),
-        (values_with(json!({ "standby": "Always" }), "certManager"), 2),
+        (
+            values_with(json!({ "standby": "Always" }), "certManager"),
+            2,
+        ),
         (json!({ "webhook": { "replicas": 1 } }), 0),
     ] {
         let objects = Objects::render(&values);
-        let hooks = objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
-        let standbys: Vec<_> = hooks.iter().filter(|hook| is_standby(hook)).cloned().collect();
-        assert_eq!((standbys.len(), objects.of_kind("Service").count()), (expected, expected + 1), "{values}");
+        let hooks = objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"]
+            .as_array()
+            .expect("entries");
+        let standbys: Vec<_> = hooks
+            .iter()
+            .filter(|hook| is_standby(hook))
+            .cloned()
+            .collect();
+        assert_eq!(
+            (standbys.len(), objects.of_kind("Service").count()),
+            (expected, expected + 1),
+            "{values}"
+        );
         for mut hook in standbys {
-            (hook["name"], hook["clientConfig"]) = (hooks[0]["name"].clone(), hooks[0]["clientConfig"].clone());
+            (hook["name"], hook["clientConfig"]) =
+                (hooks[0]["name"].clone(), hooks[0]["clientConfig"].clone());
             assert_eq!(hook, hooks[0]);
         }
     }

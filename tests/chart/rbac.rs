@@ -16,7 +16,11 @@ pub(crate) fn grant(scope: &str, lines: &[&str]) -> Permissions {
     for line in lines {
         let (resources, verbs) = line.split_once(": ").expect("a line is `resources: verbs`");
         for resource in resources.split(", ") {
-            permissions.extend(verbs.split(' ').map(|verb| format!("{scope} {resource} {verb}")));
+            permissions.extend(
+                verbs
+                    .split(' ')
+                    .map(|verb| format!("{scope} {resource} {verb}")),
+            );
         }
     }
     permissions
@@ -24,21 +28,31 @@ pub(crate) fn grant(scope: &str, lines: &[&str]) -> Permissions {
 
 /// Returns the permissions of the roles that are bound to a ServiceAccount.
 fn granted(objects: &Objects, account: &str) -> Permissions {
-    granted_with_duplicates(objects, account).into_iter().collect()
+    granted_with_duplicates(objects, account)
+        .into_iter()
+        .collect()
 }
 
 /// Returns a ServiceAccount's permissions, including duplicates.
 fn granted_with_duplicates(objects: &Objects, account: &str) -> Vec<String> {
     let mut permissions = Vec::new();
-    for (binding, role, scope) in [("ClusterRoleBinding", "ClusterRole", "cluster"), ("RoleBinding", "Role", NAMESPACE)]
-    {
+    for (binding, role, scope) in [
+        ("ClusterRoleBinding", "ClusterRole", "cluster"),
+        ("RoleBinding", "Role", NAMESPACE),
+    ] {
         for binding in objects.of_kind(binding) {
-            let subject = json!([{ "kind": "ServiceAccount", "name": account, "namespace": NAMESPACE }]);
+            let subject =
+                json!([{ "kind": "ServiceAccount", "name": account, "namespace": NAMESPACE }]);
             if binding["subjects"] != subject {
                 continue;
             }
             assert_eq!(binding["roleRef"]["kind"], role);
-            let role = objects.get(role, binding["roleRef"]["name"].as_str().expect("a role has a name"));
+            let role = objects.get(
+                role,
+                binding["roleRef"]["name"]
+                    .as_str()
+                    .expect("a role has a name"),
+            );
             if scope != "cluster" {
                 assert_eq!(role["metadata"]["namespace"], NAMESPACE);
             }
@@ -53,7 +67,9 @@ fn granted_with_duplicates(objects: &Objects, account: &str) -> Vec<String> {
 fn expand(rule: &Value, scope: &str) -> Permissions {
     let strings = |key: &str| -> Vec<&str> {
         let values = rule[key].as_array().into_iter().flatten();
-        values.map(|value| value.as_str().expect("a rule's values are strings")).collect()
+        values
+            .map(|value| value.as_str().expect("a rule's values are strings"))
+            .collect()
     };
     let names = match strings("resourceNames") {
         names if names.is_empty() => vec![String::new()],
@@ -61,22 +77,33 @@ fn expand(rule: &Value, scope: &str) -> Permissions {
     };
     let mut permissions = Permissions::new();
     for group in strings("apiGroups") {
-        let group = if group.is_empty() { String::new() } else { format!("{group}/") };
+        let group = if group.is_empty() {
+            String::new()
+        } else {
+            format!("{group}/")
+        };
         for resource in strings("resources") {
             for name in &names {
-                permissions
-                    .extend(strings("verbs").iter().map(|verb| format!("{scope} {group}{resource}{name} {verb}")));
+                permissions.extend(
+                    strings("verbs")
+                        .iter()
+                        .map(|verb| format!("{scope} {group}{resource}{name} {verb}")),
+                );
             }
         }
     }
     permissions
 }
 
-const WEBHOOK_CLUSTER: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
-     admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get list watch"];
+const WEBHOOK_CLUSTER: &[&str] = &[
+    "admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
+     admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get list watch",
+];
 const WEBHOOK_NAMESPACE: &[&str] = &["secrets[belay-ca]: get list watch"];
-const CONTROLLER_CLUSTER: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
-     admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get list watch patch"];
+const CONTROLLER_CLUSTER: &[&str] = &[
+    "admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
+     admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get list watch patch",
+];
 const CONTROLLER_NAMESPACE: &[&str] = &[
     "secrets[belay-ca]: get list watch update",
     "secrets: create",
@@ -92,8 +119,10 @@ const HOLD_READS: &[&str] = &[
     TERMINATION_READS,
 ];
 const PINNED_POD_READS: &[&str] = &["persistentvolumeclaims, persistentvolumes: get"];
-const HOLD_WEBHOOK_WRITES: &[&str] =
-    &["belay.dev/evictionholds: create delete", "belay.dev/evictionholds/status: patch"];
+const HOLD_WEBHOOK_WRITES: &[&str] = &[
+    "belay.dev/evictionholds: create delete",
+    "belay.dev/evictionholds/status: patch",
+];
 const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch",
     "apps/replicasets: delete",
@@ -109,7 +138,8 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
 ];
 
 /// The permission to read which Service receives evictions.
-const PROBE_READS: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay]: get"];
+const PROBE_READS: &[&str] =
+    &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay]: get"];
 
 /// The permission to send the self-probe's dry-run eviction.
 const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
@@ -119,8 +149,11 @@ const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
 const OWN_REPLICA_SET: &[&str] = &["apps/replicasets: get"];
 const OWN_POD: &[&str] = &["pods: get"];
 
-const BUSY_READS: &[&str] =
-    &["pods, namespaces: get list watch", "nodes, belay.dev/evictionholds: list watch", TERMINATION_READS];
+const BUSY_READS: &[&str] = &[
+    "pods, namespaces: get list watch",
+    "nodes, belay.dev/evictionholds: list watch",
+    TERMINATION_READS,
+];
 const BUSY_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create"];
 const BUSY_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",
@@ -139,11 +172,20 @@ const COST_WEBHOOK_READS: &[&str] = &["pods: get"];
 const COST_CONTROLLER_WRITES: &[&str] = &["pods: patch", "events.k8s.io/events: create patch"];
 
 /// Returns the expected permissions of the webhook and the controller, given those of the enabled capabilities.
-fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[&[&str]]) -> [Permissions; 2] {
+fn expected(
+    reads: &[&[&str]],
+    webhook_writes: &[&[&str]],
+    controller_writes: &[&[&str]],
+) -> [Permissions; 2] {
     let component = |cluster_wide: &[&str], namespace: &[&str], writes: &[&[&str]]| {
         let mut permissions = grant("cluster", cluster_wide);
         permissions.extend(grant(NAMESPACE, namespace));
-        permissions.extend(reads.iter().chain(writes).flat_map(|lines| grant("cluster", lines)));
+        permissions.extend(
+            reads
+                .iter()
+                .chain(writes)
+                .flat_map(|lines| grant("cluster", lines)),
+        );
         permissions
     };
     [
@@ -159,8 +201,13 @@ pub(crate) fn components(objects: &Objects) -> [Permissions; 2] {
 
 #[test]
 fn eviction_hold_grants_exact_permissions() {
-    let mut expected = expected(&[HOLD_READS], &[HOLD_WEBHOOK_WRITES, PINNED_POD_READS], &[HOLD_CONTROLLER_WRITES]);
-    let without_probe = Objects::render(&json!({ "probe": { "enabled": false, "helmTest": false } }));
+    let mut expected = expected(
+        &[HOLD_READS],
+        &[HOLD_WEBHOOK_WRITES, PINNED_POD_READS],
+        &[HOLD_CONTROLLER_WRITES],
+    );
+    let without_probe =
+        Objects::render(&json!({ "probe": { "enabled": false, "helmTest": false } }));
     assert_eq!(components(&without_probe), expected);
     expected[1].extend(grant(NAMESPACE, PROBE));
     assert_eq!(components(&Objects::render(&json!({}))), expected);
@@ -169,7 +216,9 @@ fn eviction_hold_grants_exact_permissions() {
 #[test]
 fn disabling_pinned_pods_last_removes_volume_reads() {
     let [default, _] = components(&Objects::render(&json!({})));
-    let [disabled, _] = components(&Objects::render(&json!({ "evictionHold": { "pinnedPodsLast": false } })));
+    let [disabled, _] = components(&Objects::render(
+        &json!({ "evictionHold": { "pinnedPodsLast": false } }),
+    ));
     assert_eq!(&default - &disabled, grant("cluster", PINNED_POD_READS));
 }
 
@@ -183,20 +232,28 @@ fn detach_alone_writes_no_workload() {
         controller
     };
     let [_, default] = components(&Objects::render(&json!({})));
-    let workloads =
-        "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
-    assert_eq!(&default - &with_detach(true), grant("cluster", &[workloads, "apps/replicasets: delete"]));
-    assert_eq!(&with_detach(true) - &with_detach(false), grant("cluster", &["pods: patch", "pods/eviction: create"]));
+    let workloads = "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
+    assert_eq!(
+        &default - &with_detach(true),
+        grant("cluster", &[workloads, "apps/replicasets: delete"])
+    );
+    assert_eq!(
+        &with_detach(true) - &with_detach(false),
+        grant("cluster", &["pods: patch", "pods/eviction: create"])
+    );
 }
 
 #[test]
 fn disabling_scale_removes_pod_and_autoscaler_patches() {
     let [_, with_scale] = components(&Objects::render(&json!({})));
-    let [_, without_scale] =
-        components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
-    let scale_permissions =
-        "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
-    assert_eq!(&with_scale - &without_scale, grant("cluster", &[scale_permissions, "pods/eviction: create"]));
+    let [_, without_scale] = components(&Objects::render(
+        &json!({ "evictionHold": { "scale": { "enabled": false } } }),
+    ));
+    let scale_permissions = "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
+    assert_eq!(
+        &with_scale - &without_scale,
+        grant("cluster", &[scale_permissions, "pods/eviction: create"])
+    );
     assert_eq!(
         &without_scale - &with_scale,
         grant(NAMESPACE, &["pods: patch"]),
@@ -208,18 +265,32 @@ fn disabling_scale_removes_pod_and_autoscaler_patches() {
 fn busy_hints_grant_exact_permissions() {
     let owners: &[&str] = &["actions.github.com/ephemeralrunners: get list watch"];
     let retired: &[&str] = &["actions.github.com/ephemeralrunners: delete"];
-    let mut expected = expected(&[BUSY_READS, owners], &[BUSY_WEBHOOK_WRITES], &[BUSY_CONTROLLER_WRITES, retired]);
+    let mut expected = expected(
+        &[BUSY_READS, owners],
+        &[BUSY_WEBHOOK_WRITES],
+        &[BUSY_CONTROLLER_WRITES, retired],
+    );
     expected[1].extend(grant(NAMESPACE, OWN_REPLICA_SET));
     expected[1].extend(grant(NAMESPACE, PROBE));
-    assert_eq!(components(&Objects::render(&matrix::busy_alone())), expected);
+    assert_eq!(
+        components(&Objects::render(&matrix::busy_alone())),
+        expected
+    );
 }
 
 #[test]
 fn deletion_costs_grant_exact_permissions() {
-    let mut expected = expected(&[COST_READS], &[COST_WEBHOOK_READS], &[COST_CONTROLLER_WRITES]);
+    let mut expected = expected(
+        &[COST_READS],
+        &[COST_WEBHOOK_READS],
+        &[COST_CONTROLLER_WRITES],
+    );
     expected[1].extend(grant(NAMESPACE, OWN_REPLICA_SET));
     expected[1].extend(grant(NAMESPACE, OWN_POD));
-    assert_eq!(components(&Objects::render(&matrix::cost_alone())), expected);
+    assert_eq!(
+        components(&Objects::render(&matrix::cost_alone())),
+        expected
+    );
 }
 
 /// Removes the namespaced permissions that are also granted cluster-wide.
@@ -236,20 +307,40 @@ fn effective(mut permissions: Permissions) -> Permissions {
 #[test]
 fn combined_capabilities_grant_the_union_once() {
     let permissions_of = |capability: &str| {
-        let values = matrix::combinations().into_iter().find(|(name, _)| name == capability).expect("a capability").1;
+        let values = matrix::combinations()
+            .into_iter()
+            .find(|(name, _)| name == capability)
+            .expect("a capability")
+            .1;
         components(&Objects::render(&values))
     };
     let per_capability: Vec<(&str, [Permissions; 2])> =
-        ["evictionHold", "busyHints", "deletionCost"].map(|name| (name, permissions_of(name))).into();
+        ["evictionHold", "busyHints", "deletionCost"]
+            .map(|name| (name, permissions_of(name)))
+            .into();
     for (combination, values) in matrix::combinations() {
         let objects = Objects::render(&values);
-        for (index, account) in ["belay-webhook", "belay-controller"].into_iter().enumerate() {
-            let enabled = per_capability.iter().filter(|(name, _)| combination.contains(name));
-            let union_of_enabled: Permissions =
-                enabled.flat_map(|(_, permissions)| permissions[index].iter().cloned()).collect();
+        for (index, account) in ["belay-webhook", "belay-controller"]
+            .into_iter()
+            .enumerate()
+        {
+            let enabled = per_capability
+                .iter()
+                .filter(|(name, _)| combination.contains(name));
+            let union_of_enabled: Permissions = enabled
+                .flat_map(|(_, permissions)| permissions[index].iter().cloned())
+                .collect();
             let actual = granted(&objects, account);
-            assert_eq!(actual, effective(union_of_enabled), "{combination}: {account}");
-            assert_eq!(granted_with_duplicates(&objects, account).len(), actual.len(), "{combination}: {account}");
+            assert_eq!(
+                actual,
+                effective(union_of_enabled),
+                "{combination}: {account}"
+            );
+            assert_eq!(
+                granted_with_duplicates(&objects, account).len(),
+                actual.len(),
+                "{combination}: {account}"
+            );
         }
     }
 }
@@ -272,8 +363,14 @@ fn owner_permissions_follow_the_rules() {
         rule("one", &json!({ "owner": runner, "eviction": retire })),
         // The same owner again, in a rule that does not delete it.
         rule("two", &json!({ "owner": runner })),
-        rule("proxy", &json!({ "owner": { "group": "example.com", "kind": "Proxy", "resource": "proxies" } })),
-        rule("core", &json!({ "owner": { "group": "", "kind": "ReplicationController" }, "eviction": retire })),
+        rule(
+            "proxy",
+            &json!({ "owner": { "group": "example.com", "kind": "Proxy", "resource": "proxies" } })
+        ),
+        rule(
+            "core",
+            &json!({ "owner": { "group": "", "kind": "ReplicationController" }, "eviction": retire })
+        ),
         rule(
             "far",
             &json!({ "owner": {
@@ -301,16 +398,28 @@ fn owner_permissions_follow_the_rules() {
         "example.com/batches, example.com/pools, example.com/proxies, other.example.com/policies: get list watch",
     ];
     let retired: &[&str] = &["actions.github.com/ephemeralrunners, replicationcontrollers: delete"];
-    let mut expected = expected(&[BUSY_READS, owners], &[BUSY_WEBHOOK_WRITES], &[BUSY_CONTROLLER_WRITES, retired]);
+    let mut expected = expected(
+        &[BUSY_READS, owners],
+        &[BUSY_WEBHOOK_WRITES],
+        &[BUSY_CONTROLLER_WRITES, retired],
+    );
     expected[1].extend(grant(NAMESPACE, OWN_REPLICA_SET));
     expected[1].extend(grant(NAMESPACE, PROBE));
     assert_eq!(components(&objects), expected);
 
     // The role stays readable: one rule per API group, sorted and without duplicates.
-    let rules = objects.get("ClusterRole", "belay-webhook")["rules"].as_array().expect("a role has rules").clone();
-    let read = rules.iter().filter(|rule| rule["verbs"] == json!(["get", "list", "watch"]));
-    let read = read.filter(|rule| rule["resources"] != json!(["pods"]) && rule.get("resourceNames").is_none());
-    let read: Vec<(&Value, &Value)> = read.map(|rule| (&rule["apiGroups"][0], &rule["resources"])).collect();
+    let rules = objects.get("ClusterRole", "belay-webhook")["rules"]
+        .as_array()
+        .expect("a role has rules")
+        .clone();
+    let read = rules
+        .iter()
+        .filter(|rule| rule["verbs"] == json!(["get", "list", "watch"]));
+    let read = read
+        .filter(|rule| rule["resources"] != json!(["pods"]) && rule.get("resourceNames").is_none());
+    let read: Vec<(&Value, &Value)> = read
+        .map(|rule| (&rule["apiGroups"][0], &rule["resources"]))
+        .collect();
     let in_order = json!([
         ["", ["namespaces"]],
         ["", ["replicationcontrollers"]],
@@ -326,17 +435,23 @@ fn owner_permissions_follow_the_rules() {
 fn cleanup_jobs_get_only_the_permissions_they_need() {
     let after_upgrade = || {
         let mut permissions = grant("cluster", &["pods: list patch"]);
-        permissions.extend(grant(NAMESPACE, &["apps/deployments[belay-controller]: get"]));
+        permissions.extend(grant(
+            NAMESPACE,
+            &["apps/deployments[belay-controller]: get"],
+        ));
         permissions
     };
     let with_surges = || {
-        let scalable_resources =
-            "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: get list patch";
+        let scalable_resources = "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: get list patch";
         after_upgrade()
             .into_iter()
             .chain(grant(
                 "cluster",
-                &[scalable_resources, "argoproj.io/rollouts: get list patch", "belay.dev/evictionholds: list delete"],
+                &[
+                    scalable_resources,
+                    "argoproj.io/rollouts: get list patch",
+                    "belay.dev/evictionholds: list delete",
+                ],
             ))
             .collect::<Permissions>()
     };
@@ -344,7 +459,10 @@ fn cleanup_jobs_get_only_the_permissions_they_need() {
     let configuration = "admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
                          admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get delete";
     before_uninstallation.extend(grant("cluster", &[configuration]));
-    before_uninstallation.extend(grant(NAMESPACE, &["apps/deployments/scale[belay-controller]: patch"]));
+    before_uninstallation.extend(grant(
+        NAMESPACE,
+        &["apps/deployments/scale[belay-controller]: patch"],
+    ));
     // The controller handles enabled capabilities, so the post-upgrade Job gets no permissions for them.
     let default = Objects::render(&json!({}));
     assert_eq!(granted(&default, "belay-leftovers"), after_upgrade());
@@ -353,7 +471,10 @@ fn cleanup_jobs_get_only_the_permissions_they_need() {
         let objects = Objects::render(&values);
         assert_eq!(granted(&objects, "belay-leftovers"), with_surges());
         let workloads = "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
-        assert_eq!(granted(&objects, "belay-cleanup"), &before_uninstallation - &grant("cluster", &[workloads]));
+        assert_eq!(
+            granted(&objects, "belay-cleanup"),
+            &before_uninstallation - &grant("cluster", &[workloads])
+        );
     }
     let off = Objects::render(&json!({ "evictionHold": { "enabled": false } }));
     assert_eq!(granted(&off, "belay-cleanup"), with_surges());
@@ -362,24 +483,38 @@ fn cleanup_jobs_get_only_the_permissions_they_need() {
 #[test]
 fn external_certificates_remove_ca_permissions() {
     let without = |permissions: &Permissions, gone: &[(&str, &[&str])]| -> Permissions {
-        let gone: Permissions = gone.iter().flat_map(|(scope, lines)| grant(scope, lines)).collect();
+        let gone: Permissions = gone
+            .iter()
+            .flat_map(|(scope, lines)| grant(scope, lines))
+            .collect();
         assert!(gone.is_subset(permissions), "{gone:?}");
         permissions.difference(&gone).cloned().collect()
     };
-    let secret_permissions: &[&str] = &["secrets[belay-ca]: get list watch update", "secrets: create"];
-    for (capability, values) in matrix::combinations().into_iter().filter(|(name, _)| !name.is_empty()) {
+    let secret_permissions: &[&str] = &[
+        "secrets[belay-ca]: get list watch update",
+        "secrets: create",
+    ];
+    for (capability, values) in matrix::combinations()
+        .into_iter()
+        .filter(|(name, _)| !name.is_empty())
+    {
         let [webhook, controller] = components(&Objects::render(&values));
         let controller_permissions: Vec<&str> = controller.iter().map(String::as_str).collect();
         // The permissions to find the Secret's owner, unless they are already granted cluster-wide.
         let owner_lookup: Vec<&str> = ["apps/replicasets: get", "pods: get"]
             .into_iter()
             .filter(|line| {
-                grant(NAMESPACE, &[line]).iter().all(|permission| controller_permissions.contains(&permission.as_str()))
+                grant(NAMESPACE, &[line])
+                    .iter()
+                    .all(|permission| controller_permissions.contains(&permission.as_str()))
             })
             .collect();
         for (certs, injected) in [
             (matrix::existing_secret()["certs"].clone(), false),
-            (json!({ "mode": "certManager", "certManager": { "caInjector": false } }), false),
+            (
+                json!({ "mode": "certManager", "certManager": { "caInjector": false } }),
+                false,
+            ),
             (json!({ "mode": "certManager" }), true),
         ] {
             let mut values = values.clone();
@@ -390,15 +525,28 @@ fn external_certificates_remove_ca_permissions() {
                 without(&webhook, &[(NAMESPACE, WEBHOOK_NAMESPACE)]),
                 without(
                     &controller,
-                    &[(NAMESPACE, secret_permissions), (NAMESPACE, &owner_lookup), ("cluster", configurations)],
+                    &[
+                        (NAMESPACE, secret_permissions),
+                        (NAMESPACE, &owner_lookup),
+                        ("cluster", configurations),
+                    ],
                 ),
             ];
             if injected && capability != "deletionCost" {
                 expected[1].extend(grant("cluster", PROBE_READS));
             }
-            assert_eq!(components(&objects), expected, "{capability}: {}", values["certs"]);
+            assert_eq!(
+                components(&objects),
+                expected,
+                "{capability}: {}",
+                values["certs"]
+            );
             // The webhook's Role would have no rules, so it is omitted.
-            assert!(objects.of_kind("Role").all(|role| role["metadata"]["name"] != "belay-webhook"));
+            assert!(
+                objects
+                    .of_kind("Role")
+                    .all(|role| role["metadata"]["name"] != "belay-webhook")
+            );
         }
     }
 }
@@ -406,9 +554,14 @@ fn external_certificates_remove_ca_permissions() {
 #[test]
 fn helm_test_has_its_permissions_without_the_self_probe() {
     for mode in ["auto", "certManager"] {
-        let with_probe =
-            |enabled| Objects::render(&json!({ "probe": { "enabled": enabled }, "certs": { "mode": mode } }));
-        assert_eq!(components(&with_probe(false)), components(&with_probe(true)), "{mode}");
+        let with_probe = |enabled| {
+            Objects::render(&json!({ "probe": { "enabled": enabled }, "certs": { "mode": mode } }))
+        };
+        assert_eq!(
+            components(&with_probe(false)),
+            components(&with_probe(true)),
+            "{mode}"
+        );
     }
 }
 
@@ -416,7 +569,13 @@ fn helm_test_has_its_permissions_without_the_self_probe() {
 fn disabled_capabilities_grant_no_permissions() {
     let off = json!({ "evictionHold": { "enabled": false }, "cleanup": { "enabled": false } });
     let objects = Objects::render(&off);
-    for kind in ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "ServiceAccount"] {
+    for kind in [
+        "ClusterRole",
+        "ClusterRoleBinding",
+        "Role",
+        "RoleBinding",
+        "ServiceAccount",
+    ] {
         assert_eq!(objects.of_kind(kind).count(), 0, "{kind}");
     }
 }
@@ -425,14 +584,18 @@ fn disabled_capabilities_grant_no_permissions() {
 fn named_service_accounts_get_the_same_permissions() {
     let mut values = matrix::busy_alone();
     values["evictionHold"]["enabled"] = json!(true);
-    values["evictionHold"]["pinnedPodsLast"] = matrix::everything()["evictionHold"]["pinnedPodsLast"].clone();
+    values["evictionHold"]["pinnedPodsLast"] =
+        matrix::everything()["evictionHold"]["pinnedPodsLast"].clone();
     values["deletionCost"] = json!({ "enabled": true });
     values["certs"] = matrix::everything()["certs"].clone();
     let defaults = Objects::render(&values);
     let everything = Objects::render(&matrix::everything());
     for (account, default_account) in [("hook", "belay-webhook"), ("control", "belay-controller")] {
         everything.get("ServiceAccount", account);
-        assert_eq!(granted(&everything, account), granted(&defaults, default_account));
+        assert_eq!(
+            granted(&everything, account),
+            granted(&defaults, default_account)
+        );
     }
 }
 
@@ -451,15 +614,28 @@ fn users_read_holds_and_write_policies_but_never_write_holds() {
     let rules = |name: &str| {
         let role = objects.get("ClusterRole", name);
         let rules = role["rules"].as_array().expect("a role has rules");
-        rules.iter().flat_map(|rule| expand(rule, "cluster")).collect::<Permissions>()
+        rules
+            .iter()
+            .flat_map(|rule| expand(rule, "cluster"))
+            .collect::<Permissions>()
     };
     let aggregated_to = |name: &str| -> Vec<String> {
-        let labels = objects.get("ClusterRole", name)["metadata"]["labels"].as_object().expect("labels");
-        let targets = labels.keys().filter_map(|key| key.strip_prefix("rbac.authorization.k8s.io/aggregate-to-"));
+        let labels = objects.get("ClusterRole", name)["metadata"]["labels"]
+            .as_object()
+            .expect("labels");
+        let targets = labels
+            .keys()
+            .filter_map(|key| key.strip_prefix("rbac.authorization.k8s.io/aggregate-to-"));
         targets.map(str::to_owned).collect()
     };
-    let read = grant("cluster", &["belay.dev/handoverpolicies, belay.dev/evictionholds: get list watch"]);
-    let write = grant("cluster", &["belay.dev/handoverpolicies: create update patch delete deletecollection"]);
+    let read = grant(
+        "cluster",
+        &["belay.dev/handoverpolicies, belay.dev/evictionholds: get list watch"],
+    );
+    let write = grant(
+        "cluster",
+        &["belay.dev/handoverpolicies: create update patch delete deletecollection"],
+    );
     assert_eq!(rules("belay-view"), read);
     assert_eq!(rules("belay-edit"), write);
     assert_eq!(aggregated_to("belay-view"), ["admin", "edit", "view"]);
@@ -467,17 +643,33 @@ fn users_read_holds_and_write_policies_but_never_write_holds() {
 
     // Without the eviction hold, users need no access to HandoverPolicies.
     let busy = Objects::render(&matrix::busy_alone());
-    let view = busy.get("ClusterRole", "belay-view")["rules"].as_array().expect("a role has rules").clone();
-    let view: Permissions = view.iter().flat_map(|rule| expand(rule, "cluster")).collect();
-    assert_eq!(view, grant("cluster", &["belay.dev/evictionholds: get list watch"]));
+    let view = busy.get("ClusterRole", "belay-view")["rules"]
+        .as_array()
+        .expect("a role has rules")
+        .clone();
+    let view: Permissions = view
+        .iter()
+        .flat_map(|rule| expand(rule, "cluster"))
+        .collect();
+    assert_eq!(
+        view,
+        grant("cluster", &["belay.dev/evictionholds: get list watch"])
+    );
 }
 
 #[test]
 fn no_role_uses_a_wildcard() {
     for case in matrix::cases() {
         let objects = Objects::render(&case.values);
-        for role in objects.of_kind("ClusterRole").chain(objects.of_kind("Role")) {
-            assert!(!role["rules"].to_string().contains('*'), "{}: {role}", case.name);
+        for role in objects
+            .of_kind("ClusterRole")
+            .chain(objects.of_kind("Role"))
+        {
+            assert!(
+                !role["rules"].to_string().contains('*'),
+                "{}: {role}",
+                case.name
+            );
         }
     }
 }
@@ -486,18 +678,24 @@ fn no_role_uses_a_wildcard() {
 fn rbac_page_lists_every_permission() {
     let page = crate::chart::read("../../docs/operations/rbac.md");
     let cells = page.lines().filter_map(|row| row.split(" | ").nth(1));
-    let grants: Vec<_> = cells.flat_map(|cell| cell.split("; ")).filter_map(|grant| grant.split_once(": ")).collect();
-    let all_capabilities =
-        json!({"busyHints": {"enabled": true, "rules": [matrix::plain_rule()]}, "deletionCost": {"enabled": true}});
+    let grants: Vec<_> = cells
+        .flat_map(|cell| cell.split("; "))
+        .filter_map(|grant| grant.split_once(": "))
+        .collect();
+    let all_capabilities = json!({"busyHints": {"enabled": true, "rules": [matrix::plain_rule()]}, "deletionCost": {"enabled": true}});
     let plans = json!({"consolidation": {"mode": "Execute", "instanceTypes": "types"}});
-    let renders =
-        [all_capabilities, json!({}), matrix::cost_alone(), plans].map(|values| components(&Objects::render(&values)));
+    let renders = [all_capabilities, json!({}), matrix::cost_alone(), plans]
+        .map(|values| components(&Objects::render(&values)));
     for permission in renders.iter().flatten().flatten() {
-        let [_, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else { panic!("{permission}") };
+        let [_, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{permission}")
+        };
         let resource = without_group(resource.split('[').next().unwrap_or_default());
         let lists_resource = |text: &str| text.split([',', ' ', '.']).any(|word| word == resource);
         assert!(
-            grants.iter().any(|(resources, verbs)| lists_resource(resources) && verbs.contains(verb)),
+            grants
+                .iter()
+                .any(|(resources, verbs)| lists_resource(resources) && verbs.contains(verb)),
             "undocumented: {permission}"
         );
     }
@@ -506,20 +704,35 @@ fn rbac_page_lists_every_permission() {
 #[test]
 fn readme_lists_exactly_the_default_cluster_wide_writes() {
     let readme = crate::chart::read("../../README.md");
-    let rows = readme.lines().skip_while(|line| *line != "| Permission | Resources |").skip(2);
+    let rows = readme
+        .lines()
+        .skip_while(|line| *line != "| Permission | Resources |")
+        .skip(2);
     let rows = rows.map_while(|row| row.trim_matches(['|', ' ']).split_once(" | "));
-    let listed: BTreeSet<_> = rows.flat_map(|(verb, names)| names.split(", ").map(move |name| (verb, name))).collect();
+    let listed: BTreeSet<_> = rows
+        .flat_map(|(verb, names)| names.split(", ").map(move |name| (verb, name)))
+        .collect();
 
     let objects = Objects::render(&json!({}));
-    let accounts = objects.of_kind("ServiceAccount").filter_map(|account| account["metadata"]["name"].as_str());
-    let permissions: Permissions = accounts.flat_map(|account| granted(&objects, account)).collect();
+    let accounts = objects
+        .of_kind("ServiceAccount")
+        .filter_map(|account| account["metadata"]["name"].as_str());
+    let permissions: Permissions = accounts
+        .flat_map(|account| granted(&objects, account))
+        .collect();
     let mut writes = BTreeSet::new();
     for permission in &permissions {
-        let [scope, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else { panic!("{permission}") };
+        let [scope, resource, verb] = permission.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("{permission}")
+        };
         let is_read = ["get", "list", "watch"].contains(&verb);
         let is_own = resource.starts_with("belay.dev/") || resource.contains("[belay");
-        let reads_secrets = resource.starts_with('*') || (resource.starts_with("secrets") && (is_read || verb == "*"));
-        assert!(!reads_secrets || (is_own && scope == NAMESPACE), "the README rules out {permission}");
+        let reads_secrets = resource.starts_with('*')
+            || (resource.starts_with("secrets") && (is_read || verb == "*"));
+        assert!(
+            !reads_secrets || (is_own && scope == NAMESPACE),
+            "the README rules out {permission}"
+        );
         if scope == "cluster" && !is_read && !is_own && without_group(resource) != "events" {
             writes.insert((verb, without_group(resource)));
         }
@@ -528,5 +741,8 @@ fn readme_lists_exactly_the_default_cluster_wide_writes() {
 }
 
 fn without_group(resource: &str) -> &str {
-    resource.split_once('/').filter(|_| !resource.starts_with("pods/")).map_or(resource, |(_, rest)| rest)
+    resource
+        .split_once('/')
+        .filter(|_| !resource.starts_with("pods/"))
+        .map_or(resource, |(_, rest)| rest)
 }

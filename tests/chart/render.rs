@@ -55,10 +55,26 @@ fn lint_is_clean() {
     for case in matrix::cases() {
         let folder = chart::folder();
         let chart = folder.to_str().expect("the path is UTF-8");
-        let output = chart::helm(&["lint", "--strict", chart, "--namespace", NAMESPACE, "-f", "-"], &case.values);
-        let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+        let output = chart::helm(
+            &[
+                "lint",
+                "--strict",
+                chart,
+                "--namespace",
+                NAMESPACE,
+                "-f",
+                "-",
+            ],
+            &case.values,
+        );
+        let text = String::from_utf8_lossy(&output.stdout).into_owned()
+            + &String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{}: {text}", case.name);
-        assert!(!text.contains("[WARNING]") && !text.contains("[ERROR]"), "{}: {text}", case.name);
+        assert!(
+            !text.contains("[WARNING]") && !text.contains("[ERROR]"),
+            "{}: {text}",
+            case.name
+        );
     }
 }
 
@@ -75,15 +91,33 @@ fn default_render_matches_the_golden_file() {
 #[test]
 fn two_renders_are_equal_byte_for_byte() {
     for case in matrix::cases() {
-        assert_eq!(rendered(&case.values), rendered(&case.values), "{}", case.name);
+        assert_eq!(
+            rendered(&case.values),
+            rendered(&case.values),
+            "{}",
+            case.name
+        );
     }
 }
 
 #[test]
 fn templates_use_no_lookup_time_or_randomness() {
-    const FORBIDDEN: &[&str] =
-        &["lookup", "now", "uuidv4", "genCA", "genCAWithKey", "genSelfSignedCert", "genSignedCert"];
-    const FORBIDDEN_TOO: &[&str] = &["genPrivateKey", "htpasswd", "bcrypt", "getHostByName", "Capabilities"];
+    const FORBIDDEN: &[&str] = &[
+        "lookup",
+        "now",
+        "uuidv4",
+        "genCA",
+        "genCAWithKey",
+        "genSelfSignedCert",
+        "genSignedCert",
+    ];
+    const FORBIDDEN_TOO: &[&str] = &[
+        "genPrivateKey",
+        "htpasswd",
+        "bcrypt",
+        "getHostByName",
+        "Capabilities",
+    ];
     let mut folders = vec![chart::folder().join("templates")];
     let mut templates_read = 0;
     while let Some(folder) = folders.pop() {
@@ -95,19 +129,31 @@ fn templates_use_no_lookup_time_or_randomness() {
             }
             templates_read += 1;
             let text = std::fs::read_to_string(&path).expect("a template is text");
-            for action in text.split("{{").skip(1).filter_map(|rest| rest.split("}}").next()) {
-                if action.trim_start_matches('-').trim_start().starts_with("/*") {
+            for action in text
+                .split("{{")
+                .skip(1)
+                .filter_map(|rest| rest.split("}}").next())
+            {
+                if action
+                    .trim_start_matches('-')
+                    .trim_start()
+                    .starts_with("/*")
+                {
                     continue;
                 }
                 for word in action.split(|character: char| !character.is_alphanumeric()) {
-                    let forbidden =
-                        FORBIDDEN.contains(&word) || FORBIDDEN_TOO.contains(&word) || word.starts_with("rand");
+                    let forbidden = FORBIDDEN.contains(&word)
+                        || FORBIDDEN_TOO.contains(&word)
+                        || word.starts_with("rand");
                     assert!(!forbidden, "{} uses {word}: {action}", path.display());
                 }
             }
         }
     }
-    assert!(templates_read > 15, "only {templates_read} templates were found");
+    assert!(
+        templates_read > 15,
+        "only {templates_read} templates were found"
+    );
 }
 
 #[test]
@@ -119,7 +165,10 @@ fn defaults_render_the_expected_objects() {
 
 #[test]
 fn disabled_capabilities_render_no_objects() {
-    let for_cleanup_job = ["ValidatingAdmissionPolicy/belay-limits", "ValidatingAdmissionPolicyBinding/belay-limits"];
+    let for_cleanup_job = [
+        "ValidatingAdmissionPolicy/belay-limits",
+        "ValidatingAdmissionPolicyBinding/belay-limits",
+    ];
     assert_eq!(
         Objects::render(&json!({ "evictionHold": { "enabled": false } })).names(),
         [BASE, &for_cleanup_job].concat()
@@ -138,24 +187,52 @@ fn each_capability_renders_only_its_objects() {
     let mut expected: Vec<&str> = BASE.iter().chain(EVICTION_HOLD).copied().collect();
     expected.retain(|name| *name != "ClusterRole/belay-edit");
     expected.sort_unstable();
-    assert_eq!(Objects::render(&matrix::busy_alone()).names(), expected, "busy hints need no policy editor role");
-    expected.retain(|name| *name != "ClusterRole/belay-view" && *name != "ValidatingWebhookConfiguration/belay");
+    assert_eq!(
+        Objects::render(&matrix::busy_alone()).names(),
+        expected,
+        "busy hints need no policy editor role"
+    );
+    expected.retain(|name| {
+        *name != "ClusterRole/belay-view" && *name != "ValidatingWebhookConfiguration/belay"
+    });
     expected.retain(|name| !name.starts_with("Service/belay-webhook-"));
-    assert_eq!(Objects::render(&matrix::cost_alone()).names(), expected, "deletion costs need no eviction webhook");
+    assert_eq!(
+        Objects::render(&matrix::cost_alone()).names(),
+        expected,
+        "deletion costs need no eviction webhook"
+    );
 }
 
 #[test]
 fn options_add_their_objects() {
     let values = matrix::everything();
-    let options = ["NetworkPolicy/belay-webhook", "NetworkPolicy/belay-controller", "PrometheusRule/belay"];
+    let options = [
+        "NetworkPolicy/belay-webhook",
+        "NetworkPolicy/belay-controller",
+        "PrometheusRule/belay",
+    ];
     for (values, monitor) in [
-        (matrix::with_service_monitor(&values), &["ServiceMonitor/belay", "Service/belay-metrics"][..]),
+        (
+            matrix::with_service_monitor(&values),
+            &["ServiceMonitor/belay", "Service/belay-metrics"][..],
+        ),
         (values, &["PodMonitor/belay"]),
     ] {
         let names = Objects::render(&values).names();
-        let policies = ["ValidatingAdmissionPolicy/belay-records", "ValidatingAdmissionPolicyBinding/belay-limits"];
-        for name in options.iter().chain(monitor).chain(&policies).chain(&["ConfigMap/belay-dashboard"]) {
-            assert!(names.iter().any(|rendered| rendered == name), "{name} is not among {names:?}");
+        let policies = [
+            "ValidatingAdmissionPolicy/belay-records",
+            "ValidatingAdmissionPolicyBinding/belay-limits",
+        ];
+        for name in options
+            .iter()
+            .chain(monitor)
+            .chain(&policies)
+            .chain(&["ConfigMap/belay-dashboard"])
+        {
+            assert!(
+                names.iter().any(|rendered| rendered == name),
+                "{name} is not among {names:?}"
+            );
         }
     }
 }
@@ -174,8 +251,18 @@ fn objects_without_a_namespace_are_cluster_scoped_ones() {
     for case in matrix::cases() {
         for object in Objects::render(&case.values).iter() {
             let kind = object["kind"].as_str().expect("a kind");
-            let expected = if CLUSTER_SCOPED.contains(&kind) { Value::Null } else { json!(NAMESPACE) };
-            assert_eq!(object["metadata"]["namespace"], expected, "{}: {}", case.name, chart::name(object));
+            let expected = if CLUSTER_SCOPED.contains(&kind) {
+                Value::Null
+            } else {
+                json!(NAMESPACE)
+            };
+            assert_eq!(
+                object["metadata"]["namespace"],
+                expected,
+                "{}: {}",
+                case.name,
+                chart::name(object)
+            );
         }
     }
 }
@@ -215,12 +302,24 @@ fn configuration_file_has_the_expected_keys() {
     assert_eq!(Objects::render(&json!({})).config(), expected);
 
     let everything = Objects::render(&matrix::everything()).config();
-    assert_eq!(everything["evictionHold"]["ignoreEvictors"], json!(["system:serviceaccount:argo-rollouts:*", "yes"]));
-    assert_eq!(everything["evictionHold"]["excludedNamespaces"], json!(["istio-system", "123"]));
-    assert_eq!(everything["evictionHold"]["defaultPolicy"]["namespaces"], json!(["shop", "*"]));
+    assert_eq!(
+        everything["evictionHold"]["ignoreEvictors"],
+        json!(["system:serviceaccount:argo-rollouts:*", "yes"])
+    );
+    assert_eq!(
+        everything["evictionHold"]["excludedNamespaces"],
+        json!(["istio-system", "123"])
+    );
+    assert_eq!(
+        everything["evictionHold"]["defaultPolicy"]["namespaces"],
+        json!(["shop", "*"])
+    );
     let taints = json!([{ "key": "example.com/going" }, { "key": "7", "notice": "45s" }]);
     assert_eq!(everything["evictionHold"]["doom"]["taints"], taints);
-    assert_eq!(everything["evictionHold"]["doom"]["conditions"], json!(["KernelDeadlock", "true"]));
+    assert_eq!(
+        everything["evictionHold"]["doom"]["conditions"],
+        json!(["KernelDeadlock", "true"])
+    );
 }
 
 #[test]
@@ -229,14 +328,19 @@ fn checksum_changes_only_with_the_configuration() {
         let objects = Objects::render(values);
         let deployments = objects.of_kind("Deployment");
         deployments
-            .map(|object| object["spec"]["template"]["metadata"]["annotations"]["checksum/config"].clone())
+            .map(|object| {
+                object["spec"]["template"]["metadata"]["annotations"]["checksum/config"].clone()
+            })
             .collect()
     };
     let before = checksums(&json!({}));
     assert!(before[0].is_string() && before[0] == before[1]);
     let after = checksums(&json!({ "evictionHold": { "historyTTL": "2h" } }));
     assert!(after[0] != before[0] && after[0] == after[1]);
-    assert_eq!(checksums(&json!({ "webhook": { "replicas": 5 }, "crds": { "enabled": false } })), before);
+    assert_eq!(
+        checksums(&json!({ "webhook": { "replicas": 5 }, "crds": { "enabled": false } })),
+        before
+    );
 }
 
 #[test]
@@ -246,15 +350,24 @@ fn image_prefers_digest_then_tag_then_app_version() {
         image["registry"] = image.get("registry").cloned().unwrap_or(json!(""));
         let objects = Objects::render(&json!({ "image": image }));
         let deployment = objects.get("Deployment", "belay-webhook");
-        deployment["spec"]["template"]["spec"]["containers"][0]["image"].as_str().expect("an image").to_owned()
+        deployment["spec"]["template"]["spec"]["containers"][0]["image"]
+            .as_str()
+            .expect("an image")
+            .to_owned()
     };
     let version = env!("CARGO_PKG_VERSION");
     let digest = format!("sha256:{}", "ab".repeat(32));
     let cases = [
         (json!({}), format!("belay-dev/belay:{version}")),
-        (json!({ "registry": "registry.example.com" }), format!("registry.example.com/belay-dev/belay:{version}")),
+        (
+            json!({ "registry": "registry.example.com" }),
+            format!("registry.example.com/belay-dev/belay:{version}"),
+        ),
         (json!({ "tag": "v2" }), "belay-dev/belay:v2".to_owned()),
-        (json!({ "tag": "v2", "digest": digest }), format!("belay-dev/belay@{digest}")),
+        (
+            json!({ "tag": "v2", "digest": digest }),
+            format!("belay-dev/belay@{digest}"),
+        ),
     ];
     for (values, expected) in cases {
         assert_eq!(image(values), expected);
@@ -267,16 +380,26 @@ fn chart_and_binary_have_the_same_version() {
     let version = env!("CARGO_PKG_VERSION");
     assert_eq!(chart["version"], version);
     assert_eq!(chart["appVersion"], version);
-    let images = chart["annotations"]["artifacthub.io/images"].as_str().expect("the images are listed");
-    assert!(images.contains(&format!("image: belay-dev/belay:{version}\n")), "{images}");
+    let images = chart["annotations"]["artifacthub.io/images"]
+        .as_str()
+        .expect("the images are listed");
+    assert!(
+        images.contains(&format!("image: belay-dev/belay:{version}\n")),
+        "{images}"
+    );
 }
 
 #[test]
 fn unsupported_kubernetes_versions_are_rejected() {
-    let error = chart::template(&json!({}), &["--kube-version", "1.32.9"]).expect_err("1.32 is too old");
-    assert!(error.contains("chart requires kubeVersion: >=1.33.0-0"), "{error}");
+    let error =
+        chart::template(&json!({}), &["--kube-version", "1.32.9"]).expect_err("1.32 is too old");
+    assert!(
+        error.contains("chart requires kubeVersion: >=1.33.0-0"),
+        "{error}"
+    );
     for version in ["1.33.0", "1.33.4-gke.1036000", "v1.37.2-eks-99d6cc0"] {
-        chart::template(&json!({}), &["--kube-version", version]).expect("1.33 and newer are supported");
+        chart::template(&json!({}), &["--kube-version", version])
+            .expect("1.33 and newer are supported");
     }
 }
 
@@ -288,22 +411,34 @@ fn whole_numbers(value: Value) -> Value {
             _ => Value::Number(number),
         },
         Value::Array(items) => items.into_iter().map(whole_numbers).collect(),
-        Value::Object(map) => map.into_iter().map(|(key, value)| (key, whole_numbers(value))).collect(),
+        Value::Object(map) => map
+            .into_iter()
+            .map(|(key, value)| (key, whole_numbers(value)))
+            .collect(),
         other => other,
     }
 }
 
 #[test]
 fn crds_match_their_files_and_are_kept_by_default() {
-    for (values, kept) in [(json!({}), true), (json!({ "crds": { "keep": false } }), false)] {
+    for (values, kept) in [
+        (json!({}), true),
+        (json!({ "crds": { "keep": false } }), false),
+    ] {
         let objects = Objects::render(&values);
         let mut count = 0;
-        for entry in std::fs::read_dir(chart::folder().join("files/crds")).expect("the directory can be read") {
+        for entry in std::fs::read_dir(chart::folder().join("files/crds"))
+            .expect("the directory can be read")
+        {
             let file = entry.expect("the entry can be read").file_name();
             let crd = chart::read_yaml(&format!("files/crds/{}", file.to_string_lossy()));
-            let rendered = objects.get("CustomResourceDefinition", crd["metadata"]["name"].as_str().expect("a name"));
+            let rendered = objects.get(
+                "CustomResourceDefinition",
+                crd["metadata"]["name"].as_str().expect("a name"),
+            );
             // Helm writes 1.0 as 1, which is the same number.
-            let same = whole_numbers(rendered["spec"].clone()) == whole_numbers(crd["spec"].clone());
+            let same =
+                whole_numbers(rendered["spec"].clone()) == whole_numbers(crd["spec"].clone());
             assert!(same, "the template changes {}", file.display());
             let policy = &rendered["metadata"]["annotations"]["helm.sh/resource-policy"];
             assert_eq!(policy == "keep", kept, "{}", file.display());
@@ -333,7 +468,8 @@ fn pod_anti_affinity_follows_its_value() {
         },
     });
     assert_eq!(affinity("None"), Value::Null);
-    let required = json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [term] } });
+    let required =
+        json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [term] } });
     assert_eq!(affinity("Required"), required);
     let preferred = json!([{ "weight": 100, "podAffinityTerm": term }]);
     let preferred = json!({ "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": preferred } });
@@ -345,17 +481,31 @@ fn names_that_look_like_numbers_or_booleans_stay_text() {
     let values = json!({ "fullnameOverride": "on", "nameOverride": "1", "image": { "pullPolicy": "Never" } });
     let folder = chart::folder();
     let chart = folder.to_str().expect("the path is UTF-8");
-    let output = chart::helm(&["template", "123", chart, "--namespace", "456", "-f", "-"], &values);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = chart::helm(
+        &["template", "123", chart, "--namespace", "456", "-f", "-"],
+        &values,
+    );
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let text = String::from_utf8(output.stdout).expect("a manifest is UTF-8");
     for object in chart::parse(&text) {
         // Helm reads YAML 1.1, in which an unquoted `on` is true. A YAML 1.2 parser would not detect that.
         assert!(object["metadata"]["name"].is_string());
-        assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/instance"], "123");
+        assert_eq!(
+            object["metadata"]["labels"]["app.kubernetes.io/instance"],
+            "123"
+        );
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/name"], "1");
-        assert!(object["metadata"]["namespace"].is_null() || object["metadata"]["namespace"] == "456");
+        assert!(
+            object["metadata"]["namespace"].is_null() || object["metadata"]["namespace"] == "456"
+        );
     }
-    let unquoted = text.lines().find(|line| line.ends_with(": on") || line.contains("[on]") || line.ends_with("- on"));
+    let unquoted = text
+        .lines()
+        .find(|line| line.ends_with(": on") || line.contains("[on]") || line.ends_with("- on"));
     assert_eq!(unquoted, None);
 }
 
@@ -363,7 +513,10 @@ fn names_that_look_like_numbers_or_booleans_stay_text() {
 fn without(values: &Value, pointer: &str) -> Value {
     let mut values = values.clone();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer has a slash");
-    let parent = values.pointer_mut(parent).and_then(Value::as_object_mut).expect("the parent is an object");
+    let parent = values
+        .pointer_mut(parent)
+        .and_then(Value::as_object_mut)
+        .expect("the parent is an object");
     parent.remove(key);
     values
 }
@@ -382,7 +535,9 @@ fn every_value_has_an_effect() {
             "busyHints.presets" => without(&everything, "/busyHints/presetOverrides"),
             // The post-upgrade Job is not rendered while both Scale handovers and busy hints are enabled.
             "cleanup.onUpgrade" => without(&everything, "/busyHints/enabled"),
-            path if path.starts_with("serviceMonitor.") => matrix::with_service_monitor(&everything),
+            path if path.starts_with("serviceMonitor.") => {
+                matrix::with_service_monitor(&everything)
+            }
             // An issuerRef is rejected in other modes.
             "certs.mode" => without(&everything, "/certs/certManager/issuerRef"),
             "certs.existingSecret.name" => {
@@ -392,8 +547,12 @@ fn every_value_has_an_effect() {
             }
             // These conflict with other values in `everything`.
             "evictionHold.scale.enabled" => json!({}),
-            "evictionHold.detach.enabled" => json!({ "evictionHold": { "detach": { "enabled": false } } }),
-            "consolidation.mode" | "consolidation.executeNodePools" | "consolidation.instanceTypes" => {
+            "evictionHold.detach.enabled" => {
+                json!({ "evictionHold": { "detach": { "enabled": false } } })
+            }
+            "consolidation.mode"
+            | "consolidation.executeNodePools"
+            | "consolidation.instanceTypes" => {
                 json!({ "consolidation": { "mode": "Execute", "executeNodePools": ["a"], "instanceTypes": "types" } })
             }
             "consolidation.steerPods" | "consolidation.maxConcurrent" => {
@@ -403,8 +562,12 @@ fn every_value_has_an_effect() {
                 json!({ "consolidation": { "mode": "Advise", "interval": "5s" }, "rbac": { "karpenterNamespace": "a" } })
             }
             // `everything` omits extra objects, because other tests check every rendered object.
-            "extraObjects" => json!({ "extraObjects": [{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": {} }] }),
-            "admission.eviction.standby" => json!({ "admission": { "eviction": { "standby": "Never" } } }),
+            "extraObjects" => {
+                json!({ "extraObjects": [{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": {} }] })
+            }
+            "admission.eviction.standby" => {
+                json!({ "admission": { "eviction": { "standby": "Never" } } })
+            }
             "admissionPolicy.limits" => json!({ "admissionPolicy": { "limits": false } }),
             path if path.starts_with("forecast.") => {
                 json!({ "forecast": { "enabled": true, "interval": "1m", "evictor": "eks",
@@ -428,20 +591,31 @@ fn every_value_has_an_effect() {
         } else if let Some(key) = row.path.strip_prefix("webhook.clientAuth.") {
             // Each of the two values requires the other.
             changed["webhook"]["clientAuth"][key] =
-                json!({ "caBundle": "-----BEGIN CERTIFICATE-----b", "commonNames": ["b"] })[key].take();
+                json!({ "caBundle": "-----BEGIN CERTIFICATE-----b", "commonNames": ["b"] })[key]
+                    .take();
         } else if before.pointer(&pointer).is_some() {
             changed = without(&before, &pointer);
         } else {
             let default = row.default.as_bool();
-            let default = default.unwrap_or_else(|| panic!("matrix::everything does not change {}", row.path));
+            let default = default
+                .unwrap_or_else(|| panic!("matrix::everything does not change {}", row.path));
             let mut slot = &mut changed;
             for key in row.path.split('.') {
                 slot = &mut slot[key];
             }
             *slot = json!(!default);
         }
-        let unchanged = if before == everything { baseline.clone() } else { rendered(&before) };
-        assert_ne!(rendered(&changed), unchanged, "{} changes nothing", row.path);
+        let unchanged = if before == everything {
+            baseline.clone()
+        } else {
+            rendered(&before)
+        };
+        assert_ne!(
+            rendered(&changed),
+            unchanged,
+            "{} changes nothing",
+            row.path
+        );
     }
 }
 
@@ -460,9 +634,16 @@ fn notes(values: &Value) -> String {
         "-",
     ];
     let output = chart::helm(&arguments, values);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     let text = String::from_utf8(output.stdout).expect("notes are UTF-8");
-    text.split_once("NOTES:\n").expect("there are notes").1.to_owned()
+    text.split_once("NOTES:\n")
+        .expect("there are notes")
+        .1
+        .to_owned()
 }
 
 #[test]
@@ -484,29 +665,50 @@ fn notes_explain_opt_in_status_and_failure_policy() {
         "evictionHold": { "defaultPolicy": { "enabled": true, "namespaces": ["shop"] } },
         "crds": { "keep": false },
     }));
-    for part in ["failurePolicy is Fail", "without a HandoverPolicy in: shop", "belay.dev/handover=Off"] {
+    for part in [
+        "failurePolicy is Fail",
+        "without a HandoverPolicy in: shop",
+        "belay.dev/handover=Off",
+    ] {
         assert!(strict.contains(part), "{part}: {strict}");
     }
     assert!(!strict.contains("kubectl delete crd"), "{strict}");
 
     let busy = notes(&matrix::busy_alone());
-    for part in ["\n  runner in ci\n  plain\n", "belay.dev/busy=true", "the Job belay-cleanup"] {
+    for part in [
+        "\n  runner in ci\n  plain\n",
+        "belay.dev/busy=true",
+        "the Job belay-cleanup",
+    ] {
         assert!(busy.contains(part), "{part}: {busy}");
     }
-    assert!(!busy.contains("handover=Auto") && !default.contains("belay.dev/busy"), "{busy}");
+    assert!(
+        !busy.contains("handover=Auto") && !default.contains("belay.dev/busy"),
+        "{busy}"
+    );
 
     let cost = notes(&matrix::cost_alone());
-    for part in ["belay explain node NODE", "COST:.metadata.annotations.controller", "the Job belay-cleanup"] {
+    for part in [
+        "belay explain node NODE",
+        "COST:.metadata.annotations.controller",
+        "the Job belay-cleanup",
+    ] {
         assert!(cost.contains(part), "{part}: {cost}");
     }
     for part in ["handover=Auto", "get evictionholds", "failurePolicy"] {
         assert!(!cost.contains(part), "{part}: {cost}");
     }
-    assert!(!default.contains("explain node") && default.contains("the Job belay-cleanup"), "{default}");
+    assert!(
+        !default.contains("explain node") && default.contains("the Job belay-cleanup"),
+        "{default}"
+    );
     let mut strict = matrix::cost_alone();
     strict["admission"] = json!({ "binding": { "failurePolicy": "Fail" } });
     let strict = notes(&strict);
-    assert!(strict.contains("admission.binding.failurePolicy is Fail") && strict.contains("scheduled"), "{strict}");
+    assert!(
+        strict.contains("admission.binding.failurePolicy is Fail") && strict.contains("scheduled"),
+        "{strict}"
+    );
 
     let no_monitor_warning = "BelayWebhookAbsent fires in 10 minutes";
     let alerts = json!({ "prometheusRule": { "enabled": true } });
@@ -518,16 +720,21 @@ fn notes_explain_opt_in_status_and_failure_policy() {
     }
 
     let off = notes(&json!({ "evictionHold": { "enabled": false } }));
-    assert!(off.contains("No capability is enabled") && !off.contains("HandoverPolicy"), "{off}");
+    assert!(
+        off.contains("No capability is enabled") && !off.contains("HandoverPolicy"),
+        "{off}"
+    );
 }
 
 #[test]
 fn notes_report_values_that_have_no_effect() {
-    let values =
-        json!({ "busyHints": { "presets": ["arc"] }, "evictionHold": { "defaultPolicy": { "namespaces": ["shop"] } } });
+    let values = json!({ "busyHints": { "presets": ["arc"] }, "evictionHold": { "defaultPolicy": { "namespaces": ["shop"] } } });
     let output = notes(&values);
     for key in ["busyHints.presets", "evictionHold.defaultPolicy.namespaces"] {
-        assert!(output.contains(&format!("NOTE: {key} has no effect")), "{output}");
+        assert!(
+            output.contains(&format!("NOTE: {key} has no effect")),
+            "{output}"
+        );
     }
     assert!(!notes(&json!({})).contains("has no effect"));
 }

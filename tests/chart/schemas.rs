@@ -45,14 +45,22 @@ fn decode_all(manifests: &[String]) -> Vec<(String, Vec<Vec<DecodeResult>>)> {
             scope.spawn(move || {
                 for manifest in manifests {
                     let line = json!(manifest).to_string() + "\n";
-                    input.write_all(line.as_bytes()).expect("the schema checker reads every manifest");
+                    input
+                        .write_all(line.as_bytes())
+                        .expect("the schema checker reads every manifest");
                 }
             });
             child.wait_with_output().expect("the schema checker exits")
         });
-        assert!(output.status.success(), "{version}: the schema checker failed");
+        assert!(
+            output.status.success(),
+            "{version}: the schema checker failed"
+        );
         let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
-        let verdicts: Vec<_> = text.lines().map(|line| serde_json::from_str(line).expect("a JSON line")).collect();
+        let verdicts: Vec<_> = text
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("a JSON line"))
+            .collect();
         assert_eq!(verdicts.len(), manifests.len(), "{version}");
         (version, verdicts)
     });
@@ -62,15 +70,32 @@ fn decode_all(manifests: &[String]) -> Vec<(String, Vec<Vec<DecodeResult>>)> {
 #[test]
 fn every_version_accepts_every_render() {
     let cases = matrix::cases();
-    let render = |case: &matrix::Case| chart::template(&case.values, &[]).unwrap_or_else(|error| panic!("{error}"));
+    let render = |case: &matrix::Case| {
+        chart::template(&case.values, &[]).unwrap_or_else(|error| panic!("{error}"))
+    };
     let manifests: Vec<String> = cases.iter().map(render).collect();
     for (version, verdicts) in decode_all(&manifests) {
         for (case, verdicts) in cases.iter().zip(verdicts) {
             for verdict in verdicts {
-                let DecodeResult { api_version, kind, name, known, error } = verdict;
-                let is_third_party = THIRD_PARTY_KINDS.contains(&(api_version.as_str(), kind.as_str()));
-                assert_eq!(known, !is_third_party, "{version}: {}: {api_version} {kind}", case.name);
-                assert!(is_third_party || error.is_empty(), "{version}: {}: {kind}/{name}: {error}", case.name);
+                let DecodeResult {
+                    api_version,
+                    kind,
+                    name,
+                    known,
+                    error,
+                } = verdict;
+                let is_third_party =
+                    THIRD_PARTY_KINDS.contains(&(api_version.as_str(), kind.as_str()));
+                assert_eq!(
+                    known, !is_third_party,
+                    "{version}: {}: {api_version} {kind}",
+                    case.name
+                );
+                assert!(
+                    is_third_party || error.is_empty(),
+                    "{version}: {}: {kind}/{name}: {error}",
+                    case.name
+                );
             }
         }
     }
@@ -78,11 +103,22 @@ fn every_version_accepts_every_render() {
 
 #[test]
 fn unknown_and_duplicate_fields_are_rejected() {
-    const HEAD: &str = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec:\n  type: ClusterIP\n";
-    let manifests = [format!("{HEAD}  clusterip: None\n"), format!("{HEAD}  type: ClusterIP\n"), HEAD.to_owned()];
+    const HEAD: &str =
+        "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec:\n  type: ClusterIP\n";
+    let manifests = [
+        format!("{HEAD}  clusterip: None\n"),
+        format!("{HEAD}  type: ClusterIP\n"),
+        HEAD.to_owned(),
+    ];
     for (version, verdicts) in decode_all(&manifests) {
-        let errors: Vec<&str> = verdicts.iter().map(|verdicts| verdicts[0].error.as_str()).collect();
-        assert!(errors[0].contains("unknown field \"spec.clusterip\""), "{version}: {errors:?}");
+        let errors: Vec<&str> = verdicts
+            .iter()
+            .map(|verdicts| verdicts[0].error.as_str())
+            .collect();
+        assert!(
+            errors[0].contains("unknown field \"spec.clusterip\""),
+            "{version}: {errors:?}"
+        );
         assert!(errors[1].contains("already set"), "{version}: {errors:?}");
         assert_eq!(errors[2], "", "{version}");
     }
@@ -94,10 +130,27 @@ fn unknown_and_duplicate_fields_are_rejected() {
         pod["spec"][key] = value;
         pod.to_string()
     };
-    let manifests = [pod_with("hostnameOverride", json!("x")), pod_with("evictionResponders", json!([]))];
+    let manifests = [
+        pod_with("hostnameOverride", json!("x")),
+        pod_with("evictionResponders", json!([])),
+    ];
     let accepted: Vec<Vec<bool>> = decode_all(&manifests)
         .into_iter()
-        .map(|(_, verdicts)| verdicts.iter().map(|verdicts| verdicts[0].error.is_empty()).collect())
+        .map(|(_, verdicts)| {
+            verdicts
+                .iter()
+                .map(|verdicts| verdicts[0].error.is_empty())
+                .collect()
+        })
         .collect();
-    assert_eq!(accepted, [[false, false], [true, false], [true, false], [true, false], [true, true]]);
+    assert_eq!(
+        accepted,
+        [
+            [false, false],
+            [true, false],
+            [true, false],
+            [true, false],
+            [true, true]
+        ]
+    );
 }

@@ -27,14 +27,19 @@ const ALLOWED_CHANGES: &[&str] = &[
 ];
 
 /// The environment variables that the earlier manifest does not set.
-const ADDED_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS", "BELAY_WEBHOOK_PODS"];
+const ADDED_VARIABLES: &[&str] = &[
+    "BELAY_VALIDATING_CONFIGURATION",
+    "BELAY_STANDBY_PODS",
+    "BELAY_WEBHOOK_PODS",
+];
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade")
 }
 
 fn values() -> Value {
-    let text = std::fs::read_to_string(folder().join("values.yaml")).expect("the values can be read");
+    let text =
+        std::fs::read_to_string(folder().join("values.yaml")).expect("the values can be read");
     chart::parse(&text).remove(0)
 }
 
@@ -46,7 +51,9 @@ fn manifest() -> String {
 /// Renders the current chart with the same values.
 fn render_current() -> Objects {
     let manifest = chart::template(&values(), &["--namespace", NAMESPACE, "--no-hooks"]);
-    Objects::new(chart::parse(&manifest.unwrap_or_else(|error| panic!("the values are rejected: {error}"))))
+    Objects::new(chart::parse(
+        &manifest.unwrap_or_else(|error| panic!("the values are rejected: {error}")),
+    ))
 }
 
 /// Returns a Deployment's pod template without the fields that can differ.
@@ -58,15 +65,25 @@ fn template(deployment: &Value) -> Value {
         }
     }
     // With the earlier timeout, a slow webhook is removed from its Service.
-    if let Some(probe) = template.pointer_mut("/spec/containers/0/readinessProbe").and_then(Value::as_object_mut) {
+    if let Some(probe) = template
+        .pointer_mut("/spec/containers/0/readinessProbe")
+        .and_then(Value::as_object_mut)
+    {
         probe.remove("timeoutSeconds");
     }
     // The controller needs this label to tell the new webhook replicas from the earlier ones.
     if let Some(labels) = template["metadata"]["labels"].as_object_mut() {
         labels.remove("belay.dev/supports-detach");
     }
-    if let Some(variables) = template.pointer_mut("/spec/containers/0/env").and_then(Value::as_array_mut) {
-        variables.retain(|variable| !ADDED_VARIABLES.iter().any(|added| variable["name"] == *added));
+    if let Some(variables) = template
+        .pointer_mut("/spec/containers/0/env")
+        .and_then(Value::as_array_mut)
+    {
+        variables.retain(|variable| {
+            !ADDED_VARIABLES
+                .iter()
+                .any(|added| variable["name"] == *added)
+        });
     }
     template
 }
@@ -77,13 +94,27 @@ fn upgrade_keeps_objects_and_pod_templates() {
     let earlier = manifest().replace("0.1.0", env!("CARGO_PKG_VERSION"));
     let (before, after) = (Objects::new(chart::parse(&earlier)), render_current());
     let kept = after.names();
-    let removed: Vec<String> = before.names().into_iter().filter(|name| !kept.contains(name)).collect();
+    let removed: Vec<String> = before
+        .names()
+        .into_iter()
+        .filter(|name| !kept.contains(name))
+        .collect();
     assert_eq!(removed, [] as [String; 0]);
     let mut compared = 0;
     for old in before.of_kind("Deployment") {
-        let new = after.get("Deployment", old["metadata"]["name"].as_str().expect("a name"));
-        assert_eq!(new["spec"]["selector"], old["spec"]["selector"], "a Deployment's selector is immutable");
-        assert_eq!(template(new), template(old), "the pod template changed; see ALLOWED_CHANGES");
+        let new = after.get(
+            "Deployment",
+            old["metadata"]["name"].as_str().expect("a name"),
+        );
+        assert_eq!(
+            new["spec"]["selector"], old["spec"]["selector"],
+            "a Deployment's selector is immutable"
+        );
+        assert_eq!(
+            template(new),
+            template(old),
+            "the pod template changed; see ALLOWED_CHANGES"
+        );
         compared += 1;
     }
     assert_eq!(compared, 2);
@@ -101,68 +132,137 @@ fn belay_reads_the_earlier_configuration() {
 fn earlier_chart(folder: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(folder.join("templates"))?;
     let version = env!("CARGO_PKG_VERSION");
-    std::fs::write(folder.join("Chart.yaml"), format!("apiVersion: v2\nname: belay\nversion: {version}\n"))?;
+    std::fs::write(
+        folder.join("Chart.yaml"),
+        format!("apiVersion: v2\nname: belay\nversion: {version}\n"),
+    )?;
     // The manifest contains no template syntax.
     std::fs::write(folder.join("templates/all.yaml"), manifest())
 }
 
 async fn deployments(ns: &Namespace) -> anyhow::Result<Vec<Value>> {
-    let text = ns.cluster().kubectl(["get", "deployments", "-n", NAMESPACE, "-o", "json"]).ok().await?;
+    let text = ns
+        .cluster()
+        .kubectl(["get", "deployments", "-n", NAMESPACE, "-o", "json"])
+        .ok()
+        .await?;
     let list: Value = serde_json::from_str(&text)?;
     let items = list["items"].as_array().cloned().unwrap_or_default();
-    ensure!(items.len() == 2, "expected 2 Deployments, found {}", items.len());
+    ensure!(
+        items.len() == 2,
+        "expected 2 Deployments, found {}",
+        items.len()
+    );
     Ok(items)
 }
 
 /// Returns the Deployments' rollout revisions, after the Deployment controller has observed the last change.
 async fn revisions(ns: &Namespace) -> anyhow::Result<Vec<String>> {
-    ns.eventually("the Deployments are observed", Duration::from_secs(30), async || {
-        let mut revisions = Vec::new();
-        for deployment in deployments(ns).await? {
-            let (observed, generation) =
-                (&deployment["status"]["observedGeneration"], &deployment["metadata"]["generation"]);
-            ensure!(observed == generation, "observed generation is {observed}, expected {generation}");
-            let revision = &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
-            revisions.push(revision.as_str().context("no revision yet")?.to_owned());
-        }
-        Ok(revisions)
-    })
+    ns.eventually(
+        "the Deployments are observed",
+        Duration::from_secs(30),
+        async || {
+            let mut revisions = Vec::new();
+            for deployment in deployments(ns).await? {
+                let (observed, generation) = (
+                    &deployment["status"]["observedGeneration"],
+                    &deployment["metadata"]["generation"],
+                );
+                ensure!(
+                    observed == generation,
+                    "observed generation is {observed}, expected {generation}"
+                );
+                let revision =
+                    &deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
+                revisions.push(revision.as_str().context("no revision yet")?.to_owned());
+            }
+            Ok(revisions)
+        },
+    )
     .await
 }
 
 #[test]
 fn upgrade_restarts_pods_only_if_configuration_changed() {
     assert!(!manifest().contains("{{"));
-    let config = |objects: &Objects| objects.get("ConfigMap", "earlier-config")["data"]["config.yaml"].clone();
+    let config = |objects: &Objects| {
+        objects.get("ConfigMap", "earlier-config")["data"]["config.yaml"].clone()
+    };
     let current_config = config(&render_current());
     let config_changed = config(&Objects::new(chart::parse(&manifest()))) != current_config;
     world::test("chart-earlier", async |ns: &Namespace| {
         let cluster = ns.cluster();
         let earlier = cluster.control_plane().work_dir().join("earlier-chart");
         earlier_chart(&earlier)?;
-        let (earlier, current) = (earlier.display().to_string(), chart::folder().display().to_string());
+        let (earlier, current) = (
+            earlier.display().to_string(),
+            chart::folder().display().to_string(),
+        );
         let common_args = ["belay", "--namespace", NAMESPACE, "--no-hooks"];
-        let install = [&["install", "--create-namespace"], &common_args[..], &[&earlier, "-f", "-"]].concat();
-        cluster.helm(install).stdin(&values().to_string()).ok().await?;
+        let install = [
+            &["install", "--create-namespace"],
+            &common_args[..],
+            &[&earlier, "-f", "-"],
+        ]
+        .concat();
+        cluster
+            .helm(install)
+            .stdin(&values().to_string())
+            .ok()
+            .await?;
         let before = revisions(ns).await?;
         ensure!(before == ["1", "1"], "{before:?}");
 
         // `--reuse-values` omits the keys that are new.
-        let reused = [&["upgrade"], &common_args[..], &[&current, "--reuse-values", "--dry-run=server"]].concat();
+        let reused = [
+            &["upgrade"],
+            &common_args[..],
+            &[&current, "--reuse-values", "--dry-run=server"],
+        ]
+        .concat();
         cluster.helm(reused).ok().await?;
 
         // The command from docs/operations/upgrade.md.
-        let upgrade = [&["upgrade"], &common_args[..], &[&current, "--reset-then-reuse-values"]].concat();
+        let upgrade = [
+            &["upgrade"],
+            &common_args[..],
+            &[&current, "--reset-then-reuse-values"],
+        ]
+        .concat();
         cluster.helm(upgrade).ok().await?;
-        let text = cluster.kubectl(["get", "configmap", "earlier-config", "-n", NAMESPACE, "-o", "json"]).ok().await?;
+        let text = cluster
+            .kubectl([
+                "get",
+                "configmap",
+                "earlier-config",
+                "-n",
+                NAMESPACE,
+                "-o",
+                "json",
+            ])
+            .ok()
+            .await?;
         let config_map: Value = serde_json::from_str(&text)?;
-        ensure!(config_map["data"]["config.yaml"] == current_config, "{config_map}");
+        ensure!(
+            config_map["data"]["config.yaml"] == current_config,
+            "{config_map}"
+        );
         let after = revisions(ns).await?;
-        let expected = if config_changed { ["2", "2"] } else { ["1", "1"] };
+        let expected = if config_changed {
+            ["2", "2"]
+        } else {
+            ["1", "1"]
+        };
         ensure!(after == expected, "{after:?} instead of {expected:?}");
 
-        cluster.helm([&["uninstall", "--wait"], &common_args[..]].concat()).ok().await?;
-        cluster.kubectl(["delete", "namespace", NAMESPACE, "--wait=false"]).ok().await?;
+        cluster
+            .helm([&["uninstall", "--wait"], &common_args[..]].concat())
+            .ok()
+            .await?;
+        cluster
+            .kubectl(["delete", "namespace", NAMESPACE, "--wait=false"])
+            .ok()
+            .await?;
         // The test's own namespace is not affected.
         ensure!(json!(ns.list("deployments").await?) == json!([]));
         Ok(())

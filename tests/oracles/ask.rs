@@ -61,7 +61,11 @@ pub(crate) struct Question {
 
 impl Question {
     pub(crate) fn new(now: Timestamp, pods: Vec<Pod>, related: Vec<Pod>) -> Self {
-        Self { now: nanoseconds(now), pods, related }
+        Self {
+            now: nanoseconds(now),
+            pods,
+            related,
+        }
     }
 }
 
@@ -77,7 +81,11 @@ impl Answer {
     /// Returns whether pod `first` is removed before pod `second`. `active` lists the indexes of the active pods in
     /// ascending order.
     pub(crate) fn goes_before(&self, active: &[usize], first: usize, second: usize) -> bool {
-        let matrix_index = |pod_index: usize| active.binary_search(&pod_index).expect("only active pods are compared");
+        let matrix_index = |pod_index: usize| {
+            active
+                .binary_search(&pod_index)
+                .expect("only active pods are compared")
+        };
         self.before[matrix_index(first)].as_bytes()[matrix_index(second)] == b'1'
     }
 }
@@ -89,5 +97,8 @@ fn nanoseconds(time: Timestamp) -> i64 {
 /// Sends all questions to one run of the oracle.
 pub(crate) fn kubernetes(questions: &[Question]) -> Vec<Answer> {
     let mut oracle = Upstream::start(&programs::REMOVAL_ORDER);
-    questions.iter().map(|question| oracle.ask(question)).collect()
+    questions
+        .iter()
+        .map(|question| oracle.ask(question))
+        .collect()
 }

@@ -36,11 +36,20 @@ fn start() -> Upstream {
 
 /// Sends a cluster to the oracle, without the pending pods that are already `placed`.
 fn ask(oracle: &mut Upstream, scene: &Scene, expanders: &str, placed: &[String]) -> Answer {
-    let all = |kind: &str| -> Vec<&Value> { scene.objects.iter().filter(|object| object["kind"] == kind).collect() };
-    let (mut waiting, pods): (Vec<_>, Vec<_>) = all("Pod").into_iter().partition(|pod| pod["spec"]["nodeName"] == "");
+    let all = |kind: &str| -> Vec<&Value> {
+        scene
+            .objects
+            .iter()
+            .filter(|object| object["kind"] == kind)
+            .collect()
+    };
+    let (mut waiting, pods): (Vec<_>, Vec<_>) = all("Pod")
+        .into_iter()
+        .partition(|pod| pod["spec"]["nodeName"] == "");
     waiting.retain(|pod| placed.iter().all(|name| pod["metadata"]["name"] != *name));
-    let pending: Vec<_> =
-        waiting.chunk_by(|one, other| one["metadata"]["labels"] == other["metadata"]["labels"]).collect();
+    let pending: Vec<_> = waiting
+        .chunk_by(|one, other| one["metadata"]["labels"] == other["metadata"]["labels"])
+        .collect();
     oracle.ask(&json!({
         "nodes": all("Node"), "pods": pods, "pending": pending, "expanders": expanders.split(',').collect::<Vec<_>>(),
         "classes": all("DeviceClass"), "slices": all("ResourceSlice"), "claims": all("ResourceClaim"),
@@ -48,7 +57,10 @@ fn ask(oracle: &mut Upstream, scene: &Scene, expanders: &str, placed: &[String])
 }
 
 fn requests(chance: &mut SeededRng, max_millicores: usize) -> Value {
-    let (cpu, memory) = (50 + chance.below(max_millicores), 50 + chance.below(4 * max_millicores));
+    let (cpu, memory) = (
+        50 + chance.below(max_millicores),
+        50 + chance.below(4 * max_millicores),
+    );
     let requests = json!({"cpu": format!("{cpu}m"), "memory": format!("{memory}Mi")});
     spec(json!({"containers": [{"name": "main", "resources": {"requests": requests}}]}))
 }
@@ -58,19 +70,28 @@ fn with_claim(scene: Scene, pod: &str, device: Option<(&str, usize)>) -> Scene {
     let claim = format!("{pod}-claim");
     let scene = match device {
         Some((node, number)) => {
-            let reserved = json!({"status": {"reservedFor": [{"resource": "pods", "name": pod, "uid": pod}]}});
-            scene.holding(pod, node, &format!("gpu-{number}")).change(&claim, &reserved)
+            let reserved =
+                json!({"status": {"reservedFor": [{"resource": "pods", "name": pod, "uid": pod}]}});
+            scene
+                .holding(pod, node, &format!("gpu-{number}"))
+                .change(&claim, &reserved)
         }
         None => {
-            let status = json!({"resourceClaimStatuses": [{"name": "one", "resourceClaimName": claim}]});
-            scene.change(pod, &json!({"spec": own("one"), "status": status})).claim(&claim, "gpu")
+            let status =
+                json!({"resourceClaimStatuses": [{"name": "one", "resourceClaimName": claim}]});
+            scene
+                .change(pod, &json!({"spec": own("one"), "status": status}))
+                .claim(&claim, "gpu")
         }
     };
-    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": pod, "uid": pod, "controller": true});
-    let request =
-        json!({"name": "gpu", "exactly": {"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 1}});
+    let owner =
+        json!({"apiVersion": "v1", "kind": "Pod", "name": pod, "uid": pod, "controller": true});
+    let request = json!({"name": "gpu", "exactly": {"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 1}});
     let metadata = json!({"uid": claim, "ownerReferences": [owner]});
-    scene.change(&claim, &json!({"metadata": metadata, "spec": {"devices": {"requests": [request]}}}))
+    scene.change(
+        &claim,
+        &json!({"metadata": metadata, "spec": {"devices": {"requests": [request]}}}),
+    )
 }
 
 /// Adds a group with one node of the same name, and a DaemonSet that can claim the first GPU.
@@ -82,24 +103,40 @@ fn with_group(mut scene: Scene, name: &str, gpus: usize, chance: &mut SeededRng)
         "allocatable": {"cpu": format!("{}m", cpu * 1000 - 90), "memory": format!("{}Mi", memory - 700)},
     });
     let labels = json!({"node.kubernetes.io/instance-type": format!("type-{name}")});
-    scene = scene.group_node(name, name, &json!({"metadata": {"labels": labels}, "status": status}));
-    let (set, pod, mut agent) = (format!("agent-{name}"), format!("agent-{name}-1"), requests(chance, 300));
+    scene = scene.group_node(
+        name,
+        name,
+        &json!({"metadata": {"labels": labels}, "status": status}),
+    );
+    let (set, pod, mut agent) = (
+        format!("agent-{name}"),
+        format!("agent-{name}-1"),
+        requests(chance, 300),
+    );
     agent["spec"]["nodeSelector"] = labels;
     agent["metadata"]["ownerReferences"] =
         json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": set, "controller": true}]);
-    scene = scene.daemon_set(&set, "0", &agent["spec"]).pod(&pod, name, "0", &agent);
+    scene = scene
+        .daemon_set(&set, "0", &agent["spec"])
+        .pod(&pod, name, "0", &agent);
     if gpus == 0 {
         return scene;
     }
     scene = scene.gpus(name, gpus);
     if chance.one_in(2) {
-        scene = with_claim(scene, &pod, Some((name, 0))).change(&set, &json!({"spec": {"template": spec(own("one"))}}));
+        scene = with_claim(scene, &pod, Some((name, 0)))
+            .change(&set, &json!({"spec": {"template": spec(own("one"))}}));
     }
     scene
 }
 
 fn with_flags(scene: Scene, node: &str, flags: &[String]) -> Scene {
-    scene.pod("autoscaler-1", node, "0", &spec(json!({"containers": [{"name": "cluster-autoscaler", "args": flags}]})))
+    scene.pod(
+        "autoscaler-1",
+        node,
+        "0",
+        &spec(json!({"containers": [{"name": "cluster-autoscaler", "args": flags}]})),
+    )
 }
 
 #[test]
@@ -107,23 +144,40 @@ fn scale_ups_match() {
     let (mut chance, mut oracle) = (chance(), start());
     let (mut compared, mut with_several_groups, mut with_devices) = (0, 0, 0);
     'clusters: for number in 0..CLUSTERS {
-        let expanders = chance.choose(&["least-waste", "least-nodes,least-waste", "most-pods,least-waste"]);
-        let mut scene = with_flags(Scene::with_classes(), "a", &[format!("--expander={expanders}")]);
+        let expanders = chance.choose(&[
+            "least-waste",
+            "least-nodes,least-waste",
+            "most-pods,least-waste",
+        ]);
+        let mut scene = with_flags(
+            Scene::with_classes(),
+            "a",
+            &[format!("--expander={expanders}")],
+        );
         for name in ["a", "b", "c"] {
             let gpus = chance.choose(&[0, 2, 4]);
-            scene = with_group(scene, name, gpus, &mut chance).pod(&format!("filler-{name}"), name, "32", &json!({}));
+            scene = with_group(scene, name, gpus, &mut chance).pod(
+                &format!("filler-{name}"),
+                name,
+                "32",
+                &json!({}),
+            );
         }
         for workload in &WORKLOADS[..=chance.below(2)] {
             let count = 1 + chance.below(15);
             scene = scene.pending(workload, count, "0", &requests(&mut chance, 3000));
             if chance.one_in(3) {
-                scene = (1..=count).fold(scene, |scene, pod| with_claim(scene, &format!("{workload}-{pod}"), None));
+                scene = (1..=count).fold(scene, |scene, pod| {
+                    with_claim(scene, &format!("{workload}-{pod}"), None)
+                });
             }
         }
         let (mut expected, mut placed) = (BTreeMap::new(), Vec::new());
         loop {
             let mut best = ask(&mut oracle, &scene, expanders, &placed).best;
-            let Some((group, expansion)) = best.pop_first() else { break };
+            let Some((group, expansion)) = best.pop_first() else {
+                break;
+            };
             if !best.is_empty() {
                 continue 'clusters;
             }
@@ -131,15 +185,29 @@ fn scale_ups_match() {
             placed.extend(expansion.pods);
         }
         let report = scene.fit();
-        let found: BTreeMap<String, usize> =
-            report.fresh_nodes.iter().map(|pool| (pool.node_pool.clone(), pool.count)).collect();
-        assert_eq!(found, expected, "cluster {number}: {}", Value::from(scene.objects));
-        assert_eq!(report.pods.iter().filter(|pod| pod.fits).count(), placed.len(), "cluster {number}");
+        let found: BTreeMap<String, usize> = report
+            .fresh_nodes
+            .iter()
+            .map(|pool| (pool.node_pool.clone(), pool.count))
+            .collect();
+        assert_eq!(
+            found,
+            expected,
+            "cluster {number}: {}",
+            Value::from(scene.objects)
+        );
+        assert_eq!(
+            report.pods.iter().filter(|pod| pod.fits).count(),
+            placed.len(),
+            "cluster {number}"
+        );
         compared += 1;
         with_several_groups += usize::from(found.len() > 1);
         with_devices += usize::from(report.pods.iter().any(|pod| !pod.devices.is_empty()));
     }
-    println!("{compared} clusters: {with_several_groups} grow several groups, {with_devices} allocate devices");
+    println!(
+        "{compared} clusters: {with_several_groups} grow several groups, {with_devices} allocate devices"
+    );
     assert!(compared > CLUSTERS * 9 / 10 && with_several_groups > 0 && with_devices > 0);
 }
 
@@ -172,10 +240,22 @@ fn verdict_changes_at_the_autoscalers_utilization() {
         }
         let utilization = ask(&mut oracle, &scene, "least-waste", &[]).utilization["a"];
         for (threshold, is_kept) in [(utilization - 1e-6, true), (utilization + 1e-6, false)] {
-            let scene = with_flags(scene.clone(), "a", &[format!("--scale-down-utilization-threshold={threshold}")]);
-            let savings =
-                belay_planner::savings(scene.builder(), now(), &scene.options, &PlanOptions::default(), &mut || false);
-            let verdict = savings.nodes[0].autoscaler.as_ref().expect("the group is autoscaled");
+            let scene = with_flags(
+                scene.clone(),
+                "a",
+                &[format!("--scale-down-utilization-threshold={threshold}")],
+            );
+            let savings = belay_planner::savings(
+                scene.builder(),
+                now(),
+                &scene.options,
+                &PlanOptions::default(),
+                &mut || false,
+            );
+            let verdict = savings.nodes[0]
+                .autoscaler
+                .as_ref()
+                .expect("the group is autoscaled");
             assert_eq!(
                 verdict.reason == Some("NotUnderutilized"),
                 is_kept,

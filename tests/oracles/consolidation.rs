@@ -63,10 +63,16 @@ fn prefer_apart(snapshot: &mut Snapshot) {
 }
 
 pub(crate) fn describe_command(command: Option<&Command>) -> String {
-    let Some(command) = command else { return "nothing".to_owned() };
+    let Some(command) = command else {
+        return "nothing".to_owned();
+    };
     let nodes = command.nodes.join(" ");
     let instance_types = command.instance_types.join(" ");
-    if instance_types.is_empty() { format!("delete {nodes}") } else { format!("replace {nodes} by {instance_types}") }
+    if instance_types.is_empty() {
+        format!("delete {nodes}")
+    } else {
+        format!("replace {nodes} by {instance_types}")
+    }
 }
 
 /// A label, a change to [`pair`], and Karpenter's expected decision.
@@ -74,8 +80,16 @@ type Case = (&'static str, fn(&mut Snapshot), &'static str);
 
 const CASES: &[Case] = &[
     ("no change", |_| {}, "delete node-a"),
-    ("a PDB with no disruptions allowed", |s| protect(s, &[budget("web", "shop")]), "delete node-b"),
-    ("a PDB in another namespace", |s| protect(s, &[budget("web", "other")]), "delete node-a"),
+    (
+        "a PDB with no disruptions allowed",
+        |s| protect(s, &[budget("web", "shop")]),
+        "delete node-b",
+    ),
+    (
+        "a PDB in another namespace",
+        |s| protect(s, &[budget("web", "other")]),
+        "delete node-a",
+    ),
     (
         "a PDB that allows evicting unready pods",
         |s| {
@@ -96,25 +110,48 @@ const CASES: &[Case] = &[
         },
         "delete node-b",
     ),
-    ("a do-not-disrupt pod", |s| do_not_disrupt(s, "true"), "delete node-b"),
-    ("do-not-disrupt for longer than the pod's age", |s| do_not_disrupt(s, "11h"), "delete node-b"),
-    ("do-not-disrupt for exactly the pod's age", |s| do_not_disrupt(s, "10h"), "delete node-a"),
-    ("an invalid do-not-disrupt value", |s| do_not_disrupt(s, "yes"), "delete node-a"),
+    (
+        "a do-not-disrupt pod",
+        |s| do_not_disrupt(s, "true"),
+        "delete node-b",
+    ),
+    (
+        "do-not-disrupt for longer than the pod's age",
+        |s| do_not_disrupt(s, "11h"),
+        "delete node-b",
+    ),
+    (
+        "do-not-disrupt for exactly the pod's age",
+        |s| do_not_disrupt(s, "10h"),
+        "delete node-a",
+    ),
+    (
+        "an invalid do-not-disrupt value",
+        |s| do_not_disrupt(s, "yes"),
+        "delete node-a",
+    ),
     (
         "a do-not-disrupt node",
-        |s| s.object_mut("Node", "node-a")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into(),
+        |s| {
+            s.object_mut("Node", "node-a")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] =
+                "true".into()
+        },
         "delete node-b",
     ),
     (
         "a destination that is not initialized",
-        |s| s.object_mut("Node", "node-b")["metadata"]["labels"]["karpenter.sh/initialized"] = "false".into(),
+        |s| {
+            s.object_mut("Node", "node-b")["metadata"]["labels"]["karpenter.sh/initialized"] =
+                "false".into()
+        },
         "nothing",
     ),
     (
         "a destination with a recent pod event",
         |s| {
             pool(s)["spec"]["disruption"]["consolidateAfter"] = "1m".into();
-            s.object_mut("NodeClaim", "general-node-b")["status"]["lastPodEventTime"] = "2026-12-24T11:59:30Z".into();
+            s.object_mut("NodeClaim", "general-node-b")["status"]["lastPodEventTime"] =
+                "2026-12-24T11:59:30Z".into();
         },
         "replace node-a by c.2 m.2 r.2 c.4",
     ),
@@ -128,7 +165,11 @@ const CASES: &[Case] = &[
         |s| pool(s)["spec"]["disruption"]["consolidationPolicy"] = "WhenEmpty".into(),
         "nothing",
     ),
-    ("a static pool", |s| pool(s)["spec"]["replicas"] = 2.into(), "nothing"),
+    (
+        "a static pool",
+        |s| pool(s)["spec"]["replicas"] = 2.into(),
+        "nothing",
+    ),
     (
         "a pool with a disruption budget of 0",
         |s| pool(s)["spec"]["disruption"]["budgets"][0]["nodes"] = "0".into(),
@@ -147,12 +188,15 @@ const CASES: &[Case] = &[
     (
         "required pod anti-affinity",
         |s| {
-            pod(s)["spec"]["affinity"] =
-                json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [anti_affinity_term()]}});
+            pod(s)["spec"]["affinity"] = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [anti_affinity_term()]}});
         },
         "replace node-a by c.2 m.2 r.2 c.4",
     ),
-    ("preferred pod anti-affinity", prefer_apart, "replace node-a by c.2 m.2 r.2 c.4"),
+    (
+        "preferred pod anti-affinity",
+        prefer_apart,
+        "replace node-a by c.2 m.2 r.2 c.4",
+    ),
     (
         "preferred pod anti-affinity, with preferences ignored",
         |s| {
@@ -165,7 +209,10 @@ const CASES: &[Case] = &[
         "an unavailable instance type",
         |s| {
             prefer_apart(s);
-            for offering in s.instance_types[0]["offerings"].as_array_mut().expect("a list") {
+            for offering in s.instance_types[0]["offerings"]
+                .as_array_mut()
+                .expect("a list")
+            {
                 offering["Available"] = false.into();
             }
         },
@@ -195,7 +242,8 @@ const CASES: &[Case] = &[
         "a local volume",
         // Karpenter ignores a local volume's hostname affinity.
         |s| {
-            pod(s)["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+            pod(s)["spec"]["volumes"] =
+                json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
             s.add(json!({
                 "apiVersion": "v1",
                 "kind": "PersistentVolumeClaim",
@@ -226,7 +274,10 @@ fn oracle_matches_karpenter_test_cases() {
         let answer = karpenter.decide(&snapshot, 1);
         let actual = describe_command(answer.command.as_ref());
         if actual != *expected {
-            mismatches.push(format!("{label}: {actual}, not {expected}; {:?}", answer.notes));
+            mismatches.push(format!(
+                "{label}: {actual}, not {expected}; {:?}",
+                answer.notes
+            ));
         }
     }
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
@@ -243,15 +294,33 @@ fn candidates_with_equal_ratio_are_sorted_by_name() {
     }
     let Answer { candidates, .. } = Karpenter::start().decide(&snapshot, 1);
     assert_eq!(candidates.len(), 40);
-    assert!(candidates.is_sorted_by(|one, next| one.name < next.name), "{candidates:?}");
+    assert!(
+        candidates.is_sorted_by(|one, next| one.name < next.name),
+        "{candidates:?}"
+    );
     // The node adds as much disruption cost as one pod.
-    let figures = |candidate: &Candidate| (candidate.price, candidate.disruption_cost, candidate.savings_ratio);
-    assert!(candidates.iter().all(|candidate| figures(candidate) == (0.2484, 2.0, 0.1242)), "{candidates:?}");
+    let figures = |candidate: &Candidate| {
+        (
+            candidate.price,
+            candidate.disruption_cost,
+            candidate.savings_ratio,
+        )
+    };
+    assert!(
+        candidates
+            .iter()
+            .all(|candidate| figures(candidate) == (0.2484, 2.0, 0.1242)),
+        "{candidates:?}"
+    );
 }
 
 #[test]
 fn oracle_measures_decision_time() {
-    let Measured { multi, single, command } = Karpenter::start().measure(&grid(10, 10, 3), 3);
+    let Measured {
+        multi,
+        single,
+        command,
+    } = Karpenter::start().measure(&grid(10, 10, 3), 3);
     println!("10 nodes: multi-node {multi:?}, single-node {single:?}");
     assert!(command.is_some() && !multi.is_zero() && !single.is_zero());
 }
@@ -260,16 +329,25 @@ fn oracle_measures_decision_time() {
 fn oracle_reports_commands_for_every_pool_order() {
     let mut snapshot = Snapshot::empty();
     for pool in ["web", "batch", "rest"] {
-        let requirement = json!({"key": "node.kubernetes.io/instance-type", "operator": "In", "values": ["m.4"]});
+        let requirement =
+            json!({"key": "node.kubernetes.io/instance-type", "operator": "In", "values": ["m.4"]});
         let template = &mut snapshot.add_pool(pool)["spec"]["template"]["spec"];
-        template["requirements"].as_array_mut().expect("a list").push(requirement);
+        template["requirements"]
+            .as_array_mut()
+            .expect("a list")
+            .push(requirement);
         snapshot.add_node(&format!("{pool}-0"), pool, "m.4", "zone-a");
         snapshot.add_pod(pool, 0, &format!("{pool}-0"), 1_950);
     }
-    snapshot.object_mut("Node", "rest-0")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into();
+    snapshot.object_mut("Node", "rest-0")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] =
+        "true".into();
     let answer = Karpenter::start().decide(&snapshot, 1);
     assert_eq!(describe_command(answer.command.as_ref()), "delete batch-0");
-    let all: Vec<String> = answer.commands.iter().map(|command| describe_command(command.as_ref())).collect();
+    let all: Vec<String> = answer
+        .commands
+        .iter()
+        .map(|command| describe_command(command.as_ref()))
+        .collect();
     assert_eq!(all, ["delete batch-0", "delete web-0"]);
 }
 
@@ -281,12 +359,16 @@ fn generated_snapshots_cover_every_decision_kind() {
     let mut decision_counts: BTreeMap<String, usize> = BTreeMap::new();
     for _ in 0..SNAPSHOTS {
         let answer = karpenter.decide(&Recipe::draw(&mut chance).snapshot(), 1);
-        let kind =
-            answer.command.map_or("nothing".to_owned(), |command| format!("{} {}", command.method, command.decision));
+        let kind = answer.command.map_or("nothing".to_owned(), |command| {
+            format!("{} {}", command.method, command.decision)
+        });
         *decision_counts.entry(kind).or_default() += 1;
     }
     println!("{decision_counts:?}");
     let nothing = decision_counts.get("nothing").copied().unwrap_or_default();
-    assert!((SNAPSHOTS / 20..SNAPSHOTS * 2 / 3).contains(&nothing), "{decision_counts:?}");
+    assert!(
+        (SNAPSHOTS / 20..SNAPSHOTS * 2 / 3).contains(&nothing),
+        "{decision_counts:?}"
+    );
     assert_eq!(decision_counts.len(), 5, "{decision_counts:?}");
 }

@@ -51,15 +51,28 @@ const CLUSTER_FEATURES: [&str; 16] = [
 fn features(case: &Value, cluster: &str, pod: &Value) -> Vec<String> {
     let claims = pod["claims"].to_string();
     let named = CLAIM_FEATURES.iter().filter(|text| claims.contains(**text));
-    let named =
-        named.chain(CLUSTER_FEATURES.iter().filter(|text| cluster.contains(**text))).map(|text| text.replace('"', ""));
-    let gates = case["gates"].as_object().expect("gates").iter().map(|(gate, on)| format!("{gate}={on}"));
-    named.chain(gates).chain(pod["claims"].get(1).map(|_| "several claims".to_owned())).collect()
+    let named = named
+        .chain(
+            CLUSTER_FEATURES
+                .iter()
+                .filter(|text| cluster.contains(**text)),
+        )
+        .map(|text| text.replace('"', ""));
+    let gates = case["gates"]
+        .as_object()
+        .expect("gates")
+        .iter()
+        .map(|(gate, on)| format!("{gate}={on}"));
+    named
+        .chain(gates)
+        .chain(pod["claims"].get(1).map(|_| "several claims".to_owned()))
+        .collect()
 }
 
 #[test]
 fn allocated_devices_match_kube_scheduler() {
-    let cases = std::env::var("BELAY_ORACLE_DEVICES").map_or(CASES, |cases| cases.parse().expect("a number"));
+    let cases = std::env::var("BELAY_ORACLE_DEVICES")
+        .map_or(CASES, |cases| cases.parse().expect("a number"));
     let (mut chance, mut kubernetes) = (chance(), Kubernetes::start());
     let mut outcomes: BTreeMap<Outcome, usize> = BTreeMap::new();
     let mut outcomes_if_given_up = outcomes.clone();
@@ -80,7 +93,8 @@ fn allocated_devices_match_kube_scheduler() {
                 "pod {pod_index} of case {number}:\n{case}\nours: {ours:?}\ntheirs: {theirs:?}"
             );
             for feature in features(&case, &cluster, &case["pods"][pod_index]) {
-                feature_counts.entry(feature).or_default()[usize::from(ours.outcome != Outcome::Allocated)] += 1;
+                feature_counts.entry(feature).or_default()
+                    [usize::from(ours.outcome != Outcome::Allocated)] += 1;
             }
         }
     }
@@ -90,12 +104,23 @@ fn allocated_devices_match_kube_scheduler() {
     println!("pods per feature [allocated, not allocated]: {feature_counts:?}");
     assert_eq!(
         feature_counts.len(),
-        CLAIM_FEATURES.len() + CLUSTER_FEATURES.len() + 2 * belay_devices::Features::GATES.len() + 1
+        CLAIM_FEATURES.len()
+            + CLUSTER_FEATURES.len()
+            + 2 * belay_devices::Features::GATES.len()
+            + 1
     );
     for (feature, counts) in feature_counts {
-        assert!(counts.iter().all(|counts| *counts >= MIN_OCCURRENCES), "{feature} occurs too rarely: {counts:?}");
+        assert!(
+            counts.iter().all(|counts| *counts >= MIN_OCCURRENCES),
+            "{feature} occurs too rarely: {counts:?}"
+        );
     }
-    assert!(outcomes.get(&Outcome::GivenUp).is_none_or(|pods| pods * 10 < cases), "{outcomes:?}");
+    assert!(
+        outcomes
+            .get(&Outcome::GivenUp)
+            .is_none_or(|pods| pods * 10 < cases),
+        "{outcomes:?}"
+    );
 }
 
 /// Returns one node with two partitions that each consume the same whole counter, and a pod with these requests.
@@ -107,9 +132,9 @@ fn partitions(requests: &[Value]) -> Value {
         let pool = json!({"name": "node-0", "resourceSliceCount": 2});
         json!({"metadata": {"name": name}, "spec": {"driver": "gpu.example.com", "nodeName": "node-0", "pool": pool, key: value}})
     };
-    let claims = requests
-        .iter()
-        .map(|request| json!({"spec": {"devices": {"requests": [{"name": "gpu", "exactly": request}]}}}));
+    let claims = requests.iter().map(
+        |request| json!({"spec": {"devices": {"requests": [{"name": "gpu", "exactly": request}]}}}),
+    );
     json!({
         "gates": {"DRAAdminAccess": true, "DRAPartitionableDevices": true},
         "nodes": [{"metadata": {"name": "node-0"}}],
@@ -124,7 +149,15 @@ fn partitions(requests: &[Value]) -> Value {
 fn admin_access_consumes_no_counters_unlike_upstream() {
     let monitor = json!({"deviceClassName": "any", "allocationMode": "All", "adminAccess": true});
     let case = partitions(&[monitor]);
-    let outcome = |placements: &[Placement]| (placements[0].outcome, placements[0].devices().count());
-    assert_eq!(outcome(&Case::from_json(&case).place()), (Outcome::Allocated, 2));
-    assert_eq!(outcome(&Kubernetes::start().place(&case).0), (Outcome::Refused, 0), "upstream has fixed this");
+    let outcome =
+        |placements: &[Placement]| (placements[0].outcome, placements[0].devices().count());
+    assert_eq!(
+        outcome(&Case::from_json(&case).place()),
+        (Outcome::Allocated, 2)
+    );
+    assert_eq!(
+        outcome(&Kubernetes::start().place(&case).0),
+        (Outcome::Refused, 0),
+        "upstream has fixed this"
+    );
 }

@@ -10,16 +10,27 @@ use serde_json::{Value, json};
 use crate::chance::chance;
 
 fn plan_status(cluster: &belay_simulate::Cluster) -> Value {
-    json!(plan(cluster, &PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }, &mut || true))
+    json!(plan(
+        cluster,
+        &PlanOptions {
+            coverage: Coverage::NodePool,
+            ..PlanOptions::default()
+        },
+        &mut || true
+    ))
 }
 
 /// Writes a cluster as a snapshot, reads it back, and returns its plan.
 fn plan_after_round_trip(cluster: &Cluster, snapshot: &Snapshot) -> Value {
     let mut file = Vec::new();
-    cluster.write(&mut file).expect("writing to memory succeeds");
+    cluster
+        .write(&mut file)
+        .expect("writing to memory succeeds");
     let mut builder = planned::builder(snapshot);
     let parsed = Cluster::from_reader("snapshot", &*file).expect("a snapshot");
-    parsed.for_each_object(&mut |object| builder.add_object(object)).expect("objects");
+    parsed
+        .for_each_object(&mut |object| builder.add_object(object))
+        .expect("objects");
     plan_status(&planned::finish(builder, snapshot))
 }
 
@@ -36,8 +47,12 @@ fn normalize_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
             }
             *name = format!("{:?}", seen.iter().position(|other| other == name));
         }
-        (_, Value::Array(items)) => items.iter_mut().for_each(|item| normalize_names(item, key, seen)),
-        (_, Value::Object(fields)) => fields.iter_mut().for_each(|(key, value)| normalize_names(value, key, seen)),
+        (_, Value::Array(items)) => items
+            .iter_mut()
+            .for_each(|item| normalize_names(item, key, seen)),
+        (_, Value::Object(fields)) => fields
+            .iter_mut()
+            .for_each(|(key, value)| normalize_names(value, key, seen)),
         _ => {}
     }
 }
@@ -48,10 +63,16 @@ fn snapshot_and_anonymization_preserve_plan() {
     for recipe in std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(150) {
         let snapshot = recipe.snapshot();
         let mut expected = plan_status(&planned::cluster(&snapshot));
-        let dump = json!({"apiVersion": "v1", "kind": "List", "items": snapshot.objects}).to_string();
+        let dump =
+            json!({"apiVersion": "v1", "kind": "List", "items": snapshot.objects}).to_string();
         let cluster = Cluster::from_reader("dump", dump.as_bytes()).expect("a list");
-        assert_eq!(plan_after_round_trip(&cluster, &snapshot), expected, "{recipe:?}");
-        let mut anonymous = plan_after_round_trip(&cluster.anonymised().expect("no configuration"), &snapshot);
+        assert_eq!(
+            plan_after_round_trip(&cluster, &snapshot),
+            expected,
+            "{recipe:?}"
+        );
+        let mut anonymous =
+            plan_after_round_trip(&cluster.anonymised().expect("no configuration"), &snapshot);
         normalize_names(&mut anonymous, "", &mut Vec::new());
         normalize_names(&mut expected, "", &mut Vec::new());
         assert!(anonymous == expected, "{recipe:?}\n{anonymous}\n{expected}");

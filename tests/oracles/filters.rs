@@ -48,7 +48,9 @@ fn mount_volume(snapshot: &mut Snapshot, pods: &[&str], mode: &str, source: &Val
         "accessModes": [mode],
         "claimRef": {"kind": "PersistentVolumeClaim", "namespace": "shop", "name": "data", "uid": "data"},
     });
-    spec.as_object_mut().expect("a spec").extend(source.as_object().expect("fields").clone());
+    spec.as_object_mut()
+        .expect("a spec")
+        .extend(source.as_object().expect("fields").clone());
     snapshot.add(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "data"}, "spec": spec}));
 }
 
@@ -58,11 +60,19 @@ fn affinity_terms(topology_key: &str) -> Value {
 
 /// A label, a change to the cluster, and the plugins that reject `node-a` and `node-b`. `Err` is a plugin that rejects
 /// the pod before any node is checked.
-type Case = (&'static str, fn(&mut Snapshot), Result<[&'static str; 2], &'static str>);
+type Case = (
+    &'static str,
+    fn(&mut Snapshot),
+    Result<[&'static str; 2], &'static str>,
+);
 
 const CASES: &[Case] = &[
     ("no change", |_| {}, Ok(["", ""])),
-    ("a cordon", |s| node(s)["spec"]["unschedulable"] = true.into(), Ok(["", "NodeUnschedulable"])),
+    (
+        "a cordon",
+        |s| node(s)["spec"]["unschedulable"] = true.into(),
+        Ok(["", "NodeUnschedulable"]),
+    ),
     (
         "a taint",
         |s| node(s)["spec"]["taints"] = json!([{"key": "team", "effect": "NoSchedule"}]),
@@ -92,7 +102,8 @@ const CASES: &[Case] = &[
         "a host port conflict",
         |s| {
             for pod in s.of_kind_mut("Pod") {
-                pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 80}]);
+                pod["spec"]["containers"][0]["ports"] =
+                    json!([{"containerPort": 80, "hostPort": 80}]);
             }
         },
         Ok(["", "NodePorts"]),
@@ -149,8 +160,10 @@ const CASES: &[Case] = &[
     (
         "a local volume",
         |s| {
-            let reachable = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-a"]});
-            let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [reachable]}]}});
+            let reachable =
+                json!({"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-a"]});
+            let affinity =
+                json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [reachable]}]}});
             mount_volume(
                 s,
                 &["web-0"],
@@ -163,7 +176,12 @@ const CASES: &[Case] = &[
     (
         "a node at its volume limit",
         |s| {
-            mount_volume(s, &["web-0"], "ReadWriteOnce", &json!({"csi": {"driver": "disk", "volumeHandle": "data"}}));
+            mount_volume(
+                s,
+                &["web-0"],
+                "ReadWriteOnce",
+                &json!({"csi": {"driver": "disk", "volumeHandle": "data"}}),
+            );
             s.add(json!({
                 "apiVersion": "storage.k8s.io/v1",
                 "kind": "CSINode",
@@ -184,22 +202,37 @@ const CASES: &[Case] = &[
     (
         "a missing PersistentVolumeClaim",
         |s| {
-            web(s)["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+            web(s)["spec"]["volumes"] =
+                json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
         },
         // The first plugin that reads the claim rejects the pod, before VolumeBinding runs.
         Err("VolumeRestrictions"),
     ),
-    ("a scheduling gate", |s| web(s)["spec"]["schedulingGates"] = json!([{"name": "quota"}]), Err("SchedulingGates")),
+    (
+        "a scheduling gate",
+        |s| web(s)["spec"]["schedulingGates"] = json!([{"name": "quota"}]),
+        Err("SchedulingGates"),
+    ),
 ];
 
 fn step(pod: &str, to: Option<&str>) -> Step {
-    Step { pod: format!("shop/{pod}"), to: to.map(str::to_owned) }
+    Step {
+        pod: format!("shop/{pod}"),
+        to: to.map(str::to_owned),
+    }
 }
 
 fn refused(plugins_by_node: &[(&str, &str)]) -> Verdict {
-    let refused = plugins_by_node.iter().filter(|(_, plugin)| !plugin.is_empty());
-    let refused: BTreeMap<String, String> = refused.map(|&(node, plugin)| (node.into(), plugin.into())).collect();
-    Verdict { refused, unschedulable: None }
+    let refused = plugins_by_node
+        .iter()
+        .filter(|(_, plugin)| !plugin.is_empty());
+    let refused: BTreeMap<String, String> = refused
+        .map(|&(node, plugin)| (node.into(), plugin.into()))
+        .collect();
+    Verdict {
+        refused,
+        unschedulable: None,
+    }
 }
 
 #[test]
@@ -211,7 +244,10 @@ fn oracle_matches_scheduler_plugin_test_cases() {
         change(&mut snapshot);
         let expected = match expected {
             Ok([a, b]) => refused(&[("node-a", a), ("node-b", b)]),
-            Err(plugin) => Verdict { refused: BTreeMap::new(), unschedulable: Some((*plugin).to_owned()) },
+            Err(plugin) => Verdict {
+                refused: BTreeMap::new(),
+                unschedulable: Some((*plugin).to_owned()),
+            },
         };
         let actual = scheduler.place(&snapshot.objects, &[], &[step("web-0", None)]);
         if actual != [expected.clone()] {
@@ -229,5 +265,8 @@ fn later_steps_see_placed_pods_and_removed_nodes() {
     }
     let steps = [step("web-0", Some("node-b")), step("web-1", Some("node-b"))];
     let verdicts = Scheduler::start().place(&snapshot.objects, &["node-a".to_owned()], &steps);
-    assert_eq!(verdicts, [refused(&[]), refused(&[("node-b", "NodeResourcesFit")])]);
+    assert_eq!(
+        verdicts,
+        [refused(&[]), refused(&[("node-b", "NodeResourcesFit")])]
+    );
 }

@@ -37,28 +37,44 @@ fn plugin(reason: Reason) -> &'static str {
 /// Removes a node and makes its pods pending. If `cpu` is set, it replaces their CPU request.
 fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot, Vec<String>) {
     let (mut snapshot, mut pending) = (snapshot.clone(), Vec::new());
-    snapshot
-        .objects
-        .retain(|object| object["kind"] != "NodeClaim" && !(object["kind"] == "Node" && name(object) == node));
+    snapshot.objects.retain(|object| {
+        object["kind"] != "NodeClaim" && !(object["kind"] == "Node" && name(object) == node)
+    });
     let is_recreated = |pod: &Value| {
         let owner = &pod["metadata"]["ownerReferences"][0]["kind"];
-        pod["status"]["phase"] == "Running" && pod["metadata"]["deletionTimestamp"].is_null() && owner != "Node"
+        pod["status"]["phase"] == "Running"
+            && pod["metadata"]["deletionTimestamp"].is_null()
+            && owner != "Node"
     };
-    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == node && is_recreated(pod)) {
+    for pod in snapshot
+        .of_kind_mut("Pod")
+        .filter(|pod| pod["spec"]["nodeName"] == node && is_recreated(pod))
+    {
         (pod["spec"]["nodeName"], pod["status"]) = ("".into(), json!({"phase": "Pending"}));
         if let Some(cpu) = cpu {
             pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
         }
-        pending.push(format!("{}/{}", pod["metadata"]["namespace"].as_str().expect("a namespace"), name(pod)));
+        pending.push(format!(
+            "{}/{}",
+            pod["metadata"]["namespace"].as_str().expect("a namespace"),
+            name(pod)
+        ));
     }
     (snapshot, pending)
 }
 
 fn fit_pod(snapshot: &Snapshot, pod: &str) -> PodFit {
     let (namespace, name) = pod.split_once('/').expect("a pod");
-    let query = FitQuery { named: vec![(namespace.to_owned(), name.to_owned())], ..FitQuery::default() };
-    let report =
-        fit(planned::populated_builder(snapshot), snapshot.now.parse().expect("a time"), Options::default(), query);
+    let query = FitQuery {
+        named: vec![(namespace.to_owned(), name.to_owned())],
+        ..FitQuery::default()
+    };
+    let report = fit(
+        planned::populated_builder(snapshot),
+        snapshot.now.parse().expect("a time"),
+        Options::default(),
+        query,
+    );
     report.expect("the pod exists").pods.remove(0)
 }
 
@@ -71,10 +87,19 @@ fn difference(pod_fit: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<S
         (None, None) => {
             let (mut ours, mut theirs) = (BTreeMap::new(), BTreeMap::new());
             for because in pod_fit.because.iter().chain(&pod_fit.pending_because) {
-                because.nodes.into_iter().for_each(|count| *ours.entry(plugin(because.reason)).or_default() += count);
+                because
+                    .nodes
+                    .into_iter()
+                    .for_each(|count| *ours.entry(plugin(because.reason)).or_default() += count);
             }
             for plugin in verdict.refused.values() {
-                *theirs.entry(if plugin == "VolumeZone" { "VolumeBinding" } else { plugin }).or_insert(0) += 1;
+                *theirs
+                    .entry(if plugin == "VolumeZone" {
+                        "VolumeBinding"
+                    } else {
+                        plugin
+                    })
+                    .or_insert(0) += 1;
             }
             // If the pod cannot be scheduled on any node yet, Belay reports no node counts.
             verdict.refused.len() == nodes.len() && (ours.is_empty() || ours == theirs)
@@ -85,23 +110,41 @@ fn difference(pod_fit: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<S
 
 #[test]
 fn placements_and_rejection_counts_match_scheduler() {
-    let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS").map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
-    let (mut chance, mut scheduler, mut seen_reasons) = (chance(), Scheduler::start(), BTreeSet::new());
+    let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS")
+        .map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
+    let (mut chance, mut scheduler, mut seen_reasons) =
+        (chance(), Scheduler::start(), BTreeSet::new());
     for _ in 0..snapshots {
         let mut recipe = Recipe::draw(&mut chance);
-        recipe.features.retain(|feature| !PREDICTED_FEATURES.contains(&feature.name));
+        recipe
+            .features
+            .retain(|feature| !PREDICTED_FEATURES.contains(&feature.name));
         let snapshot = recipe.snapshot();
         let nodes = snapshot.names("Node");
-        let (snapshot, pending) =
-            without_node(&snapshot, &nodes[chance.below(nodes.len())], chance.choose(&[None, Some("3"), Some("7")]));
-        let steps: Vec<Step> = pending.into_iter().take(4).map(|pod| Step { pod, to: None }).collect();
+        let (snapshot, pending) = without_node(
+            &snapshot,
+            &nodes[chance.below(nodes.len())],
+            chance.choose(&[None, Some("3"), Some("7")]),
+        );
+        let steps: Vec<Step> = pending
+            .into_iter()
+            .take(4)
+            .map(|pod| Step { pod, to: None })
+            .collect();
         if steps.is_empty() {
             continue;
         }
-        for (step, verdict) in steps.iter().zip(scheduler.place(&snapshot.objects, &[], &steps)) {
+        for (step, verdict) in steps
+            .iter()
+            .zip(scheduler.place(&snapshot.objects, &[], &steps))
+        {
             let pod_fit = fit_pod(&snapshot, &step.pod);
             let difference = difference(&pod_fit, &verdict, &snapshot.names("Node"));
-            assert!(difference.is_none(), "{recipe:?}\n{}", difference.unwrap_or_default());
+            assert!(
+                difference.is_none(),
+                "{recipe:?}\n{}",
+                difference.unwrap_or_default()
+            );
             seen_reasons.extend(
                 pod_fit
                     .because
@@ -112,5 +155,8 @@ fn placements_and_rejection_counts_match_scheduler() {
             );
         }
     }
-    assert!(seen_reasons.len() >= 5, "too few rejection reasons occurred: {seen_reasons:?}");
+    assert!(
+        seen_reasons.len() >= 5,
+        "too few rejection reasons occurred: {seen_reasons:?}"
+    );
 }

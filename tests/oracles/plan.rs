@@ -10,7 +10,11 @@ use belay_oracles::snapshots::{Snapshot, name};
 
 /// Returns the strings in a JSON array.
 fn strings(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_owned())).collect()
+    list.as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|text| Some(text.as_str()?.to_owned()))
+        .collect()
 }
 
 /// Returns a plan's command. `savings` is NaN if a price is unknown.
@@ -18,7 +22,13 @@ pub(crate) fn command(status: &Value) -> Option<Command> {
     let command = status.get("command").filter(|command| !command.is_null())?;
     let replacement = &command["replacement"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let to = |to: &str| if to.contains(" (new ") { NEW.to_owned() } else { to.to_owned() };
+    let to = |to: &str| {
+        if to.contains(" (new ") {
+            NEW.to_owned()
+        } else {
+            to.to_owned()
+        }
+    };
     let moves = command["moves"].as_array().into_iter().flatten();
     let nodes = strings(&command["nodes"]);
     Some(Command {
@@ -30,7 +40,9 @@ pub(crate) fn command(status: &Value) -> Option<Command> {
         zones: strings(&replacement["zones"]),
         capacity_types: strings(&replacement["capacityTypes"]),
         savings: text(&command["savingsPerHour"]).parse().unwrap_or(f64::NAN),
-        moves: moves.map(|pod_move| (text(&pod_move["pod"]), to(&text(&pod_move["to"])))).collect(),
+        moves: moves
+            .map(|pod_move| (text(&pod_move["pod"]), to(&text(&pod_move["to"]))))
+            .collect(),
     })
 }
 
@@ -66,11 +78,18 @@ pub(crate) fn difference(ours: Option<&Command>, theirs: Option<&Command>) -> Op
 
 /// Returns the Karpenter-managed nodes that a plan does not exclude.
 pub(crate) fn candidates(snapshot: &Snapshot, status: &Value) -> BTreeSet<String> {
-    let excluded: BTreeSet<&str> = entries(status, "excluded").filter_map(|entry| entry["node"].as_str()).collect();
-    let managed: BTreeSet<&str> =
-        snapshot.of_kind("NodeClaim").filter_map(|claim| claim["status"]["nodeName"].as_str()).collect();
+    let excluded: BTreeSet<&str> = entries(status, "excluded")
+        .filter_map(|entry| entry["node"].as_str())
+        .collect();
+    let managed: BTreeSet<&str> = snapshot
+        .of_kind("NodeClaim")
+        .filter_map(|claim| claim["status"]["nodeName"].as_str())
+        .collect();
     let nodes = snapshot.of_kind("Node").map(name);
-    nodes.filter(|node| managed.contains(node) && !excluded.contains(node)).map(str::to_owned).collect()
+    nodes
+        .filter(|node| managed.contains(node) && !excluded.contains(node))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the entries of a list field.
@@ -81,14 +100,22 @@ fn entries<'a>(status: &'a Value, list: &str) -> impl Iterator<Item = &'a Value>
 /// Counts the reasons that a plan reports.
 pub(crate) fn count_reasons(status: &Value, counts: &mut BTreeMap<String, usize>) {
     let obstacles = entries(status, "lanes").flat_map(|lane| entries(lane, "obstacles"));
-    for reason in entries(status, "excluded").chain(obstacles).filter_map(|entry| entry["reason"].as_str()) {
+    for reason in entries(status, "excluded")
+        .chain(obstacles)
+        .filter_map(|entry| entry["reason"].as_str())
+    {
         *counts.entry(reason.to_owned()).or_default() += 1;
     }
 }
 
 /// Converts Karpenter's decision to a plan status.
 pub(crate) fn from_karpenter(snapshot: &Snapshot, answer: &Answer) -> Value {
-    let is_candidate = |node: &str| answer.candidates.iter().any(|candidate| candidate.name == node);
+    let is_candidate = |node: &str| {
+        answer
+            .candidates
+            .iter()
+            .any(|candidate| candidate.name == node)
+    };
     let excluded: Vec<Value> = snapshot
         .of_kind("Node")
         .map(name)
@@ -97,8 +124,17 @@ pub(crate) fn from_karpenter(snapshot: &Snapshot, answer: &Answer) -> Value {
         .collect();
     let mut status = json!({"excluded": excluded});
     if let Some(command) = &answer.command {
-        let to = |to: &String| if to == NEW { format!("{} (new 1)", command.node_pool) } else { to.clone() };
-        let moves = command.moves.iter().map(|(pod, node)| json!({"pod": pod, "to": to(node)}));
+        let to = |to: &String| {
+            if to == NEW {
+                format!("{} (new 1)", command.node_pool)
+            } else {
+                to.clone()
+            }
+        };
+        let moves = command
+            .moves
+            .iter()
+            .map(|(pod, node)| json!({"pod": pod, "to": to(node)}));
         status["command"] = json!({
             "decision": if command.decision == "delete" { "Delete" } else { "Replace" },
             "nodes": command.nodes,

@@ -57,7 +57,10 @@ pub(crate) enum Verdict {
 
 impl Referee {
     pub(crate) fn start() -> Self {
-        Self { karpenter: Karpenter::start(), scheduler: Scheduler::start() }
+        Self {
+            karpenter: Karpenter::start(),
+            scheduler: Scheduler::start(),
+        }
     }
 
     /// Judges a plan for a snapshot.
@@ -67,11 +70,18 @@ impl Referee {
             return Verdict::Inconclusive;
         }
         let ours = plan::command(status);
-        if let Some(refusal) = ours.as_ref().and_then(|command| self.rejected_move(snapshot, command)) {
+        if let Some(refusal) = ours
+            .as_ref()
+            .and_then(|command| self.rejected_move(snapshot, command))
+        {
             return Verdict::Refused(refusal);
         }
         let candidates = plan::candidates(snapshot, status);
-        let theirs: BTreeSet<String> = answer.candidates.iter().map(|candidate| candidate.name.clone()).collect();
+        let theirs: BTreeSet<String> = answer
+            .candidates
+            .iter()
+            .map(|candidate| candidate.name.clone())
+            .collect();
         if candidates != theirs {
             let (only_ours, only_theirs) = (&candidates - &theirs, &theirs - &candidates);
             return Verdict::Wrong(format!(
@@ -80,7 +90,10 @@ impl Referee {
             ));
         }
         let has_our_command = |answer: &Answer| {
-            answer.commands.iter().any(|theirs| plan::difference(ours.as_ref(), theirs.as_ref()).is_none())
+            answer
+                .commands
+                .iter()
+                .any(|theirs| plan::difference(ours.as_ref(), theirs.as_ref()).is_none())
         };
         if has_our_command(&answer) {
             return Verdict::Right;
@@ -89,12 +102,17 @@ impl Referee {
         if has_our_command(&answer) {
             return Verdict::Right;
         }
-        if answer.commands.iter().flatten().any(|command| self.rejected_move_now(snapshot, command).is_some())
+        if answer
+            .commands
+            .iter()
+            .flatten()
+            .any(|command| self.rejected_move_now(snapshot, command).is_some())
             || overlooks_zones(snapshot)
         {
             return Verdict::Inconclusive;
         }
-        let difference = plan::difference(ours.as_ref(), answer.command.as_ref()).unwrap_or_default();
+        let difference =
+            plan::difference(ours.as_ref(), answer.command.as_ref()).unwrap_or_default();
         Verdict::Wrong(format!(
             "{difference}\n  the plan:  {ours:?}\n  Karpenter: {:?}\n  candidates: {:?}\n  budgets: {:?}\n  its notes: {:?}",
             answer.commands, answer.candidates, answer.budgets, answer.notes
@@ -102,36 +120,69 @@ impl Referee {
     }
 
     /// Returns a move that kube-scheduler rejects in any pod order, both now and after terminating pods have exited.
-    pub(crate) fn rejected_move(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
+    pub(crate) fn rejected_move(
+        &mut self,
+        snapshot: &Snapshot,
+        command: &Command,
+    ) -> Option<String> {
         self.rejected_move_now(snapshot, command)?;
         let is_terminating = |object: &Value| {
-            let is_pod = object["kind"] == "Pod" && object["metadata"].get("deletionTimestamp").is_some();
+            let is_pod =
+                object["kind"] == "Pod" && object["metadata"].get("deletionTimestamp").is_some();
             is_pod && !command.moves.contains_key(&path(object))
         };
         self.rejected_move_now(&snapshot.without(is_terminating), command)
     }
 
     /// Returns a move that kube-scheduler rejects now. A terminating pod still blocks other pods, which Karpenter ignores.
-    pub(crate) fn rejected_move_now(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
+    pub(crate) fn rejected_move_now(
+        &mut self,
+        snapshot: &Snapshot,
+        command: &Command,
+    ) -> Option<String> {
         let mut objects = snapshot.objects.clone();
-        objects.extend(snapshot.new_node(NEW, &command.node_pool, &command.instance_types, &command.zones));
+        objects.extend(snapshot.new_node(
+            NEW,
+            &command.node_pool,
+            &command.instance_types,
+            &command.zones,
+        ));
         // Pods on deleting nodes also move, and are not counted on any node.
-        let deleting_claims =
-            snapshot.of_kind("NodeClaim").filter(|claim| claim["metadata"].get("deletionTimestamp").is_some());
-        let deleting_nodes = deleting_claims.filter_map(|claim| Some(claim["status"]["nodeName"].as_str()?.to_owned()));
-        let removed_nodes: Vec<String> = command.nodes.iter().cloned().chain(deleting_nodes).collect();
-        let step = |(pod, to): (&String, &String)| Step { pod: pod.clone(), to: Some(to.clone()) };
-        let is_moved = |pod: &Value| {
-            pod["spec"]["nodeName"].as_str().is_some_and(|node| removed_nodes.iter().any(|removed| removed == node))
+        let deleting_claims = snapshot
+            .of_kind("NodeClaim")
+            .filter(|claim| claim["metadata"].get("deletionTimestamp").is_some());
+        let deleting_nodes = deleting_claims
+            .filter_map(|claim| Some(claim["status"]["nodeName"].as_str()?.to_owned()));
+        let removed_nodes: Vec<String> = command
+            .nodes
+            .iter()
+            .cloned()
+            .chain(deleting_nodes)
+            .collect();
+        let step = |(pod, to): (&String, &String)| Step {
+            pod: pod.clone(),
+            to: Some(to.clone()),
         };
-        let mut unplaced_pods: Vec<String> = snapshot.of_kind("Pod").filter(|pod| is_moved(pod)).map(path).collect();
+        let is_moved = |pod: &Value| {
+            pod["spec"]["nodeName"]
+                .as_str()
+                .is_some_and(|node| removed_nodes.iter().any(|removed| removed == node))
+        };
+        let mut unplaced_pods: Vec<String> = snapshot
+            .of_kind("Pod")
+            .filter(|pod| is_moved(pod))
+            .map(path)
+            .collect();
         unplaced_pods.retain(|pod| !command.moves.contains_key(pod));
         let mut steps: Vec<Step> = command.moves.iter().map(step).collect();
         let mut refusal = None;
         for _ in 0..=steps.len() + unplaced_pods.len() {
             let verdicts = self.scheduler.place(&objects, &removed_nodes, &steps);
-            let refused: Vec<Option<&String>> =
-                verdicts.iter().zip(&steps).map(|(verdict, step)| verdict.rejecting_plugin(step)).collect();
+            let refused: Vec<Option<&String>> = verdicts
+                .iter()
+                .zip(&steps)
+                .map(|(verdict, step)| verdict.rejecting_plugin(step))
+                .collect();
             let first_rejected = refused.iter().position(Option::is_some)?;
             refusal = Some(format!(
                 "{} rejects {:?}",
@@ -139,11 +190,16 @@ impl Referee {
                 steps[first_rejected]
             ));
             // Constraints such as topology spread depend on the order, so move a pod that is schedulable now to the front.
-            if let Some(schedulable) = (first_rejected..steps.len()).rfind(|&index| refused[index].is_none()) {
-                steps[first_rejected..=schedulable].rotate_right(1);
-            } else if let Some((sibling_index, step)) =
-                self.place_sibling(&objects, &removed_nodes, &steps[..=first_rejected], &unplaced_pods)
+            if let Some(schedulable) =
+                (first_rejected..steps.len()).rfind(|&index| refused[index].is_none())
             {
+                steps[first_rejected..=schedulable].rotate_right(1);
+            } else if let Some((sibling_index, step)) = self.place_sibling(
+                &objects,
+                &removed_nodes,
+                &steps[..=first_rejected],
+                &unplaced_pods,
+            ) {
                 unplaced_pods.remove(sibling_index);
                 steps.insert(first_rejected, step);
             } else {
@@ -163,31 +219,66 @@ impl Referee {
         unplaced_pods: &[String],
     ) -> Option<(usize, Step)> {
         let (last, before) = steps.split_last()?;
-        let pod = |pod_path: &str| objects.iter().find(|object| object["kind"] == "Pod" && path(object) == pod_path);
+        let pod = |pod_path: &str| {
+            objects
+                .iter()
+                .find(|object| object["kind"] == "Pod" && path(object) == pod_path)
+        };
         let app = |pod_path: &str| pod(pod_path).map(|pod| &pod["metadata"]["labels"]["app"]);
-        let sibling_index = unplaced_pods.iter().position(|other| app(other) == app(&last.pod))?;
-        let trial_steps = [before, &[Step { pod: unplaced_pods[sibling_index].clone(), to: None }]].concat();
+        let sibling_index = unplaced_pods
+            .iter()
+            .position(|other| app(other) == app(&last.pod))?;
+        let trial_steps = [
+            before,
+            &[Step {
+                pod: unplaced_pods[sibling_index].clone(),
+                to: None,
+            }],
+        ]
+        .concat();
         let verdicts = self.scheduler.place(objects, removed_nodes, &trial_steps);
-        let refused = &verdicts.last().filter(|verdict| verdict.unschedulable.is_none())?.refused;
-        let siblings = objects.iter().filter(|object| object["kind"] == "Pod" && app(&path(object)) == app(&last.pod));
+        let refused = &verdicts
+            .last()
+            .filter(|verdict| verdict.unschedulable.is_none())?
+            .refused;
+        let siblings = objects
+            .iter()
+            .filter(|object| object["kind"] == "Pod" && app(&path(object)) == app(&last.pod));
         let sibling_nodes = siblings.filter_map(|pod| pod["spec"]["nodeName"].as_str());
-        let remaining = sibling_nodes.filter(|node| removed_nodes.iter().all(|removed| removed != node));
-        let moved_to =
-            before.iter().filter(|step| app(&step.pod) == app(&last.pod)).filter_map(|step| step.to.as_deref());
+        let remaining =
+            sibling_nodes.filter(|node| removed_nodes.iter().all(|removed| removed != node));
+        let moved_to = before
+            .iter()
+            .filter(|step| app(&step.pod) == app(&last.pod))
+            .filter_map(|step| step.to.as_deref());
         let occupied_nodes: Vec<&str> = remaining.chain(moved_to).collect();
         let nodes = objects.iter().filter(|object| object["kind"] == "Node");
         let zone = |node_name: &str| {
-            nodes.clone().find(|node| name(node) == node_name).map(|node| &node["metadata"]["labels"][ZONE])
+            nodes
+                .clone()
+                .find(|node| name(node) == node_name)
+                .map(|node| &node["metadata"]["labels"][ZONE])
         };
-        let feasible_nodes = nodes
-            .clone()
-            .map(name)
-            .filter(|node| !refused.contains_key(*node) && removed_nodes.iter().all(|removed| removed != node));
+        let feasible_nodes = nodes.clone().map(name).filter(|node| {
+            !refused.contains_key(*node) && removed_nodes.iter().all(|removed| removed != node)
+        });
         let to = feasible_nodes.min_by_key(|node| {
-            let in_zone = occupied_nodes.iter().filter(|other| zone(other) == zone(node)).count();
-            (in_zone, occupied_nodes.iter().filter(|other| *other == node).count())
+            let in_zone = occupied_nodes
+                .iter()
+                .filter(|other| zone(other) == zone(node))
+                .count();
+            (
+                in_zone,
+                occupied_nodes.iter().filter(|other| *other == node).count(),
+            )
         })?;
-        Some((sibling_index, Step { pod: unplaced_pods[sibling_index].clone(), to: Some(to.to_owned()) }))
+        Some((
+            sibling_index,
+            Step {
+                pod: unplaced_pods[sibling_index].clone(),
+                to: Some(to.to_owned()),
+            },
+        ))
     }
 
     /// Checks a planner on these recipes, and stops after `max_disagreements` disagreements. For each disagreement,
@@ -226,14 +317,19 @@ impl Referee {
     }
 
     fn shrink(&mut self, planner: Planner<'_>, recipe: &Recipe) -> Disagreement {
-        let mut failure_reason = |snapshot: &Snapshot| match self.judge(snapshot, &planner(snapshot)) {
-            Verdict::Refused(why) | Verdict::Wrong(why) => Some(why),
-            Verdict::Right | Verdict::Inconclusive => None,
-        };
+        let mut failure_reason =
+            |snapshot: &Snapshot| match self.judge(snapshot, &planner(snapshot)) {
+                Verdict::Refused(why) | Verdict::Wrong(why) => Some(why),
+                Verdict::Right | Verdict::Inconclusive => None,
+            };
         let (recipe, snapshot) = recipe.shrink(&mut |snapshot| failure_reason(snapshot).is_some());
-        let why =
-            failure_reason(&snapshot).unwrap_or_else(|| "not reproducible: the result is nondeterministic".to_owned());
-        Disagreement { recipe, snapshot, why }
+        let why = failure_reason(&snapshot)
+            .unwrap_or_else(|| "not reproducible: the result is nondeterministic".to_owned());
+        Disagreement {
+            recipe,
+            snapshot,
+            why,
+        }
     }
 }
 
@@ -242,28 +338,48 @@ impl Referee {
 fn overlooks_zones(snapshot: &Snapshot) -> bool {
     let has_zone_anti_affinity = |pod: &Value| {
         let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-        terms.as_array().into_iter().flatten().any(|term| term["topologyKey"] == ZONE)
+        terms
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(|term| term["topologyKey"] == ZONE)
     };
     let offers = |pool: &Value, zone: &Value| {
-        let requirements = pool["spec"]["template"]["spec"]["requirements"].as_array().into_iter().flatten();
+        let requirements = pool["spec"]["template"]["spec"]["requirements"]
+            .as_array()
+            .into_iter()
+            .flatten();
         let mut zone_requirements = requirements.filter(|requirement| requirement["key"] == ZONE);
-        let conditions = pool["status"]["conditions"].as_array().into_iter().flatten();
-        let is_ready = conditions.filter(|condition| condition["type"] == "Ready").all(|one| one["status"] == "True");
+        let conditions = pool["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let is_ready = conditions
+            .filter(|condition| condition["type"] == "Ready")
+            .all(|one| one["status"] == "True");
         is_ready
             && pool["spec"].get("replicas").is_none()
             && zone_requirements.all(|requirement| {
-                let is_listed = requirement["values"].as_array().is_some_and(|values| values.contains(zone));
+                let is_listed = requirement["values"]
+                    .as_array()
+                    .is_some_and(|values| values.contains(zone));
                 is_listed == (requirement["operator"] == "In")
             })
     };
-    let mut zones = snapshot.of_kind("Node").map(|node| &node["metadata"]["labels"][ZONE]);
+    let mut zones = snapshot
+        .of_kind("Node")
+        .map(|node| &node["metadata"]["labels"][ZONE]);
     snapshot.of_kind("Pod").any(has_zone_anti_affinity)
         && zones.any(|zone| !snapshot.of_kind("NodePool").any(|pool| offers(pool, zone)))
 }
 
 /// Returns `namespace/name`.
 pub(crate) fn path(object: &Value) -> String {
-    format!("{}/{}", object["metadata"]["namespace"].as_str().unwrap_or_default(), name(object))
+    format!(
+        "{}/{}",
+        object["metadata"]["namespace"].as_str().unwrap_or_default(),
+        name(object)
+    )
 }
 
 /// A cluster for which a planner is wrong.
@@ -276,7 +392,15 @@ pub(crate) struct Disagreement {
 
 impl fmt::Display for Disagreement {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { recipe, snapshot, why } = self;
-        write!(formatter, "{why}\n\n{:?}, seed {}, {snapshot}", recipe.features, recipe.seed)
+        let Self {
+            recipe,
+            snapshot,
+            why,
+        } = self;
+        write!(
+            formatter,
+            "{why}\n\n{:?}, seed {}, {snapshot}",
+            recipe.features, recipe.seed
+        )
     }
 }

@@ -65,7 +65,11 @@ fn time(chance: &mut SeededRng) -> Timestamp {
 
 fn pod(chance: &mut SeededRng, nodes: usize) -> CostPod {
     let uid = chance.uid();
-    let since = if chance.one_in(12) { None } else { Some(time(chance)) };
+    let since = if chance.one_in(12) {
+        None
+    } else {
+        Some(time(chance))
+    };
     let bound = !chance.one_in(10);
     let phase = match chance.below(12) {
         0 => PodPhase::Pending,
@@ -81,9 +85,21 @@ fn pod(chance: &mut SeededRng, nodes: usize) -> CostPod {
         node: bound.then(|| format!("n{}", chance.below(nodes)).into()),
         phase,
         terminating: chance.one_in(15),
-        readiness: if chance.one_in(4) { Readiness::NotReady(since) } else { Readiness::Ready(since) },
-        restarts: if chance.one_in(3) { chance.below(3) as i32 } else { 0 },
-        sidecar_restarts: if chance.one_in(4) { chance.below(3) as i32 } else { 0 },
+        readiness: if chance.one_in(4) {
+            Readiness::NotReady(since)
+        } else {
+            Readiness::Ready(since)
+        },
+        restarts: if chance.one_in(3) {
+            chance.below(3) as i32
+        } else {
+            0
+        },
+        sidecar_restarts: if chance.one_in(4) {
+            chance.below(3) as i32
+        } else {
+            0
+        },
         created: time(chance),
         priority: 0,
         cost_owner: CostOwner::Absent,
@@ -95,14 +111,22 @@ fn pod(chance: &mut SeededRng, nodes: usize) -> CostPod {
 
 fn case(chance: &mut SeededRng) -> Case {
     let nodes = 1 + chance.below(5);
-    let count = if chance.one_in(10) { 20 + chance.below(30) } else { 2 + chance.below(12) };
+    let count = if chance.one_in(10) {
+        20 + chance.below(30)
+    } else {
+        2 + chance.below(12)
+    };
     // The comparison can be cyclic if pods differ only in their timestamps.
     let similar_pods = chance.one_in(3);
     let has_costs = !chance.one_in(3);
     let mut pods: Vec<CostPod> = (0..count).map(|_| pod(chance, nodes)).collect();
     let related = (0..chance.below(5)).map(|_| pod(chance, nodes)).collect();
     if similar_pods {
-        let ready_since = if chance.one_in(2) { time(chance) } else { NOW - SignedDuration::from_secs(3600) };
+        let ready_since = if chance.one_in(2) {
+            time(chance)
+        } else {
+            NOW - SignedDuration::from_secs(3600)
+        };
         for pod in &mut pods {
             pod.node = Some("n0".into());
             pod.phase = PodPhase::Running;
@@ -111,9 +135,14 @@ fn case(chance: &mut SeededRng) -> Case {
             }
         }
     }
-    let costs =
-        (0..count).map(|_| (has_costs && !chance.one_in(3)).then(|| chance.choose(&COSTS).to_owned())).collect();
-    Case { pods, costs, related }
+    let costs = (0..count)
+        .map(|_| (has_costs && !chance.one_in(3)).then(|| chance.choose(&COSTS).to_owned()))
+        .collect();
+    Case {
+        pods,
+        costs,
+        related,
+    }
 }
 
 /// Returns the smallest batches that Kubernetes' comparison allows. A batch ends where all earlier pods sort before all
@@ -126,10 +155,17 @@ fn finest_batches(answer: &Answer, active: &[usize]) -> Vec<Vec<usize>> {
     let mut batches = vec![Vec::new()];
     for (count, &pod) in ranked.iter().enumerate() {
         let (earlier, later) = ranked.split_at(count);
-        if count > 0 && earlier.iter().all(|&early| later.iter().all(|&late| before(early, late))) {
+        if count > 0
+            && earlier
+                .iter()
+                .all(|&early| later.iter().all(|&late| before(early, late)))
+        {
             batches.push(Vec::new());
         }
-        batches.last_mut().expect("there is always at least one batch").push(pod);
+        batches
+            .last_mut()
+            .expect("there is always at least one batch")
+            .push(pod);
     }
     batches.retain(|batch| !batch.is_empty());
     batches
@@ -149,19 +185,38 @@ fn predicted_removal_order_matches_kubernetes() {
     let questions: Vec<Question> = cases
         .iter()
         .map(|case| {
-            let pods =
-                case.pods.iter().zip(&case.costs).map(|(pod, cost)| Pod::from_cost_pod(pod, cost.clone())).collect();
-            Question::new(NOW, pods, case.related.iter().map(|pod| Pod::from_cost_pod(pod, None)).collect())
+            let pods = case
+                .pods
+                .iter()
+                .zip(&case.costs)
+                .map(|(pod, cost)| Pod::from_cost_pod(pod, cost.clone()))
+                .collect();
+            Question::new(
+                NOW,
+                pods,
+                case.related
+                    .iter()
+                    .map(|pod| Pod::from_cost_pod(pod, None))
+                    .collect(),
+            )
         })
         .collect();
     let mut case_counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (number, (case, answer)) in cases.iter().zip(ask::kubernetes(&questions)).enumerate() {
         let pods: Vec<&CostPod> = case.pods.iter().collect();
         let related: Vec<&CostPod> = case.related.iter().collect();
-        let cost = |index: usize| CostOwner::read(case.costs[index].as_deref(), &Record::default()).effective();
+        let cost = |index: usize| {
+            CostOwner::read(case.costs[index].as_deref(), &Record::default()).effective()
+        };
         let predicted = removal::order(&pods, &related, cost, NOW);
-        let active: Vec<usize> = (0..pods.len()).filter(|&index| pods[index].is_active()).collect();
-        assert_eq!(sorted(predicted.clone()), sorted(finest_batches(&answer, &active)), "case {number}");
+        let active: Vec<usize> = (0..pods.len())
+            .filter(|&index| pods[index].is_active())
+            .collect();
+        assert_eq!(
+            sorted(predicted.clone()),
+            sorted(finest_batches(&answer, &active)),
+            "case {number}"
+        );
         let mut order = answer.order.into_iter();
         for batch in &predicted {
             let mut taken: Vec<usize> = order.by_ref().take(batch.len()).collect();
@@ -171,16 +226,35 @@ fn predicted_removal_order_matches_kubernetes() {
             assert_eq!(taken, batch, "case {number}");
         }
         assert_eq!(order.next(), None, "case {number}");
-        let mut count_case =
-            |kind: &'static str, applies: bool| *case_counts.entry(kind).or_default() += usize::from(applies);
+        let mut count_case = |kind: &'static str, applies: bool| {
+            *case_counts.entry(kind).or_default() += usize::from(applies)
+        };
         count_case("cyclic", predicted.iter().any(|batch| batch.len() > 1));
-        count_case("determined", predicted.len() > 1 && predicted.iter().all(|batch| batch.len() == 1));
-        count_case("not bound", active.iter().any(|&index| pods[index].node.is_none()));
-        count_case("not ready", active.iter().any(|&index| !pods[index].is_ready()));
-        count_case("restarted", active.iter().any(|&index| pods[index].restarts > 0));
-        count_case("doubled up by related pods", case.related.iter().any(CostPod::is_active));
+        count_case(
+            "determined",
+            predicted.len() > 1 && predicted.iter().all(|batch| batch.len() == 1),
+        );
+        count_case(
+            "not bound",
+            active.iter().any(|&index| pods[index].node.is_none()),
+        );
+        count_case(
+            "not ready",
+            active.iter().any(|&index| !pods[index].is_ready()),
+        );
+        count_case(
+            "restarted",
+            active.iter().any(|&index| pods[index].restarts > 0),
+        );
+        count_case(
+            "doubled up by related pods",
+            case.related.iter().any(CostPod::is_active),
+        );
         count_case("costs", case.costs.iter().any(Option::is_some));
     }
     println!("{case_counts:?}");
-    assert!(case_counts.values().all(|count| *count >= CASES / 10), "too few cases of a kind: {case_counts:?}");
+    assert!(
+        case_counts.values().all(|count| *count >= CASES / 10),
+        "too few cases of a kind: {case_counts:?}"
+    );
 }

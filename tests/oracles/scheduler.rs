@@ -34,7 +34,9 @@ pub(crate) struct Verdict {
 impl Verdict {
     /// Returns the plugin that rejects the step's placement, if any.
     pub(crate) fn rejecting_plugin(&self, step: &Step) -> Option<&String> {
-        self.unschedulable.as_ref().or_else(|| self.refused.get(step.to.as_ref()?))
+        self.unschedulable
+            .as_ref()
+            .or_else(|| self.refused.get(step.to.as_ref()?))
     }
 }
 
@@ -60,8 +62,17 @@ impl Scheduler {
     }
 
     /// Runs the steps in order, in the cluster without the nodes in `without`.
-    pub(crate) fn place(&mut self, objects: &[Value], without: &[String], steps: &[Step]) -> Vec<Verdict> {
-        let Answer { steps } = self.0.ask(&Question { objects, without, steps });
+    pub(crate) fn place(
+        &mut self,
+        objects: &[Value],
+        without: &[String],
+        steps: &[Step],
+    ) -> Vec<Verdict> {
+        let Answer { steps } = self.0.ask(&Question {
+            objects,
+            without,
+            steps,
+        });
         steps
     }
 
@@ -87,22 +98,39 @@ impl Scheduler {
     }
 
     /// Places the pods that the filters accept, and retries the others until none of them is accepted.
-    fn place_greedily(&mut self, objects: &[Value], without: &[String], steps: &mut Vec<Step>) -> Result<(), String> {
+    fn place_greedily(
+        &mut self,
+        objects: &[Value],
+        without: &[String],
+        steps: &mut Vec<Step>,
+    ) -> Result<(), String> {
         let mut placed = 0;
         while placed < steps.len() {
             let verdicts = self.place(objects, without, steps);
-            let is_rejected = |index: &usize| verdicts[*index].rejecting_plugin(&steps[*index]).is_some();
-            let Some(first_rejected) = (placed..steps.len()).find(is_rejected) else { break };
+            let is_rejected =
+                |index: &usize| verdicts[*index].rejecting_plugin(&steps[*index]).is_some();
+            let Some(first_rejected) = (placed..steps.len()).find(is_rejected) else {
+                break;
+            };
             // The oracle also places a rejected pod, so the later verdicts are invalid. Check those pods without
             // placing them.
             let mut waiting = steps.split_off(first_rejected);
-            let unplaced = waiting.iter().map(|step| Step { pod: step.pod.clone(), to: None });
+            let unplaced = waiting.iter().map(|step| Step {
+                pod: step.pod.clone(),
+                to: None,
+            });
             let probe: Vec<Step> = steps.iter().cloned().chain(unplaced).collect();
-            let verdicts = self.place(objects, without, &probe).split_off(first_rejected);
-            let accepted =
-                waiting.iter().zip(&verdicts).position(|(step, verdict)| verdict.rejecting_plugin(step).is_none());
+            let verdicts = self
+                .place(objects, without, &probe)
+                .split_off(first_rejected);
+            let accepted = waiting
+                .iter()
+                .zip(&verdicts)
+                .position(|(step, verdict)| verdict.rejecting_plugin(step).is_none());
             let Some(accepted) = accepted else {
-                let plugin = verdicts[0].rejecting_plugin(&waiting[0]).map_or("no plugin", String::as_str);
+                let plugin = verdicts[0]
+                    .rejecting_plugin(&waiting[0])
+                    .map_or("no plugin", String::as_str);
                 let why = format!("{plugin} rejects {:?}", waiting[0]);
                 steps.extend(waiting);
                 return Err(why);

@@ -47,11 +47,18 @@ fn snapshot_count(default: usize) -> usize {
 pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
     let cluster = cluster(snapshot);
     let plan = |node_pools| {
-        let options = PlanOptions { search, node_pools, ..PlanOptions::default() };
+        let options = PlanOptions {
+            search,
+            node_pools,
+            ..PlanOptions::default()
+        };
         serde_json::to_value(plan(&cluster, &options, &mut || true)).expect("a plan is JSON")
     };
     let mut plan_status = plan(Vec::new());
-    if plan_status["command"]["lane"].as_str().is_some_and(|lane| lane.starts_with("NodeGroup")) {
+    if plan_status["command"]["lane"]
+        .as_str()
+        .is_some_and(|lane| lane.starts_with("NodeGroup"))
+    {
         plan_status["command"] = plan(snapshot.names("NodePool"))["command"].take();
     }
     plan_status
@@ -61,9 +68,16 @@ pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
 fn prefix_search_matches_karpenter_and_scheduler() {
     let mut chance = chance();
     let recipes = std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(snapshot_count(600));
-    let (tally, disagreements) =
-        Referee::start().check_planner(&|snapshot| status(snapshot, Search::Prefixes), recipes, MAX_DISAGREEMENTS);
-    assert!(disagreements.is_empty(), "{} disagreements, each printed above", disagreements.len());
+    let (tally, disagreements) = Referee::start().check_planner(
+        &|snapshot| status(snapshot, Search::Prefixes),
+        recipes,
+        MAX_DISAGREEMENTS,
+    );
+    assert!(
+        disagreements.is_empty(),
+        "{} disagreements, each printed above",
+        disagreements.len()
+    );
     assert!(
         tally.commands * 3 > tally.snapshots,
         "only {} of {} plans have a command",
@@ -86,12 +100,20 @@ fn prefix_search_matches_karpenter_and_scheduler() {
 /// searches would otherwise have different candidates.
 fn with_evictable_pods(snapshot: &Snapshot) -> Snapshot {
     let mut copy = snapshot.clone();
-    for pod in copy.objects.iter_mut().filter(|object| object["kind"] == "Pod") {
+    for pod in copy
+        .objects
+        .iter_mut()
+        .filter(|object| object["kind"] == "Pod")
+    {
         if pod["metadata"]["ownerReferences"].is_null() {
-            pod["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "true".into();
+            pod["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] =
+                "true".into();
         }
     }
-    let spec = snapshot.of_kind("Pod").map(|pod| &pod["spec"]).find(|spec| spec["runtimeClassName"].is_string());
+    let spec = snapshot
+        .of_kind("Pod")
+        .map(|pod| &pod["spec"])
+        .find(|spec| spec["runtimeClassName"].is_string());
     copy.objects.extend(spec.map(|spec| {
         let (name, overhead) = (&spec["runtimeClassName"], &spec["overhead"]);
         json!({"kind": "RuntimeClass", "metadata": {"name": name}, "overhead": {"podFixed": overhead}})
@@ -110,9 +132,13 @@ fn full_search_saves_at_least_as_much_as_karpenter() {
         let snapshot = recipe.snapshot();
         let status = status(&with_evictable_pods(&snapshot), Search::Full);
         let ours = command(&status);
-        let refusal = ours.as_ref().and_then(|command| referee.rejected_move(&snapshot, command));
+        let refusal = ours
+            .as_ref()
+            .and_then(|command| referee.rejected_move(&snapshot, command));
         assert_eq!(refusal, None, "{ours:?}\n{recipe:?}\n{snapshot}");
-        let Some(theirs) = karpenter.decide(&snapshot, 1).command else { continue };
+        let Some(theirs) = karpenter.decide(&snapshot, 1).command else {
+            continue;
+        };
         let savings = ours.map_or(0.0, |command| command.savings);
         // A plan rounds savings to four decimals.
         if savings > theirs.savings + 0.000_1 {
@@ -123,10 +149,15 @@ fn full_search_saves_at_least_as_much_as_karpenter() {
                 continue;
             }
             let left_pending = referee.rejected_move_now(&snapshot, &theirs);
-            assert!(left_pending.is_some(), "Belay saves {savings}, less than {theirs:?}\n{recipe:?}\n{snapshot}");
+            assert!(
+                left_pending.is_some(),
+                "Belay saves {savings}, less than {theirs:?}\n{recipe:?}\n{snapshot}"
+            );
             pending += 1;
         }
     }
-    println!("of {count}: {better} save more than Karpenter; {pending} save less, since it would leave a pod pending");
+    println!(
+        "of {count}: {better} save more than Karpenter; {pending} save less, since it would leave a pod pending"
+    );
     assert!(better > 0);
 }

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use belay_decide::cost::{
-    Constraint, CostOwner, CostPod, Input, KeepReason, NodeFacts, Nodes, Options, Pass, Readiness, SetKind, SetView,
-    SkipReason, ValueContext, at_bind, pass, removal,
+    Constraint, CostOwner, CostPod, Input, KeepReason, NodeFacts, Nodes, Options, Pass, Readiness,
+    SetKind, SetView, SkipReason, ValueContext, at_bind, pass, removal,
 };
 use belay_decide::view::{NodeView, PodPhase};
 use belay_testing::chance::SeededRng;
@@ -39,7 +39,11 @@ struct Case {
 }
 
 fn spread_over(key: &str, max_skew: i32, hard: bool) -> Constraint {
-    Constraint { key: key.into(), max_skew, hard }
+    Constraint {
+        key: key.into(),
+        max_skew,
+        hard,
+    }
 }
 
 impl Case {
@@ -47,8 +51,14 @@ impl Case {
         let max_skew = 1 + chance.below(3) as i32;
         let constraints = match chance.below(6) {
             0 => vec![spread_over(HOSTNAME, max_skew, true)],
-            1 => vec![spread_over(ZONE, 1, true), spread_over(HOSTNAME, max_skew, true)],
-            2 => vec![spread_over(ZONE, max_skew, false), spread_over(HOSTNAME, 1, false)],
+            1 => vec![
+                spread_over(ZONE, 1, true),
+                spread_over(HOSTNAME, max_skew, true),
+            ],
+            2 => vec![
+                spread_over(ZONE, max_skew, false),
+                spread_over(HOSTNAME, 1, false),
+            ],
             _ => vec![spread_over(ZONE, max_skew, true)],
         };
         let set = SetView {
@@ -61,8 +71,17 @@ impl Case {
             constraints,
             paused: false,
         };
-        let options = Options { max_nodes: 3 + chance.below(9), ..Options::default() };
-        let mut case = Self { nodes: Nodes::new(), pods: Vec::new(), set, options, now: START };
+        let options = Options {
+            max_nodes: 3 + chance.below(9),
+            ..Options::default()
+        };
+        let mut case = Self {
+            nodes: Nodes::new(),
+            pods: Vec::new(),
+            set,
+            options,
+            now: START,
+        };
         for _ in 0..2 + chance.below(8) {
             case.add_node(chance, SignedDuration::from_hours(24));
         }
@@ -76,13 +95,19 @@ impl Case {
     fn add_node(&mut self, chance: &mut SeededRng, age: SignedDuration) {
         let name = format!("n{:02}", self.nodes.len());
         let zone = format!("z{}", chance.below(3));
-        let mut topology = BTreeMap::from([(HOSTNAME.into(), name.clone().into()), (ZONE.into(), zone.into())]);
+        let mut topology = BTreeMap::from([
+            (HOSTNAME.into(), name.clone().into()),
+            (ZONE.into(), zone.into()),
+        ]);
         if chance.one_in(20) {
             topology.clear();
         }
         let facts = NodeFacts {
             planned: None,
-            node: NodeView { name: name.clone().into(), ..NodeView::default() },
+            node: NodeView {
+                name: name.clone().into(),
+                ..NodeView::default()
+            },
             created: self.now - age,
             pool: None,
             topology: topology.into(),
@@ -96,7 +121,11 @@ impl Case {
 
     fn node(&self, chance: &mut SeededRng) -> Arc<str> {
         let index = chance.below(self.nodes.len());
-        self.nodes.keys().nth(index).expect("the index is in range").clone()
+        self.nodes
+            .keys()
+            .nth(index)
+            .expect("the index is in range")
+            .clone()
     }
 
     /// Adds a pod without a deletion cost on a random node.
@@ -128,18 +157,34 @@ impl Case {
         let current_pass = self.compute_pass();
         self.add_pod(chance);
         let new_pod = self.pods.pop().expect("a pod was just added");
-        let context =
-            ValueContext { nodes: &self.nodes, ranking: &current_pass.ranking, options: &self.options, now: self.now };
+        let context = ValueContext {
+            nodes: &self.nodes,
+            ranking: &current_pass.ranking,
+            options: &self.options,
+            now: self.now,
+        };
         let siblings: Vec<&CostPod> = self.pods.iter().collect();
         let node = new_pod.node.clone().expect("the pod has a node");
-        let unbound = CostPod { node: None, ..new_pod.clone() };
+        let unbound = CostPod {
+            node: None,
+            ..new_pod.clone()
+        };
         let value = at_bind(&self.set, &siblings, &unbound, &node, &context);
-        self.pods.push(CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..new_pod });
+        self.pods.push(CostPod {
+            cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours),
+            ..new_pod
+        });
     }
 
     fn compute_pass(&self) -> Pass {
         let sets = std::slice::from_ref(&self.set);
-        pass(&Input { nodes: &self.nodes, pods: &self.pods, sets, options: &self.options, now: self.now })
+        pass(&Input {
+            nodes: &self.nodes,
+            pods: &self.pods,
+            sets,
+            options: &self.options,
+            now: self.now,
+        })
     }
 
     /// Runs one pass, in which the controller computes all deletion costs, and applies its writes.
@@ -155,10 +200,20 @@ impl Case {
 
     fn scale_down(&mut self, count: usize) {
         let pods: Vec<&CostPod> = self.pods.iter().collect();
-        let order = removal::order(&pods, &[], |index| pods[index].cost_owner.effective(), self.now).concat();
+        let order = removal::order(
+            &pods,
+            &[],
+            |index| pods[index].cost_owner.effective(),
+            self.now,
+        )
+        .concat();
         let removed: BTreeSet<usize> = order.into_iter().take(count).collect();
         let mut indexes = 0..;
-        self.pods.retain(|_| indexes.next().is_some_and(|index| !removed.contains(&index)));
+        self.pods.retain(|_| {
+            indexes
+                .next()
+                .is_some_and(|index| !removed.contains(&index))
+        });
     }
 
     /// Applies a random event, then runs a pass.
@@ -170,7 +225,13 @@ impl Case {
                 let node = self.nodes.get_mut(&name).expect("the node exists");
                 match chance.below(3) {
                     0 => node.node.unschedulable = !node.node.unschedulable,
-                    1 => node.keep = if node.keep.is_some() { None } else { Some(KeepReason::DoNotDisrupt) },
+                    1 => {
+                        node.keep = if node.keep.is_some() {
+                            None
+                        } else {
+                            Some(KeepReason::DoNotDisrupt)
+                        }
+                    }
                     _ => node.drifted = !node.drifted,
                 }
             }
@@ -195,11 +256,15 @@ impl Case {
         for pod in &mut self.pods {
             match kind {
                 0 if chance.one_in(4) => {
-                    pod.readiness = Readiness::NotReady(Some(self.now - SignedDuration::from_hours(1)));
+                    pod.readiness =
+                        Readiness::NotReady(Some(self.now - SignedDuration::from_hours(1)));
                 }
                 1 if chance.one_in(5) => pod.readiness = Readiness::NotReady(Some(self.now)),
                 2 if chance.one_in(4) => {
-                    pod.cost_owner = CostOwner::Theirs { value: chance.below(9) as i32, replaced: false };
+                    pod.cost_owner = CostOwner::Theirs {
+                        value: chance.below(9) as i32,
+                        replaced: false,
+                    };
                 }
                 3 if chance.one_in(6) => {
                     pod.node = None;
@@ -217,7 +282,14 @@ impl Case {
             CostOwner::Ours(value) | CostOwner::Theirs { value, .. } => Some(value.to_string()),
             _ => None,
         };
-        Question::new(self.now, self.pods.iter().map(|pod| Pod::from_cost_pod(pod, cost(pod))).collect(), Vec::new())
+        Question::new(
+            self.now,
+            self.pods
+                .iter()
+                .map(|pod| Pod::from_cost_pod(pod, cost(pod)))
+                .collect(),
+            Vec::new(),
+        )
     }
 
     fn domain(&self, pod_index: usize, key: &str) -> Option<&str> {
@@ -233,24 +305,35 @@ impl Case {
                 *counts.entry(domain).or_default() += 1;
             }
         }
-        let skew =
-            |counts: &BTreeMap<&str, usize>| counts.values().max().unwrap_or(&0) - counts.values().min().unwrap_or(&0);
+        let skew = |counts: &BTreeMap<&str, usize>| {
+            counts.values().max().unwrap_or(&0) - counts.values().min().unwrap_or(&0)
+        };
         let remove = |counts: &mut BTreeMap<&str, usize>, index: usize| {
-            if let Some(count) = self.domain(index, &constraint.key).and_then(|domain| counts.get_mut(domain)) {
+            if let Some(count) = self
+                .domain(index, &constraint.key)
+                .and_then(|domain| counts.get_mut(domain))
+            {
                 *count -= 1;
             }
         };
-        let is_excluded =
-            |index: &usize| self.pods[*index].node.is_none() || self.pods[*index].is_down(&self.options, self.now);
-        let (excluded, counted): (Vec<usize>, Vec<usize>) = order.iter().partition(|index| is_excluded(index));
+        let is_excluded = |index: &usize| {
+            self.pods[*index].node.is_none() || self.pods[*index].is_down(&self.options, self.now)
+        };
+        let (excluded, counted): (Vec<usize>, Vec<usize>) =
+            order.iter().partition(|index| is_excluded(index));
         for index in excluded {
             remove(&mut counts, index);
         }
-        let starting = counted.iter().filter(|&&index| !self.pods[index].is_serving()).count();
+        let starting = counted
+            .iter()
+            .filter(|&&index| !self.pods[index].is_serving())
+            .count();
         let limit = skew(&counts).max(constraint.max_skew as usize) + starting;
         let mut removals = 0;
         for index in counted {
-            if self.pods[index].is_serving() && !matches!(self.pods[index].cost_owner, CostOwner::Ours(_)) {
+            if self.pods[index].is_serving()
+                && !matches!(self.pods[index].cost_owner, CostOwner::Ours(_))
+            {
                 break;
             }
             remove(&mut counts, index);
@@ -282,15 +365,19 @@ fn every_removal_prefix_stays_within_skew_limit() {
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
     let (mut total_removals, mut complete_orders) = (0, 0);
     for (number, (case, answer)) in cases.iter().zip(ask::kubernetes(&questions)).enumerate() {
-        let is_guaranteed = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
+        let is_guaranteed =
+            |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
         for constraint in case.set.constraints.iter().filter(is_guaranteed) {
-            let removals =
-                case.check(constraint, &answer.order).unwrap_or_else(|violation| panic!("case {number}: {violation}"));
+            let removals = case
+                .check(constraint, &answer.order)
+                .unwrap_or_else(|violation| panic!("case {number}: {violation}"));
             total_removals += removals;
             complete_orders += usize::from(removals == answer.order.len() && removals > 1);
         }
     }
-    println!("{total_removals} removals checked; {complete_orders} constraints checked down to the last pod");
+    println!(
+        "{total_removals} removals checked; {complete_orders} constraints checked down to the last pod"
+    );
     assert!(
         complete_orders >= CASES / 2 && total_removals >= CASES * 5,
         "too little coverage: {total_removals} removals, {complete_orders} complete orders"
@@ -307,9 +394,19 @@ fn skew_limit_is_violated_without_deletion_costs() {
     }
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
     let answers = ask::kubernetes(&questions);
-    let check = |(case, answer): (&Case, &ask::Answer)| case.check(&spread_over(ZONE, 1, true), &answer.order);
-    let violations = cases.iter().zip(&answers).map(check).filter(Result::is_err).count();
-    assert!(violations > 50, "only {violations} of 200 cases violate the skew limit, so the check is too weak");
+    let check = |(case, answer): (&Case, &ask::Answer)| {
+        case.check(&spread_over(ZONE, 1, true), &answer.order)
+    };
+    let violations = cases
+        .iter()
+        .zip(&answers)
+        .map(check)
+        .filter(Result::is_err)
+        .count();
+    assert!(
+        violations > 50,
+        "only {violations} of 200 cases violate the skew limit, so the check is too weak"
+    );
 }
 
 /// A user gives one pod a low deletion cost, and the ReplicaSet scales down before the controller's next pass.
@@ -330,11 +427,21 @@ fn pod_chosen_by_user_is_removed_first() {
             case.pass();
             case.bind(&mut chance);
             let chosen = chance.below(case.pods.len());
-            case.pods[chosen].cost_owner = CostOwner::Theirs { value, replaced: true };
+            case.pods[chosen].cost_owner = CostOwner::Theirs {
+                value,
+                replaced: true,
+            };
             (chosen, case.question())
         });
         let (chosen, questions): (Vec<usize>, Vec<Question>) = cases.unzip();
-        let removed_first: Vec<usize> = ask::kubernetes(&questions).iter().map(|answer| answer.order[0]).collect();
-        assert_eq!(removed_first == chosen, is_always_first, "{value} with {skip_reason:?}");
+        let removed_first: Vec<usize> = ask::kubernetes(&questions)
+            .iter()
+            .map(|answer| answer.order[0])
+            .collect();
+        assert_eq!(
+            removed_first == chosen,
+            is_always_first,
+            "{value} with {skip_reason:?}"
+        );
     }
 }

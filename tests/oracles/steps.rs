@@ -38,21 +38,36 @@ const FREQUENCIES: [(&str, usize); 13] = [
 /// A kind of moved pod that the clusters must cover, and the JSON pointer that identifies it.
 const POD_KINDS: [(&str, &str); 4] = [
     ("moves with volumes", "/spec/volumes"),
-    ("moves with spread constraints", "/spec/topologySpreadConstraints"),
+    (
+        "moves with spread constraints",
+        "/spec/topologySpreadConstraints",
+    ),
     ("moves with anti-affinity", "/spec/affinity/podAntiAffinity"),
     ("moves with devices", "/spec/resourceClaims"),
 ];
 
 fn generate(chance: &mut SeededRng) -> (Recipe, Snapshot) {
-    let drawn: Vec<&str> =
-        FREQUENCIES.iter().filter(|(_, one_in)| chance.one_in(*one_in)).map(|(feature, _)| *feature).collect();
-    let features = FEATURES.iter().filter(|feature| drawn.contains(&feature.name)).collect();
-    let recipe = Recipe { seed: chance.next_u64(), features };
+    let drawn: Vec<&str> = FREQUENCIES
+        .iter()
+        .filter(|(_, one_in)| chance.one_in(*one_in))
+        .map(|(feature, _)| *feature)
+        .collect();
+    let features = FEATURES
+        .iter()
+        .filter(|feature| drawn.contains(&feature.name))
+        .collect();
+    let recipe = Recipe {
+        seed: chance.next_u64(),
+        features,
+    };
     let mut snapshot = recipe.snapshot();
     // Several features set limits that prevent new nodes. Together they would do so in most clusters.
     if !chance.one_in(4) {
         for pool in snapshot.of_kind_mut("NodePool") {
-            pool["spec"].as_object_mut().expect("a spec").remove("limits");
+            pool["spec"]
+                .as_object_mut()
+                .expect("a spec")
+                .remove("limits");
         }
     }
     if chance.one_in(3) {
@@ -74,9 +89,13 @@ fn daemon_runs_on(spec: &Value, node: &Value) -> bool {
 fn launch(snapshot: &mut Snapshot, new: &NewNodeReport) {
     let node = snapshot.new_node(&new.name, &new.node_pool, &new.instance_types, &new.zones);
     let mut node = node.expect("the NodePool and the instance type exist, and a zone is listed");
-    node["metadata"]["labels"]["karpenter.sh/capacity-type"] = new.capacity_types[0].as_str().into();
+    node["metadata"]["labels"]["karpenter.sh/capacity-type"] =
+        new.capacity_types[0].as_str().into();
     let daemon_pod = |set: &Value| {
-        let (template, pod_name) = (&set["spec"]["template"], format!("{}-{}", name(set), new.name));
+        let (template, pod_name) = (
+            &set["spec"]["template"],
+            format!("{}-{}", name(set), new.name),
+        );
         let owner = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "name": name(set), "controller": true});
         let mut pod = json!({
             "apiVersion": "v1",
@@ -89,7 +108,9 @@ fn launch(snapshot: &mut Snapshot, new: &NewNodeReport) {
         pod["spec"]["nodeName"] = new.name.as_str().into();
         pod
     };
-    let sets = snapshot.of_kind("DaemonSet").filter(|set| daemon_runs_on(&set["spec"]["template"]["spec"], &node));
+    let sets = snapshot
+        .of_kind("DaemonSet")
+        .filter(|set| daemon_runs_on(&set["spec"]["template"]["spec"], &node));
     let pods: Vec<Value> = sets.map(daemon_pod).collect();
     snapshot.objects.extend(pods);
     snapshot.add(node);
@@ -98,7 +119,10 @@ fn launch(snapshot: &mut Snapshot, new: &NewNodeReport) {
 /// Checks that a step moves exactly the pods of its removed nodes, and only to nodes that remain.
 fn check_moves(snapshot: &Snapshot, step: &Step) -> Result<(), String> {
     let nodes = snapshot.names("Node");
-    let mut mentioned = step.nodes.iter().chain(step.moves.iter().map(|one| &one.to));
+    let mut mentioned = step
+        .nodes
+        .iter()
+        .chain(step.moves.iter().map(|one| &one.to));
     if let Some(missing) = mentioned.find(|node| !nodes.contains(node)) {
         return Err(format!("node {missing} does not exist"));
     }
@@ -111,8 +135,16 @@ fn check_moves(snapshot: &Snapshot, step: &Step) -> Result<(), String> {
         .filter_map(|pod| Some((path(pod), pod["spec"]["nodeName"].as_str()?)))
         .filter(|(_, node)| step.nodes.iter().any(|removed| removed == node))
         .collect();
-    let moved: BTreeSet<(String, &str)> = step.moves.iter().map(|one| (one.pod.clone(), one.from.as_str())).collect();
-    if evicted == moved { Ok(()) } else { Err(format!("the removed nodes run these pods: {evicted:?}")) }
+    let moved: BTreeSet<(String, &str)> = step
+        .moves
+        .iter()
+        .map(|one| (one.pod.clone(), one.from.as_str()))
+        .collect();
+    if evicted == moved {
+        Ok(())
+    } else {
+        Err(format!("the removed nodes run these pods: {evicted:?}"))
+    }
 }
 
 /// Applies a step to the snapshot, or returns why the step is invalid.
@@ -122,8 +154,14 @@ fn replay(snapshot: &mut Snapshot, step: &Step, scheduler: &mut Scheduler) -> Re
     }
     check_moves(snapshot, step)?;
     gpus::allocate(snapshot, &step.nodes);
-    let placements: Vec<scheduler::Step> =
-        step.moves.iter().map(|one| scheduler::Step { pod: one.pod.clone(), to: Some(one.to.clone()) }).collect();
+    let placements: Vec<scheduler::Step> = step
+        .moves
+        .iter()
+        .map(|one| scheduler::Step {
+            pod: one.pod.clone(),
+            to: Some(one.to.clone()),
+        })
+        .collect();
     scheduler.place_in_any_order(&snapshot.objects, &step.nodes, placements)?;
     for pod in snapshot.of_kind_mut("Pod") {
         let pod_path = path(pod);
@@ -141,56 +179,116 @@ fn replay(snapshot: &mut Snapshot, step: &Step, scheduler: &mut Scheduler) -> Re
 fn redundant_workloads(snapshot: &Snapshot) -> BTreeSet<String> {
     let mut nodes: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for pod in snapshot.of_kind("Pod") {
-        let (meta, mut conditions) = (&pod["metadata"], pod["status"]["conditions"].as_array().into_iter().flatten());
-        let [namespace, kind, owner] = ["/namespace", "/ownerReferences/0/kind", "/ownerReferences/0/name"]
-            .map(|field| meta.pointer(field).and_then(Value::as_str).unwrap_or_default());
+        let (meta, mut conditions) = (
+            &pod["metadata"],
+            pod["status"]["conditions"].as_array().into_iter().flatten(),
+        );
+        let [namespace, kind, owner] = [
+            "/namespace",
+            "/ownerReferences/0/kind",
+            "/ownerReferences/0/name",
+        ]
+        .map(|field| {
+            meta.pointer(field)
+                .and_then(Value::as_str)
+                .unwrap_or_default()
+        });
         if matches!(kind, "ReplicaSet" | "StatefulSet")
             && conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
         {
-            let suffix = format!("-{}", meta["labels"]["pod-template-hash"].as_str().unwrap_or_default());
+            let suffix = format!(
+                "-{}",
+                meta["labels"]["pod-template-hash"]
+                    .as_str()
+                    .unwrap_or_default()
+            );
             let owner = owner.strip_suffix(&suffix).unwrap_or(owner);
-            nodes.entry(format!("{namespace}/{owner}")).or_default().extend(pod["spec"]["nodeName"].as_str());
+            nodes
+                .entry(format!("{namespace}/{owner}"))
+                .or_default()
+                .extend(pod["spec"]["nodeName"].as_str());
         }
     }
-    nodes.into_iter().filter(|(_, nodes)| nodes.len() > 1).map(|(workload, _)| workload).collect()
+    nodes
+        .into_iter()
+        .filter(|(_, nodes)| nodes.len() > 1)
+        .map(|(workload, _)| workload)
+        .collect()
 }
 
 /// Counts the kinds of steps and moves that the clusters must cover.
 fn count_coverage(snapshot: &Snapshot, step: &Step, counts: &mut BTreeMap<&'static str, usize>) {
     let mut add = |kind: &'static str, count: usize| *counts.entry(kind).or_default() += count;
     let drained: BTreeSet<&str> = step.moves.iter().map(|one| one.from.as_str()).collect();
-    add("steps that drain several nodes", usize::from(drained.len() > 1));
-    add("steps with several new nodes", usize::from(step.new_nodes.len() > 1));
+    add(
+        "steps that drain several nodes",
+        usize::from(drained.len() > 1),
+    );
+    add(
+        "steps with several new nodes",
+        usize::from(step.new_nodes.len() > 1),
+    );
     let moved: BTreeSet<&str> = step.moves.iter().map(|one| one.pod.as_str()).collect();
-    let pods: Vec<&Value> = snapshot.of_kind("Pod").filter(|pod| moved.contains(path(pod).as_str())).collect();
+    let pods: Vec<&Value> = snapshot
+        .of_kind("Pod")
+        .filter(|pod| moved.contains(path(pod).as_str()))
+        .collect();
     for (kind, pointer) in POD_KINDS {
-        add(kind, pods.iter().filter(|pod| pod.pointer(pointer).is_some()).count());
+        add(
+            kind,
+            pods.iter()
+                .filter(|pod| pod.pointer(pointer).is_some())
+                .count(),
+        );
     }
 }
 
 #[test]
 fn scheduler_accepts_every_step_of_the_target() {
-    let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS").map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
+    let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS")
+        .map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
     let (mut chance, mut scheduler, mut counts) = (chance(), Scheduler::start(), BTreeMap::new());
     for number in 0..snapshots {
         let (recipe, mut snapshot) = generate(&mut chance);
-        let (builder, now) = (planned::populated_builder(&snapshot), snapshot.now.parse().expect("a time"));
-        let Savings { target, warnings, .. } =
-            savings(builder, now, &planned::options(&snapshot), &PlanOptions::default(), &mut || true);
+        let (builder, now) = (
+            planned::populated_builder(&snapshot),
+            snapshot.now.parse().expect("a time"),
+        );
+        let Savings {
+            target, warnings, ..
+        } = savings(
+            builder,
+            now,
+            &planned::options(&snapshot),
+            &PlanOptions::default(),
+            &mut || true,
+        );
         let before = redundant_workloads(&snapshot);
         for (index, step) in target.steps.iter().enumerate() {
             count_coverage(&snapshot, step, &mut counts);
             let result = replay(&mut snapshot, step, &mut scheduler);
-            assert_eq!(result, Ok(()), "step {index} of cluster {number}: {step:#?}\n{recipe:?}\n{snapshot}");
+            assert_eq!(
+                result,
+                Ok(()),
+                "step {index} of cluster {number}: {step:#?}\n{recipe:?}\n{snapshot}"
+            );
         }
-        let named = warnings.iter().filter(|warning| warning.reason == WarningReason::ReducedRedundancy);
+        let named = warnings
+            .iter()
+            .filter(|warning| warning.reason == WarningReason::ReducedRedundancy);
         let named: BTreeSet<String> = named.flat_map(|warning| warning.objects.clone()).collect();
         let lost = &before - &redundant_workloads(&snapshot);
-        assert!(lost.is_subset(&named), "cluster {number} names {named:?} instead of {lost:?}\n{recipe:?}");
+        assert!(
+            lost.is_subset(&named),
+            "cluster {number} names {named:?} instead of {lost:?}\n{recipe:?}"
+        );
         *counts.entry("workloads that end on one node").or_default() += lost.len();
     }
     println!("{counts:#?}");
-    assert!(!counts.is_empty() && counts.values().all(|count| *count > 0), "the coverage has gaps: {counts:?}");
+    assert!(
+        !counts.is_empty() && counts.values().all(|count| *count > 0),
+        "the coverage has gaps: {counts:?}"
+    );
 }
 
 #[test]
@@ -203,12 +301,23 @@ fn scheduler_rejects_more_claims_than_a_node_has_gpus() {
     for number in 0..2 {
         let pod = snapshot.add_pod("train", number, "large", 100);
         gpus::request(pod);
-        placements.push(scheduler::Step { pod: path(pod), to: Some("small".to_owned()) });
+        placements.push(scheduler::Step {
+            pod: path(pod),
+            to: Some("small".to_owned()),
+        });
     }
     let removed = ["large".to_owned()];
     gpus::allocate(&mut snapshot, &removed);
     let mut scheduler = Scheduler::start();
-    assert_eq!(scheduler.place_in_any_order(&snapshot.objects, &removed, placements[..1].to_vec()), Ok(()));
+    assert_eq!(
+        scheduler.place_in_any_order(&snapshot.objects, &removed, placements[..1].to_vec()),
+        Ok(())
+    );
     let result = scheduler.place_in_any_order(&snapshot.objects, &removed, placements);
-    assert!(result.as_ref().is_err_and(|why| why.contains("DynamicResources")), "{result:?}");
+    assert!(
+        result
+            .as_ref()
+            .is_err_and(|why| why.contains("DynamicResources")),
+        "{result:?}"
+    );
 }

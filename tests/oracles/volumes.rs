@@ -14,8 +14,12 @@ use crate::scheduler::{Scheduler, Step};
 const CLUSTERS: usize = 120;
 const PODS: usize = 8;
 const DRIVER: &str = "disk.example.com";
-const NODES: [(&str, &str); 4] =
-    [("node-a", "zone-a"), ("node-b", "zone-a"), ("node-c", "zone-b"), ("node-d", "zone-c")];
+const NODES: [(&str, &str); 4] = [
+    ("node-a", "zone-a"),
+    ("node-b", "zone-a"),
+    ("node-c", "zone-b"),
+    ("node-d", "zone-c"),
+];
 
 /// A class with only static volumes.
 const STATIC: &str = "static";
@@ -27,7 +31,11 @@ const MIXED: &str = "mixed";
 /// Returns a label that selects one node or one zone.
 fn topology(chance: &mut SeededRng) -> (&'static str, &'static str) {
     let (node, zone) = chance.choose(&NODES);
-    if chance.one_in(3) { (ZONE, zone) } else { ("kubernetes.io/hostname", node) }
+    if chance.one_in(3) {
+        (ZONE, zone)
+    } else {
+        ("kubernetes.io/hostname", node)
+    }
 }
 
 fn gibibytes(count: usize) -> Value {
@@ -35,13 +43,20 @@ fn gibibytes(count: usize) -> Value {
 }
 
 fn add_classes(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    snapshot.add(json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
-        "spec": {"storageCapacity": !chance.one_in(6)}}));
-    for (name, provisioner) in [(STATIC, "kubernetes.io/no-provisioner"), (DYNAMIC, DRIVER), (MIXED, DRIVER)] {
+    snapshot.add(
+        json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": DRIVER},
+        "spec": {"storageCapacity": !chance.one_in(6)}}),
+    );
+    for (name, provisioner) in [
+        (STATIC, "kubernetes.io/no-provisioner"),
+        (DYNAMIC, DRIVER),
+        (MIXED, DRIVER),
+    ] {
         let class = snapshot.add(json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
             "metadata": {"name": name}, "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}));
         if chance.one_in(4) {
-            class["allowedTopologies"] = json!([{"matchLabelExpressions": [{"key": ZONE, "values": ["zone-a"]}]}]);
+            class["allowedTopologies"] =
+                json!([{"matchLabelExpressions": [{"key": ZONE, "values": ["zone-a"]}]}]);
         }
     }
 }
@@ -94,7 +109,10 @@ fn claim(name: &str, class: &str, size: usize, chance: &mut SeededRng) -> Value 
     match chance.below(14) {
         0 => claim["spec"]["volumeMode"] = "Block".into(),
         1 | 2 => claim["spec"]["selector"] = json!({"matchLabels": {"tier": "gold"}}),
-        3 => claim["metadata"]["annotations"] = json!({"volume.kubernetes.io/selected-node": "node-b"}),
+        3 => {
+            claim["metadata"]["annotations"] =
+                json!({"volume.kubernetes.io/selected-node": "node-b"})
+        }
         _ => {}
     }
     claim
@@ -113,7 +131,12 @@ fn cluster(chance: &mut SeededRng) -> Snapshot {
         snapshot.add(volume(number, chance));
     }
     // The class is never `MIXED`: until a binding completes, the plugin would provision a second volume for the claim.
-    snapshot.add(claim("shared", chance.choose(&[STATIC, DYNAMIC]), 1, chance));
+    snapshot.add(claim(
+        "shared",
+        chance.choose(&[STATIC, DYNAMIC]),
+        1,
+        chance,
+    ));
     for number in 0..PODS {
         let mut claims = Vec::new();
         if chance.one_in(4) {
@@ -124,11 +147,17 @@ fn cluster(chance: &mut SeededRng) -> Snapshot {
             let name = format!("data-{number}-{index}");
             // The claims of one pod differ in size, so that the plugin's order is defined.
             let size = 2 + 2 * chance.below(10) + index;
-            snapshot.add(claim(&name, chance.choose(&[STATIC, STATIC, DYNAMIC, MIXED]), size, chance));
+            snapshot.add(claim(
+                &name,
+                chance.choose(&[STATIC, STATIC, DYNAMIC, MIXED]),
+                size,
+                chance,
+            ));
             claims.push(name);
         }
         let pod = snapshot.add_pod("db", number, "", chance.choose(&[100, 1_500]));
-        let mount = |claim: &String| json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
+        let mount =
+            |claim: &String| json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}});
         pod["spec"]["volumes"] = claims.iter().map(mount).collect();
         pod["status"] = json!({"phase": "Pending"});
     }
@@ -142,16 +171,45 @@ fn each_pod_gets_the_first_node_that_volume_binding_accepts() {
     for _ in 0..CLUSTERS {
         let snapshot = cluster(&mut chance);
         let now = snapshot.now.parse().expect("a time");
-        let report = fit(planned::populated_builder(&snapshot), now, Options::default(), FitQuery::default());
+        let report = fit(
+            planned::populated_builder(&snapshot),
+            now,
+            Options::default(),
+            FitQuery::default(),
+        );
         let pods = report.expect("no pod is named").pods;
-        let steps: Vec<Step> = pods.iter().map(|pod| Step { pod: pod.pod.clone(), to: pod.on.clone() }).collect();
-        for (pod, verdict) in pods.iter().zip(scheduler.place(&snapshot.objects, &[], &steps)) {
-            let accepts = |node: &&str| verdict.unschedulable.is_none() && !verdict.refused.contains_key(*node);
+        let steps: Vec<Step> = pods
+            .iter()
+            .map(|pod| Step {
+                pod: pod.pod.clone(),
+                to: pod.on.clone(),
+            })
+            .collect();
+        for (pod, verdict) in pods
+            .iter()
+            .zip(scheduler.place(&snapshot.objects, &[], &steps))
+        {
+            let accepts = |node: &&str| {
+                verdict.unschedulable.is_none() && !verdict.refused.contains_key(*node)
+            };
             let first = NODES.into_iter().map(|(node, _)| node).find(accepts);
-            assert_eq!(pod.on.as_deref(), first, "{pod:?}\n{verdict:?}\n{steps:?}\n{}", json!(snapshot.objects));
+            assert_eq!(
+                pod.on.as_deref(),
+                first,
+                "{pod:?}\n{verdict:?}\n{steps:?}\n{}",
+                json!(snapshot.objects)
+            );
             placed += usize::from(first.is_some());
-            without_volume += usize::from(verdict.refused.values().any(|plugin| plugin == "VolumeBinding"));
+            without_volume += usize::from(
+                verdict
+                    .refused
+                    .values()
+                    .any(|plugin| plugin == "VolumeBinding"),
+            );
         }
     }
-    assert!(placed > CLUSTERS && without_volume > CLUSTERS, "{placed} pods placed, {without_volume} lacked a volume");
+    assert!(
+        placed > CLUSTERS && without_volume > CLUSTERS,
+        "{placed} pods placed, {without_volume} lacked a volume"
+    );
 }

@@ -31,11 +31,24 @@ pub(crate) async fn kubeconfig(cluster: &Cluster, name: &str) -> anyhow::Result<
         }),
     ];
     let objects = objects.map(|object| object.to_string()).join("\n---\n");
-    cluster.kubectl(["apply", "-f", "-"]).stdin(&objects).ok().await?;
-    let path = cluster.control_plane().work_dir().join(format!("{name}.kubeconfig"));
+    cluster
+        .kubectl(["apply", "-f", "-"])
+        .stdin(&objects)
+        .ok()
+        .await?;
+    let path = cluster
+        .control_plane()
+        .work_dir()
+        .join(format!("{name}.kubeconfig"));
     let user = json!({ "token": token(cluster, name).await? });
     let control_plane = cluster.control_plane();
-    write_kubeconfig(&path, control_plane.server(), &control_plane.ca_file(), name, &user)?;
+    write_kubeconfig(
+        &path,
+        control_plane.server(),
+        &control_plane.ca_file(),
+        name,
+        &user,
+    )?;
     Ok(path)
 }
 
@@ -48,7 +61,12 @@ async fn token(cluster: &Cluster, name: &str) -> anyhow::Result<String> {
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client(), name);
     let request: TokenRequest =
         serde_json::from_value(json!({ "spec": { "audiences": [], "expirationSeconds": 3600 } }))?;
-    let response = accounts.create_token_request(name, &PostParams::default(), &request).await;
+    let response = accounts
+        .create_token_request(name, &PostParams::default(), &request)
+        .await;
     let response = response.with_context(|| format!("cannot request a token for {name}"))?;
-    response.status.and_then(|status| status.token).context("the TokenRequest response has no token")
+    response
+        .status
+        .and_then(|status| status.token)
+        .context("the TokenRequest response has no token")
 }

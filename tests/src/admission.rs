@@ -52,17 +52,25 @@ impl Webhook {
         service: &str,
         respond: impl Fn(Value) -> F + Clone + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
-        let certified = rcgen::generate_simple_self_signed([format!("{service}.{}.svc", ns.name())])?;
-        let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
+        let certified =
+            rcgen::generate_simple_self_signed([format!("{service}.{}.svc", ns.name())])?;
+        let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(
+            certified.signing_key.serialize_der(),
+        ));
         let config = rustls::ServerConfig::builder()
             .with_no_client_auth()
             .with_single_cert(vec![certified.cert.der().clone()], key)?;
-        let (acceptor, listener) = (TlsAcceptor::from(Arc::new(config)), ns.endpoint(service, 443).await?);
+        let (acceptor, listener) = (
+            TlsAcceptor::from(Arc::new(config)),
+            ns.endpoint(service, 443).await?,
+        );
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let (acceptor, respond) = (acceptor.clone(), respond.clone());
                 tokio::spawn(async move {
-                    let Ok(stream) = acceptor.accept(stream).await else { return };
+                    let Ok(stream) = acceptor.accept(stream).await else {
+                        return;
+                    };
                     let service = service_fn(move |request| review(request, respond.clone()));
                     // The API server closes the connection when its own client disconnects.
                     drop(
@@ -74,8 +82,12 @@ impl Webhook {
             }
         });
         let ca_bundle = ByteString(certified.cert.pem().into_bytes());
-        let client_config = json!({"service": {"namespace": ns.name(), "name": service}, "caBundle": ca_bundle});
-        Ok(Self { client_config, _server: AbortOnDropHandle::new(server) })
+        let client_config =
+            json!({"service": {"namespace": ns.name(), "name": service}, "caBundle": ca_bundle});
+        Ok(Self {
+            client_config,
+            _server: AbortOnDropHandle::new(server),
+        })
     }
 }
 
@@ -83,10 +95,13 @@ async fn review<F: Future<Output = Value>>(
     request: http::Request<Incoming>,
     respond: impl Fn(Value) -> F,
 ) -> anyhow::Result<http::Response<Full<Bytes>>> {
-    let mut review: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
+    let mut review: Value =
+        serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
     let uid = review["request"]["uid"].clone();
     let mut response = respond(review["request"].take()).await;
     response["uid"] = uid;
     let body = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
-    Ok(http::Response::new(Full::new(Bytes::from(body.to_string()))))
+    Ok(http::Response::new(Full::new(Bytes::from(
+        body.to_string(),
+    ))))
 }

@@ -45,11 +45,19 @@ impl ApiProxy {
     ///
     /// # Errors
     /// If the kubeconfig is invalid, or the listener cannot be bound.
-    pub async fn start(cluster: &Cluster, kubeconfig: &Path, write_limit: Option<usize>) -> anyhow::Result<Self> {
+    pub async fn start(
+        cluster: &Cluster,
+        kubeconfig: &Path,
+        write_limit: Option<usize>,
+    ) -> anyhow::Result<Self> {
         let upstream = client_from(kubeconfig).await?;
-        let listener = TcpListener::bind((cluster.network().local(cluster.network().allocate()?), 0)).await?;
+        let listener =
+            TcpListener::bind((cluster.network().local(cluster.network().allocate()?), 0)).await?;
         let address = listener.local_addr()?;
-        let kubeconfig = cluster.control_plane().work_dir().join(format!("proxy-{}.kubeconfig", address.ip()));
+        let kubeconfig = cluster
+            .control_plane()
+            .work_dir()
+            .join(format!("proxy-{}.kubeconfig", address.ip()));
         let config = json!({
             "apiVersion": "v1",
             "kind": "Config",
@@ -68,7 +76,11 @@ impl ApiProxy {
             annotations,
         });
         let server = AbortOnDropHandle::new(tokio::spawn(serve(listener, state.clone())));
-        Ok(Self { kubeconfig, state, _server: server })
+        Ok(Self {
+            kubeconfig,
+            state,
+            _server: server,
+        })
     }
 
     /// Returns the path of a kubeconfig that connects to the proxy.
@@ -93,7 +105,9 @@ async fn serve(listener: TcpListener, state: Arc<State>) {
         let state = state.clone();
         connections.spawn(async move {
             let service = service_fn(|request| state.forward(request));
-            let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
+            let _ = hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), service)
+                .await;
         });
     }
 }
@@ -104,8 +118,15 @@ impl State {
         head.headers.remove(header::HOST);
         head.headers.remove(header::ACCEPT_ENCODING);
         let (path, body) = (head.uri.path().to_owned(), body.collect().await?.to_bytes());
-        let description = format!("{} {} {}", head.method, head.uri, String::from_utf8_lossy(&body));
-        let is_dry_run = ["dryRun=All", r#""dryRun":["All"]"#].iter().any(|text| description.contains(text));
+        let description = format!(
+            "{} {} {}",
+            head.method,
+            head.uri,
+            String::from_utf8_lossy(&body)
+        );
+        let is_dry_run = ["dryRun=All", r#""dryRun":["All"]"#]
+            .iter()
+            .any(|text| description.contains(text));
         let is_read_only = head.method == Method::GET || path.ends_with("reviews") || is_dry_run;
         let changes = annotation_changes(&body);
         let request = Request::from_parts(head, Body::from(body));
@@ -124,7 +145,8 @@ impl State {
         if head.status.is_success() {
             let mut is_heartbeat = changes.is_some();
             for (key, is_removed) in changes.into_iter().flatten() {
-                is_heartbeat &= annotations.insert((path.clone(), key), is_removed) == Some(is_removed);
+                is_heartbeat &=
+                    annotations.insert((path.clone(), key), is_removed) == Some(is_removed);
             }
             if !is_heartbeat {
                 self.writes.lock().push(description);
@@ -145,8 +167,14 @@ impl State {
 fn annotation_changes(body: &[u8]) -> Option<Vec<(String, bool)>> {
     let patch: Value = serde_json::from_slice(body).ok()?;
     let metadata = patch["metadata"].as_object()?;
-    let changes = metadata.get("annotations")?.as_object()?.iter().map(|(key, value)| (key.clone(), value.is_null()));
+    let changes = metadata
+        .get("annotations")?
+        .as_object()?
+        .iter()
+        .map(|(key, value)| (key.clone(), value.is_null()));
     let has_other_fields = patch.as_object()?.len() > 1
-        || metadata.keys().any(|key| !matches!(key.as_str(), "annotations" | "resourceVersion" | "uid"));
+        || metadata
+            .keys()
+            .any(|key| !matches!(key.as_str(), "annotations" | "resourceVersion" | "uid"));
     (!has_other_fields).then(|| changes.collect())
 }

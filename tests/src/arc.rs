@@ -27,7 +27,9 @@ use controller::Controller;
 use github::GitHub;
 
 pub use github::Job;
-pub use objects::{LINKED_LABEL, Listener, RUNNER_LABEL, RunnerSet, ephemeral_runner_sets, ephemeral_runners};
+pub use objects::{
+    LINKED_LABEL, Listener, RUNNER_LABEL, RunnerSet, ephemeral_runner_sets, ephemeral_runners,
+};
 
 /// The CustomResourceDefinitions.
 pub const CRDS: &str = include_str!("../fixtures/crds/actions.github.com.yaml");
@@ -50,10 +52,17 @@ impl<'a> ArcSimulator<'a> {
     pub async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.cluster().install_crds(CRDS).await?;
         let github = Arc::new(GitHub::default());
-        let controller =
-            Controller { runners: ns.custom(&ephemeral_runners()), pods: ns.api(), github: github.clone() };
+        let controller = Controller {
+            runners: ns.custom(&ephemeral_runners()),
+            pods: ns.api(),
+            github: github.clone(),
+        };
         let task = ns.cluster().runtime().spawn(controller.run());
-        Ok(Self { ns, github, _controller: AbortOnDropHandle::new(task) })
+        Ok(Self {
+            ns,
+            github,
+            _controller: AbortOnDropHandle::new(task),
+        })
     }
 
     /// Creates an EphemeralRunnerSet. `template` (`{ "metadata": …, "spec": … }`) is merged into its pod template.
@@ -68,8 +77,15 @@ impl<'a> ArcSimulator<'a> {
         self.ns.pin(&mut spec);
         let mut set = RunnerSet::new(self.ns.name(), name, &serde_json::to_value(spec)?, template);
         let object: DynamicObject = serde_json::from_value(set.object())?;
-        let created = self.ns.custom(&ephemeral_runner_sets()).create(&PostParams::default(), &object).await;
-        set.uid = created.with_context(|| format!("cannot create runner set {name}"))?.uid().context("no UID")?;
+        let created = self
+            .ns
+            .custom(&ephemeral_runner_sets())
+            .create(&PostParams::default(), &object)
+            .await;
+        set.uid = created
+            .with_context(|| format!("cannot create runner set {name}"))?
+            .uid()
+            .context("no UID")?;
         Ok(set)
     }
 
@@ -77,7 +93,12 @@ impl<'a> ArcSimulator<'a> {
     ///
     /// # Errors
     /// If they are not online `within` the timeout.
-    pub async fn create_runners(&self, set: &RunnerSet, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
+    pub async fn create_runners(
+        &self,
+        set: &RunnerSet,
+        count: usize,
+        within: Duration,
+    ) -> anyhow::Result<Vec<String>> {
         let names: Vec<String> = stream::iter(0..count)
             .map(|_| self.create(set))
             .buffer_unordered(CONCURRENCY)
@@ -90,24 +111,36 @@ impl<'a> ArcSimulator<'a> {
 
     async fn create(&self, set: &RunnerSet) -> anyhow::Result<String> {
         let object: DynamicObject = serde_json::from_value(set.runner())?;
-        Ok(self.api().create(&PostParams::default(), &object).await?.name_any())
+        Ok(self
+            .api()
+            .create(&PostParams::default(), &object)
+            .await?
+            .name_any())
     }
 
     /// Waits until each of these runners reports a Ready pod.
     ///
     /// # Errors
     /// If they do not `within` the timeout.
-    pub async fn wait_until_online(&self, runners: &[String], within: Duration) -> anyhow::Result<()> {
+    pub async fn wait_until_online(
+        &self,
+        runners: &[String],
+        within: Duration,
+    ) -> anyhow::Result<()> {
         self.ns
             .eventually("runners to be online", within, async || {
                 let existing = self.api().list(&ListParams::default()).await?.items;
                 let online = |name: &&String| {
-                    existing
-                        .iter()
-                        .any(|runner| runner.name_any() == **name && runner.data["status"]["ready"] == json!(true))
+                    existing.iter().any(|runner| {
+                        runner.name_any() == **name && runner.data["status"]["ready"] == json!(true)
+                    })
                 };
                 let missing = runners.iter().filter(|name| !online(name)).count();
-                ensure!(missing == 0, "{missing} of {} runners are not online", runners.len());
+                ensure!(
+                    missing == 0,
+                    "{missing} of {} runners are not online",
+                    runners.len()
+                );
                 Ok(())
             })
             .await
@@ -127,7 +160,10 @@ impl<'a> ArcSimulator<'a> {
     /// If the runner has no running job, or the API server rejects the patch.
     pub async fn report(&self, runner: &str, listener: Listener) -> anyhow::Result<()> {
         let patch = Patch::Merge(listener.report(&self.github.job(runner)?));
-        let params = PatchParams { field_manager: Some("ghalistener".to_owned()), ..PatchParams::default() };
+        let params = PatchParams {
+            field_manager: Some("ghalistener".to_owned()),
+            ..PatchParams::default()
+        };
         self.api().patch_status(runner, &params, &patch).await?;
         Ok(())
     }
@@ -162,7 +198,8 @@ impl<'a> ArcSimulator<'a> {
     pub async fn complete(&self, runner: &str) -> anyhow::Result<()> {
         let pod = self.ns.api::<Pod>().get_opt(runner).await?;
         let pod = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none());
-        self.github.finish_job(runner, pod.and_then(|pod| pod.uid()).as_deref())?;
+        self.github
+            .finish_job(runner, pod.and_then(|pod| pod.uid()).as_deref())?;
         self.ns.cluster().finish_pod(self.ns.name(), runner, 0)
     }
 
@@ -193,13 +230,27 @@ impl<'a> ArcSimulator<'a> {
 impl Drop for ArcSimulator<'_> {
     fn drop(&mut self) {
         // Without the controller, the finalizers would block deletion of the namespace.
-        self.ns.cluster().runtime().spawn(remove_finalizers(self.api()));
+        self.ns
+            .cluster()
+            .runtime()
+            .spawn(remove_finalizers(self.api()));
     }
 }
 
 async fn remove_finalizers(runners: Api<DynamicObject>) {
     let clear_finalizers = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
-    for runner in runners.list(&ListParams::default()).await.into_iter().flatten() {
-        let _ = runners.patch(&runner.name_any(), &PatchParams::default(), &clear_finalizers).await;
+    for runner in runners
+        .list(&ListParams::default())
+        .await
+        .into_iter()
+        .flatten()
+    {
+        let _ = runners
+            .patch(
+                &runner.name_any(),
+                &PatchParams::default(),
+                &clear_finalizers,
+            )
+            .await;
     }
 }

@@ -37,12 +37,28 @@ pub fn isolate(test: &str) -> anyhow::Result<bool> {
     let temp_dir = std::env::temp_dir().join(format!("belay-ns-{}", std::process::id()));
     std::fs::create_dir_all(&temp_dir)?;
     let mut command = process::guarded(Path::new("unshare"));
-    command.args(["--net", "sh", "-c", r#"PATH="$PATH:/usr/sbin" ip link set lo up && exec "$0" "$@""#]);
-    command.arg(std::env::current_exe()?).args(["--exact", test]);
-    let output = command.env(ISOLATED, "1").env("TMPDIR", &temp_dir).env("BELAY_BIN", belay_binary()?).output()?;
+    command.args([
+        "--net",
+        "sh",
+        "-c",
+        r#"PATH="$PATH:/usr/sbin" ip link set lo up && exec "$0" "$@""#,
+    ]);
+    command
+        .arg(std::env::current_exe()?)
+        .args(["--exact", test]);
+    let output = command
+        .env(ISOLATED, "1")
+        .env("TMPDIR", &temp_dir)
+        .env("BELAY_BIN", belay_binary()?)
+        .output()?;
     std::fs::remove_dir_all(&temp_dir)?;
-    let printed = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
-    ensure!(output.status.success() && printed.contains("1 passed"), "{printed}");
+    let printed = [output.stdout, output.stderr]
+        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        .concat();
+    ensure!(
+        output.status.success() && printed.contains("1 passed"),
+        "{printed}"
+    );
     Ok(false)
 }
 
@@ -63,28 +79,56 @@ impl ArgoCd {
         let home = work_dir.join("argocd");
         std::fs::create_dir_all(home.join("repository"))?;
         cluster
-            .install_crds(&[crd("Application"), crd("AppProject")].map(|crd| crd.to_string()).join("\n---\n"))
+            .install_crds(
+                &[crd("Application"), crd("AppProject")]
+                    .map(|crd| crd.to_string())
+                    .join("\n---\n"),
+            )
             .await?;
-        cluster.kubectl(["create", "--filename=-"]).stdin(&configuration(&settings).to_string()).ok().await?;
+        cluster
+            .kubectl(["create", "--filename=-"])
+            .stdin(&configuration(&settings).to_string())
+            .ok()
+            .await?;
         let components: [(&str, &str, &[&str]); 3] = [
-            ("redis", "redis-server", &["--bind", "127.0.0.1", "--save", ""]),
+            (
+                "redis",
+                "redis-server",
+                &["--bind", "127.0.0.1", "--save", ""],
+            ),
             (
                 "argocd-repo-server",
                 "argocd",
-                &["--address=127.0.0.1", "--metrics-address=127.0.0.1", REDIS, "--disable-tls"],
+                &[
+                    "--address=127.0.0.1",
+                    "--metrics-address=127.0.0.1",
+                    REDIS,
+                    "--disable-tls",
+                ],
             ),
             (
                 "argocd-application-controller",
                 "argocd",
-                &["--namespace", NAMESPACE, REDIS, "--repo-server=127.0.0.1:8081", "--repo-server-plaintext"],
+                &[
+                    "--namespace",
+                    NAMESPACE,
+                    REDIS,
+                    "--repo-server=127.0.0.1:8081",
+                    "--repo-server-plaintext",
+                ],
             ),
         ];
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let path = std::env::join_paths(std::iter::once(bin.clone()).chain(std::env::split_paths(&path)))?;
+        let path =
+            std::env::join_paths(std::iter::once(bin.clone()).chain(std::env::split_paths(&path)))?;
         let mut processes = Vec::new();
         for (name, program, args) in components {
             // Failure reports include the logs in this directory.
-            let log = File::create(work_dir.join("logs/pods").join(format!("{NAMESPACE}_{name}.log")))?;
+            let log = File::create(
+                work_dir
+                    .join("logs/pods")
+                    .join(format!("{NAMESPACE}_{name}.log")),
+            )?;
             let mut command = process::guarded(&bin.join(program));
             command
                 .args(args)
@@ -94,7 +138,10 @@ impl ArgoCd {
                     ("ARGOCD_FAKE_IN_CLUSTER", "true"),
                     ("ARGOCD_GPG_ENABLED", "false"),
                 ])
-                .envs(["HOME", "TMPDIR", "ARGOCD_PLUGINSOCKFILEPATH"].map(|variable| (variable, &home)))
+                .envs(
+                    ["HOME", "TMPDIR", "ARGOCD_PLUGINSOCKFILEPATH"]
+                        .map(|variable| (variable, &home)),
+                )
                 .env("ARGOCD_ASK_PASS_SOCK", home.join("ask-pass.sock"))
                 .env("KUBECONFIG", cluster.kubeconfig())
                 .env("PATH", &path)
@@ -104,7 +151,11 @@ impl ArgoCd {
             let spawned = cluster.control_plane().spawner().spawn(command).await;
             processes.push(spawned.with_context(|| format!("cannot start {name}"))?);
         }
-        Ok(Self { cluster: cluster.clone(), home, _processes: processes })
+        Ok(Self {
+            cluster: cluster.clone(),
+            home,
+            _processes: processes,
+        })
     }
 
     /// Returns the work tree of the Git repository that the Applications read.
@@ -119,9 +170,23 @@ impl ArgoCd {
     pub async fn commit(&self) -> anyhow::Result<()> {
         let git = programs::which("git").context("git is missing")?;
         let directory = self.repository().display().to_string();
-        let common = ["-C", &directory, "-c", "user.name=test", "-c", "user.email=test@example.com"];
-        for args in [&["init"][..], &["add", "--all"], &["commit", "--message=Update"]] {
-            self.cluster.tool(&git, common.iter().chain(args)).ok().await?;
+        let common = [
+            "-C",
+            &directory,
+            "-c",
+            "user.name=test",
+            "-c",
+            "user.email=test@example.com",
+        ];
+        for args in [
+            &["init"][..],
+            &["add", "--all"],
+            &["commit", "--message=Update"],
+        ] {
+            self.cluster
+                .tool(&git, common.iter().chain(args))
+                .ok()
+                .await?;
         }
         Ok(())
     }
@@ -131,15 +196,24 @@ impl ArgoCd {
     ///
     /// # Errors
     /// If the API server rejects it.
-    pub async fn apply(&self, name: &str, namespace: &str, mut source: Value) -> anyhow::Result<()> {
+    pub async fn apply(
+        &self,
+        name: &str,
+        namespace: &str,
+        mut source: Value,
+    ) -> anyhow::Result<()> {
         source["repoURL"] = json!(format!("file://{}", self.repository().display()));
-        let sync_policy =
-            json!({"automated": {"prune": true, "selfHeal": true}, "syncOptions": ["CreateNamespace=true"]});
+        let sync_policy = json!({"automated": {"prune": true, "selfHeal": true}, "syncOptions": ["CreateNamespace=true"]});
         let application = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
             "metadata": {"namespace": NAMESPACE, "name": name},
             "spec": {"project": "default", "source": source, "syncPolicy": sync_policy,
                 "destination": {"name": "in-cluster", "namespace": namespace}}});
-        self.cluster.kubectl(["apply", "--filename=-"]).stdin(&application.to_string()).ok().await.map(drop)
+        self.cluster
+            .kubectl(["apply", "--filename=-"])
+            .stdin(&application.to_string())
+            .ok()
+            .await
+            .map(drop)
     }
 
     /// Requests a comparison of an Application, and returns its status afterward.
@@ -148,14 +222,36 @@ impl ArgoCd {
     /// If Argo CD does not compare it within a minute.
     pub async fn refresh(&self, name: &str) -> anyhow::Result<Value> {
         const REFRESH: &str = "argocd.argoproj.io/refresh";
-        let kubectl = |args: &[&str]| self.cluster.kubectl([&["--namespace", NAMESPACE], args].concat());
-        kubectl(&["annotate", "application", name, "--overwrite", &format!("{REFRESH}=normal")]).ok().await?;
-        crate::world::eventually("Argo CD to compare", std::time::Duration::from_mins(1), async || {
-            let mut application: Value =
-                serde_json::from_str(&kubectl(&["get", "application", name, "-ojson"]).ok().await?)?;
-            ensure!(application["metadata"]["annotations"][REFRESH].is_null(), "{}", application["status"]);
-            Ok(application["status"].take())
-        })
+        let kubectl = |args: &[&str]| {
+            self.cluster
+                .kubectl([&["--namespace", NAMESPACE], args].concat())
+        };
+        kubectl(&[
+            "annotate",
+            "application",
+            name,
+            "--overwrite",
+            &format!("{REFRESH}=normal"),
+        ])
+        .ok()
+        .await?;
+        crate::world::eventually(
+            "Argo CD to compare",
+            std::time::Duration::from_mins(1),
+            async || {
+                let mut application: Value = serde_json::from_str(
+                    &kubectl(&["get", "application", name, "-ojson"])
+                        .ok()
+                        .await?,
+                )?;
+                ensure!(
+                    application["metadata"]["annotations"][REFRESH].is_null(),
+                    "{}",
+                    application["status"]
+                );
+                Ok(application["status"].take())
+            },
+        )
         .await
     }
 }
@@ -172,8 +268,7 @@ fn crd(kind: &str) -> Value {
 
 /// Returns the namespace, the settings and a project that allows everything.
 fn configuration(settings: &Value) -> Value {
-    let meta =
-        |name: &str| json!({"namespace": NAMESPACE, "name": name, "labels": {"app.kubernetes.io/part-of": "argocd"}});
+    let meta = |name: &str| json!({"namespace": NAMESPACE, "name": name, "labels": {"app.kubernetes.io/part-of": "argocd"}});
     let project = json!({"sourceRepos": ["*"], "destinations": [{"server": "*", "namespace": "*"}],
         "clusterResourceWhitelist": [{"group": "*", "kind": "*"}]});
     json!({"apiVersion": "v1", "kind": "List", "items": [

@@ -75,7 +75,11 @@ struct Event {
 
 impl Event {
     fn author(&self) -> &str {
-        &self.impersonated_user.as_ref().unwrap_or(&self.user).username
+        &self
+            .impersonated_user
+            .as_ref()
+            .unwrap_or(&self.user)
+            .username
     }
 }
 
@@ -116,15 +120,23 @@ pub fn writes(log: &Path, user_prefix: &str) -> anyhow::Result<Vec<Write>> {
 ///
 /// # Errors
 /// See [`writes`].
-pub fn writes_since(log: &Path, offset: u64, user_prefix: &str) -> anyhow::Result<(Vec<Write>, u64)> {
+pub fn writes_since(
+    log: &Path,
+    offset: u64,
+    user_prefix: &str,
+) -> anyhow::Result<(Vec<Write>, u64)> {
     let cannot_read = || format!("cannot read {}", log.display());
     let mut reader = BufReader::new(std::fs::File::open(log).with_context(cannot_read)?);
     // The byte before the offset is a newline if a line starts at the offset.
-    let mut position = reader.seek(SeekFrom::Start(offset.saturating_sub(1))).with_context(cannot_read)?;
+    let mut position = reader
+        .seek(SeekFrom::Start(offset.saturating_sub(1)))
+        .with_context(cannot_read)?;
     let (mut writes, mut line) = (Vec::new(), Vec::new());
     loop {
         line.clear();
-        let length = reader.read_until(b'\n', &mut line).with_context(cannot_read)?;
+        let length = reader
+            .read_until(b'\n', &mut line)
+            .with_context(cannot_read)?;
         // The last line may still be being written.
         if !line.ends_with(b"\n") {
             return Ok((writes, position.max(offset)));
@@ -165,7 +177,11 @@ impl From<Event> for Write {
             name: object.name,
             code: event.response_status.code,
             message: event.response_status.message,
-            failed_open: event.annotations.keys().filter(|key| key.starts_with(FAILED_OPEN)).count(),
+            failed_open: event
+                .annotations
+                .keys()
+                .filter(|key| key.starts_with(FAILED_OPEN))
+                .count(),
             body: event.request_object,
             dry_run: event.request_uri.contains("dryRun=All"),
         }

@@ -45,9 +45,17 @@ impl Availability {
                 shared_history.lock().apply(event);
             }
         });
-        let availability = Self { history, _watch: AbortOnDropHandle::new(watch) };
+        let availability = Self {
+            history,
+            _watch: AbortOnDropHandle::new(watch),
+        };
         eventually("a watch of the pods", START_TIMEOUT, async || {
-            availability.history.lock().min_available.map(drop).context("the initial list has not finished")
+            availability
+                .history
+                .lock()
+                .min_available
+                .map(drop)
+                .context("the initial list has not finished")
         })
         .await?;
         Ok(availability)
@@ -76,7 +84,11 @@ impl Availability {
     /// Discards the history, as if the watch had just started.
     pub fn reset(&self) {
         let mut history = self.history.lock();
-        *history = History { pods: std::mem::take(&mut history.pods), listing: history.listing, ..History::new() };
+        *history = History {
+            pods: std::mem::take(&mut history.pods),
+            listing: history.listing,
+            ..History::new()
+        };
         if !history.listing {
             history.count("at the start", Instant::now());
         }
@@ -174,14 +186,22 @@ impl History {
 
     fn count(&mut self, description: &str, now: Instant) {
         let non_terminating = self.pods.values().filter(|pod| !pod.terminating);
-        self.max_non_terminating = self.max_non_terminating.max(non_terminating.clone().count());
+        self.max_non_terminating = self
+            .max_non_terminating
+            .max(non_terminating.clone().count());
         let available = non_terminating.filter(|pod| pod.ready).count();
-        self.min_available = Some(self.min_available.map_or(available, |min| min.min(available)));
+        self.min_available = Some(
+            self.min_available
+                .map_or(available, |min| min.min(available)),
+        );
         if self.last_available != Some(available) {
             self.past_outages = self.outage(now);
             self.down_since = (available == 0).then_some(now);
             let elapsed = (now - self.started).as_secs_f64();
-            let _ = writeln!(self.timeline, "  {elapsed:6.2} s: {available} available ({description})");
+            let _ = writeln!(
+                self.timeline,
+                "  {elapsed:6.2} s: {available} available ({description})"
+            );
             self.last_available = Some(available);
         }
     }

@@ -6,7 +6,10 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 
 /// Returns the wall-clock time at full precision.
-#[expect(clippy::disallowed_methods, reason = "the simulated kubelets write real timestamps")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the simulated kubelets write real timestamps"
+)]
 pub fn now() -> Timestamp {
     Timestamp::now()
 }

@@ -40,7 +40,11 @@ const POLL: Duration = Duration::from_millis(50);
 /// The components that fail together with the API server's machine. The controllers are included because surviving
 /// controllers back off for up to 30 seconds, separately for each kind. Endpoints would then lag behind pods, and
 /// requests would fail because of Kubernetes itself.
-const MACHINE_COMPONENTS: [Component; 3] = [Component::ApiServer, Component::ControllerManager, Component::Scheduler];
+const MACHINE_COMPONENTS: [Component; 3] = [
+    Component::ApiServer,
+    Component::ControllerManager,
+    Component::Scheduler,
+];
 
 /// A running control plane. Dropping it kills its processes immediately and removes its work directory.
 pub struct ControlPlane {
@@ -60,7 +64,11 @@ impl ControlPlane {
     ///
     /// # Errors
     /// If a component exits or is not ready in time. The error includes the last lines of its log.
-    pub async fn start(programs: &Programs, options: Options, spawner: Arc<Spawner>) -> anyhow::Result<Self> {
+    pub async fn start(
+        programs: &Programs,
+        options: Options,
+        spawner: Arc<Spawner>,
+    ) -> anyhow::Result<Self> {
         let started = Instant::now();
         let instance = Instance::claim()?;
         let layout = Layout::prepare(&instance, programs.clone(), options)?;
@@ -150,12 +158,24 @@ impl ControlPlane {
     /// # Errors
     /// If the component is already running, exits, or is not ready in time.
     pub async fn start_component(&self, component: Component) -> anyhow::Result<()> {
-        if self.slot(component).lock().as_ref().is_some_and(Supervised::is_running) {
+        if self
+            .slot(component)
+            .lock()
+            .as_ref()
+            .is_some_and(Supervised::is_running)
+        {
             bail!("{component} is already running");
         }
         let command = self.layout.command(component);
         let log = self.layout.log(component);
-        let supervised = Supervised::start(component, command, &log, &self.spawner, self.problems.clone()).await?;
+        let supervised = Supervised::start(
+            component,
+            command,
+            &log,
+            &self.spawner,
+            self.problems.clone(),
+        )
+        .await?;
         *self.slot(component).lock() = Some(supervised);
         self.wait_until_ready(component).await
     }
@@ -218,7 +238,10 @@ impl ControlPlane {
     }
 
     fn take(&self, component: Component) -> anyhow::Result<Supervised> {
-        self.slot(component).lock().take().with_context(|| format!("{component} is not running"))
+        self.slot(component)
+            .lock()
+            .take()
+            .with_context(|| format!("{component} is not running"))
     }
 
     async fn wait_until_ready(&self, component: Component) -> anyhow::Result<()> {

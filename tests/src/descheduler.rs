@@ -38,15 +38,18 @@ impl Descheduler {
     /// If it cannot be built or started.
     pub async fn start(ns: &Namespace, taint: &str, interval: Duration) -> anyhow::Result<Self> {
         let cluster = ns.cluster();
-        let program =
-            tokio::task::spawn_blocking(programs::descheduler).await.context("the build was interrupted")??;
+        let program = tokio::task::spawn_blocking(programs::descheduler)
+            .await
+            .context("the build was interrupted")??;
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
         let work_dir = cluster.control_plane().work_dir();
         let policy = work_dir.join(format!("descheduler-{}.yaml", ns.name()));
         std::fs::write(&policy, descheduler_policy(ns.name(), taint).to_string())
             .with_context(|| format!("cannot write {}", policy.display()))?;
         // Failure reports include the logs in this directory.
-        let log = work_dir.join("logs/pods").join(format!("{}_descheduler.log", ns.name()));
+        let log = work_dir
+            .join("logs/pods")
+            .join(format!("{}_descheduler.log", ns.name()));
         let file = OpenOptions::new().create(true).append(true).open(&log);
         let file = file.with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = process::guarded(&program);
@@ -59,7 +62,12 @@ impl Descheduler {
             .stdin(Stdio::null())
             .stdout(file.try_clone().context("cannot copy a file handle")?)
             .stderr(file);
-        let process = cluster.control_plane().spawner().spawn(command).await.context("cannot start the descheduler")?;
+        let process = cluster
+            .control_plane()
+            .spawner()
+            .spawn(command)
+            .await
+            .context("cannot start the descheduler")?;
         Ok(Self { process, log })
     }
 
@@ -75,9 +83,13 @@ impl Descheduler {
     pub fn log(&self) -> anyhow::Result<String> {
         if let status @ Some(_) = self.process.status() {
             let log_tail = process::tail(&self.log, TAIL);
-            bail!("the descheduler exited unexpectedly with {}\n{log_tail}", process::describe(status));
+            bail!(
+                "the descheduler exited unexpectedly with {}\n{log_tail}",
+                process::describe(status)
+            );
         }
-        std::fs::read_to_string(&self.log).with_context(|| format!("cannot read {}", self.log.display()))
+        std::fs::read_to_string(&self.log)
+            .with_context(|| format!("cannot read {}", self.log.display()))
     }
 
     /// Stops the descheduler and waits for it to exit.

@@ -23,8 +23,13 @@ pub struct Endpoint {
 }
 
 /// Returns the endpoints in a Service's slices for the named port. The name is empty for an unnamed port.
-pub fn from_slices<'a>(slices: impl Iterator<Item = &'a EndpointSlice>, port_name: &str) -> Vec<Endpoint> {
-    slices.flat_map(|slice| from_slice(slice, port_name)).collect()
+pub fn from_slices<'a>(
+    slices: impl Iterator<Item = &'a EndpointSlice>,
+    port_name: &str,
+) -> Vec<Endpoint> {
+    slices
+        .flat_map(|slice| from_slice(slice, port_name))
+        .collect()
 }
 
 fn from_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
@@ -42,7 +47,10 @@ fn from_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
             let conditions = endpoint.conditions.clone().unwrap_or_default();
             // The defaults for unset conditions follow the API documentation of these fields.
             let ready = conditions.ready.unwrap_or(true);
-            let pod = endpoint.target_ref.as_ref().and_then(|target| target.name.clone());
+            let pod = endpoint
+                .target_ref
+                .as_ref()
+                .and_then(|target| target.name.clone());
             endpoint.addresses.iter().filter_map(move |address| {
                 Some(Endpoint {
                     address: address.parse().ok()?,
@@ -61,10 +69,14 @@ fn from_slice(slice: &EndpointSlice, port_name: &str) -> Vec<Endpoint> {
 /// that are serving and terminating (kube-proxy, `pkg/proxy/topology.go`, KEP-1669).
 pub fn choose(endpoints: &[Endpoint], turn: usize) -> Option<&Endpoint> {
     let pick = |eligible: &dyn Fn(&Endpoint) -> bool| {
-        let eligible: Vec<&Endpoint> = endpoints.iter().filter(|endpoint| eligible(endpoint)).collect();
+        let eligible: Vec<&Endpoint> = endpoints
+            .iter()
+            .filter(|endpoint| eligible(endpoint))
+            .collect();
         (!eligible.is_empty()).then(|| eligible[turn % eligible.len()])
     };
-    pick(&|endpoint| endpoint.ready).or_else(|| pick(&|endpoint| endpoint.serving && endpoint.terminating))
+    pick(&|endpoint| endpoint.ready)
+        .or_else(|| pick(&|endpoint| endpoint.serving && endpoint.terminating))
 }
 
 #[cfg(test)]

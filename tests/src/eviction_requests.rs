@@ -50,9 +50,17 @@ impl Drop for EvictionRequestSimulator {
 impl EvictionRequestSimulator {
     /// Starts the controller for a namespace.
     pub fn start(ns: &Namespace) -> Self {
-        let controller = Controller { requests: ns.api(), evictions: ns.api(), pods: ns.api() };
+        let controller = Controller {
+            requests: ns.api(),
+            evictions: ns.api(),
+            pods: ns.api(),
+        };
         let task = ns.cluster().runtime().spawn(controller.run());
-        Self { requests: ns.api(), evictions: ns.api(), task }
+        Self {
+            requests: ns.api(),
+            evictions: ns.api(),
+            task,
+        }
     }
 
     /// Creates an EvictionRequest for a pod and returns its name.
@@ -78,7 +86,11 @@ impl EvictionRequestSimulator {
     /// If the API server rejects the patch.
     pub async fn withdraw(&self, request: &str) -> anyhow::Result<()> {
         let intent = Patch::Merge(json!({ "spec": { "intent": status::WITHDRAWN } }));
-        self.requests.patch(request, &PatchParams::default(), &intent).await.map(drop).context("EvictionRequest")
+        self.requests
+            .patch(request, &PatchParams::default(), &intent)
+            .await
+            .map(drop)
+            .context("EvictionRequest")
     }
 
     /// Deletes a request, which withdraws it as well.
@@ -86,7 +98,11 @@ impl EvictionRequestSimulator {
     /// # Errors
     /// If the API server rejects the deletion.
     pub async fn delete(&self, request: &str) -> anyhow::Result<()> {
-        self.requests.delete(request, &DeleteParams::default()).await.map(drop).context("EvictionRequest")
+        self.requests
+            .delete(request, &DeleteParams::default())
+            .await
+            .map(drop)
+            .context("EvictionRequest")
     }
 
     /// Returns a pod's newest Eviction.
@@ -95,13 +111,24 @@ impl EvictionRequestSimulator {
     /// If there is none.
     pub async fn eviction(&self, pod: &PodInfo) -> anyhow::Result<Value> {
         let evictions = self.evictions.list(&ListParams::default()).await?.items;
-        let pod_evictions =
-            evictions.into_iter().filter(|eviction| status::target(eviction).is_some_and(|(_, uid)| uid == pod.uid));
+        let pod_evictions = evictions
+            .into_iter()
+            .filter(|eviction| status::target(eviction).is_some_and(|(_, uid)| uid == pod.uid));
         // Two can be created in the same second. A finished Eviction is not updated again, so it has the lower version.
-        let version = |eviction: &Eviction| eviction.resource_version().and_then(|version| version.parse::<u64>().ok());
-        let newest =
-            pod_evictions.max_by_key(|eviction| (eviction.metadata.creation_timestamp.clone(), version(eviction)));
-        Ok(serde_json::to_value(newest.with_context(|| format!("no Eviction of {}", pod.name))?)?)
+        let version = |eviction: &Eviction| {
+            eviction
+                .resource_version()
+                .and_then(|version| version.parse::<u64>().ok())
+        };
+        let newest = pod_evictions.max_by_key(|eviction| {
+            (
+                eviction.metadata.creation_timestamp.clone(),
+                version(eviction),
+            )
+        });
+        Ok(serde_json::to_value(newest.with_context(|| {
+            format!("no Eviction of {}", pod.name)
+        })?)?)
     }
 }
 
@@ -133,7 +160,9 @@ impl Controller {
             }
             if let Err(error) = self.reconcile_all(&mut retries).await {
                 tracing::debug!("reconcile failed: {error:#}");
-                retries.entry(String::new()).or_insert((Instant::now() + INITIAL_BACKOFF, INITIAL_BACKOFF));
+                retries
+                    .entry(String::new())
+                    .or_insert((Instant::now() + INITIAL_BACKOFF, INITIAL_BACKOFF));
             }
         }
     }
@@ -143,32 +172,56 @@ impl Controller {
         retries.remove("");
         let requests = self.requests.list(&ListParams::default()).await?.items;
         let mut evictions = self.evictions.list(&ListParams::default()).await?.items;
-        for request in requests.iter().filter(|request| request.spec.intent == status::EVICTION) {
-            let Some(pod) = &request.spec.target.pod else { continue };
+        for request in requests
+            .iter()
+            .filter(|request| request.spec.intent == status::EVICTION)
+        {
+            let Some(pod) = &request.spec.target.pod else {
+                continue;
+            };
             // A failed Eviction is followed by a new one if the eviction is requested again.
             let is_current_for_pod = |eviction: &Eviction| {
-                status::target(eviction) == Some((&pod.name, &pod.uid)) && !status::has_failed(eviction)
+                status::target(eviction) == Some((&pod.name, &pod.uid))
+                    && !status::has_failed(eviction)
             };
             if !evictions.iter().any(is_current_for_pod) {
                 let eviction: Eviction = serde_json::from_value(json!({
                     "metadata": { "generateName": format!("{}-", pod.name) },
                     "spec": { "target": { "pod": { "name": pod.name, "uid": pod.uid } } },
                 }))?;
-                evictions.push(self.evictions.create(&PostParams::default(), &eviction).await?);
+                evictions.push(
+                    self.evictions
+                        .create(&PostParams::default(), &eviction)
+                        .await?,
+                );
             }
         }
         for mut eviction in evictions {
-            let Some((name, uid)) = status::target(&eviction) else { continue };
-            let pod = self.pods.get_opt(name).await?.filter(|pod| pod.metadata.uid.as_deref() == Some(uid));
-            let observed = Observed { requests: &requests, pod: pod.as_ref(), now: whole_seconds(clock::now()) };
+            let Some((name, uid)) = status::target(&eviction) else {
+                continue;
+            };
+            let pod = self
+                .pods
+                .get_opt(name)
+                .await?
+                .filter(|pod| pod.metadata.uid.as_deref() == Some(uid));
+            let observed = Observed {
+                requests: &requests,
+                pod: pod.as_ref(),
+                now: whole_seconds(clock::now()),
+            };
             if let Some(next) = status::next(&eviction, &observed) {
                 eviction.status = Some(next);
-                let written =
-                    self.evictions.replace_status(&eviction.name_any(), &PostParams::default(), &eviction).await?;
+                let written = self
+                    .evictions
+                    .replace_status(&eviction.name_any(), &PostParams::default(), &eviction)
+                    .await?;
                 self.label(&written).await?;
                 continue;
             }
-            let is_terminating_or_gone = pod.as_ref().is_none_or(|pod| pod.metadata.deletion_timestamp.is_some());
+            let is_terminating_or_gone = pod
+                .as_ref()
+                .is_none_or(|pod| pod.metadata.deletion_timestamp.is_some());
             if status::is_imperative(&eviction) && !is_terminating_or_gone {
                 self.evict(&eviction, retries).await?;
             } else {
@@ -183,7 +236,9 @@ impl Controller {
         let labels = status::labels(eviction);
         if eviction.metadata.labels.as_ref() != Some(&labels) {
             let patch = Patch::Merge(json!({ "metadata": { "labels": labels } }));
-            self.evictions.patch(&eviction.name_any(), &PatchParams::default(), &patch).await?;
+            self.evictions
+                .patch(&eviction.name_any(), &PatchParams::default(), &patch)
+                .await?;
         }
         Ok(())
     }
@@ -191,7 +246,9 @@ impl Controller {
     /// Acts as the last responder: calls the eviction API and reports a denial.
     async fn evict(&self, eviction: &Eviction, retries: &mut Retries) -> anyhow::Result<()> {
         let uid = eviction.uid().unwrap_or_default();
-        let Some((pod, _)) = status::target(eviction) else { return Ok(()) };
+        let Some((pod, _)) = status::target(eviction) else {
+            return Ok(());
+        };
         let backoff = match retries.get(&uid) {
             Some((retry_at, _)) if *retry_at > Instant::now() => return Ok(()),
             Some((_, previous)) => (*previous * 2).min(MAX_BACKOFF),
@@ -202,9 +259,12 @@ impl Controller {
             Ok(_) => Ok(()),
             Err(kube::Error::Api(denial)) if matches!(denial.code, 404 | 429) => {
                 let mut reported = eviction.clone();
-                reported.status = status::after_denial(eviction, &denial.message, whole_seconds(clock::now()));
+                reported.status =
+                    status::after_denial(eviction, &denial.message, whole_seconds(clock::now()));
                 if reported.status.is_some() {
-                    self.evictions.replace_status(&eviction.name_any(), &PostParams::default(), &reported).await?;
+                    self.evictions
+                        .replace_status(&eviction.name_any(), &PostParams::default(), &reported)
+                        .await?;
                 }
                 Ok(())
             }

@@ -31,20 +31,31 @@ impl EvictionAttempts {
 
     /// Returns whether an eviction was allowed.
     pub fn was_allowed(&self) -> bool {
-        self.answers.iter().any(|(_, code)| (200..300).contains(code))
+        self.answers
+            .iter()
+            .any(|(_, code)| (200..300).contains(code))
     }
 
     /// Returns the time from the first denial to the first allowed eviction, or zero if either is missing.
     pub fn waited(&self) -> SignedDuration {
         let first_denied = self.answers.iter().find(|(_, code)| *code == 429);
-        let first_allowed = self.answers.iter().find(|(_, code)| (200..300).contains(code));
-        first_denied.zip(first_allowed).map_or(SignedDuration::ZERO, |((from, _), (to, _))| to.duration_since(*from))
+        let first_allowed = self
+            .answers
+            .iter()
+            .find(|(_, code)| (200..300).contains(code));
+        first_denied
+            .zip(first_allowed)
+            .map_or(SignedDuration::ZERO, |((from, _), (to, _))| {
+                to.duration_since(*from)
+            })
     }
 
     /// Returns the shortest and longest time from a denial to the next request.
     pub fn retry_intervals(&self) -> Option<(SignedDuration, SignedDuration)> {
         let pairs = self.answers.windows(2).filter(|pair| pair[0].1 == 429);
-        let gaps: Vec<SignedDuration> = pairs.map(|pair| pair[1].0.duration_since(pair[0].0)).collect();
+        let gaps: Vec<SignedDuration> = pairs
+            .map(|pair| pair[1].0.duration_since(pair[0].0))
+            .collect();
         Some((*gaps.iter().min()?, *gaps.iter().max()?))
     }
 
@@ -56,7 +67,11 @@ impl EvictionAttempts {
         let mut description = match self.retry_intervals() {
             None => "did not ask again".to_owned(),
             Some((min, max)) => {
-                format!("asked again after {:.1} to {:.1} s", min.as_secs_f64(), max.as_secs_f64())
+                format!(
+                    "asked again after {:.1} to {:.1} s",
+                    min.as_secs_f64(),
+                    max.as_secs_f64()
+                )
             }
         };
         if self.deleted.is_some() {
@@ -78,13 +93,15 @@ pub fn attempts(ns: &Namespace) -> anyhow::Result<Vec<EvictionAttempts>> {
 
 fn collect(writes: &[Write]) -> Vec<EvictionAttempts> {
     let mut groups: Vec<EvictionAttempts> = Vec::new();
-    let evictions = writes.iter().filter(|write| write.resource == "pods/eviction" && write.verb == "create");
+    let evictions = writes
+        .iter()
+        .filter(|write| write.resource == "pods/eviction" && write.verb == "create");
     for write in evictions {
         // The user agent starts with the binary's name, followed by an optional version and the platform.
         let agent = write.agent.split(['/', ' ']).next().unwrap_or_default();
-        let existing = groups
-            .iter_mut()
-            .find(|group| (&group.user, group.agent.as_str(), &group.pod) == (&write.user, agent, &write.name));
+        let existing = groups.iter_mut().find(|group| {
+            (&group.user, group.agent.as_str(), &group.pod) == (&write.user, agent, &write.name)
+        });
         let response = (write.at, write.code);
         match existing {
             Some(group) => group.answers.push(response),
@@ -98,8 +115,11 @@ fn collect(writes: &[Write]) -> Vec<EvictionAttempts> {
         }
     }
     for group in &mut groups {
-        let deletions = writes.iter().filter(|write| write.resource == "pods" && write.verb == "delete");
-        let mut client_deletions = deletions.filter(|write| write.user == group.user && write.name == group.pod);
+        let deletions = writes
+            .iter()
+            .filter(|write| write.resource == "pods" && write.verb == "delete");
+        let mut client_deletions =
+            deletions.filter(|write| write.user == group.user && write.name == group.pod);
         group.deleted = client_deletions.next().map(|write| write.at);
     }
     groups
@@ -109,7 +129,15 @@ fn collect(writes: &[Write]) -> Vec<EvictionAttempts> {
 #[derive(Debug)]
 pub struct Table<'a>(pub &'a [EvictionAttempts]);
 
-const HEADERS: [&str; 7] = ["who", "pod", "asked", "refused", "waited", "passed", "when refused"];
+const HEADERS: [&str; 7] = [
+    "who",
+    "pod",
+    "asked",
+    "refused",
+    "waited",
+    "passed",
+    "when refused",
+];
 
 impl fmt::Display for Table<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -124,11 +152,21 @@ impl fmt::Display for Table<'_> {
                 group.reaction_to_denial(),
             ]
         });
-        let rows: Vec<_> = std::iter::once(HEADERS.map(str::to_owned)).chain(rows).collect();
-        let widths = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
+        let rows: Vec<_> = std::iter::once(HEADERS.map(str::to_owned))
+            .chain(rows)
+            .collect();
+        let widths = |column: usize| {
+            rows.iter()
+                .map(|row| row[column].len())
+                .max()
+                .unwrap_or_default()
+        };
         let widths: [usize; 7] = std::array::from_fn(widths);
         for row in &rows {
-            let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}"));
+            let cells = row
+                .iter()
+                .zip(widths)
+                .map(|(cell, width)| format!("{cell:<width$}"));
             writeln!(f, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
         }
         Ok(())

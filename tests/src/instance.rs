@@ -72,15 +72,26 @@ impl Instance {
                 // The directory belongs to another user of this machine.
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => continue,
                 Err(error) => {
-                    return Err(error)
-                        .with_context(|| format!("cannot create the work directory {}", work_dir.display()));
+                    return Err(error).with_context(|| {
+                        format!("cannot create the work directory {}", work_dir.display())
+                    });
                 }
             }
-            let janitor =
-                if std::env::var_os(KEEP_ENV).is_some() { None } else { Some(start_janitor(&work_dir, &lock)?) };
-            return Ok(Self { octet, work_dir, janitor, _lock: lock });
+            let janitor = if std::env::var_os(KEEP_ENV).is_some() {
+                None
+            } else {
+                Some(start_janitor(&work_dir, &lock)?)
+            };
+            return Ok(Self {
+                octet,
+                work_dir,
+                janitor,
+                _lock: lock,
+            });
         }
-        bail!("port {LOCK_PORT} is in use on all of 127.1.0.1 to 127.{LAST_OCTET}.0.1: stop some test runs first")
+        bail!(
+            "port {LOCK_PORT} is in use on all of 127.1.0.1 to 127.{LAST_OCTET}.0.1: stop some test runs first"
+        )
     }
 
     /// Returns the octet A of `127.A.0.0/16`.
@@ -141,7 +152,9 @@ pub fn remove_leftovers() -> anyhow::Result<Vec<PathBuf>> {
             Ok(()) => removed.push(work_dir),
             // The directory belongs to another user.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
-            Err(error) => return Err(error).with_context(|| format!("cannot remove {}", work_dir.display())),
+            Err(error) => {
+                return Err(error).with_context(|| format!("cannot remove {}", work_dir.display()));
+            }
         }
     }
     Ok(removed)

@@ -75,7 +75,9 @@ impl Karpenter {
         feature_gates: &[&str],
         instance_types: Option<&Path>,
     ) -> anyhow::Result<Self> {
-        let program = tokio::task::spawn_blocking(programs::karpenter).await.context("the build was interrupted")??;
+        let program = tokio::task::spawn_blocking(programs::karpenter)
+            .await
+            .context("the build was interrupted")??;
         prepare(cluster, &program).await?;
         let work_dir = cluster.control_plane().work_dir();
         let kubeconfig = account::kubeconfig(cluster, NAME).await?;
@@ -102,16 +104,32 @@ impl Karpenter {
             .stdin(Stdio::null())
             .stdout(file.try_clone().context("cannot copy a file handle")?)
             .stderr(file);
-        let process = cluster.control_plane().spawner().spawn(command).await.context("cannot start Karpenter")?;
-        let cloud = cluster.runtime().spawn(cloud::delete_nodes_without_machine(cluster.client()));
-        let karpenter =
-            Self { process, log, metrics, _cloud: AbortOnDropHandle::new(cloud), _cluster: cluster.clone() };
+        let process = cluster
+            .control_plane()
+            .spawner()
+            .spawn(command)
+            .await
+            .context("cannot start Karpenter")?;
+        let cloud = cluster
+            .runtime()
+            .spawn(cloud::delete_nodes_without_machine(cluster.client()));
+        let karpenter = Self {
+            process,
+            log,
+            metrics,
+            _cloud: AbortOnDropHandle::new(cloud),
+            _cluster: cluster.clone(),
+        };
         let ready = eventually("Karpenter to be ready", READY_WITHIN, async || {
             if let Some(status) = karpenter.process.status() {
                 bail!("Karpenter exited with {}", process::describe(Some(status)));
             }
             let (status, body) = plain_http::get(health, "/readyz").await?;
-            ensure!(status.is_success(), "HTTP {status}: {}", String::from_utf8_lossy(&body));
+            ensure!(
+                status.is_success(),
+                "HTTP {status}: {}",
+                String::from_utf8_lossy(&body)
+            );
             Ok(())
         });
         ready.await.with_context(|| karpenter.tail())?;
@@ -130,11 +148,30 @@ impl Karpenter {
             "spec": {"schedulerName": "nobody", "serviceAccountName": NAME, "containers": [{"name": NAME, "image": NAME,
                 "ports": [{"name": "http-metrics", "containerPort": self.metrics.port()}]}]},
         });
-        cluster.kubectl(["apply", "-f", "-"]).stdin(&pod.to_string()).ok().await?;
+        cluster
+            .kubectl(["apply", "-f", "-"])
+            .stdin(&pod.to_string())
+            .ok()
+            .await?;
         // The service proxy maps this address to the loopback address that Karpenter listens on.
         let address = Ipv4Addr::new(10, cluster.control_plane().octet(), 0, HOST);
-        let status = json!({"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}).to_string();
-        cluster.kubectl(["patch", "pod", NAME, "-n", NAME, "--subresource=status", "-p", &status]).ok().await.map(drop)
+        let status =
+            json!({"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}})
+                .to_string();
+        cluster
+            .kubectl([
+                "patch",
+                "pod",
+                NAME,
+                "-n",
+                NAME,
+                "--subresource=status",
+                "-p",
+                &status,
+            ])
+            .ok()
+            .await
+            .map(drop)
     }
 
     /// Stops Karpenter and waits for it to exit.
@@ -167,7 +204,10 @@ impl Karpenter {
     /// If Karpenter does not respond.
     pub async fn metric_sum(&self, name: &str, labels: &str) -> anyhow::Result<f64> {
         let (status, body) = plain_http::get(self.metrics, "/metrics").await?;
-        ensure!(status.is_success(), "HTTP {status} from Karpenter's /metrics");
+        ensure!(
+            status.is_success(),
+            "HTTP {status} from Karpenter's /metrics"
+        );
         metrics::sum(&String::from_utf8_lossy(&body), name, labels)
     }
 
@@ -178,26 +218,51 @@ impl Karpenter {
     pub fn ensure_running(&self) -> anyhow::Result<()> {
         match self.process.status() {
             None => Ok(()),
-            status => bail!("Karpenter exited unexpectedly with {}\n{}", process::describe(status), self.tail()),
+            status => bail!(
+                "Karpenter exited unexpectedly with {}\n{}",
+                process::describe(status),
+                self.tail()
+            ),
         }
     }
 
     fn tail(&self) -> String {
-        format!("the end of Karpenter's log:\n{}", process::tail(&self.log, TAIL))
+        format!(
+            "the end of Karpenter's log:\n{}",
+            process::tail(&self.log, TAIL)
+        )
     }
 }
 
 async fn prepare(cluster: &Cluster, program: &Path) -> anyhow::Result<()> {
-    let output = tokio::process::Command::new(program).arg("crds").output().await.context("cannot run Karpenter")?;
-    ensure!(output.status.success(), "karpenter crds: {}", String::from_utf8_lossy(&output.stderr));
-    cluster.install_crds(&String::from_utf8(output.stdout).context("Karpenter's CRDs are not UTF-8")?).await?;
+    let output = tokio::process::Command::new(program)
+        .arg("crds")
+        .output()
+        .await
+        .context("cannot run Karpenter")?;
+    ensure!(
+        output.status.success(),
+        "karpenter crds: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    cluster
+        .install_crds(&String::from_utf8(output.stdout).context("Karpenter's CRDs are not UTF-8")?)
+        .await?;
     let node_class = pool::node_class().to_string();
-    cluster.kubectl(["apply", "-f", "-"]).stdin(&node_class).ok().await.map(drop)
+    cluster
+        .kubectl(["apply", "-f", "-"])
+        .stdin(&node_class)
+        .ok()
+        .await
+        .map(drop)
 }
 
 /// Returns `address` with `default_port`, or with a free port if another process listens on that port on all addresses.
 fn free_address(address: Ipv4Addr, default_port: u16) -> anyhow::Result<SocketAddr> {
-    let listener = TcpListener::bind((address, default_port)).or_else(|_| TcpListener::bind((address, 0)));
+    let listener =
+        TcpListener::bind((address, default_port)).or_else(|_| TcpListener::bind((address, 0)));
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
-    listener.local_addr().context("a listener without an address")
+    listener
+        .local_addr()
+        .context("a listener without an address")
 }

@@ -28,7 +28,10 @@ const DEFAULT_MINIMUM: i64 = 1;
 
 /// Returns the ScaledObject resource.
 pub fn scaled_objects() -> ApiResource {
-    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("keda.sh", "v1alpha1", "ScaledObject"), "scaledobjects")
+    ApiResource::from_gvk_with_plural(
+        &GroupVersionKind::gvk("keda.sh", "v1alpha1", "ScaledObject"),
+        "scaledobjects",
+    )
 }
 
 /// Installs the ScaledObject CRD if it is missing.
@@ -37,7 +40,9 @@ pub fn scaled_objects() -> ApiResource {
 /// If the CRD cannot be downloaded, or the API server rejects it.
 pub async fn install_crd(cluster: &Cluster) -> anyhow::Result<()> {
     let crd = tokio::task::spawn_blocking(programs::scaled_objects).await;
-    cluster.install_crds(&crd.context("the download was interrupted")??).await
+    cluster
+        .install_crds(&crd.context("the download was interrupted")??)
+        .await
 }
 
 /// A simulated operator for one namespace. It stops when dropped, and leaves its objects in place.
@@ -55,14 +60,22 @@ impl<'a> Keda<'a> {
         install_crd(ns.cluster()).await?;
         let (objects, autoscalers) = (ns.custom(&scaled_objects()), ns.api());
         let operator = ns.cluster().runtime().spawn(operate(objects, autoscalers));
-        Ok(Self { ns, _operator: AbortOnDropHandle::new(operator) })
+        Ok(Self {
+            ns,
+            _operator: AbortOnDropHandle::new(operator),
+        })
     }
 
     /// Creates a ScaledObject that targets, and is named after, a Deployment.
     ///
     /// # Errors
     /// If the API server rejects it.
-    pub async fn scaled_object(&self, deployment: &str, minimum: i32, maximum: i32) -> anyhow::Result<()> {
+    pub async fn scaled_object(
+        &self,
+        deployment: &str,
+        minimum: i32,
+        maximum: i32,
+    ) -> anyhow::Result<()> {
         let object: DynamicObject = serde_json::from_value(json!({
             "apiVersion": "keda.sh/v1alpha1",
             "kind": "ScaledObject",
@@ -74,7 +87,10 @@ impl<'a> Keda<'a> {
                 "triggers": [{ "type": "cpu", "metricType": "Utilization", "metadata": { "value": "60" } }],
             },
         }))?;
-        self.ns.custom(&scaled_objects()).create(&PostParams::default(), &object).await?;
+        self.ns
+            .custom(&scaled_objects())
+            .create(&PostParams::default(), &object)
+            .await?;
         Ok(())
     }
 }
@@ -83,16 +99,23 @@ async fn operate(objects: Api<DynamicObject>, autoscalers: Api<HorizontalPodAuto
     let mut applied = BTreeMap::new();
     let mut changes = std::pin::pin!(changes(objects, watcher::Config::default()));
     while let Some(change) = changes.next().await {
-        let Change::Applied(object) = change else { continue };
+        let Change::Applied(object) = change else {
+            continue;
+        };
         let desired = autoscaler_of(&object);
         if applied.get(&object.name_any()) == Some(&desired) {
             continue;
         }
         let params = PatchParams::apply("keda-operator").force();
         let name = desired["metadata"]["name"].as_str().unwrap_or_default();
-        match autoscalers.patch(name, &params, &Patch::Apply(&desired)).await {
+        match autoscalers
+            .patch(name, &params, &Patch::Apply(&desired))
+            .await
+        {
             Ok(_) => drop(applied.insert(object.name_any(), desired)),
-            Err(error) => tracing::warn!(%error, name, "simulated KEDA failed to apply a HorizontalPodAutoscaler"),
+            Err(error) => {
+                tracing::warn!(%error, name, "simulated KEDA failed to apply a HorizontalPodAutoscaler")
+            }
         }
     }
 }
@@ -101,7 +124,10 @@ async fn operate(objects: Api<DynamicObject>, autoscalers: Api<HorizontalPodAuto
 fn autoscaler_of(object: &DynamicObject) -> Value {
     let name = object.name_any();
     let spec = &object.data["spec"];
-    let minimum = spec["minReplicaCount"].as_i64().filter(|count| *count > 0).unwrap_or(DEFAULT_MINIMUM);
+    let minimum = spec["minReplicaCount"]
+        .as_i64()
+        .filter(|count| *count > 0)
+        .unwrap_or(DEFAULT_MINIMUM);
     json!({
         "apiVersion": "autoscaling/v2",
         "kind": "HorizontalPodAutoscaler",

@@ -10,7 +10,9 @@
 //! The harness runs only on Linux, because every instance owns one octet of `127.0.0.0/8` (see [`instance`]).
 
 #[cfg(not(target_os = "linux"))]
-compile_error!("the test cluster runs on Linux only: it needs all of 127.0.0.0/8, setpriv and /proc");
+compile_error!(
+    "the test cluster runs on Linux only: it needs all of 127.0.0.0/8, setpriv and /proc"
+);
 
 mod account;
 pub mod admission;

@@ -110,8 +110,14 @@ impl LoadStats {
             Failure::TimedOut => &mut self.timed_out,
             Failure::BadStatus => &mut self.bad_status,
         } += 1;
-        self.first_failure = Some(self.first_failure.map_or(failed.at, |first| first.min(failed.at)));
-        self.last_failure = Some(self.last_failure.map_or(failed.at, |last| last.max(failed.at)));
+        self.first_failure = Some(
+            self.first_failure
+                .map_or(failed.at, |first| first.min(failed.at)),
+        );
+        self.last_failure = Some(
+            self.last_failure
+                .map_or(failed.at, |last| last.max(failed.at)),
+        );
         if self.failures.len() < FAILURES_KEPT {
             self.failures.push(failed);
         }
@@ -128,15 +134,27 @@ impl fmt::Display for LoadStats {
             (self.timed_out, "timed out"),
             (self.bad_status, "with a bad status"),
         ];
-        let kinds: Vec<String> =
-            kinds.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
+        let kinds: Vec<String> = kinds
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, what)| format!("{count} {what}"))
+            .collect();
         if !kinds.is_empty() {
             write!(f, " ({})", kinds.join(", "))?;
         }
         if let (Some(first), Some(last)) = (self.first_failure, self.last_failure) {
-            write!(f, ", between {:.1} s and {:.1} s", first.as_secs_f64(), last.as_secs_f64())?;
+            write!(
+                f,
+                ", between {:.1} s and {:.1} s",
+                first.as_secs_f64(),
+                last.as_secs_f64()
+            )?;
         }
-        write!(f, "; longest time without an answer {:.2} s", self.longest_gap.as_secs_f64())
+        write!(
+            f,
+            "; longest time without an answer {:.2} s",
+            self.longest_gap.as_secs_f64()
+        )
     }
 }
 
@@ -164,12 +182,17 @@ impl Recorder {
     }
 
     fn gap_until(&self, now: Instant) -> Duration {
-        let gap = self.last_ok.map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
+        let gap = self
+            .last_ok
+            .map_or(Duration::ZERO, |last| now.saturating_duration_since(last));
         gap.max(self.stats.longest_gap)
     }
 
     fn stats_at(&self, now: Instant) -> LoadStats {
-        LoadStats { longest_gap: self.gap_until(now), ..self.stats.clone() }
+        LoadStats {
+            longest_gap: self.gap_until(now),
+            ..self.stats.clone()
+        }
     }
 }
 
@@ -193,8 +216,12 @@ impl RoutingTable {
     fn new(network: &Network, endpoints: Vec<Endpoint>) -> Arc<Self> {
         // A terminating pod is chosen only if no pod is ready. That outage must not extend the pod's preStop sleep.
         let non_terminating = endpoints.iter().filter(|endpoint| !endpoint.terminating);
-        let routes = network.register_routes(non_terminating.map(|endpoint| endpoint.address).collect());
-        Arc::new(Self { endpoints, _routes: routes })
+        let routes =
+            network.register_routes(non_terminating.map(|endpoint| endpoint.address).collect());
+        Arc::new(Self {
+            endpoints,
+            _routes: routes,
+        })
     }
 
     fn choose(&self, turn: usize) -> Option<&Endpoint> {
@@ -217,27 +244,52 @@ impl Load {
     ) -> anyhow::Result<Self> {
         ensure!(per_second > 0, "the request rate must be greater than zero");
         let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-        let service_object = services.get(service).await.with_context(|| format!("Service {namespace}/{service}"))?;
-        let mut ports = service_object.spec.into_iter().flat_map(|spec| spec.ports.unwrap_or_default());
-        let port = ports.next().with_context(|| format!("Service {namespace}/{service} has no port"))?;
+        let service_object = services
+            .get(service)
+            .await
+            .with_context(|| format!("Service {namespace}/{service}"))?;
+        let mut ports = service_object
+            .spec
+            .into_iter()
+            .flat_map(|spec| spec.ports.unwrap_or_default());
+        let port = ports
+            .next()
+            .with_context(|| format!("Service {namespace}/{service} has no port"))?;
         let target = Target {
             slices: Api::namespaced(client, namespace),
             service: service.to_owned(),
             port_name: port.name.unwrap_or_default(),
         };
         let (endpoints_tx, mut endpoints) = watch::channel(RoutingTable::new(&network, Vec::new()));
-        let endpoint_watch =
-            AbortOnDropHandle::new(tokio::spawn(watch_endpoints(target, network.clone(), endpoints_tx)));
+        let endpoint_watch = AbortOnDropHandle::new(tokio::spawn(watch_endpoints(
+            target,
+            network.clone(),
+            endpoints_tx,
+        )));
         let first_endpoint = endpoints.wait_for(|known| known.choose(0).is_some());
-        let in_time = tokio::time::timeout(ENDPOINT_WITHIN, first_endpoint).await.is_ok();
-        ensure!(in_time, "Service {namespace}/{service} has no ready endpoint after {} s", ENDPOINT_WITHIN.as_secs());
+        let in_time = tokio::time::timeout(ENDPOINT_WITHIN, first_endpoint)
+            .await
+            .is_ok();
+        ensure!(
+            in_time,
+            "Service {namespace}/{service} has no ready endpoint after {} s",
+            ENDPOINT_WITHIN.as_secs()
+        );
 
-        let recorder =
-            Arc::new(Mutex::new(Recorder { stats: LoadStats::default(), started: Instant::now(), last_ok: None }));
+        let recorder = Arc::new(Mutex::new(Recorder {
+            stats: LoadStats::default(),
+            started: Instant::now(),
+            last_ok: None,
+        }));
         let (successes_tx, successes) = watch::channel(0);
         let (stop, stopped) = oneshot::channel();
-        let sender =
-            Sender { network, endpoints, recorder: recorder.clone(), successes_tx, _endpoint_watch: endpoint_watch };
+        let sender = Sender {
+            network,
+            endpoints,
+            recorder: recorder.clone(),
+            successes_tx,
+            _endpoint_watch: endpoint_watch,
+        };
         let period = Duration::from_secs(1) / per_second;
         Ok(Self {
             recorder,
@@ -261,7 +313,10 @@ impl Load {
         let goal = *successes.borrow() + more;
         let waited = tokio::time::timeout(within, successes.wait_for(|count| *count >= goal)).await;
         if waited.is_err() {
-            bail!("fewer than {more} additional successful responses within {within:?}: {}", self.so_far());
+            bail!(
+                "fewer than {more} additional successful responses within {within:?}: {}",
+                self.so_far()
+            );
         }
         Ok(())
     }
@@ -276,8 +331,13 @@ impl Load {
 }
 
 /// Watches the Service's endpoints and publishes them to `endpoints_tx`.
-async fn watch_endpoints(target: Target, network: Arc<Network>, endpoints_tx: watch::Sender<Arc<RoutingTable>>) {
-    let service_selector = watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
+async fn watch_endpoints(
+    target: Target,
+    network: Arc<Network>,
+    endpoints_tx: watch::Sender<Arc<RoutingTable>>,
+) {
+    let service_selector =
+        watcher::Config::default().labels(&format!("{SERVICE_NAME}={}", target.service));
     let mut slices = std::collections::BTreeMap::new();
     let mut syncs = std::pin::pin!(syncs(changes(target.slices, service_selector)));
     while let Some(sync) = syncs.next().await {
@@ -347,7 +407,9 @@ impl Sender {
                 let failed = FailedRequest {
                     at: sent.saturating_duration_since(recorder.started),
                     what: reason,
-                    pod: chosen.map(|endpoint| endpoint.pod.clone()).unwrap_or_default(),
+                    pod: chosen
+                        .map(|endpoint| endpoint.pod.clone())
+                        .unwrap_or_default(),
                 };
                 recorder.stats.record_failure(failed);
             }
@@ -365,10 +427,12 @@ async fn request_timeout() {
 
 /// Sends one GET on a new connection and reads the full response.
 async fn get(address: SocketAddr) -> Result<(), Failure> {
-    let stream = TcpStream::connect(address).await.map_err(|error| match error.kind() {
-        ErrorKind::ConnectionRefused => Failure::Refused,
-        _ => Failure::Reset,
-    })?;
+    let stream = TcpStream::connect(address)
+        .await
+        .map_err(|error| match error.kind() {
+            ErrorKind::ConnectionRefused => Failure::Refused,
+            _ => Failure::Reset,
+        })?;
     match plain_http::exchange(stream, address, "/", &[]).await {
         Ok((StatusCode::OK, _)) => Ok(()),
         Ok(_) => Err(Failure::BadStatus),

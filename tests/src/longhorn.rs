@@ -26,12 +26,24 @@ impl Volumes {
     /// # Errors
     /// If [`CRDS`] is not installed.
     pub async fn create(ns: &Namespace, count: usize) -> anyhow::Result<Self> {
-        let api = ns.custom(&ApiResource::from_gvk(&GroupVersionKind::gvk("longhorn.io", "v1beta2", "Volume")));
+        let api = ns.custom(&ApiResource::from_gvk(&GroupVersionKind::gvk(
+            "longhorn.io",
+            "v1beta2",
+            "Volume",
+        )));
         let create = async |number: usize| {
-            api.create(&PostParams::default(), &serde_json::from_value(volume(number))?).await?;
+            api.create(
+                &PostParams::default(),
+                &serde_json::from_value(volume(number))?,
+            )
+            .await?;
             anyhow::Ok(())
         };
-        stream::iter(0..count).map(create).buffer_unordered(2).try_collect::<()>().await?;
+        stream::iter(0..count)
+            .map(create)
+            .buffer_unordered(2)
+            .try_collect::<()>()
+            .await?;
         Ok(Self(api))
     }
 
@@ -40,7 +52,11 @@ impl Volumes {
     /// # Errors
     /// If there is no such Volume.
     pub async fn degrade(&self, number: usize) -> anyhow::Result<()> {
-        self.patch_status(number, json!({"robustness": "degraded", "lastDegradedAt": clock::time()})).await
+        self.patch_status(
+            number,
+            json!({"robustness": "degraded", "lastDegradedAt": clock::time()}),
+        )
+        .await
     }
 
     /// Marks a Volume as healthy.
@@ -48,7 +64,8 @@ impl Volumes {
     /// # Errors
     /// If there is no such Volume.
     pub async fn recover(&self, number: usize) -> anyhow::Result<()> {
-        self.patch_status(number, json!({"robustness": "healthy"})).await
+        self.patch_status(number, json!({"robustness": "healthy"}))
+            .await
     }
 
     /// Merges fields into a Volume's status.
@@ -56,7 +73,13 @@ impl Volumes {
     /// # Errors
     /// If there is no such Volume.
     pub async fn patch_status(&self, number: usize, status: Value) -> anyhow::Result<()> {
-        self.0.patch(&name(number), &PatchParams::default(), &Patch::Merge(json!({"status": status}))).await?;
+        self.0
+            .patch(
+                &name(number),
+                &PatchParams::default(),
+                &Patch::Merge(json!({"status": status})),
+            )
+            .await?;
         Ok(())
     }
 }
@@ -68,7 +91,9 @@ impl Volumes {
 pub async fn start_instance_manager(ns: &Namespace, within: Duration) -> anyhow::Result<PodInfo> {
     ns.nodes(1).await?;
     let labels = json!({"longhorn.io/component": "instance-manager"});
-    let pod = ns.pod(json!({"metadata": {"name": "instance-manager", "labels": labels}})).await?;
+    let pod = ns
+        .pod(json!({"metadata": {"name": "instance-manager", "labels": labels}}))
+        .await?;
     ns.ready(&pod.name, within).await
 }
 
@@ -77,7 +102,11 @@ fn name(number: usize) -> String {
 }
 
 fn volume(number: usize) -> Value {
-    let (name, node, app) = (name(number), format!("worker-{}", number % 50), format!("app-{number}"));
+    let (name, node, app) = (
+        name(number),
+        format!("worker-{}", number % 50),
+        format!("app-{number}"),
+    );
     let labels = json!({
         "longhornvolume": name, "recurring-job-group.longhorn.io/default": "enabled",
         "setting.longhorn.io/remove-snapshots-during-filesystem-trim": "ignored",

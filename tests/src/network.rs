@@ -61,7 +61,11 @@ struct State {
 impl Network {
     /// Creates the network `10.octet.0.0/16`.
     pub fn new(octet: u8) -> Self {
-        Self { octet, state: Mutex::default(), route_counts: RouteCounts::default() }
+        Self {
+            octet,
+            state: Mutex::default(),
+            route_counts: RouteCounts::default(),
+        }
     }
 
     /// Allocates a free address. Free it with [`Network::release`].
@@ -73,7 +77,12 @@ impl Network {
         for _ in 0..BLOCKS * HOSTS {
             let index = state.next;
             state.next = (state.next + 1) % (BLOCKS * HOSTS);
-            let address = Ipv4Addr::new(10, self.octet, (1 + index / HOSTS) as u8, (1 + index % HOSTS) as u8);
+            let address = Ipv4Addr::new(
+                10,
+                self.octet,
+                (1 + index / HOSTS) as u8,
+                (1 + index % HOSTS) as u8,
+            );
             if state.used.insert(address) {
                 return Ok(address);
             }
@@ -85,7 +94,9 @@ impl Network {
     pub fn release(&self, address: Ipv4Addr) {
         let mut state = self.state.lock();
         state.used.remove(&address);
-        state.remapped_ports.retain(|(pod_address, _), _| *pod_address != address);
+        state
+            .remapped_ports
+            .retain(|(pod_address, _), _| *pod_address != address);
     }
 
     /// Records that a client routes requests to these addresses.
@@ -95,13 +106,20 @@ impl Network {
                 *counts.entry(*address).or_default() += 1;
             }
         });
-        RouteGuard { addresses, route_counts: self.route_counts.clone() }
+        RouteGuard {
+            addresses,
+            route_counts: self.route_counts.clone(),
+        }
     }
 
     /// Waits until no [`RouteGuard`] includes the address.
     pub(crate) async fn wait_until_unrouted(&self, address: Ipv4Addr) {
         // The channel cannot close, because `self` has a sender.
-        let _ = self.route_counts.subscribe().wait_for(|counts| !counts.contains_key(&address)).await;
+        let _ = self
+            .route_counts
+            .subscribe()
+            .wait_for(|counts| !counts.contains_key(&address))
+            .await;
     }
 
     /// Maps a pod address to its loopback address. Other addresses are returned unchanged.
@@ -114,8 +132,16 @@ impl Network {
 
     /// Returns the real socket address for this address and port.
     pub fn resolve(&self, address: Ipv4Addr, port: u16) -> SocketAddr {
-        let remapped_port = self.state.lock().remapped_ports.get(&(address, port)).copied();
-        SocketAddr::new(IpAddr::V4(self.local(address)), remapped_port.unwrap_or(port))
+        let remapped_port = self
+            .state
+            .lock()
+            .remapped_ports
+            .get(&(address, port))
+            .copied();
+        SocketAddr::new(
+            IpAddr::V4(self.local(address)),
+            remapped_port.unwrap_or(port),
+        )
     }
 
     /// Opens a listener for a pod.
@@ -126,10 +152,22 @@ impl Network {
         let local = self.local(address);
         let listener = match TcpListener::bind((local, port)) {
             // The port is in use on every address of the machine, or is privileged.
-            Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) => {
-                let substitute = TcpListener::bind((local, 0)).with_context(|| format!("cannot listen on {local}"))?;
-                let substitute_port = substitute.local_addr().context("a listener without an address")?.port();
-                self.state.lock().remapped_ports.insert((address, port), substitute_port);
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::AddrInUse | ErrorKind::PermissionDenied
+                ) =>
+            {
+                let substitute = TcpListener::bind((local, 0))
+                    .with_context(|| format!("cannot listen on {local}"))?;
+                let substitute_port = substitute
+                    .local_addr()
+                    .context("a listener without an address")?
+                    .port();
+                self.state
+                    .lock()
+                    .remapped_ports
+                    .insert((address, port), substitute_port);
                 substitute
             }
             other => {
@@ -137,7 +175,9 @@ impl Network {
                 other.with_context(|| format!("cannot listen on {local}:{port}"))?
             }
         };
-        listener.set_nonblocking(true).context("cannot make a listener non-blocking")?;
+        listener
+            .set_nonblocking(true)
+            .context("cannot make a listener non-blocking")?;
         Ok(listener)
     }
 
@@ -146,7 +186,9 @@ impl Network {
     /// # Errors
     /// See [`Network::listen`].
     pub fn listen_address(&self, address: Ipv4Addr, port: u16) -> anyhow::Result<SocketAddr> {
-        self.listen(address, port)?.local_addr().context("a listener without an address")
+        self.listen(address, port)?
+            .local_addr()
+            .context("a listener without an address")
     }
 }
 

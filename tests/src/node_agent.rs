@@ -92,7 +92,8 @@ struct Host {
 
 impl Host {
     fn log_file(&self, namespace: &str, pod: &str, container: &str) -> PathBuf {
-        self.logs_dir.join(format!("{namespace}_{pod}_{container}.log"))
+        self.logs_dir
+            .join(format!("{namespace}_{pod}_{container}.log"))
     }
 }
 
@@ -108,7 +109,10 @@ impl NodeAgent {
     ///
     /// # Errors
     /// If the work directory is not writable.
-    pub async fn start(control_plane: &ControlPlane, network: Arc<Network>) -> anyhow::Result<Self> {
+    pub async fn start(
+        control_plane: &ControlPlane,
+        network: Arc<Network>,
+    ) -> anyhow::Result<Self> {
         let work_dir = control_plane.work_dir();
         let host = Arc::new(Host {
             client: client_from(&control_plane.kubeconfig(Identity::NodeAgent)).await?,
@@ -125,11 +129,16 @@ impl NodeAgent {
             peers: peers::Peers::default(),
         });
         for dir in [&host.pods_dir, &host.logs_dir] {
-            std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+            std::fs::create_dir_all(dir)
+                .with_context(|| format!("cannot create {}", dir.display()))?;
         }
         let state = Arc::new(Mutex::new(State::new(host.clone())));
         let task = AbortOnDropHandle::new(tokio::spawn(run(host.client.clone(), state.clone())));
-        Ok(Self { host, state, _task: task })
+        Ok(Self {
+            host,
+            state,
+            _task: task,
+        })
     }
 
     /// Registers the program that new containers with this image run. `image` is the last path element of the image
@@ -147,8 +156,16 @@ impl NodeAgent {
     /// # Errors
     /// If the node is not simulated.
     pub async fn pause_lease(&self, node: &str) -> anyhow::Result<OwnedMutexGuard<()>> {
-        let lock = self.state.lock().nodes.get(node).map(|worker| worker.lease_lock.clone());
-        Ok(lock.with_context(|| format!("the node {node} is not simulated"))?.lock_owned().await)
+        let lock = self
+            .state
+            .lock()
+            .nodes
+            .get(node)
+            .map(|worker| worker.lease_lock.clone());
+        Ok(lock
+            .with_context(|| format!("the node {node} is not simulated"))?
+            .lock_owned()
+            .await)
     }
 
     /// Kills a pod's containers with SIGKILL to simulate a crash. They are restarted as a kubelet would restart them.
@@ -165,8 +182,17 @@ impl NodeAgent {
     ///
     /// # Errors
     /// When no such pod is running on a simulated node.
-    pub fn finish(&self, namespace: &str, pod: &str, container: Option<&str>, exit_code: i32) -> anyhow::Result<()> {
-        self.state.lock().worker(namespace, pod)?.finish(container, exit_code);
+    pub fn finish(
+        &self,
+        namespace: &str,
+        pod: &str,
+        container: Option<&str>,
+        exit_code: i32,
+    ) -> anyhow::Result<()> {
+        self.state
+            .lock()
+            .worker(namespace, pod)?
+            .finish(container, exit_code);
         Ok(())
     }
 
@@ -182,7 +208,10 @@ impl NodeAgent {
 
     /// Returns the log files of all pods so far, sorted by name.
     pub fn log_files(&self) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(&self.host.logs_dir).into_iter().flatten().flatten();
+        let entries = std::fs::read_dir(&self.host.logs_dir)
+            .into_iter()
+            .flatten()
+            .flatten();
         let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         files.sort();
         files
@@ -218,14 +247,17 @@ struct TrackedPod {
 
 impl State {
     fn new(host: Arc<Host>) -> Self {
-        Self { host, nodes: HashMap::new(), pods: HashMap::new() }
+        Self {
+            host,
+            nodes: HashMap::new(),
+            pods: HashMap::new(),
+        }
     }
 
     fn worker(&self, namespace: &str, pod: &str) -> anyhow::Result<&pod::Worker> {
-        let mut matching = self
-            .pods
-            .values()
-            .filter(|tracked| tracked.pod.name_any() == pod && tracked.pod.namespace().as_deref() == Some(namespace));
+        let mut matching = self.pods.values().filter(|tracked| {
+            tracked.pod.name_any() == pod && tracked.pod.namespace().as_deref() == Some(namespace)
+        });
         matching
             .find_map(|tracked| tracked.worker.as_ref())
             .with_context(|| format!("no pod {namespace}/{pod} is running on a simulated node"))
@@ -241,16 +273,26 @@ impl State {
                         Ok(worker) => {
                             self.nodes.insert(name.clone(), worker);
                         }
-                        Err(error) => tracing::error!(node = name, "cannot simulate the node: {error:#}"),
+                        Err(error) => {
+                            tracing::error!(node = name, "cannot simulate the node: {error:#}")
+                        }
                     },
                 }
                 self.start_pods_on(&name);
             }
             Change::Gone(Key { name, uid, .. }) => {
-                if self.nodes.get(&name).is_some_and(|worker| worker.uid() == uid) {
+                if self
+                    .nodes
+                    .get(&name)
+                    .is_some_and(|worker| worker.uid() == uid)
+                {
                     self.nodes.remove(&name);
                     // The node's pods stop with the machine. The pod garbage collector deletes their objects.
-                    for tracked in self.pods.values_mut().filter(|tracked| tracked.node == name) {
+                    for tracked in self
+                        .pods
+                        .values_mut()
+                        .filter(|tracked| tracked.node == name)
+                    {
                         tracked.worker = None;
                     }
                 }
@@ -262,14 +304,19 @@ impl State {
     fn pod_changed(&mut self, change: Change<Pod>) {
         match change {
             Change::Applied(pod) => {
-                let (Some(uid), Some(node)) = (pod.uid(), pod.spec.as_ref().and_then(|spec| spec.node_name.clone()))
-                else {
+                let (Some(uid), Some(node)) = (
+                    pod.uid(),
+                    pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+                ) else {
                     return;
                 };
                 self.host.peers.observe(&uid, Some(&pod));
                 let pod = Arc::new(pod);
-                let tracked =
-                    self.pods.entry(uid).or_insert_with(|| TrackedPod { pod: pod.clone(), node, worker: None });
+                let tracked = self.pods.entry(uid).or_insert_with(|| TrackedPod {
+                    pod: pod.clone(),
+                    node,
+                    worker: None,
+                });
                 tracked.pod = pod;
                 sync_pod_worker(&self.host, &self.nodes, tracked);
             }
@@ -282,7 +329,11 @@ impl State {
     }
 
     fn start_pods_on(&mut self, node: &str) {
-        for tracked in self.pods.values_mut().filter(|tracked| tracked.node == node) {
+        for tracked in self
+            .pods
+            .values_mut()
+            .filter(|tracked| tracked.node == node)
+        {
             if tracked.worker.is_none() {
                 sync_pod_worker(&self.host, &self.nodes, tracked);
             }
@@ -290,12 +341,20 @@ impl State {
     }
 }
 
-fn sync_pod_worker(host: &Arc<Host>, nodes: &HashMap<String, node::Worker>, tracked: &mut TrackedPod) {
+fn sync_pod_worker(
+    host: &Arc<Host>,
+    nodes: &HashMap<String, node::Worker>,
+    tracked: &mut TrackedPod,
+) {
     match (&tracked.worker, nodes.get(&tracked.node)) {
         (Some(worker), _) => worker.update(tracked.pod.clone()),
         (None, Some(node)) => {
             let address: Ipv4Addr = node.address();
-            tracked.worker = Some(pod::Worker::start(host.clone(), tracked.pod.clone(), address));
+            tracked.worker = Some(pod::Worker::start(
+                host.clone(),
+                tracked.pod.clone(),
+                address,
+            ));
         }
         (None, None) => {}
     }

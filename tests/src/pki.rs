@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, SanType,
 };
 
 /// Paths of a certificate and its key, both in PEM format.
@@ -32,14 +32,26 @@ impl Pki {
     pub fn create(dir: &Path) -> anyhow::Result<Self> {
         std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let ca = new_ca("belay-test-cluster")?;
-        let pki = Self { dir: dir.to_owned(), ca };
+        let pki = Self {
+            dir: dir.to_owned(),
+            ca,
+        };
         write(&pki.ca_file(), &pki.ca.pem())?;
         // This CA signs nothing. The controller-manager and the scheduler look it up to trust an aggregating front
         // proxy, and log an error every few seconds if it is missing.
-        write(&pki.front_proxy_ca_file(), &new_ca("belay-test-front-proxy")?.pem())?;
+        write(
+            &pki.front_proxy_ca_file(),
+            &new_ca("belay-test-front-proxy")?.pem(),
+        )?;
         let service_account_key = KeyPair::generate()?;
-        write(&pki.service_account_key_file(), &service_account_key.serialize_pem())?;
-        write(&pki.service_account_public_key_file(), &service_account_key.public_key_pem())?;
+        write(
+            &pki.service_account_key_file(),
+            &service_account_key.serialize_pem(),
+        )?;
+        write(
+            &pki.service_account_public_key_file(),
+            &service_account_key.public_key_pem(),
+        )?;
         Ok(pki)
     }
 
@@ -71,7 +83,9 @@ impl Pki {
     pub fn client(&self, file: &str, user: &str, group: Option<&str>) -> anyhow::Result<CertPair> {
         let mut params = client_params(user);
         if let Some(group) = group {
-            params.distinguished_name.push(DnType::OrganizationName, group);
+            params
+                .distinguished_name
+                .push(DnType::OrganizationName, group);
         }
         self.issue(file, params)
     }
@@ -80,7 +94,12 @@ impl Pki {
     ///
     /// # Errors
     /// If the directory is not writable.
-    pub fn expiring_client(&self, file: &str, user: &str, expires: jiff::Timestamp) -> anyhow::Result<CertPair> {
+    pub fn expiring_client(
+        &self,
+        file: &str,
+        user: &str,
+        expires: jiff::Timestamp,
+    ) -> anyhow::Result<CertPair> {
         let mut params = client_params(user);
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + expires.as_duration().unsigned_abs();
         self.issue(file, params)
@@ -90,10 +109,19 @@ impl Pki {
     ///
     /// # Errors
     /// If a name is not a DNS name or the directory is not writable.
-    pub fn server(&self, file: &str, addresses: &[Ipv4Addr], names: &[&str]) -> anyhow::Result<CertPair> {
+    pub fn server(
+        &self,
+        file: &str,
+        addresses: &[Ipv4Addr],
+        names: &[&str],
+    ) -> anyhow::Result<CertPair> {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let mut params = CertificateParams::new(names)?;
-        params.subject_alt_names.extend(addresses.iter().map(|&address| SanType::IpAddress(IpAddr::V4(address))));
+        params.subject_alt_names.extend(
+            addresses
+                .iter()
+                .map(|&address| SanType::IpAddress(IpAddr::V4(address))),
+        );
         params.distinguished_name.push(DnType::CommonName, file);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         self.issue(file, params)
@@ -103,8 +131,10 @@ impl Pki {
         let key = KeyPair::generate()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let certificate = params.signed_by(&key, &self.ca)?;
-        let pair =
-            CertPair { certificate: self.dir.join(format!("{file}.crt")), key: self.dir.join(format!("{file}.key")) };
+        let pair = CertPair {
+            certificate: self.dir.join(format!("{file}.crt")),
+            key: self.dir.join(format!("{file}.key")),
+        };
         write(&pair.certificate, &certificate.pem())?;
         write(&pair.key, &key.serialize_pem())?;
         Ok(pair)
@@ -122,7 +152,10 @@ fn new_ca(name: &str) -> anyhow::Result<CertifiedIssuer<'static, KeyPair>> {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+    params.key_usages = vec![
+        KeyUsagePurpose::KeyCertSign,
+        KeyUsagePurpose::DigitalSignature,
+    ];
     Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
 }
 

@@ -26,8 +26,11 @@ pub async fn exchange(
     path: &str,
     headers: &[(HeaderName, HeaderValue)],
 ) -> anyhow::Result<(StatusCode, Bytes)> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let mut request = Request::get(path).header(header::HOST, address.to_string()).header(header::CONNECTION, "close");
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let mut request = Request::get(path)
+        .header(header::HOST, address.to_string())
+        .header(header::CONNECTION, "close");
     for (name, value) in headers {
         request = request.header(name, value);
     }

@@ -62,8 +62,10 @@ impl Spawner {
         if self.requests.send(Request { command, reply }).is_err() {
             bail!("the thread that spawns programs has ended");
         }
-        let child =
-            reply_rx.await.context("the thread that spawns programs has ended")?.map_err(explain_spawn_error)?;
+        let child = reply_rx
+            .await
+            .context("the thread that spawns programs has ended")?
+            .map_err(explain_spawn_error)?;
         Ok(Process::watch(child))
     }
 }
@@ -151,7 +153,10 @@ impl Process {
 }
 
 fn send(child: &Child, signal: Signal) {
-    let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw);
+    let pid = child
+        .id()
+        .and_then(|id| i32::try_from(id).ok())
+        .and_then(rustix::process::Pid::from_raw);
     if let Some(pid) = pid {
         let _ = rustix::process::kill_process(pid, signal);
     }
@@ -177,7 +182,13 @@ pub fn tail(log: &Path, lines: usize) -> String {
         Err(error) => return format!("  (cannot read {}: {error})", log.display()),
     };
     // Belay logs every reconcile for the tests, which would displace the useful lines.
-    let all_lines: Vec<&str> = text.lines().filter(|line| !line.contains(r#""message":"reconciled""#)).collect();
+    let all_lines: Vec<&str> = text
+        .lines()
+        .filter(|line| !line.contains(r#""message":"reconciled""#))
+        .collect();
     let shown = all_lines.iter().skip(all_lines.len().saturating_sub(lines));
-    shown.map(|line| format!("  {line}")).collect::<Vec<_>>().join("\n")
+    shown
+        .map(|line| format!("  {line}"))
+        .collect::<Vec<_>>()
+        .join("\n")
 }

@@ -54,8 +54,13 @@ impl ServiceProxy {
     ///
     /// # Errors
     /// If the socket cannot be created.
-    pub fn start(client: kube::Client, network: Arc<Network>, socket: &Path) -> anyhow::Result<Self> {
-        let listener = UnixListener::bind(socket).with_context(|| format!("cannot listen on {}", socket.display()))?;
+    pub fn start(
+        client: kube::Client,
+        network: Arc<Network>,
+        socket: &Path,
+    ) -> anyhow::Result<Self> {
+        let listener = UnixListener::bind(socket)
+            .with_context(|| format!("cannot listen on {}", socket.display()))?;
         let routes = Arc::new(Routes::new(network));
         Ok(Self {
             _tasks: [
@@ -70,13 +75,21 @@ impl ServiceProxy {
     pub fn has_synced(&self, slice: &EndpointSlice) -> bool {
         let name = (slice.namespace().unwrap_or_default(), slice.name_any());
         let tables = self.routes.tables.lock();
-        tables.slices.get(&name).is_some_and(|synced| synced.resource_version() == slice.resource_version())
+        tables
+            .slices
+            .get(&name)
+            .is_some_and(|synced| synced.resource_version() == slice.resource_version())
     }
 
     /// Returns how many connections the API server has requested to a Service so far.
     pub fn connections_to(&self, namespace: &str, service: &str) -> u64 {
         let name = (namespace.to_owned(), service.to_owned());
-        self.routes.opened.lock().get(&name).copied().unwrap_or_default()
+        self.routes
+            .opened
+            .lock()
+            .get(&name)
+            .copied()
+            .unwrap_or_default()
     }
 }
 
@@ -109,7 +122,9 @@ impl fmt::Display for Unroutable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotAnAddress(target) => write!(f, "{target} is not an IPv4 address with a port"),
-            Self::OutsideCluster(target) => write!(f, "no pod or synced Service has the address {target}"),
+            Self::OutsideCluster(target) => {
+                write!(f, "no pod or synced Service has the address {target}")
+            }
             Self::NoEndpoints(service) => write!(f, "no ready endpoints of Service {service}"),
         }
     }
@@ -117,18 +132,29 @@ impl fmt::Display for Unroutable {
 
 impl Routes {
     fn new(network: Arc<Network>) -> Self {
-        Self { network, tables: Mutex::default(), turn: AtomicUsize::new(0), opened: Mutex::default() }
+        Self {
+            network,
+            tables: Mutex::default(),
+            turn: AtomicUsize::new(0),
+            opened: Mutex::default(),
+        }
     }
 
     /// Routes `target` to a pod of the Service with that address or, if there is no such Service, to the address
     /// itself.
     fn route(&self, target: &str) -> Result<SocketAddr, Unroutable> {
-        let target: SocketAddrV4 = target.parse().map_err(|_| Unroutable::NotAnAddress(target.to_owned()))?;
+        let target: SocketAddrV4 = target
+            .parse()
+            .map_err(|_| Unroutable::NotAnAddress(target.to_owned()))?;
         let tables = self.tables.lock();
         let Some((service, port_name)) = tables.service(*target.ip(), target.port()) else {
             // The address of a Service that is not synced yet must not be dialed on the host's network.
             let address = self.network.resolve(*target.ip(), target.port());
-            return if address.ip().is_loopback() { Ok(address) } else { Err(Unroutable::OutsideCluster(target)) };
+            return if address.ip().is_loopback() {
+                Ok(address)
+            } else {
+                Err(Unroutable::OutsideCluster(target))
+            };
         };
         let endpoints = tables.endpoints(service, &port_name);
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
@@ -145,7 +171,11 @@ impl Tables {
         let address = address.to_string();
         self.services.values().find_map(|service| {
             let spec = service.spec.as_ref()?;
-            let port = spec.ports.iter().flatten().find(|service_port| service_port.port == i32::from(port))?;
+            let port = spec
+                .ports
+                .iter()
+                .flatten()
+                .find(|service_port| service_port.port == i32::from(port))?;
             let has_address = spec.cluster_ip.as_deref() == Some(address.as_str());
             has_address.then(|| (service, port.name.clone().unwrap_or_default()))
         })
@@ -153,10 +183,9 @@ impl Tables {
 
     fn endpoints(&self, service: &Service, port_name: &str) -> Vec<Endpoint> {
         let (namespace, name) = (service.namespace(), service.name_any());
-        let slices = self
-            .slices
-            .values()
-            .filter(|slice| slice.namespace() == namespace && slice.labels().get(SERVICE_NAME) == Some(&name));
+        let slices = self.slices.values().filter(|slice| {
+            slice.namespace() == namespace && slice.labels().get(SERVICE_NAME) == Some(&name)
+        });
         endpoints::from_slices(slices, port_name)
     }
 }
@@ -185,7 +214,10 @@ fn apply_change<K: kube::Resource>(table: &mut HashMap<(String, String), K>, cha
         }
         Change::Gone(key) => {
             let name = (key.namespace, key.name);
-            if table.get(&name).is_some_and(|stored| stored.uid().as_deref() == Some(&key.uid)) {
+            if table
+                .get(&name)
+                .is_some_and(|stored| stored.uid().as_deref() == Some(&key.uid))
+            {
                 table.remove(&name);
             }
         }
@@ -213,11 +245,15 @@ async fn serve(listener: UnixListener, routes: Arc<Routes>) {
 async fn tunnel(mut client: UnixStream, routes: &Routes) -> anyhow::Result<()> {
     let target = read_target(&mut client).await?;
     let connected = match routes.route(&target) {
-        Ok(address) => match tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => Ok(stream),
-            Ok(Err(error)) => Err(format!("{target} at {address}: {error}")),
-            Err(_) => Err(format!("{target} at {address}: no response within {CONNECT_WITHIN:?}")),
-        },
+        Ok(address) => {
+            match tokio::time::timeout(CONNECT_WITHIN, TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => Ok(stream),
+                Ok(Err(error)) => Err(format!("{target} at {address}: {error}")),
+                Err(_) => Err(format!(
+                    "{target} at {address}: no response within {CONNECT_WITHIN:?}"
+                )),
+            }
+        }
         Err(unroutable) => Err(unroutable.to_string()),
     };
     match connected {
@@ -237,14 +273,23 @@ async fn tunnel(mut client: UnixStream, routes: &Routes) -> anyhow::Result<()> {
 async fn read_target(client: &mut UnixStream) -> anyhow::Result<String> {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
-        ensure!(request.len() < LONGEST_REQUEST, "a request longer than {LONGEST_REQUEST} bytes");
+        ensure!(
+            request.len() < LONGEST_REQUEST,
+            "a request longer than {LONGEST_REQUEST} bytes"
+        );
         let read = client.read_buf(&mut request).await?;
         ensure!(read > 0, "the connection ended within a request");
     }
     let request = String::from_utf8_lossy(&request);
     let mut words = request.lines().next().unwrap_or_default().split(' ');
-    ensure!(words.next() == Some("CONNECT"), "not a CONNECT request: {request}");
-    words.next().map(str::to_owned).context("a CONNECT request without a target")
+    ensure!(
+        words.next() == Some("CONNECT"),
+        "not a CONNECT request: {request}"
+    );
+    words
+        .next()
+        .map(str::to_owned)
+        .context("a CONNECT request without a target")
 }
 
 #[cfg(test)]

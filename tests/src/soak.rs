@@ -85,7 +85,11 @@ const PROBE_EVERY: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// If the cluster cannot be started or stops working. Belay's invariant violations are counted, not returned as errors.
-pub fn run(soak: &Soak, print: &dyn Fn(&str), stop: impl Future<Output = ()>) -> anyhow::Result<Tally> {
+pub fn run(
+    soak: &Soak,
+    print: &dyn Fn(&str),
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<Tally> {
     let cluster = Cluster::start(Options::default())?;
     cluster.block_on(async {
         tokio::select! {
@@ -104,8 +108,9 @@ fn values(entries: WebhookEntries) -> Value {
     };
     let election = json!({ "leaseDuration": "6s", "renewDeadline": "4s", "retryPeriod": "1s" });
     let activity_label = scene::DOING;
-    let is_working =
-        format!("has(pod.metadata.labels.{activity_label}) && pod.metadata.labels.{activity_label} == 'work'");
+    let is_working = format!(
+        "has(pod.metadata.labels.{activity_label}) && pod.metadata.labels.{activity_label} == 'work'"
+    );
     let busy_rule = json!({
         "name": "soak",
         "podSelector": { "matchLabels": { scene::RULE: "true" } },
@@ -137,10 +142,19 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    async fn start(cluster: &'a Cluster, soak: &'a Soak, print: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
+    async fn start(
+        cluster: &'a Cluster,
+        soak: &'a Soak,
+        print: &'a dyn Fn(&str),
+    ) -> anyhow::Result<Self> {
         let belay = cluster.install_belay(values(soak.entries)).await?;
         belay.wait_until_available(AVAILABLE_WITHIN).await?;
-        let tally = Tally { seed: soak.seed, planned: soak.drains, parallel: soak.parallel, ..Tally::default() };
+        let tally = Tally {
+            seed: soak.seed,
+            planned: soak.drains,
+            parallel: soak.parallel,
+            ..Tally::default()
+        };
         Ok(Self {
             cluster,
             soak,
@@ -183,8 +197,10 @@ impl<'a> Run<'a> {
         if self.soak.entries != WebhookEntries::Fail {
             let mut probes = self.cluster.writes_by("")?;
             probes.retain(|write| write.name == PROBE);
-            self.tally.borrow_mut().probes =
-                Some((probes.len(), judge::failed_open(&probes, self.soak.entries.count()).len()));
+            self.tally.borrow_mut().probes = Some((
+                probes.len(),
+                judge::failed_open(&probes, self.soak.entries.count()).len(),
+            ));
         }
         (self.print)("all drains are done; checking Belay in steady state");
         for finding in rest::writes(self.cluster).await? {
@@ -192,14 +208,18 @@ impl<'a> Run<'a> {
         }
         let memory_after = rest::memory(&self.belay).await?;
         let mut tally = self.tally.into_inner();
-        tally.memory =
-            memory_before.into_iter().zip(memory_after).map(|((name, start), (_, end))| (name, start, end)).collect();
+        tally.memory = memory_before
+            .into_iter()
+            .zip(memory_after)
+            .map(|((name, start), (_, end))| (name, start, end))
+            .collect();
         tally.took = self.started.elapsed();
         Ok(tally)
     }
 
     async fn probe(&self) {
-        let pods: kube::Api<k8s_openapi::api::core::v1::Pod> = kube::Api::namespaced(self.cluster.client(), "default");
+        let pods: kube::Api<k8s_openapi::api::core::v1::Pod> =
+            kube::Api::namespaced(self.cluster.client(), "default");
         let mut ticks = tokio::time::interval(PROBE_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
@@ -212,10 +232,14 @@ impl<'a> Run<'a> {
     /// Sets up and runs scenes one after another.
     async fn worker(&self) -> anyhow::Result<()> {
         while !self.stopped.get() {
-            let Some(plan) = self.pending_scenes.borrow_mut().pop_front() else { break };
+            let Some(plan) = self.pending_scenes.borrow_mut().pop_front() else {
+                break;
+            };
             let scene = {
                 let _api_server_guard = self.chaos.api_server_lock.read().await;
-                Scene::set_up(self.cluster, plan).await.context("cannot set up a scene")?
+                Scene::set_up(self.cluster, plan)
+                    .await
+                    .context("cannot set up a scene")?
             };
             self.run_scene(scene).await?;
         }
@@ -235,10 +259,17 @@ impl<'a> Run<'a> {
                     if let Some(setback) = drain.setback {
                         *tally.setbacks.entry(setback.label()).or_default() += 1;
                     }
-                    drained.retries.iter().for_each(|reason| *tally.retries.entry(reason.label()).or_default() += 1);
+                    drained
+                        .retries
+                        .iter()
+                        .for_each(|reason| *tally.retries.entry(reason.label()).or_default() += 1);
                 }
                 Err(error) => {
-                    let finding = Finding::new(Invariant::Unfinished, scene.ns.name(), format!("{drain:?}: {error:#}"));
+                    let finding = Finding::new(
+                        Invariant::Unfinished,
+                        scene.ns.name(),
+                        format!("{drain:?}: {error:#}"),
+                    );
                     self.report_finding(&finding);
                     (self.print)(&self.cluster.report(scene.ns.name()).await);
                     break;
@@ -246,14 +277,19 @@ impl<'a> Run<'a> {
             }
         }
         let _api_server_guard = self.chaos.api_server_lock.read().await;
-        let result = scene.evaluate(&self.chaos, self.soak.entries.count()).await?;
+        let result = scene
+            .evaluate(&self.chaos, self.soak.entries.count())
+            .await?;
         for finding in &result.findings {
             self.report_finding(finding);
             (self.print)(&scene.history(&finding.subject).await);
         }
         {
             let mut tally = self.tally.borrow_mut();
-            result.served.iter().for_each(|stats| tally.record_requests(stats));
+            result
+                .served
+                .iter()
+                .for_each(|stats| tally.record_requests(stats));
             tally.endpoint_lag_failures += result.endpoint_lag_failures;
             tally.record_evictions(result.evictions);
             for outcome in result.outcomes {
@@ -269,16 +305,26 @@ impl<'a> Run<'a> {
 
     /// Injects faults one after another until the drains end. Always waits for recovery from the current fault.
     async fn inject_faults(&self) {
-        let is_enabled =
-            |fault: &plan::Fault| self.soak.entries == WebhookEntries::Fail || fault.kind == plan::FaultKind::Replica;
+        let is_enabled = |fault: &plan::Fault| {
+            self.soak.entries == WebhookEntries::Fail || fault.kind == plan::FaultKind::Replica
+        };
         for fault in plan::Faults::from_seed(self.soak.seed).filter(is_enabled) {
             if self.stopped.get() {
                 break;
             }
             let outcome = self.chaos.inject(&fault).await;
-            *self.tally.borrow_mut().faults.entry(fault.kind.label()).or_default() += 1;
+            *self
+                .tally
+                .borrow_mut()
+                .faults
+                .entry(fault.kind.label())
+                .or_default() += 1;
             if let Err(error) = outcome {
-                self.report_finding(&Finding::new(Invariant::Unfinished, "belay", format!("{fault:?}: {error:#}")));
+                self.report_finding(&Finding::new(
+                    Invariant::Unfinished,
+                    "belay",
+                    format!("{fault:?}: {error:#}"),
+                ));
                 (self.print)(&self.cluster.report("belay-system").await);
                 // The cluster's state no longer matches the plan.
                 self.stopped.set(true);
@@ -287,7 +333,10 @@ impl<'a> Run<'a> {
     }
 
     fn report_finding(&self, finding: &Finding) {
-        (self.print)(&format!("VIOLATION: {} ({}): {}", finding.invariant, finding.subject, finding.details));
+        (self.print)(&format!(
+            "VIOLATION: {} ({}): {}",
+            finding.invariant, finding.subject, finding.details
+        ));
         self.tally.borrow_mut().record_finding(finding);
     }
 

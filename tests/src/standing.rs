@@ -76,9 +76,13 @@ pub fn start(args: &[&str]) -> anyhow::Result<Record> {
         .stderr(Stdio::null())
         .spawn()
         .context("cannot start the process that owns the cluster")?;
-    let output = server.stdout.take().context("no pipe to the process that owns the cluster")?;
+    let output = server
+        .stdout
+        .take()
+        .context("no pipe to the process that owns the cluster")?;
     let line = BufReader::new(output).lines().next();
-    let line = line.context("the process that owns the cluster exited without reporting a result")??;
+    let line =
+        line.context("the process that owns the cluster exited without reporting a result")??;
     match serde_json::from_str(&line)? {
         Outcome::Ready(record) => Ok(record),
         Outcome::Failed(message) => bail!("{message}"),
@@ -101,8 +105,11 @@ pub fn serve(nodes: usize) -> anyhow::Result<()> {
         Err(error) => (None, Outcome::Failed(format!("{error:#}"))),
     };
     let mut output = std::io::stdout();
-    writeln!(output, "{}", serde_json::to_string(&outcome)?).context("cannot report to the parent process")?;
-    let Some(cluster) = cluster else { return Ok(()) };
+    writeln!(output, "{}", serde_json::to_string(&outcome)?)
+        .context("cannot report to the parent process")?;
+    let Some(cluster) = cluster else {
+        return Ok(());
+    };
     cluster.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -157,7 +164,10 @@ pub async fn check(record: &Record) -> anyhow::Result<()> {
     let client = client_from(&record.kubeconfig).await?;
     let request = http::Request::get("/readyz").body(Vec::new())?;
     let response = tokio::time::timeout(Duration::from_secs(5), client.request_text(request)).await;
-    response.context("the API server does not respond")?.map(drop).context("the API server is not ready")
+    response
+        .context("the API server does not respond")?
+        .map(drop)
+        .context("the API server is not ready")
 }
 
 /// Stops a long-running cluster and waits until it is fully removed.

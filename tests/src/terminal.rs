@@ -25,10 +25,21 @@ impl Terminal {
     ///
     /// # Errors
     /// If the process cannot be created.
-    pub async fn start(cluster: &Cluster, kubeconfig: &Path, columns: u16, words: &[&str]) -> anyhow::Result<Self> {
-        let quoted: Vec<String> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
+    pub async fn start(
+        cluster: &Cluster,
+        kubeconfig: &Path,
+        columns: u16,
+        words: &[&str],
+    ) -> anyhow::Result<Self> {
+        let quoted: Vec<String> = words
+            .iter()
+            .map(|word| format!("'{}'", word.replace('\'', r"'\''")))
+            .collect();
         // A shell starts a background job with SIGINT ignored, which the command would inherit.
-        let line = format!("stty cols {columns} rows 50 && exec env --default-signal=INT {}", quoted.join(" "));
+        let line = format!(
+            "stty cols {columns} rows 50 && exec env --default-signal=INT {}",
+            quoted.join(" ")
+        );
         let mut command = process::guarded(Path::new("script"));
         command
             .args(["--quiet", "--return", "--command", &line, "/dev/null"])
@@ -39,7 +50,10 @@ impl Terminal {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut process = cluster.control_plane().spawner().spawn(command).await?;
-        let mut pipe = process.stdout.take().context("script has no standard output")?;
+        let mut pipe = process
+            .stdout
+            .take()
+            .context("script has no standard output")?;
         let output = Arc::<Mutex<Vec<u8>>>::default();
         let sink = output.clone();
         let reader = tokio::spawn(async move {
@@ -48,7 +62,11 @@ impl Terminal {
                 sink.lock().append(&mut chunk);
             }
         });
-        Ok(Self { process, output, reader: AbortOnDropHandle::new(reader) })
+        Ok(Self {
+            process,
+            output,
+            reader: AbortOnDropHandle::new(reader),
+        })
     }
 
     /// Returns the output so far, including escape sequences.
@@ -61,7 +79,11 @@ impl Terminal {
     /// # Errors
     /// If the command has exited.
     pub async fn press(&mut self, keys: &str) -> anyhow::Result<()> {
-        let input = self.process.stdin.as_mut().context("script has no standard input")?;
+        let input = self
+            .process
+            .stdin
+            .as_mut()
+            .context("script has no standard input")?;
         Ok(input.write_all(keys.as_bytes()).await?)
     }
 

@@ -41,20 +41,36 @@ pub struct Tool {
 
 impl fmt::Debug for Tool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tool").field("command_line", &self.command_line).finish_non_exhaustive()
+        f.debug_struct("Tool")
+            .field("command_line", &self.command_line)
+            .finish_non_exhaustive()
     }
 }
 
 impl Tool {
     /// Prepares a command with its arguments.
-    pub fn new<S: AsRef<str>>(spawner: Arc<Spawner>, program: &Path, args: impl IntoIterator<Item = S>) -> Self {
+    pub fn new<S: AsRef<str>>(
+        spawner: Arc<Spawner>,
+        program: &Path,
+        args: impl IntoIterator<Item = S>,
+    ) -> Self {
         let mut command = process::guarded(program);
-        let mut command_line = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let mut command_line = program
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         for arg in args {
             command.arg(arg.as_ref());
             command_line = format!("{command_line} {}", arg.as_ref());
         }
-        Self { spawner, command, command_line, stdin: None, on_line: None }
+        Self {
+            spawner,
+            command,
+            command_line,
+            stdin: None,
+            on_line: None,
+        }
     }
 
     /// Sets the text for standard input.
@@ -83,20 +99,44 @@ impl Tool {
     /// # Errors
     /// If the process cannot be created.
     pub async fn start(mut self) -> anyhow::Result<Running> {
-        let stdin = if self.stdin.is_some() { Stdio::piped() } else { Stdio::null() };
-        self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut process =
-            self.spawner.spawn(self.command).await.with_context(|| format!("cannot start {}", self.command_line))?;
+        let stdin = if self.stdin.is_some() {
+            Stdio::piped()
+        } else {
+            Stdio::null()
+        };
+        self.command
+            .stdin(stdin)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut process = self
+            .spawner
+            .spawn(self.command)
+            .await
+            .with_context(|| format!("cannot start {}", self.command_line))?;
         let started = Instant::now();
         if let (Some(mut pipe), Some(text)) = (process.stdin.take(), self.stdin) {
             // Write errors are ignored. If the tool exits without reading, its exit code is more informative.
             tokio::spawn(async move { pipe.write_all(text.as_bytes()).await });
         }
-        let lines =
-            Arc::new(Lines { started, list: Mutex::default(), changed: watch::Sender::new(0), on_line: self.on_line });
+        let lines = Arc::new(Lines {
+            started,
+            list: Mutex::default(),
+            changed: watch::Sender::new(0),
+            on_line: self.on_line,
+        });
         let mut readers = Vec::new();
-        readers.extend(process.stdout.take().map(|pipe| tokio::spawn(read(pipe, false, lines.clone()))));
-        readers.extend(process.stderr.take().map(|pipe| tokio::spawn(read(pipe, true, lines.clone()))));
+        readers.extend(
+            process
+                .stdout
+                .take()
+                .map(|pipe| tokio::spawn(read(pipe, false, lines.clone()))),
+        );
+        readers.extend(
+            process
+                .stderr
+                .take()
+                .map(|pipe| tokio::spawn(read(pipe, true, lines.clone()))),
+        );
         let (exit_tx, ended) = watch::channel(None);
         let process = Arc::new(process);
         let watched_process = process.clone();
@@ -108,7 +148,12 @@ impl Tool {
             }
             exit_tx.send_replace(Some((status, took)));
         });
-        Ok(Running { command_line: self.command_line, process, lines, ended })
+        Ok(Running {
+            command_line: self.command_line,
+            process,
+            lines,
+            ended,
+        })
     }
 
     /// Runs the tool to completion, regardless of its exit code.
@@ -145,7 +190,9 @@ async fn read(pipe: impl AsyncRead + Unpin, stderr: bool, lines: Arc<Lines>) {
     while let Ok(1..) = pipe.read_until(b'\n', &mut bytes).await {
         let line = Line {
             at: lines.started.elapsed(),
-            text: String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned(),
+            text: String::from_utf8_lossy(&bytes)
+                .trim_end_matches(['\r', '\n'])
+                .to_owned(),
             stderr,
         };
         bytes.clear();
@@ -171,7 +218,9 @@ pub struct Running {
 
 impl fmt::Debug for Running {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Running").field("command_line", &self.command_line).finish_non_exhaustive()
+        f.debug_struct("Running")
+            .field("command_line", &self.command_line)
+            .finish_non_exhaustive()
     }
 }
 
@@ -188,7 +237,9 @@ impl Running {
     pub async fn line(&self, contains: &str, within: Duration) -> anyhow::Result<Line> {
         let find = || {
             let list = self.lines.list.lock();
-            list.iter().find(|line| line.text.contains(contains)).cloned()
+            list.iter()
+                .find(|line| line.text.contains(contains))
+                .cloned()
         };
         let mut changed = self.lines.changed.subscribe();
         let mut ended = self.ended.clone();
@@ -210,7 +261,11 @@ impl Running {
         };
         match tokio::time::timeout(within, search).await {
             Ok(Some(line)) => Ok(line),
-            Ok(None) => bail!("{:?} was never written: {}", contains, self.exit(within).await?),
+            Ok(None) => bail!(
+                "{:?} was never written: {}",
+                contains,
+                self.exit(within).await?
+            ),
             Err(_) => bail!(
                 "{} did not write {contains:?} within {within:?}; it wrote:\n{}",
                 self.command_line,
@@ -227,7 +282,11 @@ impl Running {
         let mut ended = self.ended.clone();
         let waited = tokio::time::timeout(within, ended.wait_for(Option::is_some)).await;
         let Ok(Ok(ended)) = waited else {
-            bail!("{} did not exit within {within:?}; it wrote:\n{}", self.command_line, text_of(&self.lines()));
+            bail!(
+                "{} did not exit within {within:?}; it wrote:\n{}",
+                self.command_line,
+                text_of(&self.lines())
+            );
         };
         let (status, took) = ended.unwrap_or_default();
         Ok(Exit {
@@ -306,12 +365,22 @@ impl Exit {
 
 impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let outcome = self.code.map_or("was killed".to_owned(), |code| format!("exited with {code}"));
-        write!(f, "{} {outcome} after {:.1} s:\n{}", self.command_line, self.took.as_secs_f64(), self.text())
+        let outcome = self.code.map_or("was killed".to_owned(), |code| {
+            format!("exited with {code}")
+        });
+        write!(
+            f,
+            "{} {outcome} after {:.1} s:\n{}",
+            self.command_line,
+            self.took.as_secs_f64(),
+            self.text()
+        )
     }
 }
 
 fn text_of(lines: &[Line]) -> String {
-    let shown = lines.iter().map(|line| format!("  {:6.2} s  {}", line.at.as_secs_f64(), line.text));
+    let shown = lines
+        .iter()
+        .map(|line| format!("  {:6.2} s  {}", line.at.as_secs_f64(), line.text));
     shown.collect::<Vec<_>>().join("\n")
 }

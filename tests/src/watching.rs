@@ -59,7 +59,11 @@ pub fn changes<K>(api: Api<K>, config: watcher::Config) -> impl Stream<Item = Ch
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
-    let watch = Watch { source: Source::new(api, config), known: KnownObjects::default(), pending: Vec::new() };
+    let watch = Watch {
+        source: Source::new(api, config),
+        known: KnownObjects::default(),
+        pending: Vec::new(),
+    };
     futures::stream::unfold(watch, |mut watch| async move {
         let change = watch.next().await;
         Some((change, watch))
@@ -94,13 +98,19 @@ struct Watch<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> {
 
 impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Source<K> {
     fn new(api: Api<K>, config: watcher::Config) -> Self {
-        Self { api, config, events: None, failures: 0 }
+        Self {
+            api,
+            config,
+            events: None,
+            failures: 0,
+        }
     }
 
     async fn next(&mut self) -> Event<K> {
         loop {
-            let events =
-                self.events.get_or_insert_with(|| watcher::watcher(self.api.clone(), self.config.clone()).boxed());
+            let events = self.events.get_or_insert_with(|| {
+                watcher::watcher(self.api.clone(), self.config.clone()).boxed()
+            });
             match events.next().await {
                 Some(Ok(event)) => {
                     self.failures = 0;
@@ -109,7 +119,9 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Source<K> 
                 Some(Err(error)) => {
                     tracing::debug!(%error, "watch failed, trying again");
                     self.failures += 1;
-                    if is_expired_resource_version(&error) || self.failures.is_multiple_of(FAILURES_BEFORE_RELIST) {
+                    if is_expired_resource_version(&error)
+                        || self.failures.is_multiple_of(FAILURES_BEFORE_RELIST)
+                    {
                         self.events = None;
                     }
                     tokio::time::sleep(backoff(self.failures)).await;
@@ -146,7 +158,8 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Watch<K> {
             Event::Init => self.known.begin_list(),
             Event::InitDone => {
                 self.pending.push(Change::Synced);
-                self.pending.extend(self.known.end_list().into_iter().map(Change::Gone));
+                self.pending
+                    .extend(self.known.end_list().into_iter().map(Change::Gone));
             }
         }
     }
@@ -157,7 +170,9 @@ fn is_expired_resource_version(error: &watcher::Error) -> bool {
 }
 
 fn backoff(failures: u32) -> Duration {
-    INITIAL_BACKOFF.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(MAX_BACKOFF)
+    INITIAL_BACKOFF
+        .saturating_mul(1 << failures.saturating_sub(1).min(10))
+        .min(MAX_BACKOFF)
 }
 
 /// The objects delivered so far, used to detect deletions that the watch missed.
@@ -180,7 +195,11 @@ impl KnownObjects {
             Entry::Occupied(mut entry) => {
                 let (uid, _) = entry.insert((key.uid.clone(), list_number));
                 let (namespace, name) = entry.key().clone();
-                (uid != key.uid).then_some(Key { namespace, name, uid })
+                (uid != key.uid).then_some(Key {
+                    namespace,
+                    name,
+                    uid,
+                })
             }
             Entry::Vacant(entry) => {
                 entry.insert((key.uid, list_number));
@@ -191,7 +210,11 @@ impl KnownObjects {
 
     fn forget(&mut self, key: &Key) {
         let name = (key.namespace.clone(), key.name.clone());
-        if self.objects.get(&name).is_some_and(|(uid, _)| *uid == key.uid) {
+        if self
+            .objects
+            .get(&name)
+            .is_some_and(|(uid, _)| *uid == key.uid)
+        {
             self.objects.remove(&name);
         }
     }
@@ -201,7 +224,11 @@ impl KnownObjects {
         let list_number = self.list_number;
         self.objects
             .extract_if(|_, (_, seen)| *seen != list_number)
-            .map(|((namespace, name), (uid, _))| Key { namespace, name, uid })
+            .map(|((namespace, name), (uid, _))| Key {
+                namespace,
+                name,
+                uid,
+            })
             .collect()
     }
 }

@@ -77,7 +77,11 @@ pub fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow:
 ///
 /// # Panics
 /// See [`test`].
-pub fn test_on(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
+pub fn test_on(
+    cluster: &Cluster,
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>,
+) {
     run(cluster, name, body, true);
 }
 
@@ -85,7 +89,11 @@ pub fn test_on(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace)
 ///
 /// # Panics
 /// See [`test`].
-pub fn test_without_clean_up(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
+pub fn test_without_clean_up(
+    cluster: &Cluster,
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>,
+) {
     run(cluster, name, body, false);
 }
 
@@ -103,7 +111,12 @@ pub fn test_alone(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Resu
 }
 
 #[expect(clippy::panic, reason = "a panic reports the failure to libtest")]
-fn run(cluster: &Cluster, name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>, cleans_up: bool) {
+fn run(
+    cluster: &Cluster,
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>,
+    cleans_up: bool,
+) {
     let namespace = match cluster.block_on(cluster.namespace(name)) {
         Ok(namespace) => namespace,
         Err(error) => panic!("no namespace for the test {name}: {error:#}"),

@@ -14,11 +14,21 @@ use serde_json::{Value, json};
 use crate::support::SOON;
 
 /// Every preset of the chart.
-pub(crate) const PRESETS: [&str; 6] = ["arc", "agones", "gitlab-runner", "tekton", "argo-workflows", "buildkite"];
+pub(crate) const PRESETS: [&str; 6] = [
+    "arc",
+    "agones",
+    "gitlab-runner",
+    "tekton",
+    "argo-workflows",
+    "buildkite",
+];
 
 /// The CRDs of the owner kinds that the presets use.
-pub(crate) const PRESET_CRDS: [&str; 3] =
-    [arc::CRDS, include_str!("../fixtures/crds/agones.dev.yaml"), include_str!("../fixtures/crds/tekton.dev.yaml")];
+pub(crate) const PRESET_CRDS: [&str; 3] = [
+    arc::CRDS,
+    include_str!("../fixtures/crds/agones.dev.yaml"),
+    include_str!("../fixtures/crds/tekton.dev.yaml"),
+];
 
 /// The label that selects one of the test rules.
 pub(crate) const RULE: &str = "test.belay.dev/rule";
@@ -50,8 +60,13 @@ pub(crate) type Marks = BTreeMap<&'static str, String>;
 pub(crate) const IDLE: &[(&str, &str)] = &[(SAFE, "true")];
 
 /// The default hints of a busy pod.
-pub(crate) const WORKING: &[(&str, &str)] =
-    &[(SAFE, "false"), (KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, ANY_TIME)];
+pub(crate) const WORKING: &[(&str, &str)] = &[
+    (SAFE, "false"),
+    (KARPENTER, "true"),
+    (DESCHEDULER, "true"),
+    (BUSY, "true"),
+    (SINCE, ANY_TIME),
+];
 
 /// No hints.
 pub(crate) const NOTHING: &[(&str, &str)] = &[];
@@ -76,21 +91,38 @@ fn rules() -> anyhow::Result<Value> {
         "states": [{ "state": "Busy", "when": "has(owner.status) && has(owner.status.job)" }],
     });
     Ok(json!([
-        by_label("all-hints", &json!({ "hints": all_hints, "idleDebounce": "0s" })),
+        by_label(
+            "all-hints",
+            &json!({ "hints": all_hints, "idleDebounce": "0s" })
+        ),
         by_label("patient", &json!({ "idleDebounce": "4s" })),
-        by_label("steady", &json!({ "idleDebounce": "1h", "maxBusy": "120h" })),
-        by_label("queue", &json!({ "idleDebounce": "1h", "hints": { "deletionCost": true } })),
-        by_label("on-completion", &json!({ "hints": { "clusterAutoscaler": "OnCompletion" } })),
+        by_label(
+            "steady",
+            &json!({ "idleDebounce": "1h", "maxBusy": "120h" })
+        ),
+        by_label(
+            "queue",
+            &json!({ "idleDebounce": "1h", "hints": { "deletionCost": true } })
+        ),
+        by_label(
+            "on-completion",
+            &json!({ "hints": { "clusterAutoscaler": "OnCompletion" } })
+        ),
         by_label("soon-too-long", &json!({ "maxBusy": "20s" })),
         late,
         like_arc("allow", &json!({ "eviction": { "idle": "Allow" } }))?,
-        like_arc("grace", &json!({ "startupGrace": "20s", "eviction": { "idle": "Allow" } }))?,
+        like_arc(
+            "grace",
+            &json!({ "startupGrace": "20s", "eviction": { "idle": "Allow" } })
+        )?,
     ]))
 }
 
 /// Returns a rule that reads the pod's state from a label.
 pub(crate) fn by_label(name: &str, overrides: &Value) -> Value {
-    let doing = |value: &str| format!("has(pod.metadata.labels.{DOING}) && pod.metadata.labels.{DOING} == '{value}'");
+    let doing = |value: &str| {
+        format!("has(pod.metadata.labels.{DOING}) && pod.metadata.labels.{DOING} == '{value}'")
+    };
     let mut rule = json!({
         "name": name,
         "podSelector": { "matchLabels": { RULE: name } },
@@ -120,9 +152,13 @@ fn like_arc(name: &str, overrides: &Value) -> anyhow::Result<Value> {
 /// Reads a preset's rules from the chart.
 pub(crate) fn preset(name: &str) -> anyhow::Result<Vec<Value>> {
     let manifest_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let path = manifest_dir.join("../charts/belay/files/presets").join(format!("{name}.yaml"));
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    serde_saphyr::from_str(&text).with_context(|| format!("cannot parse the rules in {}", path.display()))
+    let path = manifest_dir
+        .join("../charts/belay/files/presets")
+        .join(format!("{name}.yaml"));
+    let text = std::fs::read_to_string(&path)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    serde_saphyr::from_str(&text)
+        .with_context(|| format!("cannot parse the rules in {}", path.display()))
 }
 
 /// Returns a runner template that selects one of the test rules.
@@ -131,7 +167,12 @@ pub(crate) fn governed_by(rule: &str) -> Value {
 }
 
 /// Creates a pod whose state is set by a label, and returns the pod after admission.
-pub(crate) async fn worker(ns: &Namespace, name: &str, rule: &str, doing: &str) -> anyhow::Result<PodInfo> {
+pub(crate) async fn worker(
+    ns: &Namespace,
+    name: &str,
+    rule: &str,
+    doing: &str,
+) -> anyhow::Result<PodInfo> {
     let labels = json!({ RULE: rule, DOING: doing });
     ns.pod(json!({ "metadata": { "name": name, "labels": labels }, "spec": { "restartPolicy": "Never" } })).await
 }
@@ -142,15 +183,23 @@ pub(crate) async fn set_activity(ns: &Namespace, pod: &str, doing: &str) -> anyh
 }
 
 /// Patches a pod's labels or annotations as a client other than Belay.
-pub(crate) async fn patch_metadata(ns: &Namespace, pod: &str, metadata: Value) -> anyhow::Result<()> {
+pub(crate) async fn patch_metadata(
+    ns: &Namespace,
+    pod: &str,
+    metadata: Value,
+) -> anyhow::Result<()> {
     let patch = Patch::Merge(json!({ "metadata": metadata }));
-    ns.api::<Pod>().patch(pod, &PatchParams::default(), &patch).await?;
+    ns.api::<Pod>()
+        .patch(pod, &PatchParams::default(), &patch)
+        .await?;
     Ok(())
 }
 
 /// Returns the hints on a pod, regardless of who set them.
 pub(crate) fn marks(pod: &PodInfo) -> Marks {
-    KEYS.iter().filter_map(|key| Some((*key, mark(pod, key)?))).collect()
+    KEYS.iter()
+        .filter_map(|key| Some((*key, mark(pod, key)?)))
+        .collect()
 }
 
 /// Returns a label or annotation of a pod.
@@ -164,12 +213,19 @@ pub(crate) fn mark(pod: &PodInfo, key: &str) -> Option<String> {
 
 /// Returns the values that Belay recorded as its own on a pod.
 pub(crate) fn record(pod: &PodInfo) -> anyhow::Result<BTreeMap<String, Option<String>>> {
-    let Some(text) = mark(pod, RECORD) else { return Ok(BTreeMap::new()) };
-    serde_json::from_str(&text).with_context(|| format!("cannot parse the record annotation {text:?}"))
+    let Some(text) = mark(pod, RECORD) else {
+        return Ok(BTreeMap::new());
+    };
+    serde_json::from_str(&text)
+        .with_context(|| format!("cannot parse the record annotation {text:?}"))
 }
 
 /// Checks that the pod has exactly the hints `ours` and `theirs`, and that only `ours` are recorded as Belay's.
-pub(crate) fn ensure_hints(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str, &str)]) -> anyhow::Result<()> {
+pub(crate) fn ensure_hints(
+    pod: &PodInfo,
+    ours: &[(&str, &str)],
+    theirs: &[(&str, &str)],
+) -> anyhow::Result<()> {
     let (present, record) = (marks(pod), record(pod)?);
     let recorded: BTreeMap<String, Option<String>> = present
         .iter()
@@ -178,14 +234,30 @@ pub(crate) fn ensure_hints(pod: &PodInfo, ours: &[(&str, &str)], theirs: &[(&str
         .collect();
     let mut normalized = present;
     if let Some(since) = normalized.get_mut(SINCE) {
-        let time: Timestamp = since.parse().with_context(|| format!("{SINCE} is {since:?}"))?;
-        ensure!(time <= clock::now(), "{SINCE} is {since}, which is in the future");
+        let time: Timestamp = since
+            .parse()
+            .with_context(|| format!("{SINCE} is {since:?}"))?;
+        ensure!(
+            time <= clock::now(),
+            "{SINCE} is {since}, which is in the future"
+        );
         ANY_TIME.clone_into(since);
     }
-    let expected: BTreeMap<&str, String> =
-        ours.iter().chain(theirs).map(|(key, value)| (*key, (*value).to_owned())).collect();
-    ensure!(normalized == expected, "{} has {normalized:?}, expected {expected:?}", pod.name);
-    ensure!(record == recorded, "{} has the record {record:?}, not {recorded:?}", pod.name);
+    let expected: BTreeMap<&str, String> = ours
+        .iter()
+        .chain(theirs)
+        .map(|(key, value)| (*key, (*value).to_owned()))
+        .collect();
+    ensure!(
+        normalized == expected,
+        "{} has {normalized:?}, expected {expected:?}",
+        pod.name
+    );
+    ensure!(
+        record == recorded,
+        "{} has the record {record:?}, not {recorded:?}",
+        pod.name
+    );
     Ok(())
 }
 
@@ -206,7 +278,11 @@ pub(crate) async fn wait_for_hints(
 
 /// Returns the pod name of each successful write by Belay, in order. Fails if any write had an unexpected error.
 pub(crate) fn written_pods(ns: &Namespace) -> anyhow::Result<Vec<String>> {
-    for write in ns.pod_writes()?.iter().filter(|write| write.code >= 300 && !write.dry_run) {
+    for write in ns
+        .pod_writes()?
+        .iter()
+        .filter(|write| write.code >= 300 && !write.dry_run)
+    {
         // Another client, such as a kubelet, wrote first. Belay then reconciles the pod again.
         ensure!(matches!(write.code, 404 | 409), "{write:?}");
     }
@@ -215,7 +291,10 @@ pub(crate) fn written_pods(ns: &Namespace) -> anyhow::Result<Vec<String>> {
 
 /// Like [`written_pods`], but ignores all failed writes. A new API server rejects writes until it has loaded RBAC.
 pub(crate) fn successfully_written_pods(ns: &Namespace) -> anyhow::Result<Vec<String>> {
-    let writes = ns.pod_writes()?.into_iter().filter(|write| write.code < 300 && !write.dry_run);
+    let writes = ns
+        .pod_writes()?
+        .into_iter()
+        .filter(|write| write.code < 300 && !write.dry_run);
     Ok(writes.map(|write| write.name).collect())
 }
 
@@ -239,13 +318,22 @@ pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Optio
         let denial = match ns.api::<Pod>().evict(pod, &EvictParams::default()).await {
             Ok(_) => return Ok(Ok(None)),
             Err(kube::Error::Api(status)) if status.code == 429 => {
-                let cause = status.details.as_ref().and_then(|details| details.causes.first());
+                let cause = status
+                    .details
+                    .as_ref()
+                    .and_then(|details| details.causes.first());
                 let cause = cause.map(|cause| cause.reason.clone()).unwrap_or_default();
-                Denial { cause, message: status.message.clone() }
+                Denial {
+                    cause,
+                    message: status.message.clone(),
+                }
             }
             Err(error) => return Ok(Err(error.into())),
         };
-        ensure!(denial.cause != "NotSeenYet" && !denial.message.contains(SLOW_READ), "{denial:?}");
+        ensure!(
+            denial.cause != "NotSeenYet" && !denial.message.contains(SLOW_READ),
+            "{denial:?}"
+        );
         Ok(Ok(Some(denial)))
     })
     .await?
@@ -255,12 +343,21 @@ pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Optio
 ///
 /// A webhook replica can still see the pod as starting after the test has seen it start, so that denial is retried.
 pub(crate) async fn ensure_held(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Denial> {
-    let outcome = ns.eventually("the webhook has seen the pod start", SOON, async || match try_evict(ns, pod).await {
-        Ok(Some(denial)) if denial.cause == "PodStarting" && denial.cause != cause => bail!("{denial:?}"),
-        outcome => Ok(outcome),
-    });
+    let outcome =
+        ns.eventually(
+            "the webhook has seen the pod start",
+            SOON,
+            async || match try_evict(ns, pod).await {
+                Ok(Some(denial)) if denial.cause == "PodStarting" && denial.cause != cause => {
+                    bail!("{denial:?}")
+                }
+                outcome => Ok(outcome),
+            },
+        );
     match outcome.await?? {
         Some(denial) if denial.cause == cause => Ok(denial),
-        other => bail!("expected the eviction of {pod} to be denied with reason {cause}, got {other:?}"),
+        other => {
+            bail!("expected the eviction of {pod} to be denied with reason {cause}, got {other:?}")
+        }
     }
 }

@@ -48,7 +48,12 @@ fn upgrade_with_belay_is_never_worse() -> anyhow::Result<()> {
 
 #[test]
 fn drain_command_is_never_worse_than_kubectl() -> anyhow::Result<()> {
-    compare(generate(&[CI_DRAIN_SEED])?.map(Case::one_node_at_a_time).collect(), Protection::DrainCommand)
+    compare(
+        generate(&[CI_DRAIN_SEED])?
+            .map(Case::one_node_at_a_time)
+            .collect(),
+        Protection::DrainCommand,
+    )
 }
 
 #[test]
@@ -56,7 +61,10 @@ fn situation_with_belay_is_never_worse() -> anyhow::Result<()> {
     let mut cases = situations::all();
     if let Ok(names) = std::env::var("BELAY_SITUATIONS") {
         for name in names.split(',') {
-            ensure!(cases.iter().any(|case| case.name == name), "there is no situation {name:?}");
+            ensure!(
+                cases.iter().any(|case| case.name == name),
+                "there is no situation {name:?}"
+            );
         }
         cases.retain(|case| names.split(',').any(|name| case.name == name));
     }
@@ -65,14 +73,21 @@ fn situation_with_belay_is_never_worse() -> anyhow::Result<()> {
 
 /// Generates the upgrades that the environment selects, or those of the default seeds.
 fn generate(default_seeds: &[u64]) -> anyhow::Result<impl Iterator<Item = Case>> {
-    let seeds = match (number_from_env("BELAY_UPGRADE_SEED")?, number_from_env("BELAY_UPGRADES")?) {
+    let seeds = match (
+        number_from_env("BELAY_UPGRADE_SEED")?,
+        number_from_env("BELAY_UPGRADES")?,
+    ) {
         (None, None) => match std::env::var("BELAY_UPGRADE_SEEDS") {
-            Ok(list) => {
-                list.split(',').map(str::parse).collect::<Result<_, _>>().context("invalid BELAY_UPGRADE_SEEDS")?
-            }
+            Ok(list) => list
+                .split(',')
+                .map(str::parse)
+                .collect::<Result<_, _>>()
+                .context("invalid BELAY_UPGRADE_SEEDS")?,
             Err(_) => default_seeds.to_vec(),
         },
-        (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize).collect(),
+        (first, count) => (first.unwrap_or(1)..)
+            .take(count.unwrap_or(1) as usize)
+            .collect(),
     };
     Ok(seeds.into_iter().map(Case::generate))
 }
@@ -80,15 +95,28 @@ fn generate(default_seeds: &[u64]) -> anyhow::Result<impl Iterator<Item = Case>>
 fn compare(cases: Vec<Case>, protection: Protection) -> anyhow::Result<()> {
     ensure!(!cases.is_empty(), "no case is selected");
     let is_installed = protection == Protection::Installed;
-    let cluster = Cluster::shared(if is_installed { "differential" } else { "drain-upgrades" });
-    if cases.iter().flat_map(|case| &case.workloads).any(|workload| workload.has(Trait::BrokenScaledObject)) {
+    let cluster = Cluster::shared(if is_installed {
+        "differential"
+    } else {
+        "drain-upgrades"
+    });
+    if cases
+        .iter()
+        .flat_map(|case| &case.workloads)
+        .any(|workload| workload.has(Trait::BrokenScaledObject))
+    {
         cluster.block_on(keda::install_crd(&cluster))?;
     }
     if is_installed {
-        cluster.block_on(cluster.belay_with(json!({"logLevel": "info", "admissionPolicy": {"enabled": true}})))?;
+        cluster.block_on(
+            cluster.belay_with(json!({"logLevel": "info", "admissionPolicy": {"enabled": true}})),
+        )?;
     }
     let threads = CONCURRENCY.min(cases.len());
-    let (remaining, totals) = (Mutex::new(cases.into_iter().enumerate()), Mutex::new(Totals::default()));
+    let (remaining, totals) = (
+        Mutex::new(cases.into_iter().enumerate()),
+        Mutex::new(Totals::default()),
+    );
     let work = || {
         for (position, case) in std::iter::from_fn(|| remaining.lock().next()) {
             let pair = cluster.block_on(Box::pin(upgrade::run_pair(&cluster, &case, protection)));

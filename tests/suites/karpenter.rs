@@ -3,7 +3,10 @@
 //!
 //! Each test has its own cluster and Karpenter, because Belay and Karpenter both act on all nodes of a cluster.
 
-#![expect(clippy::expect_used, reason = "a panic in a helper fails the calling test")]
+#![expect(
+    clippy::expect_used,
+    reason = "a panic in a helper fails the calling test"
+)]
 
 mod deadlines;
 mod drift;

@@ -3,7 +3,10 @@
 //! The pages are the golden files of `crates/report/src/html/tests.rs`. `usual.html` contains one of each element, and
 //! `hostile.html` is the same page with markup before every string.
 
-#![expect(clippy::unwrap_used, reason = "a panic in a helper fails the calling test")]
+#![expect(
+    clippy::unwrap_used,
+    reason = "a panic in a helper fails the calling test"
+)]
 
 mod browser;
 
@@ -16,7 +19,9 @@ use browser::Browser;
 use serde_json::{Value, json};
 
 fn page(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("suites/page/pages").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("suites/page/pages")
+        .join(name)
 }
 
 fn open(name: &str) -> Browser {
@@ -26,11 +31,14 @@ fn open(name: &str) -> Browser {
 const HEADLINE: &str = "9 nodes, $1,261 a month. 5 would do: $701 a month (-44%), in 3 steps.";
 
 /// A script that expands all `details` elements.
-const EXPAND_DETAILS: &str = "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
+const EXPAND_DETAILS: &str =
+    "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
 
 #[test]
 fn summary_comes_before_details() {
-    let text = open("usual.html").evaluate("document.body.innerText").unwrap();
+    let text = open("usual.html")
+        .evaluate("document.body.innerText")
+        .unwrap();
     let text = text.as_str().unwrap();
     let mut rest = text;
     for expected in [
@@ -64,8 +72,13 @@ fn pod_width_matches_request_for_selected_resource() {
                  return pod.offsetWidth / pod.parentElement.clientWidth; })()";
     let mut assert_share_then_select_memory = |expected: f64| {
         let actual = browser.evaluate(share).unwrap().as_f64().unwrap();
-        assert!((actual - expected).abs() < 0.01, "expected {expected}, found {actual}");
-        browser.evaluate("document.getElementById('by-memory').click()").unwrap();
+        assert!(
+            (actual - expected).abs() < 0.01,
+            "expected {expected}, found {actual}"
+        );
+        browser
+            .evaluate("document.getElementById('by-memory').click()")
+            .unwrap();
     };
     assert_share_then_select_memory(1.0 / 3.92);
     assert_share_then_select_memory(2.0 / 14.0);
@@ -78,15 +91,25 @@ fn markup_in_names_is_escaped() {
     let usual = browser.evaluate(elements).unwrap();
     browser.show(&page("hostile.html")).unwrap();
     assert_eq!(browser.evaluate(elements).unwrap(), usual);
-    let title = browser.evaluate("document.querySelector('.who strong').textContent").unwrap();
-    assert!(title.as_str().unwrap().contains("<script>alert(1)</script>\" onfocus='alert(2)' <!--"), "{title}");
+    let title = browser
+        .evaluate("document.querySelector('.who strong').textContent")
+        .unwrap();
+    assert!(
+        title
+            .as_str()
+            .unwrap()
+            .contains("<script>alert(1)</script>\" onfocus='alert(2)' <!--"),
+        "{title}"
+    );
     assert_eq!(browser.requests().len(), 1, "{:?}", browser.requests());
 }
 
 /// Simulates injected markup that runs a script and loads an image from `server`. Returns whether the script ran.
 fn inject_markup(browser: &mut Browser, server: SocketAddr) -> Value {
     let image = format!("http://{server}/");
-    browser.evaluate(&format!("({})({image:?})", include_str!("page/intrude.js"))).unwrap()
+    browser
+        .evaluate(&format!("({})({image:?})", include_str!("page/intrude.js")))
+        .unwrap()
 }
 
 #[test]
@@ -95,11 +118,17 @@ fn content_security_policy_blocks_scripts_and_requests() {
     let server = TcpListener::bind((browser.instance.address(1), 0)).unwrap();
     let address = server.local_addr().unwrap();
     let (sender, requests) = channel();
-    std::thread::spawn(move || server.incoming().try_for_each(|request| sender.send(request.is_ok())));
+    std::thread::spawn(move || {
+        server
+            .incoming()
+            .try_for_each(|request| sender.send(request.is_ok()))
+    });
     assert_eq!(inject_markup(&mut browser, address), json!(false));
     assert_eq!(requests.try_recv(), Err(TryRecvError::Empty));
     // Without its Content Security Policy, the same page allows both.
-    let unguarded = std::fs::read_to_string(page("usual.html")).unwrap().replace("Content-Security-Policy", "");
+    let unguarded = std::fs::read_to_string(page("usual.html"))
+        .unwrap()
+        .replace("Content-Security-Policy", "");
     let file = browser.instance.work_dir().join("unguarded.html");
     std::fs::write(&file, unguarded).unwrap();
     browser.show(&file).unwrap();
@@ -122,22 +151,36 @@ fn controls_are_keyboard_reachable_with_visible_focus() {
         reached.insert(at[0].as_i64().unwrap());
     }
     assert_eq!(reached, (0..i64::try_from(count).unwrap()).collect());
-    browser.evaluate("document.getElementById('by-cpu').focus()").unwrap();
+    browser
+        .evaluate("document.getElementById('by-cpu').focus()")
+        .unwrap();
     browser.press("ArrowRight", 39).unwrap();
-    assert_eq!(browser.evaluate("document.getElementById('by-memory').checked").unwrap(), json!(true));
+    assert_eq!(
+        browser
+            .evaluate("document.getElementById('by-memory').checked")
+            .unwrap(),
+        json!(true)
+    );
 }
 
 #[test]
 fn accessibility_tree_has_roles_and_names() {
     let mut browser = open("usual.html");
     browser.evaluate(EXPAND_DETAILS).unwrap();
-    let tree = browser.send_command("Accessibility.getFullAXTree", &json!({})).unwrap();
+    let tree = browser
+        .send_command("Accessibility.getFullAXTree", &json!({}))
+        .unwrap();
     let nodes: Vec<(&str, &str)> = tree["nodes"]
         .as_array()
         .unwrap()
         .iter()
         .filter(|node| node["ignored"] == Value::Bool(false))
-        .map(|node| (node["role"]["value"].as_str().unwrap(), node["name"]["value"].as_str().unwrap_or_default()))
+        .map(|node| {
+            (
+                node["role"]["value"].as_str().unwrap(),
+                node["name"]["value"].as_str().unwrap_or_default(),
+            )
+        })
         .collect();
     for expected in [
         ("banner", ""),
@@ -148,10 +191,15 @@ fn accessibility_tree_has_roles_and_names() {
         ("columnheader", "Pod"),
         ("rowheader", "4 shop/search-0"),
     ] {
-        assert!(nodes.contains(&expected), "{expected:?} is not among {nodes:?}");
+        assert!(
+            nodes.contains(&expected),
+            "{expected:?} is not among {nodes:?}"
+        );
     }
     let controls = ["link", "radio", "DisclosureTriangle"];
-    let nameless = nodes.iter().find(|(role, name)| controls.contains(role) && name.is_empty());
+    let nameless = nodes
+        .iter()
+        .find(|(role, name)| controls.contains(role) && name.is_empty());
     assert_eq!(nameless, None);
 }
 
@@ -166,8 +214,12 @@ fn text_has_enough_contrast_in_light_and_dark_mode() {
             let contrast = browser.evaluate(include_str!("page/contrast.js")).unwrap();
             assert!(contrast["seen"].as_u64().unwrap() > 100, "{contrast}");
             assert_eq!(contrast["faint"], json!([]), "{scheme}");
-            backgrounds
-                .insert(browser.evaluate("getComputedStyle(document.body).backgroundColor").unwrap().to_string());
+            backgrounds.insert(
+                browser
+                    .evaluate("getComputedStyle(document.body).backgroundColor")
+                    .unwrap()
+                    .to_string(),
+            );
         }
         assert_eq!(backgrounds.len(), 2, "{backgrounds:?}");
     }
@@ -180,8 +232,15 @@ fn nothing_is_wider_than_the_window() {
         browser.evaluate(EXPAND_DETAILS).unwrap();
         for width in [360, 700, 1200, 2000] {
             browser.resize(width).unwrap();
-            let page_width = browser.evaluate("document.documentElement.scrollWidth").unwrap().as_u64().unwrap();
-            assert!(page_width <= u64::from(width), "{name} is {page_width} px wide in a {width} px window");
+            let page_width = browser
+                .evaluate("document.documentElement.scrollWidth")
+                .unwrap()
+                .as_u64()
+                .unwrap();
+            assert!(
+                page_width <= u64::from(width),
+                "{name} is {page_width} px wide in a {width} px window"
+            );
         }
     }
 }
@@ -189,9 +248,18 @@ fn nothing_is_wider_than_the_window() {
 #[test]
 fn print_layout_shows_collapsed_move_tables() {
     let mut browser = open("usual.html");
-    browser.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = false; })").unwrap();
-    let visibility_script = "[...document.querySelectorAll('.moves table')].map((one) => one.checkVisibility())";
-    assert_eq!(browser.evaluate(visibility_script).unwrap(), json!([false, false, false]));
+    browser
+        .evaluate("document.querySelectorAll('details').forEach((one) => { one.open = false; })")
+        .unwrap();
+    let visibility_script =
+        "[...document.querySelectorAll('.moves table')].map((one) => one.checkVisibility())";
+    assert_eq!(
+        browser.evaluate(visibility_script).unwrap(),
+        json!([false, false, false])
+    );
     browser.emulate("print", "light").unwrap();
-    assert_eq!(browser.evaluate(visibility_script).unwrap(), json!([true, true, true]));
+    assert_eq!(
+        browser.evaluate(visibility_script).unwrap(),
+        json!([true, true, true])
+    );
 }

@@ -24,21 +24,46 @@ async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
 /// Runs Helm with `values` on its standard input, and waits until Belay is available.
 async fn helm_with_values(ns: &Namespace, args: &[&str], values: &Value) -> anyhow::Result<()> {
     let values = values.to_string();
-    ns.cluster().helm([args, &["--namespace=belay-system", "--wait"]].concat()).stdin(&values).ok().await?;
-    Belay::in_cluster(ns.cluster()).wait_until_available(SOON).await
+    ns.cluster()
+        .helm([args, &["--namespace=belay-system", "--wait"]].concat())
+        .stdin(&values)
+        .ok()
+        .await?;
+    Belay::in_cluster(ns.cluster())
+        .wait_until_available(SOON)
+        .await
 }
 
 /// Upgrades to the work tree's chart and binary, with the same values.
 async fn upgrade(ns: &Namespace) -> anyhow::Result<()> {
-    helm(ns, &["upgrade", "belay", &Belay::chart()?, "--reset-then-reuse-values", "--set=image.repository=belay"]).await
+    helm(
+        ns,
+        &[
+            "upgrade",
+            "belay",
+            &Belay::chart()?,
+            "--reset-then-reuse-values",
+            "--set=image.repository=belay",
+        ],
+    )
+    .await
 }
 
 /// Starts a surge whose pod is unschedulable, and waits until the denial contains `expected`.
-async fn start_blocked_surge(ns: &Namespace, victim: &PodInfo, expected: &str) -> anyhow::Result<()> {
+async fn start_blocked_surge(
+    ns: &Namespace,
+    victim: &PodInfo,
+    expected: &str,
+) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
     ns.eventually("the surge pod is unschedulable", SOON, async || {
         let denial = evict(ns, &victim.name).await?;
-        ensure!(denial.as_ref().is_some_and(|denial| denial.contains(expected)), "{denial:?}");
+        ensure!(
+            denial
+                .as_ref()
+                .is_some_and(|denial| denial.contains(expected)),
+            "{denial:?}"
+        );
         Ok(())
     })
     .await
@@ -48,13 +73,20 @@ async fn start_blocked_surge(ns: &Namespace, victim: &PodInfo, expected: &str) -
 async fn ensure_holds_continue(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     ensure_held(ns, "worker", "PodBusy").await?;
     wait_for_hints(ns, "worker", WORKING, &[]).await?;
-    ensure!(evict(ns, &victim.name).await?.is_some(), "the eviction was allowed");
+    ensure!(
+        evict(ns, &victim.name).await?.is_some(),
+        "the eviction was allowed"
+    );
     ns.nodes(1).await?;
     let hold = hold_in_phase(ns, victim, "Completed").await?;
     ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
     ns.eventually("the replica count is restored", SOON, async || {
         let web = ns.get("deployment", "web").await?;
-        ensure!(web["spec"]["replicas"] == 1 && web["metadata"]["annotations"]["belay.dev/surge"].is_null(), "{web}");
+        ensure!(
+            web["spec"]["replicas"] == 1
+                && web["metadata"]["annotations"]["belay.dev/surge"].is_null(),
+            "{web}"
+        );
         Ok(())
     })
     .await
@@ -88,13 +120,32 @@ async fn ensure_baseline_and_template_are_read(
     let forecast = ["forecast", "--all", "--from", file, "-o", "json"];
     let gate = [&forecast[..], &["--fail-on", "warning"]].concat();
     let without_baseline = ns.cluster().tool(reader, &gate).output().await?;
-    ensure!(!without_baseline.success() && without_baseline.stdout().contains("NoReplicaLeft"), "{without_baseline}");
-    let baseline = directory.write("baseline.json", &run(ns, writer, &forecast).await?).display().to_string();
-    run(ns, reader, &[&gate[..], &["--baseline", &baseline]].concat()).await?;
+    ensure!(
+        !without_baseline.success() && without_baseline.stdout().contains("NoReplicaLeft"),
+        "{without_baseline}"
+    );
+    let baseline = directory
+        .write("baseline.json", &run(ns, writer, &forecast).await?)
+        .display()
+        .to_string();
+    run(
+        ns,
+        reader,
+        &[&gate[..], &["--baseline", &baseline]].concat(),
+    )
+    .await?;
 
     // Only the stored template shows that the cluster's own Deployments start no rollout.
-    let export = directory.write("export.json", &json!(ns.list("deployments").await?).to_string());
-    let unchanged = run(ns, reader, &[&gate[..], &["-f", &export.display().to_string()]].concat()).await?;
+    let export = directory.write(
+        "export.json",
+        &json!(ns.list("deployments").await?).to_string(),
+    );
+    let unchanged = run(
+        ns,
+        reader,
+        &[&gate[..], &["-f", &export.display().to_string()]].concat(),
+    )
+    .await?;
     ensure!(!unchanged.contains("-new-"), "{unchanged}");
     Ok(())
 }
@@ -102,7 +153,12 @@ async fn ensure_baseline_and_template_are_read(
 /// Checks that a forecast uses the snapshot's Deployment and HandoverPolicy, without which the only pod would be
 /// evicted before it has a replacement.
 async fn ensure_workload_is_read(ns: &Namespace, reader: &Path, file: &str) -> anyhow::Result<()> {
-    let forecast = run(ns, reader, &["forecast", "--all", "--from", file, "-o", "json"]).await?;
+    let forecast = run(
+        ns,
+        reader,
+        &["forecast", "--all", "--from", file, "-o", "json"],
+    )
+    .await?;
     let forecast: Value = serde_json::from_str(&forecast)?;
     let nodes = forecast["nodes"].as_array().into_iter().flatten();
     let mut pods = nodes.flat_map(|node| node["pods"].as_array().into_iter().flatten());
@@ -131,23 +187,56 @@ fn exchange_plans_and_snapshots(
             ns.cluster().install_crds(crds).await?;
         }
         let chart = source.join("charts/belay").display().to_string();
-        let values = "--set=image.repository=old,consolidation.mode=Advise,consolidation.interval=1s";
-        helm(ns, &["install", "belay", &chart, "--create-namespace", values, "--values=-"]).await?;
+        let values =
+            "--set=image.repository=old,consolidation.mode=Advise,consolidation.interval=1s";
+        helm(
+            ns,
+            &[
+                "install",
+                "belay",
+                &chart,
+                "--create-namespace",
+                values,
+                "--values=-",
+            ],
+        )
+        .await?;
         let uid = plan_with_one_more_node(ns).await?;
         upgrade(ns).await?;
-        ensure!(plan_with_one_more_node(ns).await? == uid, "the upgrade replaced the plan");
+        ensure!(
+            plan_with_one_more_node(ns).await? == uid,
+            "the upgrade replaced the plan"
+        );
         helm(ns, &["rollback", "belay", "1"]).await?;
-        ensure!(plan_with_one_more_node(ns).await? == uid, "the rollback replaced the plan");
+        ensure!(
+            plan_with_one_more_node(ns).await? == uid,
+            "the rollback replaced the plan"
+        );
 
         protected_web(ns.web("web"), "").await?;
-        ns.web("unprotected").create().await?.available(SOON).await?;
+        ns.web("unprotected")
+            .create()
+            .await?
+            .available(SOON)
+            .await?;
         let new_binary = ns.cluster().belay_binary().await?;
-        let file = ns.cluster().control_plane().work_dir().join("snapshot.json.gz").display().to_string();
+        let file = ns
+            .cluster()
+            .control_plane()
+            .work_dir()
+            .join("snapshot.json.gz")
+            .display()
+            .to_string();
         for (writer, reader) in [(&old_binary, &new_binary), (&new_binary, &old_binary)] {
             run(ns, writer, &["snapshot", "--file", &file]).await?;
-            let nodes =
-                nodes_in(&serde_json::from_str(&run(ns, reader, &["plan", "--from", &file, "-o", "json"]).await?)?);
-            ensure!(nodes == ns.list("nodes").await?.len(), "{} found {nodes} nodes", reader.display());
+            let nodes = nodes_in(&serde_json::from_str(
+                &run(ns, reader, &["plan", "--from", &file, "-o", "json"]).await?,
+            )?);
+            ensure!(
+                nodes == ns.list("nodes").await?.len(),
+                "{} found {nodes} nodes",
+                reader.display()
+            );
             check_snapshot(ns, [writer, reader], &file).await?;
         }
         Ok(())
@@ -187,8 +276,18 @@ fn upgrade_and_roll_back(release: Release, unschedulable: &str) {
         Belay::prepare(ns.cluster()).await?;
         Belay::register_image(ns.cluster(), "old", binary);
         let chart = old_source.join("charts/belay").display().to_string();
-        helm(ns, &["install", "belay", &chart, "--create-namespace", "--set=image.repository=old", "--values=-"])
-            .await?;
+        helm(
+            ns,
+            &[
+                "install",
+                "belay",
+                &chart,
+                "--create-namespace",
+                "--set=image.repository=old",
+                "--values=-",
+            ],
+        )
+        .await?;
         ns.nodes(1).await?;
         worker(ns, "worker", "steady", "working").await?;
         ns.ready("worker", SOON).await?;
@@ -196,14 +295,30 @@ fn upgrade_and_roll_back(release: Release, unschedulable: &str) {
         start_blocked_surge(ns, &victim, unschedulable).await?;
 
         let chart = Belay::chart()?;
-        let new_values =
-            "--set=image.repository=belay,consolidation.mode=Execute,consolidation.executeNodePools={general}";
-        helm(ns, &["upgrade", "belay", &chart, "--reset-then-reuse-values", new_values]).await?;
-        ns.eventually("a plan is published and reports the missing pool", SOON, async || {
-            let status = &ns.get("consolidationplan", "cluster").await?["status"];
-            ensure!(status["target"].is_object() && status["refused"][0]["nodePool"] == "general", "{status}");
-            Ok(())
-        })
+        let new_values = "--set=image.repository=belay,consolidation.mode=Execute,consolidation.executeNodePools={general}";
+        helm(
+            ns,
+            &[
+                "upgrade",
+                "belay",
+                &chart,
+                "--reset-then-reuse-values",
+                new_values,
+            ],
+        )
+        .await?;
+        ns.eventually(
+            "a plan is published and reports the missing pool",
+            SOON,
+            async || {
+                let status = &ns.get("consolidationplan", "cluster").await?["status"];
+                ensure!(
+                    status["target"].is_object() && status["refused"][0]["nodePool"] == "general",
+                    "{status}"
+                );
+                Ok(())
+            },
+        )
         .await?;
         ensure_holds_continue(ns, &victim).await?;
         let victim = web.only_pod().await?;

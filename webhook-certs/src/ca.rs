@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyIdMethod,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 use crate::cert::{Certificate, Validity};
@@ -27,7 +27,9 @@ const NAME_BYTES: usize = 4;
 
 /// A failure to generate a certificate or key.
 #[derive(Debug, thiserror::Error)]
-#[error("failed to generate {what}: {source}; nothing was changed and the operation will be retried")]
+#[error(
+    "failed to generate {what}: {source}; nothing was changed and the operation will be retried"
+)]
 pub struct GenerateError {
     /// The kind of certificate that was being generated.
     pub(crate) what: &'static str,
@@ -76,22 +78,34 @@ impl Ca {
         let mut key_id = params.key_identifier(&key);
         key_id.truncate(KEY_ID_BYTES);
         let mut subject = DistinguishedName::new();
-        subject.push(DnType::CommonName, format!("{name} {}", hex(&key_id, NAME_BYTES)));
+        subject.push(
+            DnType::CommonName,
+            format!("{name} {}", hex(&key_id, NAME_BYTES)),
+        );
         params.distinguished_name = subject;
         params.key_identifier_method = KeyIdMethod::PreSpecified(key_id);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
         set_validity(&mut params, Validity::starting(now, CA_LIFETIME));
         let signed = params.self_signed(&key).map_err(fail())?;
-        let certificate =
-            Certificate::from_der(signed.der().clone()).map_err(|_| fail()(rcgen::Error::CouldNotParseCertificate))?;
-        Ok(Self { certificate, issuer: Arc::new(Issuer::new(params, key)) })
+        let certificate = Certificate::from_der(signed.der().clone())
+            .map_err(|_| fail()(rcgen::Error::CouldNotParseCertificate))?;
+        Ok(Self {
+            certificate,
+            issuer: Arc::new(Issuer::new(params, key)),
+        })
     }
 
     /// Builds a CA from a certificate and its key. The caller must check that they match.
     pub(crate) fn from_parts(certificate: Certificate, key: KeyPair) -> Result<Self, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_der(certificate.der(), key)?;
-        Ok(Self { certificate, issuer: Arc::new(issuer) })
+        Ok(Self {
+            certificate,
+            issuer: Arc::new(issuer),
+        })
     }
 
     pub fn certificate(&self) -> &Certificate {
@@ -122,11 +136,14 @@ pub(crate) fn set_validity(params: &mut CertificateParams, validity: Validity) {
 /// Formats the first `count` bytes as lowercase hex.
 fn hex(bytes: &[u8], count: usize) -> String {
     use fmt::Write as _;
-    bytes.iter().take(count).fold(String::new(), |mut text, byte| {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    bytes
+        .iter()
+        .take(count)
+        .fold(String::new(), |mut text, byte| {
+            // Writing to a String cannot fail.
+            let _ = write!(text, "{byte:02x}");
+            text
+        })
 }
 
 #[cfg(test)]

@@ -97,9 +97,13 @@ impl Certificate {
     /// # Errors
     /// Returns a description of the parse error.
     pub fn from_der(der: CertificateDer<'static>) -> Result<Self, String> {
-        let (rest, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|error| error.to_string())?;
+        let (rest, parsed) =
+            x509_parser::parse_x509_certificate(&der).map_err(|error| error.to_string())?;
         if !rest.is_empty() {
-            return Err(format!("{} trailing bytes after the certificate", rest.len()));
+            return Err(format!(
+                "{} trailing bytes after the certificate",
+                rest.len()
+            ));
         }
         // "No well-defined expiration" is written as the year 9999's last second, which lies past
         // the last moment that a Timestamp can hold.
@@ -110,13 +114,27 @@ impl Certificate {
         };
         let subject = parsed.subject().to_string();
         let is_ca = parsed.is_ca();
-        let can_sign_certificates =
-            parsed.key_usage().map_err(|error| error.to_string())?.is_none_or(|usage| usage.value.key_cert_sign());
-        let is_anchor = can_sign_certificates && (is_ca || parsed.version() == x509_parser::x509::X509Version::V1);
-        let usages = parsed.extended_key_usage().map_err(|error| error.to_string())?;
-        let allows_server_auth = usages.is_none_or(|usages| usages.value.any || usages.value.server_auth);
+        let can_sign_certificates = parsed
+            .key_usage()
+            .map_err(|error| error.to_string())?
+            .is_none_or(|usage| usage.value.key_cert_sign());
+        let is_anchor = can_sign_certificates
+            && (is_ca || parsed.version() == x509_parser::x509::X509Version::V1);
+        let usages = parsed
+            .extended_key_usage()
+            .map_err(|error| error.to_string())?;
+        let allows_server_auth =
+            usages.is_none_or(|usages| usages.value.any || usages.value.server_auth);
         let public_key = parsed.public_key().subject_public_key.data.to_vec();
-        Ok(Self { der, validity, subject, is_ca, is_anchor, allows_server_auth, public_key })
+        Ok(Self {
+            der,
+            validity,
+            subject,
+            is_ca,
+            is_anchor,
+            allows_server_auth,
+            public_key,
+        })
     }
 
     /// Parses every certificate in PEM text, in order. Skips other block types and text between blocks.
@@ -131,7 +149,9 @@ impl Certificate {
 
     /// Parses the certificates in PEM text and skips invalid ones, like Go's `x509.CertPool.AppendCertsFromPEM`.
     pub fn readable_from_pem(pem: &[u8]) -> Vec<Self> {
-        CertificateDer::pem_slice_iter(pem).filter_map(|block| Self::from_der(block.ok()?).ok()).collect()
+        CertificateDer::pem_slice_iter(pem)
+            .filter_map(|block| Self::from_der(block.ok()?).ok())
+            .collect()
     }
 
     /// Returns whether trusting this certificate can make a client accept a server, ignoring the validity period.
@@ -157,5 +177,8 @@ impl Certificate {
 
 /// Encodes a PEM block with LF line endings, so that the output is identical on every platform.
 fn encode_pem(block: &pem::Pem) -> String {
-    pem::encode_config(block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF))
+    pem::encode_config(
+        block,
+        pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF),
+    )
 }

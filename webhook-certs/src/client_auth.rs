@@ -5,7 +5,9 @@ use std::sync::Arc;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use thiserror::Error;
@@ -39,15 +41,24 @@ impl ClientAuth {
     /// Fails if the bundle is malformed or has no certificate.
     pub fn new(ca_bundle: &[u8], common_names: Vec<String>) -> Result<Self, ClientCaError> {
         let mut roots = RootCertStore::empty();
-        for certificate in
-            CertificateDer::pem_slice_iter(ca_bundle.strip_prefix("\u{feff}".as_bytes()).unwrap_or(ca_bundle))
-        {
-            certificate.ok().and_then(|der| roots.add(der).ok()).ok_or(ClientCaError::Damaged)?;
+        for certificate in CertificateDer::pem_slice_iter(
+            ca_bundle
+                .strip_prefix("\u{feff}".as_bytes())
+                .unwrap_or(ca_bundle),
+        ) {
+            certificate
+                .ok()
+                .and_then(|der| roots.add(der).ok())
+                .ok_or(ClientCaError::Damaged)?;
         }
-        let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider()))
-            .build()
-            .map_err(|_| ClientCaError::Empty)?;
-        Ok(Self { chain, common_names })
+        let chain =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider()))
+                .build()
+                .map_err(|_| ClientCaError::Empty)?;
+        Ok(Self {
+            chain,
+            common_names,
+        })
     }
 }
 
@@ -62,12 +73,22 @@ impl ClientCertVerifier for ClientAuth {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
-        let (_, certificate) =
-            x509_parser::parse_x509_certificate(end_entity).map_err(|_| CertificateError::BadEncoding)?;
+        let verified = self
+            .chain
+            .verify_client_cert(end_entity, intermediates, now)?;
+        let (_, certificate) = x509_parser::parse_x509_certificate(end_entity)
+            .map_err(|_| CertificateError::BadEncoding)?;
         // Of several common names, Kubernetes' signers check only the last (Go's `pkix.Name.FillFromRDNSequence`).
-        let name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-        if self.common_names.iter().any(|allowed| Some(allowed.as_str()) == name) {
+        let name = certificate
+            .subject()
+            .iter_common_name()
+            .last()
+            .and_then(|name| name.as_str().ok());
+        if self
+            .common_names
+            .iter()
+            .any(|allowed| Some(allowed.as_str()) == name)
+        {
             Ok(verified)
         } else {
             Err(CertificateError::NotValidForName.into())
@@ -80,7 +101,8 @@ impl ClientCertVerifier for ClientAuth {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.chain.verify_tls12_signature(message, certificate, signature)
+        self.chain
+            .verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -89,7 +111,8 @@ impl ClientCertVerifier for ClientAuth {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.chain.verify_tls13_signature(message, certificate, signature)
+        self.chain
+            .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -47,9 +47,12 @@ pub struct DesiredBundle {
 
 /// Parses all CAs in `ca.crt`. A serving certificate that is trusted directly is treated as a CA.
 pub fn parse_cas(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, ExternalCaError> {
-    let certificates =
-        Certificate::all_from_pem(ca_crt).map_err(|detail| ExternalCaError::NotCertificates { detail })?;
-    if !certificates.iter().any(|certificate| certificate.can_anchor_at(now)) {
+    let certificates = Certificate::all_from_pem(ca_crt)
+        .map_err(|detail| ExternalCaError::NotCertificates { detail })?;
+    if !certificates
+        .iter()
+        .any(|certificate| certificate.can_anchor_at(now))
+    {
         return Err(ExternalCaError::NoAuthority);
     }
     Ok(certificates)
@@ -57,7 +60,10 @@ pub fn parse_cas(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, Exte
 
 /// Returns the validity period of the CA that expires last.
 pub fn longest_validity(cas: &[Certificate]) -> Option<Validity> {
-    let validities = cas.iter().filter(|it| it.can_anchor()).map(|it| it.validity);
+    let validities = cas
+        .iter()
+        .filter(|it| it.can_anchor())
+        .map(|it| it.validity);
     validities.max_by_key(|validity| validity.not_after)
 }
 
@@ -80,14 +86,25 @@ impl ExternalCa {
     /// keeps an edit to one entry from spreading, and no replica serves a partly trusted certificate for long. Entries
     /// that trust nothing are new, and are ignored.
     pub fn new(given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> Self {
-        let others = trusted_by_all(live, now).into_iter().filter(|certificate| !given.contains(certificate));
-        Self { current: given.to_vec(), retiring: others.map(|certificate| (certificate, now)).collect() }
+        let others = trusted_by_all(live, now)
+            .into_iter()
+            .filter(|certificate| !given.contains(certificate));
+        Self {
+            current: given.to_vec(),
+            retiring: others.map(|certificate| (certificate, now)).collect(),
+        }
     }
 
     /// Records the current CAs and returns the bundle that every entry should have at `now`.
-    pub fn desired_bundle(&mut self, given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> DesiredBundle {
-        let previous =
-            std::mem::replace(&mut self.current, given.to_vec()).into_iter().map(|certificate| (certificate, now));
+    pub fn desired_bundle(
+        &mut self,
+        given: &[Certificate],
+        live: &[LiveCaBundle],
+        now: Timestamp,
+    ) -> DesiredBundle {
+        let previous = std::mem::replace(&mut self.current, given.to_vec())
+            .into_iter()
+            .map(|certificate| (certificate, now));
         self.retiring.extend(previous);
         for (_, since) in &mut self.retiring {
             // A future time means that the clock was set back.
@@ -98,17 +115,37 @@ impl ExternalCa {
                 && certificate.can_anchor_at(now)
                 && saturating_add(*since, CA_GRACE_PERIOD) > now
         });
-        let until = self.retiring.iter().map(|(_, since)| saturating_add(*since, CA_GRACE_PERIOD)).min();
-        let bundle = given.iter().chain(self.retiring.iter().map(|(certificate, _)| certificate));
-        let ca_bundle = bundle.map(Certificate::to_pem).collect::<String>().into_bytes();
-        let targets = live.iter().filter(|live| live.ca_bundle != ca_bundle).map(|live| live.entry.clone()).collect();
-        DesiredBundle { ca_bundle, targets, until }
+        let until = self
+            .retiring
+            .iter()
+            .map(|(_, since)| saturating_add(*since, CA_GRACE_PERIOD))
+            .min();
+        let bundle = given
+            .iter()
+            .chain(self.retiring.iter().map(|(certificate, _)| certificate));
+        let ca_bundle = bundle
+            .map(Certificate::to_pem)
+            .collect::<String>()
+            .into_bytes();
+        let targets = live
+            .iter()
+            .filter(|live| live.ca_bundle != ca_bundle)
+            .map(|live| live.entry.clone())
+            .collect();
+        DesiredBundle {
+            ca_bundle,
+            targets,
+            until,
+        }
     }
 }
 
 /// Returns the CAs that appear in every bundle that has a usable CA.
 fn trusted_by_all(live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
-    let mut bundles = live.iter().map(|live| live.anchors(now).collect::<Vec<_>>()).filter(|bundle| !bundle.is_empty());
+    let mut bundles = live
+        .iter()
+        .map(|live| live.anchors(now).collect::<Vec<_>>())
+        .filter(|bundle| !bundle.is_empty());
     let mut common: Vec<Certificate> = Vec::new();
     for certificate in bundles.next().into_iter().flatten() {
         if !common.contains(&certificate) {

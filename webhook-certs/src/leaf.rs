@@ -10,8 +10,8 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use rcgen::string::Ia5String;
 use rcgen::{
-    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
-    PKCS_ECDSA_P256_SHA256, SanType,
+    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, DnsName, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -41,9 +41,9 @@ impl Jitter {
 
     /// Derives the offset from a name, such as the pod name (64-bit FNV-1a).
     pub fn from_name(name: &str) -> Self {
-        let hash = name
-            .bytes()
-            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+        let hash = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+        });
         // Pod names in a Deployment differ only in their last bytes, which FNV-1a mixes poorly. Apply
         // MurmurHash3's finalizer to spread them.
         let mixed = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
@@ -66,22 +66,32 @@ pub struct LeafRequest {
 #[derive(Debug, thiserror::Error)]
 pub enum LeafError {
     /// The request has no DNS name or IP address.
-    #[error("the serving certificate needs at least one DNS name or IP address; set certs.dnsNames")]
+    #[error(
+        "the serving certificate needs at least one DNS name or IP address; set certs.dnsNames"
+    )]
     NoNames,
     /// A DNS name is invalid.
-    #[error("{name:?} is not a DNS name; set certs.dnsNames to the names that the API server uses to call the webhook")]
+    #[error(
+        "{name:?} is not a DNS name; set certs.dnsNames to the names that the API server uses to call the webhook"
+    )]
     BadName { name: String },
     /// The CA has expired or is not valid yet.
     #[error(
         "CA {subject:?} has expired or is not yet valid (valid from {not_before} to {not_after}); check the node's \
          clock, and check that the Belay controller is running so that it can generate a new CA"
     )]
-    SignerNotValid { subject: String, not_before: Timestamp, not_after: Timestamp },
+    SignerNotValid {
+        subject: String,
+        not_before: Timestamp,
+        not_after: Timestamp,
+    },
     /// Key generation or signing failed.
     #[error(transparent)]
     Generate(#[from] GenerateError),
     /// rustls rejected the generated certificate.
-    #[error("the TLS library rejected the new serving certificate: {0}; this is a bug in Belay, please report it")]
+    #[error(
+        "the TLS library rejected the new serving certificate: {0}; this is a bug in Belay, please report it"
+    )]
     Rejected(#[from] rustls::Error),
 }
 
@@ -115,7 +125,8 @@ impl Leaf {
         set_validity(&mut params, validity);
         let certificate = params.signed_by(&key, ca.issuer()).map_err(fail())?;
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-        let certified = CertifiedKey::from_der(vec![certificate.der().clone()], private, provider())?;
+        let certified =
+            CertifiedKey::from_der(vec![certificate.der().clone()], private, provider())?;
         Ok(Self {
             certified: Arc::new(certified),
             signer: ca.certificate().clone(),
@@ -159,11 +170,17 @@ fn params(request: &LeafRequest) -> Result<CertificateParams, LeafError> {
         let san = Ia5String::try_from(name.as_str()).map_err(|_| bad())?;
         params.subject_alt_names.push(SanType::DnsName(san));
     }
-    params.subject_alt_names.extend(request.ips.iter().copied().map(SanType::IpAddress));
+    params
+        .subject_alt_names
+        .extend(request.ips.iter().copied().map(SanType::IpAddress));
     if params.subject_alt_names.is_empty() {
         return Err(LeafError::NoNames);
     }
-    if let Some(name) = request.dns_names.first().filter(|name| name.len() <= MAX_COMMON_NAME) {
+    if let Some(name) = request
+        .dns_names
+        .first()
+        .filter(|name| name.len() <= MAX_COMMON_NAME)
+    {
         subject.push(DnType::CommonName, name.as_str());
     }
     params.distinguished_name = subject;

@@ -22,7 +22,11 @@ pub struct MountedReplica {
 impl MountedReplica {
     /// Creates a replica that requires these DNS names. The first is used to verify against the bundles.
     pub fn new(names: Vec<String>) -> Self {
-        Self { names, served: None, candidate: None }
+        Self {
+            names,
+            served: None,
+            candidate: None,
+        }
     }
 
     /// Returns the pair being served.
@@ -35,17 +39,30 @@ impl MountedReplica {
     ///
     /// # Errors
     /// Fails if the files contain no valid pair. The current pair is still served.
-    pub fn tick(&mut self, files: &TlsFiles, live: &[LiveCaBundle], now: Timestamp) -> Result<Tick<Pair>, PairError> {
+    pub fn tick(
+        &mut self,
+        files: &TlsFiles,
+        live: &[LiveCaBundle],
+        now: Timestamp,
+    ) -> Result<Tick<Pair>, PairError> {
         let waiting = self.candidate.take();
         let mounted = Pair::parse(files, &self.names, now)?;
-        if self.served.as_ref().is_some_and(|served| served.chain() == mounted.chain()) {
+        if self
+            .served
+            .as_ref()
+            .is_some_and(|served| served.chain() == mounted.chain())
+        {
             return Ok(Tick::Unchanged);
         }
-        let (candidate, mut delay) = match waiting.filter(|(waiting, _)| waiting.chain() == mounted.chain()) {
-            Some(waiting) => waiting,
-            None => (mounted, SwitchDelay::default()),
-        };
-        let served = self.served.as_ref().map(|pair| (pair.chain(), pair.validity()));
+        let (candidate, mut delay) =
+            match waiting.filter(|(waiting, _)| waiting.chain() == mounted.chain()) {
+                Some(waiting) => waiting,
+                None => (mounted, SwitchDelay::default()),
+            };
+        let served = self
+            .served
+            .as_ref()
+            .map(|pair| (pair.chain(), pair.validity()));
         if let Some(until) = delay.until(served, candidate.chain(), self.callers(live), now) {
             self.candidate = Some((candidate, delay));
             return Ok(Tick::Waiting { until });
@@ -61,7 +78,10 @@ impl MountedReplica {
     }
 
     fn callers<'a>(&'a self, live: &'a [LiveCaBundle]) -> Callers<'a> {
-        Callers { live, name: self.names.first().map_or("", String::as_str) }
+        Callers {
+            live,
+            name: self.names.first().map_or("", String::as_str),
+        }
     }
 }
 

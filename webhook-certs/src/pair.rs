@@ -51,13 +51,17 @@ pub enum PairError {
         detail: String,
     },
     /// The private key belongs to another certificate.
-    #[error("tls.key does not match certificate {subject:?} in tls.crt; update both from the same key pair")]
+    #[error(
+        "tls.key does not match certificate {subject:?} in tls.crt; update both from the same key pair"
+    )]
     KeyMismatch {
         /// The certificate's subject.
         subject: String,
     },
     /// rustls does not support the certificate or key.
-    #[error("the TLS library rejected tls.crt and tls.key: {reason}; use an RSA key (2048 bits or more) or ECDSA key")]
+    #[error(
+        "the TLS library rejected tls.crt and tls.key: {reason}; use an RSA key (2048 bits or more) or ECDSA key"
+    )]
     Rejected { reason: String },
     /// The certificate lacks a DNS name that the API server calls.
     #[error(
@@ -125,33 +129,61 @@ impl Pair {
         let chain = CertificateDer::pem_slice_iter(&files.certificate)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| not_certificates(error.to_string()))?;
-        let leaf = chain.first().ok_or_else(|| not_certificates("no CERTIFICATE block found".to_owned()))?;
-        let Certificate { validity, subject, .. } = Certificate::from_der(leaf.clone()).map_err(not_certificates)?;
-        let key = PrivateKeyDer::from_pem_slice(&files.key)
-            .map_err(|error| PairError::NotAPrivateKey { detail: error.to_string() })?;
-        let parsed = ParsedCertificate::try_from(leaf).map_err(|error| not_certificates(error.to_string()))?;
+        let leaf = chain
+            .first()
+            .ok_or_else(|| not_certificates("no CERTIFICATE block found".to_owned()))?;
+        let Certificate {
+            validity, subject, ..
+        } = Certificate::from_der(leaf.clone()).map_err(not_certificates)?;
+        let key = PrivateKeyDer::from_pem_slice(&files.key).map_err(|error| {
+            PairError::NotAPrivateKey {
+                detail: error.to_string(),
+            }
+        })?;
+        let parsed = ParsedCertificate::try_from(leaf)
+            .map_err(|error| not_certificates(error.to_string()))?;
         for name in names {
-            let covers_name =
-                ServerName::try_from(name.as_str()).is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
+            let covers_name = ServerName::try_from(name.as_str())
+                .is_ok_and(|name| verify_server_name(&parsed, &name).is_ok());
             if !covers_name {
-                return Err(PairError::MissingDnsName { subject, name: name.clone() });
+                return Err(PairError::MissingDnsName {
+                    subject,
+                    name: name.clone(),
+                });
             }
         }
         if !validity.contains(now) {
-            let Validity { not_before, not_after } = validity;
-            return Err(PairError::NotValid { subject, not_before, not_after });
+            let Validity {
+                not_before,
+                not_after,
+            } = validity;
+            return Err(PairError::NotValid {
+                subject,
+                not_before,
+                not_after,
+            });
         }
         if files.authorities.is_empty() {
             return Err(PairError::NoAuthorities);
         }
         if let Some(name) = names.first() {
-            verify(&chain, &files.authorities, name, now).map_err(|error| diagnose_untrusted(error, &chain, files))?;
+            verify(&chain, &files.authorities, name, now)
+                .map_err(|error| diagnose_untrusted(error, &chain, files))?;
         }
-        let certified = CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => PairError::KeyMismatch { subject: subject.clone() },
-            other => PairError::Rejected { reason: other.to_string() },
-        })?;
-        Ok(Self { certified: Arc::new(certified), validity, subject })
+        let certified =
+            CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
+                rustls::Error::InconsistentKeys(_) => PairError::KeyMismatch {
+                    subject: subject.clone(),
+                },
+                other => PairError::Rejected {
+                    reason: other.to_string(),
+                },
+            })?;
+        Ok(Self {
+            certified: Arc::new(certified),
+            validity,
+            subject,
+        })
     }
 
     /// Returns the chain that is sent to clients, leaf first.
@@ -176,15 +208,28 @@ impl Pair {
 }
 
 /// Converts a verification error, and recognizes the common mistakes that OpenSSL's defaults cause.
-fn diagnose_untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &TlsFiles) -> PairError {
+fn diagnose_untrusted(
+    error: VerifyError,
+    chain: &[CertificateDer<'static>],
+    files: &TlsFiles,
+) -> PairError {
     let cas = Certificate::readable_from_pem(&files.authorities);
     let ca_without_cert_sign = cas.iter().find(|ca| ca.is_ca && !ca.is_anchor);
-    let leaf = chain.first().and_then(|leaf| Certificate::from_der(leaf.clone()).ok());
-    match (ca_without_cert_sign, leaf.filter(|leaf| leaf.is_ca && !cas.contains(leaf))) {
+    let leaf = chain
+        .first()
+        .and_then(|leaf| Certificate::from_der(leaf.clone()).ok());
+    match (
+        ca_without_cert_sign,
+        leaf.filter(|leaf| leaf.is_ca && !cas.contains(leaf)),
+    ) {
         (_, Some(leaf)) if matches!(&error, VerifyError::Rejected { reason } if reason.contains("CaUsedAsEndEntity")) => {
-            PairError::LeafIsAuthority { subject: leaf.subject }
+            PairError::LeafIsAuthority {
+                subject: leaf.subject,
+            }
         }
-        (Some(ca), _) => PairError::MissingKeyCertSign { subject: ca.subject.clone() },
+        (Some(ca), _) => PairError::MissingKeyCertSign {
+            subject: ca.subject.clone(),
+        },
         _ => PairError::Untrusted(error),
     }
 }

@@ -150,7 +150,9 @@ pub enum WaitReason {
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
     /// The step was planned for a different state of the Secret.
-    #[error("rotation step {step} no longer applies because the CA Secret changed; the Secret will be read again")]
+    #[error(
+        "rotation step {step} no longer applies because the CA Secret changed; the Secret will be read again"
+    )]
     Outdated {
         /// The step's name.
         step: &'static str,
@@ -175,8 +177,11 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
         return Step::Adopt { keep };
     }
     let ca_bundle = secret.bundle_pem();
-    let targets: Vec<Entry> =
-        live.iter().filter(|live| live.ca_bundle != ca_bundle).map(|live| live.entry.clone()).collect();
+    let targets: Vec<Entry> = live
+        .iter()
+        .filter(|live| live.ca_bundle != ca_bundle)
+        .map(|live| live.entry.clone())
+        .collect();
     if !targets.is_empty() {
         // Clear `observed-at` before patching. After the patch, nothing would show that an API server may have seen
         // the wrong bundle, and the settle time would be cut short.
@@ -188,9 +193,13 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
     }
     let rotation = plan_rotation(secret, now);
     match (plan_retirement(secret, now), &rotation) {
-        (Some(Step::Wait { until, reason }), Step::Wait { until: rotation_until, .. }) if until < *rotation_until => {
-            Step::Wait { until, reason }
-        }
+        (
+            Some(Step::Wait { until, reason }),
+            Step::Wait {
+                until: rotation_until,
+                ..
+            },
+        ) if until < *rotation_until => Step::Wait { until, reason },
         (None | Some(Step::Wait { .. }), _) => rotation,
         (Some(step), _) => step,
     }
@@ -199,7 +208,13 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
 /// Plans the removal of old CAs, which is due when the last leaf they could have signed has expired.
 fn plan_retirement(secret: &CaSecret, now: Timestamp) -> Option<Step> {
     secret.retiring().next()?;
-    Some(after_in_sync_for(LEAF_LIFETIME, Step::Retire, WaitReason::Retirement, secret, now))
+    Some(after_in_sync_for(
+        LEAF_LIFETIME,
+        Step::Retire,
+        WaitReason::Retirement,
+        secret,
+        now,
+    ))
 }
 
 /// Plans the publication or activation of the next CA. Assumes that all bundles are in sync.
@@ -208,7 +223,10 @@ fn plan_rotation(secret: &CaSecret, now: Timestamp) -> Step {
     let Some(next) = secret.next() else {
         let until = active_validity.renew_at();
         return if active_validity.contains(now) && now < until {
-            Step::Wait { until, reason: WaitReason::Renewal }
+            Step::Wait {
+                until,
+                reason: WaitReason::Renewal,
+            }
         } else {
             Step::Publish
         };
@@ -238,7 +256,11 @@ fn after_in_sync_for(
         return Step::Record(BundleStatus::InSync);
     };
     let until = saturating_add(since, duration);
-    if until <= now { step } else { Step::Wait { until, reason } }
+    if until <= now {
+        step
+    } else {
+        Step::Wait { until, reason }
+    }
 }
 
 /// Returns the CAs that the live bundles trust instead of the active CA, if none of them trusts the active CA.
@@ -306,7 +328,9 @@ impl Step {
 }
 
 fn adopted(mut secret: CaSecret, keep: &[Certificate]) -> CaSecret {
-    let unknown = keep.iter().filter(|certificate| !secret.bundle.contains(certificate));
+    let unknown = keep
+        .iter()
+        .filter(|certificate| !secret.bundle.contains(certificate));
     let unknown: Vec<Certificate> = unknown.cloned().collect();
     secret.bundle.extend(unknown);
     secret.observed_at = None;
@@ -316,7 +340,9 @@ fn adopted(mut secret: CaSecret, keep: &[Certificate]) -> CaSecret {
 fn published(mut secret: CaSecret, next: Ca) -> CaSecret {
     if let Some(unused) = secret.next.take() {
         // The previous next CA never signed a leaf, so it can leave the bundle immediately.
-        secret.bundle.retain(|certificate| certificate != unused.certificate());
+        secret
+            .bundle
+            .retain(|certificate| certificate != unused.certificate());
     }
     secret.bundle.push(next.certificate().clone());
     secret.next = Some(next);
@@ -341,7 +367,10 @@ fn activated(mut secret: CaSecret, now: Timestamp) -> Option<CaSecret> {
 
 fn retired(mut secret: CaSecret) -> CaSecret {
     let bundle = std::mem::take(&mut secret.bundle);
-    secret.bundle = bundle.into_iter().filter(|certificate| secret.is_signer(certificate)).collect();
+    secret.bundle = bundle
+        .into_iter()
+        .filter(|certificate| secret.is_signer(certificate))
+        .collect();
     secret.observed_at = None;
     secret
 }

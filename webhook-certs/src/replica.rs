@@ -54,7 +54,10 @@ struct Candidate {
 
 impl IssuedLeaf {
     fn sign(ca: &Ca, request: &LeafRequest, now: Timestamp) -> Result<Self, LeafError> {
-        Ok(Self { leaf: Leaf::sign(ca, request, now)?, issuer: ca.clone() })
+        Ok(Self {
+            leaf: Leaf::sign(ca, request, now)?,
+            issuer: ca.clone(),
+        })
     }
 
     fn is_fresh(&self, now: Timestamp) -> bool {
@@ -67,8 +70,19 @@ impl Replica {
     /// there is none, is used to verify against the bundles.
     pub fn new(request: LeafRequest) -> Self {
         let address = || request.ips.first().map(ToString::to_string);
-        let checked_name = request.dns_names.first().cloned().or_else(address).unwrap_or_default();
-        Self { request, checked_name, signer: None, served: None, candidate: None }
+        let checked_name = request
+            .dns_names
+            .first()
+            .cloned()
+            .or_else(address)
+            .unwrap_or_default();
+        Self {
+            request,
+            checked_name,
+            signer: None,
+            served: None,
+            candidate: None,
+        }
     }
 
     /// Returns the leaf being served.
@@ -93,18 +107,33 @@ impl Replica {
         if let Some(secret) = secret {
             self.signer = Some(secret.active().clone());
         }
-        let Some(signer) = self.signer.clone() else { return Ok(Tick::Unchanged) };
-        if self.served.as_ref().is_some_and(|served| served.issuer == signer) {
+        let Some(signer) = self.signer.clone() else {
+            return Ok(Tick::Unchanged);
+        };
+        if self
+            .served
+            .as_ref()
+            .is_some_and(|served| served.issuer == signer)
+        {
             self.candidate = None;
             return self.renew(now);
         }
         let waiting = self.candidate.take();
-        let mut candidate = match waiting.filter(|it| it.signed.issuer == signer && it.signed.is_fresh(now)) {
-            Some(candidate) => candidate,
-            None => Candidate { signed: IssuedLeaf::sign(&signer, &self.request, now)?, delay: SwitchDelay::default() },
-        };
+        let mut candidate =
+            match waiting.filter(|it| it.signed.issuer == signer && it.signed.is_fresh(now)) {
+                Some(candidate) => candidate,
+                None => Candidate {
+                    signed: IssuedLeaf::sign(&signer, &self.request, now)?,
+                    delay: SwitchDelay::default(),
+                },
+            };
         let served = self.served().map(|leaf| (leaf.chain(), leaf.validity()));
-        let until = candidate.delay.until(served, candidate.signed.leaf.chain(), self.callers(live), now);
+        let until = candidate.delay.until(
+            served,
+            candidate.signed.leaf.chain(),
+            self.callers(live),
+            now,
+        );
         let Some(until) = until else {
             return Ok(self.switch(candidate.signed));
         };
@@ -141,7 +170,10 @@ impl Replica {
     }
 
     fn callers<'a>(&'a self, live: &'a [LiveCaBundle]) -> Callers<'a> {
-        Callers { live, name: &self.checked_name }
+        Callers {
+            live,
+            name: &self.checked_name,
+        }
     }
 }
 

@@ -29,7 +29,9 @@ pub struct CertResolver {
 impl fmt::Debug for CertResolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_set = self.current.load().is_some();
-        f.debug_struct("CertResolver").field("set", &is_set).finish()
+        f.debug_struct("CertResolver")
+            .field("set", &is_set)
+            .finish()
     }
 }
 
@@ -58,11 +60,16 @@ impl CertResolver {
     ///
     /// # Errors
     /// Fails if the provider does not support those TLS versions, which cannot happen with the fixed provider.
-    pub fn server_config(self: Arc<Self>, clients: Option<ClientAuth>) -> Result<Arc<ServerConfig>, rustls::Error> {
+    pub fn server_config(
+        self: Arc<Self>,
+        clients: Option<ClientAuth>,
+    ) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(provider()))
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
             .with_client_cert_verifier(
-                clients.map_or_else(WebPkiClientVerifier::no_client_auth, |clients| Arc::new(clients)),
+                clients.map_or_else(WebPkiClientVerifier::no_client_auth, |clients| {
+                    Arc::new(clients)
+                }),
             )
             .with_cert_resolver(self);
         config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();

@@ -47,9 +47,15 @@ pub enum SecretError {
     },
     /// A certificate has no private key, or a private key has no certificate.
     #[error("the key {present} is set but {missing} is missing; {}", REMEDY)]
-    HalfPair { present: &'static str, missing: &'static str },
+    HalfPair {
+        present: &'static str,
+        missing: &'static str,
+    },
     /// The value is not PEM-encoded X.509 certificates.
-    #[error("the key {key} does not contain valid PEM certificates ({detail}); {}", REMEDY)]
+    #[error(
+        "the key {key} does not contain valid PEM certificates ({detail}); {}",
+        REMEDY
+    )]
     NotCertificates {
         /// The key with the bad value.
         key: &'static str,
@@ -57,7 +63,10 @@ pub enum SecretError {
         detail: String,
     },
     /// `tls.crt` or `next.crt` contains more than one certificate.
-    #[error("the key {key} contains {found} certificates, but must contain exactly one; {}", REMEDY)]
+    #[error(
+        "the key {key} contains {found} certificates, but must contain exactly one; {}",
+        REMEDY
+    )]
     MultipleCertificates {
         /// The key with the bad value.
         key: &'static str,
@@ -65,7 +74,10 @@ pub enum SecretError {
         found: usize,
     },
     /// A certificate cannot sign other certificates.
-    #[error("the certificate {subject:?} in {key} is not a CA certificate; {}", REMEDY)]
+    #[error(
+        "the certificate {subject:?} in {key} is not a CA certificate; {}",
+        REMEDY
+    )]
     NotAnAuthority {
         /// The key with the bad value.
         key: &'static str,
@@ -73,7 +85,10 @@ pub enum SecretError {
         subject: String,
     },
     /// The private key cannot be parsed.
-    #[error("the key {key} does not contain a valid PEM private key ({detail}); {}", REMEDY)]
+    #[error(
+        "the key {key} does not contain a valid PEM private key ({detail}); {}",
+        REMEDY
+    )]
     NotAPrivateKey {
         /// The key with the bad value.
         key: &'static str,
@@ -81,7 +96,10 @@ pub enum SecretError {
         detail: String,
     },
     /// The private key belongs to another certificate.
-    #[error("the private key in {key} does not match the certificate in {certificate}; {}", REMEDY)]
+    #[error(
+        "the private key in {key} does not match the certificate in {certificate}; {}",
+        REMEDY
+    )]
     KeyMismatch {
         /// The Secret key that contains the private key.
         key: &'static str,
@@ -92,7 +110,10 @@ pub enum SecretError {
     #[error("next.crt contains the same certificate as tls.crt; {}", REMEDY)]
     NextIsActive,
     /// The bundle lacks the active or the next CA.
-    #[error("ca.crt does not include the CA in {key}, so API servers would not trust that CA; {}", REMEDY)]
+    #[error(
+        "ca.crt does not include the CA in {key}, so API servers would not trust that CA; {}",
+        REMEDY
+    )]
     SignerNotTrusted {
         /// The Secret key whose certificate is not in the bundle.
         key: &'static str,
@@ -126,7 +147,13 @@ impl CaSecret {
     pub(crate) fn new(active: Ca, kept: Vec<Certificate>) -> Self {
         let mut bundle = vec![active.certificate().clone()];
         bundle.extend(kept);
-        Self { active, next: None, bundle, observed_at: None, unknown_entries: SecretData::new() }
+        Self {
+            active,
+            next: None,
+            bundle,
+            observed_at: None,
+            unknown_entries: SecretData::new(),
+        }
     }
 
     /// Parses and validates a Secret's data map.
@@ -150,7 +177,13 @@ impl CaSecret {
             .filter(|(key, _)| !known_keys.contains(&key.as_str()))
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
-        Ok(Self { observed_at: time(data, OBSERVED_AT)?, active, next, bundle, unknown_entries })
+        Ok(Self {
+            observed_at: time(data, OBSERVED_AT)?,
+            active,
+            next,
+            bundle,
+            unknown_entries,
+        })
     }
 
     /// Returns the complete data map. Write it with `create` if there was no Secret, and otherwise with an
@@ -182,28 +215,45 @@ impl CaSecret {
 
     /// Returns the CAs that are still trusted but no longer sign.
     pub fn retiring(&self) -> impl Iterator<Item = &Certificate> {
-        self.bundle.iter().filter(|&certificate| !self.is_signer(certificate))
+        self.bundle
+            .iter()
+            .filter(|&certificate| !self.is_signer(certificate))
     }
 
     /// Returns the exact bytes that every `caBundle` should have: PEM with LF line endings.
     pub fn bundle_pem(&self) -> Vec<u8> {
-        self.bundle.iter().map(Certificate::to_pem).collect::<String>().into_bytes()
+        self.bundle
+            .iter()
+            .map(Certificate::to_pem)
+            .collect::<String>()
+            .into_bytes()
     }
 
     pub(crate) fn is_signer(&self, certificate: &Certificate) -> bool {
         certificate == self.active.certificate()
-            || self.next.as_ref().is_some_and(|next| next.certificate() == certificate)
+            || self
+                .next
+                .as_ref()
+                .is_some_and(|next| next.certificate() == certificate)
     }
 }
 
 /// Returns the value of `key`. An empty value, which `kubectl create secret` easily produces, is treated as absent.
 fn value<'a>(data: &'a SecretData, key: &str) -> Option<&'a [u8]> {
-    data.get(key).map(Vec::as_slice).filter(|value| !value.is_empty())
+    data.get(key)
+        .map(Vec::as_slice)
+        .filter(|value| !value.is_empty())
 }
 
-fn certificates(data: &SecretData, key: &'static str) -> Result<Option<Vec<Certificate>>, SecretError> {
-    let Some(pem) = value(data, key) else { return Ok(None) };
-    let parsed = Certificate::all_from_pem(pem).map_err(|detail| SecretError::NotCertificates { key, detail })?;
+fn certificates(
+    data: &SecretData,
+    key: &'static str,
+) -> Result<Option<Vec<Certificate>>, SecretError> {
+    let Some(pem) = value(data, key) else {
+        return Ok(None);
+    };
+    let parsed = Certificate::all_from_pem(pem)
+        .map_err(|detail| SecretError::NotCertificates { key, detail })?;
     if parsed.is_empty() {
         let detail = "no CERTIFICATE block found".to_owned();
         return Err(SecretError::NotCertificates { key, detail });
@@ -218,47 +268,83 @@ fn ensure_all(
     key: &'static str,
     is_allowed: impl Fn(&Certificate) -> bool,
 ) -> Result<(), SecretError> {
-    match certificates.iter().find(|certificate| !is_allowed(certificate)) {
-        Some(rejected) => Err(SecretError::NotAnAuthority { key, subject: rejected.subject.clone() }),
+    match certificates
+        .iter()
+        .find(|certificate| !is_allowed(certificate))
+    {
+        Some(rejected) => Err(SecretError::NotAnAuthority {
+            key,
+            subject: rejected.subject.clone(),
+        }),
         None => Ok(()),
     }
 }
 
-fn signer(data: &SecretData, entry_names: (&'static str, &'static str)) -> Result<Option<Ca>, SecretError> {
+fn signer(
+    data: &SecretData,
+    entry_names: (&'static str, &'static str),
+) -> Result<Option<Ca>, SecretError> {
     let (certificate_entry, private_key_entry) = entry_names;
-    let (certificates, private_key_pem) = match (certificates(data, certificate_entry)?, value(data, private_key_entry))
-    {
+    let (certificates, private_key_pem) = match (
+        certificates(data, certificate_entry)?,
+        value(data, private_key_entry),
+    ) {
         (None, None) => return Ok(None),
         (Some(certificates), Some(pem)) => (certificates, pem),
         (Some(_), None) => {
-            return Err(SecretError::HalfPair { present: certificate_entry, missing: private_key_entry });
+            return Err(SecretError::HalfPair {
+                present: certificate_entry,
+                missing: private_key_entry,
+            });
         }
         (None, Some(_)) => {
-            return Err(SecretError::HalfPair { present: private_key_entry, missing: certificate_entry });
+            return Err(SecretError::HalfPair {
+                present: private_key_entry,
+                missing: certificate_entry,
+            });
         }
     };
-    ensure_all(&certificates, certificate_entry, |certificate| certificate.is_ca)?;
+    ensure_all(&certificates, certificate_entry, |certificate| {
+        certificate.is_ca
+    })?;
     let found = certificates.len();
     let Ok([certificate]) = <[Certificate; 1]>::try_from(certificates) else {
-        return Err(SecretError::MultipleCertificates { key: certificate_entry, found });
+        return Err(SecretError::MultipleCertificates {
+            key: certificate_entry,
+            found,
+        });
     };
-    let unreadable = |detail: String| SecretError::NotAPrivateKey { key: private_key_entry, detail };
+    let unreadable = |detail: String| SecretError::NotAPrivateKey {
+        key: private_key_entry,
+        detail,
+    };
     let text = str::from_utf8(private_key_pem).map_err(|error| unreadable(error.to_string()))?;
     let key_pair = KeyPair::from_pem(text).map_err(|error| unreadable(error.to_string()))?;
     if key_pair.public_key_raw() != certificate.public_key {
-        return Err(SecretError::KeyMismatch { key: private_key_entry, certificate: certificate_entry });
+        return Err(SecretError::KeyMismatch {
+            key: private_key_entry,
+            certificate: certificate_entry,
+        });
     }
     Ca::from_parts(certificate, key_pair)
         .map(Some)
-        .map_err(|error| SecretError::NotCertificates { key: certificate_entry, detail: error.to_string() })
+        .map_err(|error| SecretError::NotCertificates {
+            key: certificate_entry,
+            detail: error.to_string(),
+        })
 }
 
 fn time(data: &SecretData, key: &'static str) -> Result<Option<Timestamp>, SecretError> {
-    let Some(bytes) = value(data, key) else { return Ok(None) };
+    let Some(bytes) = value(data, key) else {
+        return Ok(None);
+    };
     let text = String::from_utf8_lossy(bytes);
     match text.trim().parse() {
         Ok(time) => Ok(Some(time)),
-        Err(_) => Err(SecretError::NotATime { key, value: text.into_owned() }),
+        Err(_) => Err(SecretError::NotATime {
+            key,
+            value: text.into_owned(),
+        }),
     }
 }
 

@@ -18,7 +18,9 @@ pub enum NotReady {
     #[error("no serving certificate yet: waiting for the Belay controller to create the CA Secret")]
     NoLeaf,
     /// The mounted files have not been read yet, or have never been valid.
-    #[error("no serving certificate yet: waiting for a valid tls.crt and tls.key in the mounted Secret")]
+    #[error(
+        "no serving certificate yet: waiting for a valid tls.crt and tls.key in the mounted Secret"
+    )]
     NoPair,
     /// A webhook entry does not accept the served certificate.
     #[error("{entry}: {reason}")]
@@ -38,10 +40,16 @@ pub(crate) struct Callers<'a> {
 
 impl Callers<'_> {
     /// Checks that every webhook entry accepts the chain at `now`. Succeeds if there are no entries.
-    pub(crate) fn all_accept(&self, chain: &[CertificateDer<'_>], now: Timestamp) -> Result<(), NotReady> {
+    pub(crate) fn all_accept(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: Timestamp,
+    ) -> Result<(), NotReady> {
         self.live.iter().try_for_each(|live| {
-            verify(chain, &live.ca_bundle, self.name, now)
-                .map_err(|reason| NotReady::NotAccepted { entry: live.entry.clone(), reason })
+            verify(chain, &live.ca_bundle, self.name, now).map_err(|reason| NotReady::NotAccepted {
+                entry: live.entry.clone(),
+                reason,
+            })
         })
     }
 }

@@ -51,14 +51,24 @@ pub enum VerifyError {
 
 /// Verifies `chain` (leaf first) for `name` (a DNS name or IP address) at `now`, as a client that trusts
 /// only `ca_bundle` (PEM).
-pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: Timestamp) -> Result<(), VerifyError> {
+pub fn verify(
+    chain: &[CertificateDer<'_>],
+    ca_bundle: &[u8],
+    name: &str,
+    now: Timestamp,
+) -> Result<(), VerifyError> {
     let (leaf, intermediates) = chain.split_first().ok_or(VerifyError::NoLeaf)?;
-    let server_name = ServerName::try_from(name).map_err(|_| VerifyError::BadName { name: name.to_owned() })?;
+    let server_name = ServerName::try_from(name).map_err(|_| VerifyError::BadName {
+        name: name.to_owned(),
+    })?;
     let certificates = Certificate::readable_from_pem(ca_bundle);
     if certificates.is_empty() {
         return Err(VerifyError::NoCertificate);
     }
-    if let Some(trusted_leaf) = certificates.iter().find(|certificate| certificate.der() == leaf) {
+    if let Some(trusted_leaf) = certificates
+        .iter()
+        .find(|certificate| certificate.der() == leaf)
+    {
         return verify_directly_trusted(trusted_leaf, &server_name, now);
     }
     let mut roots = RootCertStore::empty();
@@ -68,39 +78,64 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
             .filter(|certificate| certificate.is_anchor && certificate.validity.contains(now))
             .map(|certificate| certificate.der().clone()),
     );
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider()))
-        .build()
-        .map_err(|_| VerifyError::NoAuthority)?;
+    let verifier =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider()))
+            .build()
+            .map_err(|_| VerifyError::NoAuthority)?;
     let seconds = u64::try_from(now.as_second()).unwrap_or(0);
     let unix_time = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
     verifier
         .verify_server_cert(leaf, intermediates, &server_name, &[], unix_time)
         .map(drop)
-        .map_err(|error| VerifyError::Rejected { reason: stable_message(&error) })
+        .map_err(|error| VerifyError::Rejected {
+            reason: stable_message(&error),
+        })
 }
 
 /// Formats a rustls error without the current time, so that the same problem always gives the same message.
 fn stable_message(error: &rustls::Error) -> String {
-    let to_timestamp = |time: &UnixTime| Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(Timestamp::MAX);
+    let to_timestamp = |time: &UnixTime| {
+        Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(Timestamp::MAX)
+    };
     match error {
-        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            format!("a certificate in the chain expired at {}", to_timestamp(not_after))
+        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
+            not_after, ..
+        }) => {
+            format!(
+                "a certificate in the chain expired at {}",
+                to_timestamp(not_after)
+            )
         }
-        rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. }) => {
-            format!("a certificate in the chain is not valid before {}", to_timestamp(not_before))
+        rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext {
+            not_before,
+            ..
+        }) => {
+            format!(
+                "a certificate in the chain is not valid before {}",
+                to_timestamp(not_before)
+            )
         }
         other => other.to_string(),
     }
 }
 
 /// Verifies a leaf that appears in the bundle: it must be valid at `now`, for `name` and for server authentication.
-fn verify_directly_trusted(leaf: &Certificate, name: &ServerName<'_>, now: Timestamp) -> Result<(), VerifyError> {
+fn verify_directly_trusted(
+    leaf: &Certificate,
+    name: &ServerName<'_>,
+    now: Timestamp,
+) -> Result<(), VerifyError> {
     let reject = |reason: String| Err(VerifyError::Rejected { reason });
     if !leaf.validity.contains(now) {
-        return reject(format!("the certificate has expired or is not yet valid (valid {})", leaf.validity));
+        return reject(format!(
+            "the certificate has expired or is not yet valid (valid {})",
+            leaf.validity
+        ));
     }
     if !leaf.allows_server_auth {
-        return reject("the certificate's extended key usage does not include serverAuth".to_owned());
+        return reject(
+            "the certificate's extended key usage does not include serverAuth".to_owned(),
+        );
     }
     ParsedCertificate::try_from(leaf.der())
         .and_then(|parsed| verify_server_name(&parsed, name))

@@ -9,7 +9,9 @@ use std::thread;
 
 use jiff::{SignedDuration, Timestamp};
 use rustls::client::Resumption;
-use rustls::{ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConnection, StreamOwned};
+use rustls::{
+    ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConnection, StreamOwned,
+};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
 use webhook_certs::crypto::provider;
@@ -20,7 +22,10 @@ const NAME: &str = "belay-webhook.belay-system.svc";
 
 /// Returns the real time, which the TLS clients use to check validity.
 fn today() -> Timestamp {
-    #[expect(clippy::disallowed_methods, reason = "a real TLS client uses the real clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a real TLS client uses the real clock"
+    )]
     Timestamp::now()
 }
 
@@ -29,8 +34,11 @@ fn apply(step: &Step, secret: Option<&CaSecret>) -> CaSecret {
 }
 
 fn leaf(secret: &CaSecret) -> Leaf {
-    let request =
-        LeafRequest { dns_names: vec![NAME.into()], ips: vec!["127.0.0.1".parse().unwrap()], jitter: Jitter::NONE };
+    let request = LeafRequest {
+        dns_names: vec![NAME.into()],
+        ips: vec!["127.0.0.1".parse().unwrap()],
+        jitter: Jitter::NONE,
+    };
     Leaf::sign(secret.active(), &request, today()).unwrap()
 }
 
@@ -43,7 +51,8 @@ fn serve(resolver: &Arc<CertResolver>) -> SocketAddr {
         for socket in listener.incoming() {
             let config = Arc::clone(&config);
             thread::spawn(move || {
-                let mut tls = StreamOwned::new(ServerConnection::new(config).unwrap(), socket.unwrap());
+                let mut tls =
+                    StreamOwned::new(ServerConnection::new(config).unwrap(), socket.unwrap());
                 let mut byte = [0];
                 while matches!(tls.read(&mut byte), Ok(1)) {
                     tls.write_all(&byte).unwrap();
@@ -55,7 +64,10 @@ fn serve(resolver: &Arc<CertResolver>) -> SocketAddr {
 }
 
 /// Builds a client that trusts only `bundle` (PEM).
-fn client(bundle: &[u8], versions: &[&'static rustls::SupportedProtocolVersion]) -> Arc<ClientConfig> {
+fn client(
+    bundle: &[u8],
+    versions: &[&'static rustls::SupportedProtocolVersion],
+) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle) {
         roots.add(certificate.unwrap()).unwrap();
@@ -73,7 +85,11 @@ fn client(bundle: &[u8], versions: &[&'static rustls::SupportedProtocolVersion])
 
 type Connection = StreamOwned<ClientConnection, TcpStream>;
 
-fn connect(address: SocketAddr, config: &Arc<ClientConfig>, name: &'static str) -> std::io::Result<Connection> {
+fn connect(
+    address: SocketAddr,
+    config: &Arc<ClientConfig>,
+    name: &'static str,
+) -> std::io::Result<Connection> {
     let name = ServerName::try_from(name).unwrap();
     let connection = ClientConnection::new(Arc::clone(config), name).unwrap();
     let mut tls = StreamOwned::new(connection, TcpStream::connect(address)?);
@@ -109,15 +125,18 @@ fn no_handshake_fails_during_rotation() {
     let resolver = CertResolver::new();
     resolver.set(&leaf(&first));
     let address = serve(&resolver);
-    let versions: [&[&rustls::SupportedProtocolVersion]; 2] = [&[&rustls::version::TLS13], &[&rustls::version::TLS12]];
-    let mut first_connection = connect(address, &client(&first.bundle_pem(), versions[0]), NAME).unwrap();
+    let versions: [&[&rustls::SupportedProtocolVersion]; 2] =
+        [&[&rustls::version::TLS13], &[&rustls::version::TLS12]];
+    let mut first_connection =
+        connect(address, &client(&first.bundle_pem(), versions[0]), NAME).unwrap();
     let handshakes = AtomicUsize::new(0);
     for (served, trusted) in stages {
         resolver.set(&leaf(served));
         thread::scope(|scope| {
             for versions in versions {
                 for name in [NAME, "127.0.0.1"] {
-                    let (handshakes, config) = (&handshakes, client(&trusted.bundle_pem(), versions));
+                    let (handshakes, config) =
+                        (&handshakes, client(&trusted.bundle_pem(), versions));
                     scope.spawn(move || {
                         for _ in 0..10 {
                             connect(address, &config, name).unwrap();
@@ -148,12 +167,14 @@ fn tls_12_and_13_negotiate_alpn() {
     let resolver = CertResolver::new();
     resolver.set(&leaf(&secret));
     let address = serve(&resolver);
-    for (version, expected) in
-        [(&rustls::version::TLS12, ProtocolVersion::TLSv1_2), (&rustls::version::TLS13, ProtocolVersion::TLSv1_3)]
-    {
-        for (offered, agreed) in
-            [(&[b"h2".to_vec(), b"http/1.1".to_vec()][..], "h2"), (&[b"http/1.1".to_vec()], "http/1.1")]
-        {
+    for (version, expected) in [
+        (&rustls::version::TLS12, ProtocolVersion::TLSv1_2),
+        (&rustls::version::TLS13, ProtocolVersion::TLSv1_3),
+    ] {
+        for (offered, agreed) in [
+            (&[b"h2".to_vec(), b"http/1.1".to_vec()][..], "h2"),
+            (&[b"http/1.1".to_vec()], "http/1.1"),
+        ] {
             let mut config = Arc::unwrap_or_clone(client(&secret.bundle_pem(), &[version]));
             config.alpn_protocols = offered.to_vec();
             let tls = connect(address, &Arc::new(config), NAME).unwrap();
@@ -178,9 +199,21 @@ fn handshake_fails_until_certificate_is_set() {
 #[test]
 fn leaf_signed_with_clock_skew_is_accepted() {
     let ahead = today().checked_add(SignedDuration::from_mins(50)).unwrap();
-    let secret = Step::Create { keep: vec![] }.apply(None, "belay", ahead).unwrap().unwrap();
-    let request = LeafRequest { dns_names: vec![NAME.into()], ips: vec![], jitter: Jitter::NONE };
+    let secret = Step::Create { keep: vec![] }
+        .apply(None, "belay", ahead)
+        .unwrap()
+        .unwrap();
+    let request = LeafRequest {
+        dns_names: vec![NAME.into()],
+        ips: vec![],
+        jitter: Jitter::NONE,
+    };
     let resolver = CertResolver::new();
     resolver.set(&Leaf::sign(secret.active(), &request, ahead).unwrap());
-    connect(serve(&resolver), &client(&secret.bundle_pem(), &[&rustls::version::TLS13]), NAME).unwrap();
+    connect(
+        serve(&resolver),
+        &client(&secret.bundle_pem(), &[&rustls::version::TLS13]),
+        NAME,
+    )
+    .unwrap();
 }

@@ -13,7 +13,10 @@ use clap::Args;
 use crate::workspace::{self, BELAY_BIN, Executable};
 
 /// The markers around the table in contributing/benchmarks.md.
-const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!-- end of figures -->"];
+const MARKS: [&str; 2] = [
+    "<!-- figures: cargo xtask bench --write -->\n",
+    "<!-- end of figures -->",
+];
 
 /// The arguments of `bench`.
 #[derive(Args)]
@@ -47,14 +50,30 @@ const EXECUTE: &str = "execute";
 /// Builds and runs the benchmarks.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     let runs_execute = args.parts.iter().any(|part| part == EXECUTE);
-    ensure!(runs_execute || args.execute_args.is_empty(), "only the benchmark {EXECUTE} accepts arguments after --");
-    let is_selected = |part: &str| args.parts.is_empty() || args.parts.iter().any(|one| one == part);
-    let figure_parts: Vec<&str> =
-        args.parts.iter().map(String::as_str).filter(|part| !STANDALONE.contains(part) && *part != EXECUTE).collect();
+    ensure!(
+        runs_execute || args.execute_args.is_empty(),
+        "only the benchmark {EXECUTE} accepts arguments after --"
+    );
+    let is_selected =
+        |part: &str| args.parts.is_empty() || args.parts.iter().any(|one| one == part);
+    let figure_parts: Vec<&str> = args
+        .parts
+        .iter()
+        .map(String::as_str)
+        .filter(|part| !STANDALONE.contains(part) && *part != EXECUTE)
+        .collect();
     let figures = (args.parts.is_empty() || !figure_parts.is_empty()).then_some(FIGURES);
-    let benches: Vec<&str> =
-        figures.into_iter().chain(STANDALONE.into_iter().filter(|part| is_selected(part))).collect();
-    let built = build(&args.profile, benches.iter().copied().chain(runs_execute.then_some(EXECUTE)))?;
+    let benches: Vec<&str> = figures
+        .into_iter()
+        .chain(STANDALONE.into_iter().filter(|part| is_selected(part)))
+        .collect();
+    let built = build(
+        &args.profile,
+        benches
+            .iter()
+            .copied()
+            .chain(runs_execute.then_some(EXECUTE)),
+    )?;
     let mut table = String::new();
     for bench in benches {
         let mut command = command(&built, bench)?;
@@ -69,8 +88,11 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         }
         // Keep only the first table's header.
         let header_lines = if table.is_empty() { 0 } else { 2 };
-        let rows: String =
-            measure(&mut command, bench)?.split_inclusive('\n').skip(header_lines).map(known_misses::mark).collect();
+        let rows: String = measure(&mut command, bench)?
+            .split_inclusive('\n')
+            .skip(header_lines)
+            .map(known_misses::mark)
+            .collect();
         // A later failure must not discard these results.
         print!("{rows}");
         table.push_str(&rows);
@@ -81,18 +103,35 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     if runs_execute {
         let status = command(&built, EXECUTE)?.args(&args.execute_args).status();
         let status = status.with_context(|| format!("cannot run the benchmark {EXECUTE}"))?;
-        ensure!(status.success(), "the benchmark {EXECUTE} failed or missed a target ({status})");
+        ensure!(
+            status.success(),
+            "the benchmark {EXECUTE} failed or missed a target ({status})"
+        );
     }
     let failed = failed_rows(&table);
-    ensure!(failed.is_empty(), "these targets were missed or not measured:\n{}", failed.join("\n"));
+    ensure!(
+        failed.is_empty(),
+        "these targets were missed or not measured:\n{}",
+        failed.join("\n")
+    );
     Ok(())
 }
 
 /// Builds `belay` and the benchmarks. With one build per package, the dependencies would get different features, and be
 /// compiled several times.
-fn build<'a>(profile: &str, benches: impl Iterator<Item = &'a str>) -> anyhow::Result<Vec<Executable>> {
+fn build<'a>(
+    profile: &str,
+    benches: impl Iterator<Item = &'a str>,
+) -> anyhow::Result<Vec<Executable>> {
     let mut cargo = workspace::cargo();
-    cargo.args(["build", "--locked", "--workspace", "--bin=belay", "--profile", profile]);
+    cargo.args([
+        "build",
+        "--locked",
+        "--workspace",
+        "--bin=belay",
+        "--profile",
+        profile,
+    ]);
     workspace::build(cargo.args(benches.map(|bench| format!("--bench={bench}"))))
 }
 
@@ -108,19 +147,27 @@ fn command(built: &[Executable], bench: &str) -> anyhow::Result<Command> {
 }
 
 fn find<'a>(built: &'a [Executable], target: &str) -> anyhow::Result<&'a Executable> {
-    built.iter().find(|executable| executable.target == target).with_context(|| format!("cargo did not build {target}"))
+    built
+        .iter()
+        .find(|executable| executable.target == target)
+        .with_context(|| format!("cargo did not build {target}"))
 }
 
 /// Returns the rows whose target was missed or that could not be measured.
 fn failed_rows(table: &str) -> Vec<&str> {
-    table.lines().filter(|row| row.ends_with("| missed |") || row.contains("| not measured: ")).collect()
+    table
+        .lines()
+        .filter(|row| row.ends_with("| missed |") || row.contains("| not measured: "))
+        .collect()
 }
 
 /// Replaces the table in contributing/benchmarks.md.
 fn write(table: &str) -> anyhow::Result<()> {
     let path = workspace::root_dir().join("contributing/benchmarks.md");
-    let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let updated = replace_table(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
+    let page =
+        fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let updated = replace_table(&page, table)
+        .with_context(|| format!("{} has no table markers", path.display()))?;
     fs::write(&path, updated).with_context(|| format!("cannot write {}", path.display()))
 }
 
@@ -128,7 +175,13 @@ fn write(table: &str) -> anyhow::Result<()> {
 fn baseline() -> anyhow::Result<PathBuf> {
     let source = programs::released::FIRST.source()?;
     let mut command = workspace::cargo();
-    command.args(["bench", "--no-run", "--locked", "--package=belay", "--bench=figures"]);
+    command.args([
+        "bench",
+        "--no-run",
+        "--locked",
+        "--package=belay",
+        "--bench=figures",
+    ]);
     // Use a separate target directory, because Cargo would confuse that version's packages with the current ones.
     let built = workspace::build(command.arg("--target-dir=target").current_dir(&source))
         .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
@@ -137,9 +190,15 @@ fn baseline() -> anyhow::Result<PathBuf> {
 
 /// Runs a benchmark and returns its table.
 fn measure(command: &mut Command, bench: &str) -> anyhow::Result<String> {
-    let output =
-        command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot run the benchmark {bench}"))?;
-    ensure!(output.status.success(), "the benchmark {bench} failed ({})", output.status);
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .with_context(|| format!("cannot run the benchmark {bench}"))?;
+    ensure!(
+        output.status.success(),
+        "the benchmark {bench} failed ({})",
+        output.status
+    );
     String::from_utf8(output.stdout).context("the benchmark's output is not UTF-8")
 }
 

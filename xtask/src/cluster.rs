@@ -42,10 +42,20 @@ pub struct DemoArgs {
     #[arg(long, requires = "kubeconfig", value_name = "REPOSITORY:TAG")]
     pub image: Option<String>,
     /// The web server's image in the cluster of --kubeconfig.
-    #[arg(long, requires = "kubeconfig", value_name = "IMAGE", default_value = "nginx:alpine")]
+    #[arg(
+        long,
+        requires = "kubeconfig",
+        value_name = "IMAGE",
+        default_value = "nginx:alpine"
+    )]
     pub web_image: String,
     /// The port that this image listens on.
-    #[arg(long, requires = "kubeconfig", value_name = "PORT", default_value_t = 80)]
+    #[arg(
+        long,
+        requires = "kubeconfig",
+        value_name = "PORT",
+        default_value_t = 80
+    )]
     pub web_port: u16,
 }
 
@@ -125,25 +135,46 @@ pub enum ControlPlane {
 
 /// Builds `xtask-cluster`, and replaces this process by it, with the same arguments.
 pub(crate) fn delegate(command: &Command) -> anyhow::Result<()> {
-    let builds_belay = matches!(command, Command::Demo(_) | Command::Soak(_)) && std::env::var_os(BELAY_BIN).is_none();
+    let builds_belay = matches!(command, Command::Demo(_) | Command::Soak(_))
+        && std::env::var_os(BELAY_BIN).is_none();
     let mut cargo = workspace::cargo();
     // Both packages are always selected, so that their dependencies are compiled once, with the same features.
-    cargo.args(["build", "--locked", "--package=belay", "--package=xtask-cluster", "--bin=xtask-cluster"]);
+    cargo.args([
+        "build",
+        "--locked",
+        "--package=belay",
+        "--package=xtask-cluster",
+        "--bin=xtask-cluster",
+    ]);
     cargo.args(builds_belay.then_some("--bin=belay"));
     // A newcomer waits for this build. Debug information and incremental state only make it slower.
-    cargo.arg("--config=profile.dev.debug=false").env("CARGO_INCREMENTAL", "0");
+    cargo
+        .arg("--config=profile.dev.debug=false")
+        .env("CARGO_INCREMENTAL", "0");
     let executables = std::thread::scope(|scope| {
-        let needs_control_plane = matches!(command, Command::Demo(DemoArgs { kubeconfig: None, .. }));
+        let needs_control_plane = matches!(
+            command,
+            Command::Demo(DemoArgs {
+                kubeconfig: None,
+                ..
+            })
+        );
         let download = needs_control_plane.then(|| scope.spawn(Programs::ensure));
         let executables = workspace::build(&mut cargo)?;
         if let Some(download) = download {
-            download.join().map_err(|_| anyhow!("the download of the control plane panicked"))??;
+            download
+                .join()
+                .map_err(|_| anyhow!("the download of the control plane panicked"))??;
         }
         anyhow::Ok(executables)
     })?;
     let path_of = |name: &str| {
-        let found = executables.iter().find(|executable| executable.target == name);
-        found.map(|executable| &executable.path).with_context(|| format!("cargo did not build {name}"))
+        let found = executables
+            .iter()
+            .find(|executable| executable.target == name);
+        found
+            .map(|executable| &executable.path)
+            .with_context(|| format!("cargo did not build {name}"))
     };
     let mut process = std::process::Command::new(path_of("xtask-cluster")?);
     if builds_belay {

@@ -15,9 +15,19 @@ pub(crate) struct Package {
 }
 
 /// The page tests look for the same programs (`tests/suites/page/browser.rs`).
-pub(crate) const CHROMIUM: Package =
-    Package { name: "chromium", programs: &["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"] };
-pub(crate) const BUILDAH: Package = Package { name: "buildah", programs: &["buildah"] };
+pub(crate) const CHROMIUM: Package = Package {
+    name: "chromium",
+    programs: &[
+        "chromium",
+        "chromium-browser",
+        "google-chrome",
+        "google-chrome-stable",
+    ],
+};
+pub(crate) const BUILDAH: Package = Package {
+    name: "buildah",
+    programs: &["buildah"],
+};
 
 impl Package {
     /// Fails unless the package is installed, or can be installed now.
@@ -27,17 +37,31 @@ impl Package {
             return Ok(());
         }
         let is_ci = std::env::var("CI").is_ok_and(|value| is_yes(&value));
-        if which("apt-get").is_none() || !(is_ci || confirm(&format!("Install {name} with apt-get?"))?) {
+        if which("apt-get").is_none()
+            || !(is_ci || confirm(&format!("Install {name} with apt-get?"))?)
+        {
             bail!("{name} is not installed (Debian: apt-get install {name})");
         }
         eprintln!("installing {name}");
         let sudo = (!is_root()?).then_some("sudo");
-        for arguments in [&["update"][..], &["install", "--yes", "--no-install-recommends", name]] {
+        for arguments in [
+            &["update"][..],
+            &["install", "--yes", "--no-install-recommends", name],
+        ] {
             let mut command = Command::new(sudo.unwrap_or("env"));
-            command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get"]).args(arguments).stdin(Stdio::null());
-            let output = command.output().with_context(|| format!("cannot run {}", sudo.unwrap_or("apt-get")))?;
+            command
+                .args(["DEBIAN_FRONTEND=noninteractive", "apt-get"])
+                .args(arguments)
+                .stdin(Stdio::null());
+            let output = command
+                .output()
+                .with_context(|| format!("cannot run {}", sudo.unwrap_or("apt-get")))?;
             let stderr = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success(), "apt-get {} failed:\n{stderr}", arguments.join(" "));
+            ensure!(
+                output.status.success(),
+                "apt-get {} failed:\n{stderr}",
+                arguments.join(" ")
+            );
         }
         Ok(())
     }
@@ -50,7 +74,9 @@ fn confirm(question: &str) -> anyhow::Result<bool> {
     }
     eprint!("{question} [y/N] ");
     let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    std::io::stdin()
+        .read_line(&mut answer)
+        .context("cannot read the answer")?;
     Ok(is_yes(&answer))
 }
 
@@ -59,5 +85,11 @@ fn is_yes(text: &str) -> bool {
 }
 
 pub(crate) fn is_root() -> anyhow::Result<bool> {
-    Ok(Command::new("id").arg("-u").output().context("cannot run id")?.stdout.trim_ascii() == b"0")
+    Ok(Command::new("id")
+        .arg("-u")
+        .output()
+        .context("cannot run id")?
+        .stdout
+        .trim_ascii()
+        == b"0")
 }

@@ -55,7 +55,12 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     args.selection.resume(&mut selected, &results)?;
     let started = Instant::now();
     // A filter decides which stages run only after the build.
-    ensure_requirements(selected.iter().filter(|selected| selected.is_whole()).map(|selected| selected.stage))?;
+    ensure_requirements(
+        selected
+            .iter()
+            .filter(|selected| selected.is_whole())
+            .map(|selected| selected.stage),
+    )?;
     let runner = Runner::new(directory)?;
     run_stages(&runner, &results, &selected, args)?;
     let leftover_check = processes::ensure_none_left();
@@ -64,7 +69,11 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
     print!("{}", times::summary(&totals.times));
     println!("{} passed, {} failed", totals.passed, totals.failed);
     args.selection.print_skipped();
-    println!("finished in {} min {} s", time.as_secs() / 60, time.as_secs() % 60);
+    println!(
+        "finished in {} min {} s",
+        time.as_secs() / 60,
+        time.as_secs() % 60
+    );
     if !totals.failed_steps.is_empty() {
         leftover_check.unwrap_or_else(|error| eprintln!("{error:#}"));
         anyhow::bail!("failed: {}", totals.failed_steps.join(", "));
@@ -76,31 +85,61 @@ pub(crate) fn run(args: &TestArgs) -> anyhow::Result<()> {
 fn ensure_requirements<'a>(stages: impl IntoIterator<Item = &'a Stage>) -> anyhow::Result<()> {
     let ensure = |stage: &Stage| {
         if matches!(stage.work, Work::Image) {
-            ensure!(packages::is_root()?, "it needs root, to build an image and to run the binary in a chroot");
+            ensure!(
+                packages::is_root()?,
+                "it needs root, to build an image and to run the binary in a chroot"
+            );
         }
-        stage.package.as_ref().map_or(Ok(()), packages::Package::ensure)
+        stage
+            .package
+            .as_ref()
+            .map_or(Ok(()), packages::Package::ensure)
     };
     stages.into_iter().try_for_each(|stage| {
-        ensure(stage).with_context(|| format!("cannot run the stage {0} (skip it with --skip {0})", stage.name))
+        ensure(stage).with_context(|| {
+            format!(
+                "cannot run the stage {0} (skip it with --skip {0})",
+                stage.name
+            )
+        })
     })
 }
 
-fn run_stages(runner: &Runner, results: &Results, selected: &[Selected], args: &TestArgs) -> anyhow::Result<()> {
-    let cores = args.cores.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from);
+fn run_stages(
+    runner: &Runner,
+    results: &Results,
+    selected: &[Selected],
+    args: &TestArgs,
+) -> anyhow::Result<()> {
+    let cores = args.cores.map_or_else(
+        || std::thread::available_parallelism().map_or(1, usize::from),
+        usize::from,
+    );
     let run_phase = |steps: Vec<Step<'_>>, limits: Limits| {
-        let jobs = steps.into_iter().map(|step| job(runner, results, step)).collect();
+        let jobs = steps
+            .into_iter()
+            .map(|step| job(runner, results, step))
+            .collect();
         schedule::run(jobs, limits, &mut cpu::Meter::default(), args.keep_going) || args.keep_going
     };
-    let (format, others): (Vec<_>, Vec<_>) = selected.iter().partition(|one| matches!(one.stage.work, Work::Format));
-    if !run_phase(steps::for_stages(&format, &Binaries::default())?, Limits::fixed(cores)) {
+    let (format, others): (Vec<_>, Vec<_>) = selected
+        .iter()
+        .partition(|one| matches!(one.stage.work, Work::Format));
+    if !run_phase(
+        steps::for_stages(&format, &Binaries::default())?,
+        Limits::fixed(cores),
+    ) {
         return Ok(());
     }
-    let Some(binaries) = Binaries::build(others.iter().map(|one| one.stage), runner)? else { return Ok(()) };
+    let Some(binaries) = Binaries::build(others.iter().map(|one| one.stage), runner)? else {
+        return Ok(());
+    };
     let steps = steps::for_stages(&others, &binaries)?;
     selection::ensure_tests_exist(&others, &steps)?;
     ensure_requirements(steps.iter().map(|step| step.selected.stage))?;
-    let (unit, rest): (Vec<_>, Vec<_>) =
-        steps.into_iter().partition(|step| matches!(step.selected.stage.work, Work::Unit));
+    let (unit, rest): (Vec<_>, Vec<_>) = steps
+        .into_iter()
+        .partition(|step| matches!(step.selected.stage.work, Work::Unit));
     if !run_phase(unit, Limits::fixed(cores)) {
         return Ok(());
     }
@@ -121,5 +160,8 @@ fn job<'a>(runner: &'a Runner, results: &'a Results, mut step: Step<'a>) -> Job<
         results.record(&step, &outcome);
         outcome.has_passed
     };
-    Job { load, run: Box::new(run) }
+    Job {
+        load,
+        run: Box::new(run),
+    }
 }

@@ -20,7 +20,12 @@ pub(crate) struct Tool {
 }
 
 /// Checks licenses, banned crates and sources.
-pub(crate) const DENY: Tool = Tool { name: "cargo-deny", version: "0.19.0", is_on_conda_forge: true, go_package: None };
+pub(crate) const DENY: Tool = Tool {
+    name: "cargo-deny",
+    version: "0.19.0",
+    is_on_conda_forge: true,
+    go_package: None,
+};
 /// Checks the GitHub workflows.
 pub(crate) const ACTIONLINT: Tool = Tool {
     name: "actionlint",
@@ -29,17 +34,32 @@ pub(crate) const ACTIONLINT: Tool = Tool {
     go_package: Some("github.com/rhysd/actionlint/cmd/actionlint"),
 };
 /// Builds the manual.
-pub(crate) const MDBOOK: Tool = Tool { name: "mdbook", version: "0.5.2", is_on_conda_forge: true, go_package: None };
+pub(crate) const MDBOOK: Tool = Tool {
+    name: "mdbook",
+    version: "0.5.2",
+    is_on_conda_forge: true,
+    go_package: None,
+};
 /// Builds and runs fuzz targets.
-pub(crate) const FUZZ: Tool =
-    Tool { name: "cargo-fuzz", version: "0.13.2", is_on_conda_forge: false, go_package: None };
+pub(crate) const FUZZ: Tool = Tool {
+    name: "cargo-fuzz",
+    version: "0.13.2",
+    is_on_conda_forge: false,
+    go_package: None,
+};
 /// Writes an SBOM.
-pub(crate) const CYCLONEDX: Tool =
-    Tool { name: "cargo-cyclonedx", version: "0.5.9", is_on_conda_forge: false, go_package: None };
+pub(crate) const CYCLONEDX: Tool = Tool {
+    name: "cargo-cyclonedx",
+    version: "0.5.9",
+    is_on_conda_forge: false,
+    go_package: None,
+};
 
 impl Tool {
     fn root(&self) -> anyhow::Result<PathBuf> {
-        Ok(cache_dir()?.join("tools").join(format!("{}-{}", self.name, self.version)))
+        Ok(cache_dir()?
+            .join("tools")
+            .join(format!("{}-{}", self.name, self.version)))
     }
 
     /// Returns the path at which [`Tool::ensure`] installs the binary.
@@ -56,20 +76,41 @@ impl Tool {
         }
         if let Some(micromamba) = which("micromamba").filter(|_| self.is_on_conda_forge) {
             let mut command = Command::new(micromamba);
-            command.args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix"]);
+            command.args([
+                "create",
+                "--yes",
+                "--quiet",
+                "--override-channels",
+                "--channel=conda-forge",
+                "--prefix",
+            ]);
             match install(command.arg(&root).arg(format!("{name}={version}")), &root) {
                 Ok(()) => return Ok(binary),
-                Err(error) => eprintln!("building {name} from source, because conda-forge failed: {error:#}"),
+                Err(error) => {
+                    eprintln!("building {name} from source, because conda-forge failed: {error:#}")
+                }
             }
         }
         let mut command;
         if let Some(package) = self.go_package {
             command = Command::new("go");
-            command.args(["install", &format!("{package}@v{version}")]).env("GOBIN", root.join("bin"));
+            command
+                .args(["install", &format!("{package}@v{version}")])
+                .env("GOBIN", root.join("bin"));
         } else {
             // An optimized build takes twice as long, and each tool runs for seconds or waits for other programs.
             command = workspace::cargo();
-            command.args(["install", name, "--version", version, "--locked", "--debug", "--root"]).arg(&root);
+            command
+                .args([
+                    "install",
+                    name,
+                    "--version",
+                    version,
+                    "--locked",
+                    "--debug",
+                    "--root",
+                ])
+                .arg(&root);
         }
         install(&mut command, &root).with_context(|| format!("cannot install {name} {version}"))?;
         Ok(binary)
@@ -79,10 +120,18 @@ impl Tool {
 /// Runs an installer, after removing what an interrupted one left in `root`.
 fn install(installer: &mut Command, root: &Path) -> anyhow::Result<()> {
     if root.exists() {
-        std::fs::remove_dir_all(root).with_context(|| format!("cannot remove {}", root.display()))?;
+        std::fs::remove_dir_all(root)
+            .with_context(|| format!("cannot remove {}", root.display()))?;
     }
     let program = installer.get_program().display().to_string();
-    let output = installer.stdin(Stdio::null()).output().with_context(|| format!("cannot run {program}"))?;
-    ensure!(output.status.success(), "{program} failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    let output = installer
+        .stdin(Stdio::null())
+        .output()
+        .with_context(|| format!("cannot run {program}"))?;
+    ensure!(
+        output.status.success(),
+        "{program} failed:\n{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }

@@ -30,14 +30,21 @@ pub(crate) fn xtask() -> PathBuf {
 /// Runs a prepared `git` command with these arguments, and returns its output.
 pub(crate) fn git(command: &mut Command, args: &[&str]) -> anyhow::Result<String> {
     let output = command.args(args).output().context("git cannot run")?;
-    ensure!(output.status.success(), "git {} failed: {}", args[0], String::from_utf8_lossy(&output.stderr).trim());
+    ensure!(
+        output.status.success(),
+        "git {} failed: {}",
+        args[0],
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns Cargo's target directory.
 pub(crate) fn target_dir() -> anyhow::Result<PathBuf> {
     let metadata = metadata()?;
-    let target = metadata["target_directory"].as_str().context("cargo metadata has no target_directory")?;
+    let target = metadata["target_directory"]
+        .as_str()
+        .context("cargo metadata has no target_directory")?;
     Ok(target.into())
 }
 
@@ -54,27 +61,48 @@ pub(crate) struct Executable {
 
 /// Runs a Cargo command that builds, and returns the executables. Diagnostics go to the command's standard error.
 pub(crate) fn build(cargo: &mut Command) -> anyhow::Result<Vec<Executable>> {
-    let child = cargo.arg("--message-format=json-render-diagnostics").stdout(Stdio::piped()).spawn();
-    let output = child.and_then(std::process::Child::wait_with_output).context("cannot run cargo")?;
-    ensure!(output.status.success(), "the build failed ({})", output.status);
+    let child = cargo
+        .arg("--message-format=json-render-diagnostics")
+        .stdout(Stdio::piped())
+        .spawn();
+    let output = child
+        .and_then(std::process::Child::wait_with_output)
+        .context("cannot run cargo")?;
+    ensure!(
+        output.status.success(),
+        "the build failed ({})",
+        output.status
+    );
     let executable = |message: Value| {
         Some(Executable {
             target: message["target"]["name"].as_str()?.to_owned(),
-            package: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
+            package: Path::new(message["manifest_path"].as_str()?)
+                .parent()?
+                .to_owned(),
             path: message["executable"].as_str()?.into(),
             // `--bins` also builds a test harness for targets that have `test = false`.
-            is_test: message["profile"]["test"].as_bool()? && message["target"]["test"].as_bool()?,
+            is_test: message["profile"]["test"].as_bool()?
+                && message["target"]["test"].as_bool()?,
         })
     };
-    let messages: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&output.stdout).into_iter().collect();
-    Ok(messages.context("cargo wrote no JSON")?.into_iter().filter_map(executable).collect())
+    let messages: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter()
+        .collect();
+    Ok(messages
+        .context("cargo wrote no JSON")?
+        .into_iter()
+        .filter_map(executable)
+        .collect())
 }
 
 /// Copies the `belay` binary to `target/xtask/<xtask_command>/belay`, and returns that path. The copy stays the same
 /// file when another build replaces `target/debug/belay`.
 pub(crate) fn pin(belay: &Path, xtask_command: &str) -> anyhow::Result<PathBuf> {
     let directory = target_dir()?.join("xtask").join(xtask_command);
-    let (pinned, temporary) = (directory.join("belay"), directory.join(format!("belay.{}", std::process::id())));
+    let (pinned, temporary) = (
+        directory.join("belay"),
+        directory.join(format!("belay.{}", std::process::id())),
+    );
     // A rename leaves the previous file intact for processes that still run it.
     std::fs::create_dir_all(&directory)
         .and_then(|()| std::fs::copy(belay, &temporary))
@@ -101,10 +129,17 @@ pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let parse = |package: &Value| {
         let text = |field: &str| package[field].as_str().map(str::to_owned);
-        let directory = Path::new(package["manifest_path"].as_str()?).parent()?.to_owned();
+        let directory = Path::new(package["manifest_path"].as_str()?)
+            .parent()?
+            .to_owned();
         let names = |field: &str, is_wanted: fn(&Value) -> bool| {
-            let entries = package[field].as_array()?.iter().filter(|entry| is_wanted(&entry["kind"]));
-            entries.map(|entry| entry["name"].as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
+            let entries = package[field]
+                .as_array()?
+                .iter()
+                .filter(|entry| is_wanted(&entry["kind"]));
+            entries
+                .map(|entry| entry["name"].as_str().map(str::to_owned))
+                .collect::<Option<Vec<_>>>()
         };
         Some(Package {
             name: text("name")?,
@@ -115,11 +150,20 @@ pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
             dev_dependencies: names("dependencies", |kind| kind == "dev")?,
         })
     };
-    packages.map(|package| parse(package).context("cargo metadata has an incomplete package entry")).collect()
+    packages
+        .map(|package| parse(package).context("cargo metadata has an incomplete package entry"))
+        .collect()
 }
 
 fn metadata() -> anyhow::Result<Value> {
-    let output = cargo().args(["metadata", "--format-version=1", "--no-deps"]).output().context("cannot run cargo")?;
-    ensure!(output.status.success(), "cargo metadata failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    let output = cargo()
+        .args(["metadata", "--format-version=1", "--no-deps"])
+        .output()
+        .context("cannot run cargo")?;
+    ensure!(
+        output.status.success(),
+        "cargo metadata failed:\n{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     serde_json::from_slice(&output.stdout).context("cargo metadata wrote no JSON")
 }

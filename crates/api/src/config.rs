@@ -28,8 +28,8 @@ use thiserror::Error;
 pub use busy::{BusyHints, MemberRule, MemberRules, RuleSelector};
 pub use certs::{Certs, CertsMode};
 pub use consolidation::{
-    Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig, PreferencesConfig,
-    SearchConfig,
+    Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig,
+    PreferencesConfig, SearchConfig,
 };
 pub use costs::DeletionCost;
 pub use handover::{DefaultPolicyConfig, MethodConfig, ScaleConfig};
@@ -45,7 +45,10 @@ const ALWAYS_EXCLUDED: &str = "kube-system";
 #[derive(Debug, Error)]
 pub enum ConfigError {
     #[error("cannot read the configuration file {path}")]
-    Read { path: PathBuf, source: std::io::Error },
+    Read {
+        path: PathBuf,
+        source: std::io::Error,
+    },
     /// The file is not valid YAML or does not match the configuration's structure.
     #[error("invalid configuration {path}: {message}")]
     Parse {
@@ -200,7 +203,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid_duration = || "invalid duration: use a value such as 30s, 10m or 1h30m".to_owned();
     let span: jiff::SignedDuration = text.parse().map_err(|_| invalid_duration())?;
     // jiff also accepts words ("2 days ago"), but the configuration allows only one format.
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"hms".contains(&byte));
+    let is_plain = text
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || b"hms".contains(&byte));
     if !is_plain || span.is_negative() {
         return Err(invalid_duration());
     }
@@ -215,12 +220,18 @@ impl Config {
 
     /// Reads the file without parsing it.
     pub fn read(path: &Path) -> Result<String, ConfigError> {
-        std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.into(), source })
+        std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+            path: path.into(),
+            source,
+        })
     }
 
     /// Parses and validates `text`. `path` is only used in errors.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let config: Self = yaml::parse(text).map_err(|message| ConfigError::Parse { path: path.into(), message })?;
+        let config: Self = yaml::parse(text).map_err(|message| ConfigError::Parse {
+            path: path.into(),
+            message,
+        })?;
         config.validated(path)
     }
 
@@ -228,7 +239,11 @@ impl Config {
         for rule in &mut self.busy_hints.rules {
             rule.hints.costs_are_ranked = self.deletion_cost.enabled;
         }
-        self.check().map_err(|(key, problem)| ConfigError::Value { path: path.into(), key, problem })?;
+        self.check().map_err(|(key, problem)| ConfigError::Value {
+            path: path.into(),
+            key,
+            problem,
+        })?;
         Ok(self)
     }
 
@@ -253,8 +268,7 @@ impl Config {
             return Err(("writesPerSecond", "must be 1 or more".to_owned()));
         }
         if !self.scope.namespaces.is_empty() && self.consolidation.steers_pods() {
-            let problem =
-                "must be false if scope.namespaces is set, because steering evicts the pods of all namespaces";
+            let problem = "must be false if scope.namespaces is set, because steering evicts the pods of all namespaces";
             return Err(("consolidation.steerPods", problem.to_owned()));
         }
         self.certs.check()?;
@@ -291,7 +305,10 @@ impl Config {
         let hold = &self.eviction_hold;
         let always_excluded = [ALWAYS_EXCLUDED.to_owned(), own_namespace.to_owned()];
         Rules {
-            excluded_namespaces: always_excluded.into_iter().chain(hold.excluded_namespaces.iter().cloned()).collect(),
+            excluded_namespaces: always_excluded
+                .into_iter()
+                .chain(hold.excluded_namespaces.iter().cloned())
+                .collect(),
             scope: self.scope.namespaces.clone(),
             ignore_evictors: hold.ignore_evictors.clone(),
             ignore_restarters: hold.ignore_restarters,
@@ -301,13 +318,25 @@ impl Config {
 
     /// Returns the policy for Deployments without a HandoverPolicy.
     pub fn default_policy(&self) -> DefaultPolicy {
-        let EvictionHold { restart, scale, detach, default_policy, .. } = &self.eviction_hold;
+        let EvictionHold {
+            restart,
+            scale,
+            detach,
+            default_policy,
+            ..
+        } = &self.eviction_hold;
         let methods = [
             (Mode::Restart, restart.enabled.unwrap_or(true)),
             (Mode::Scale, scale.enabled),
             (Mode::Detach, detach.enabled.unwrap_or(scale.enabled)),
         ];
-        default_policy.policy(methods.into_iter().filter(|(_, is_enabled)| !is_enabled).map(|(mode, _)| mode).collect())
+        default_policy.policy(
+            methods
+                .into_iter()
+                .filter(|(_, is_enabled)| !is_enabled)
+                .map(|(mode, _)| mode)
+                .collect(),
+        )
     }
 }
 

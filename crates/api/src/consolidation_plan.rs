@@ -38,9 +38,19 @@ const COLUMNS: [(&str, &str, &str, bool); 13] = [
     ("Step", "string", ".status.execution.step", false),
     ("Since", "date", ".status.execution.since", false),
     ("Workers", "integer", ".status.target.nodes.now", true),
-    ("Target-Workers", "integer", ".status.target.nodes.after", true),
+    (
+        "Target-Workers",
+        "integer",
+        ".status.target.nodes.after",
+        true,
+    ),
     ("Cost/h", "string", ".status.target.costPerHour.now", true),
-    ("Target-Cost/h", "string", ".status.target.costPerHour.after", true),
+    (
+        "Target-Cost/h",
+        "string",
+        ".status.target.costPerHour.after",
+        true,
+    ),
     ("Lane", "string", ".status.command.lane", true),
     ("Exhausted", "boolean", ".status.exhausted", true),
     ("Message", "string", ".status.execution.message", true),
@@ -81,7 +91,12 @@ pub struct ConsolidationPlanStatus {
 impl ConsolidationPlanStatus {
     /// Returns all running commands.
     pub fn executions(&self) -> Vec<belay_decide::consolidation::Execution> {
-        self.execution.iter().chain(&self.concurrent_executions).cloned().map(Into::into).collect()
+        self.execution
+            .iter()
+            .chain(&self.concurrent_executions)
+            .cloned()
+            .map(Into::into)
+            .collect()
     }
 }
 
@@ -162,7 +177,10 @@ pub struct OmittedCounts {
     pub warnings: usize,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 const fn is_zero(count: &usize) -> bool {
     *count == 0
 }
@@ -194,28 +212,39 @@ impl ConsolidationPlan {
         Self {
             api_version: Self::API_VERSION.to_owned(),
             kind: Self::KIND.to_owned(),
-            metadata: ObjectMeta { name: Some(NAME.to_owned()), ..ObjectMeta::default() },
+            metadata: ObjectMeta {
+                name: Some(NAME.to_owned()),
+                ..ObjectMeta::default()
+            },
             status: ConsolidationPlanStatus::default(),
         }
     }
 
     /// Returns the CRD.
     pub fn crd() -> CustomResourceDefinition {
-        let columns = COLUMNS.iter().map(|&(name, type_, path, is_wide)| CustomResourceColumnDefinition {
-            name: name.to_owned(),
-            type_: type_.to_owned(),
-            json_path: path.to_owned(),
-            priority: is_wide.then_some(1),
-            ..CustomResourceColumnDefinition::default()
-        });
+        let columns =
+            COLUMNS.iter().map(
+                |&(name, type_, path, is_wide)| CustomResourceColumnDefinition {
+                    name: name.to_owned(),
+                    type_: type_.to_owned(),
+                    json_path: path.to_owned(),
+                    priority: is_wide.then_some(1),
+                    ..CustomResourceColumnDefinition::default()
+                },
+            );
         let status = Some(CustomResourceSubresourceStatus(json!({})));
         let version = CustomResourceDefinitionVersion {
             name: Self::VERSION.to_owned(),
             served: true,
             storage: true,
             additional_printer_columns: Some(columns.collect()),
-            schema: Some(CustomResourceValidation { open_api_v3_schema: schema() }),
-            subresources: Some(CustomResourceSubresources { status, scale: None }),
+            schema: Some(CustomResourceValidation {
+                open_api_v3_schema: schema(),
+            }),
+            subresources: Some(CustomResourceSubresources {
+                status,
+                scale: None,
+            }),
             ..CustomResourceDefinitionVersion::default()
         };
         let names = CustomResourceDefinitionNames {
@@ -233,7 +262,14 @@ impl ConsolidationPlan {
             versions: vec![version],
             ..CustomResourceDefinitionSpec::default()
         };
-        CustomResourceDefinition { metadata: ObjectMeta { name, ..ObjectMeta::default() }, spec, status: None }
+        CustomResourceDefinition {
+            metadata: ObjectMeta {
+                name,
+                ..ObjectMeta::default()
+            },
+            spec,
+            status: None,
+        }
     }
 }
 
@@ -245,7 +281,11 @@ fn schema() -> Option<JSONSchemaProps> {
     });
     // The API server warns about unknown formats such as `uint`.
     let uint_to_int64 = RecursiveTransform(|schema: &mut Schema| {
-        if schema.get("format").and_then(|format| format.as_str()).is_some_and(|format| format.starts_with("uint")) {
+        if schema
+            .get("format")
+            .and_then(|format| format.as_str())
+            .is_some_and(|format| format.starts_with("uint"))
+        {
             schema.insert("format".to_owned(), "int64".into());
         }
     });
@@ -258,5 +298,8 @@ fn schema() -> Option<JSONSchemaProps> {
     // The plan and the execution are written separately, in either order.
     status.remove("required");
     status.remove("title");
-    serde_json::from_value(json!({"description": DESCRIPTION, "type": "object", "properties": {"status": status}})).ok()
+    serde_json::from_value(
+        json!({"description": DESCRIPTION, "type": "object", "properties": {"status": status}}),
+    )
+    .ok()
 }

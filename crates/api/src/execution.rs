@@ -171,11 +171,16 @@ impl From<&decided::Execution> for Execution {
             message,
             node_claims: sources
                 .into_iter()
-                .map(|source| NodeClaimRef { name: source.node_claim, uid: source.uid })
+                .map(|source| NodeClaimRef {
+                    name: source.node_claim,
+                    uid: source.uid,
+                })
                 .collect(),
             node_pools,
-            replacement: (replacements.first())
-                .map(|new| Replacement { node_pool: new.node_pool.clone(), node_claim: new.node_claim.clone() }),
+            replacement: (replacements.first()).map(|new| Replacement {
+                node_pool: new.node_pool.clone(),
+                node_claim: new.node_claim.clone(),
+            }),
             replacements: replacements.into_iter().map(Into::into).collect(),
             moves: moves
                 .into_iter()
@@ -194,18 +199,48 @@ impl From<&decided::Execution> for Execution {
 /// An unknown step, written by another Belay version, is converted to `Withdrawing` so that the command is undone.
 impl From<Execution> for decided::Execution {
     fn from(execution: Execution) -> Self {
-        let Execution { step, nodes, since, node_claims, node_pools, replacement, withdrawal, .. } = execution;
-        let mut replacements: Vec<decided::Replacement> = execution.replacements.into_iter().map(Into::into).collect();
+        let Execution {
+            step,
+            nodes,
+            since,
+            node_claims,
+            node_pools,
+            replacement,
+            withdrawal,
+            ..
+        } = execution;
+        let mut replacements: Vec<decided::Replacement> =
+            execution.replacements.into_iter().map(Into::into).collect();
         // Earlier versions write only `replacement`.
-        if let Some(Replacement { node_pool, node_claim }) = replacement.filter(|_| replacements.is_empty()) {
-            replacements.push(decided::Replacement { node_pool, node_claim, requirements: None });
+        if let Some(Replacement {
+            node_pool,
+            node_claim,
+        }) = replacement.filter(|_| replacements.is_empty())
+        {
+            replacements.push(decided::Replacement {
+                node_pool,
+                node_claim,
+                requirements: None,
+            });
         }
-        let source = |(node, claim): (String, NodeClaimRef)| Source { node, node_claim: claim.name, uid: claim.uid };
+        let source = |(node, claim): (String, NodeClaimRef)| Source {
+            node,
+            node_claim: claim.name,
+            uid: claim.uid,
+        };
         let withdrawal = withdrawal.and_then(|Withdrawal { reason, message }| {
-            Some(Reason::ALL.into_iter().find(|known| known.as_str() == reason)?.because(message))
+            Some(
+                Reason::ALL
+                    .into_iter()
+                    .find(|known| known.as_str() == reason)?
+                    .because(message),
+            )
         });
         Self {
-            step: Step::ALL.into_iter().find(|known| known.as_str() == step).unwrap_or(Step::Withdrawing),
+            step: Step::ALL
+                .into_iter()
+                .find(|known| known.as_str() == step)
+                .unwrap_or(Step::Withdrawing),
             since: since.0,
             sources: nodes.into_iter().zip(node_claims).map(source).collect(),
             node_pools,
@@ -221,20 +256,64 @@ impl From<Execution> for decided::Execution {
 }
 
 impl From<decided::Replacement> for PlannedReplacement {
-    fn from(decided::Replacement { node_pool, node_claim, requirements }: decided::Replacement) -> Self {
-        let template = requirements.map(|NodeClaimRequirements { requirements, requests, labels, annotations }| {
-            NodeClaimTemplate { requirements, requests, labels, annotations }
-        });
-        Self { node_pool, node_claim, template }
+    fn from(
+        decided::Replacement {
+            node_pool,
+            node_claim,
+            requirements,
+        }: decided::Replacement,
+    ) -> Self {
+        let template = requirements.map(
+            |NodeClaimRequirements {
+                 requirements,
+                 requests,
+                 labels,
+                 annotations,
+             }| {
+                NodeClaimTemplate {
+                    requirements,
+                    requests,
+                    labels,
+                    annotations,
+                }
+            },
+        );
+        Self {
+            node_pool,
+            node_claim,
+            template,
+        }
     }
 }
 
 impl From<PlannedReplacement> for decided::Replacement {
-    fn from(PlannedReplacement { node_pool, node_claim, template }: PlannedReplacement) -> Self {
-        let requirements = template.map(|NodeClaimTemplate { requirements, requests, labels, annotations }| {
-            NodeClaimRequirements { requirements, requests, labels, annotations }
-        });
-        Self { node_pool, node_claim, requirements }
+    fn from(
+        PlannedReplacement {
+            node_pool,
+            node_claim,
+            template,
+        }: PlannedReplacement,
+    ) -> Self {
+        let requirements = template.map(
+            |NodeClaimTemplate {
+                 requirements,
+                 requests,
+                 labels,
+                 annotations,
+             }| {
+                NodeClaimRequirements {
+                    requirements,
+                    requests,
+                    labels,
+                    annotations,
+                }
+            },
+        );
+        Self {
+            node_pool,
+            node_claim,
+            requirements,
+        }
     }
 }
 
@@ -244,7 +323,14 @@ pub fn status_patch(executions: &[decided::Execution]) -> serde_json::Value {
     let (mut first, others) = (json!(all.next()), all.collect::<Vec<_>>());
     // A merge patch keeps omitted fields, which can belong to another command.
     if let Some(fields) = first.as_object_mut() {
-        for key in ["replacement", "replacements", "moves", "evictingSince", "savingsPerHour", "withdrawal"] {
+        for key in [
+            "replacement",
+            "replacements",
+            "moves",
+            "evictingSince",
+            "savingsPerHour",
+            "withdrawal",
+        ] {
             fields.entry(key).or_insert(serde_json::Value::Null);
         }
     }

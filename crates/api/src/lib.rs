@@ -21,12 +21,12 @@ pub mod testing;
 
 pub use consolidation_plan::{ConsolidationPlan, ConsolidationPlanStatus};
 pub use eviction_hold::{
-    EvictionHold, EvictionHoldSpec, EvictionHoldStatus, HoldOutcome, HoldPhase, HoldReason, HoldTrigger, Victim,
-    Workload,
+    EvictionHold, EvictionHoldSpec, EvictionHoldStatus, HoldOutcome, HoldPhase, HoldReason,
+    HoldTrigger, Victim, Workload,
 };
 pub use handover_policy::{
-    HandoverMode, HandoverPolicy, HandoverPolicySpec, HandoverPolicyStatus, LastHandover, OnBlocked, OnFailure,
-    TargetKind, TargetRef, Trigger,
+    HandoverMode, HandoverPolicy, HandoverPolicySpec, HandoverPolicyStatus, LastHandover,
+    OnBlocked, OnFailure, TargetKind, TargetRef, Trigger,
 };
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
@@ -34,7 +34,11 @@ use kube::CustomResourceExt;
 
 /// Returns all CRDs in the order in which they are printed and installed.
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    vec![ConsolidationPlan::crd(), EvictionHold::crd(), HandoverPolicy::crd()]
+    vec![
+        ConsolidationPlan::crd(),
+        EvictionHold::crd(),
+        HandoverPolicy::crd(),
+    ]
 }
 
 /// Renders a CRD as the YAML that the chart contains.

@@ -24,18 +24,26 @@ use belay_cluster::rate::TokenBucket;
 
 /// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
 pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
-    let Some(mut state) = read_state(client).await? else { return Ok(None) };
+    let Some(mut state) = read_state(client).await? else {
+        return Ok(None);
+    };
     // The first write of an undo only sets the step to `Withdrawing`. Assume that it has happened, so that `actions`
     // returns the removals that follow it.
     let mut removals = Vec::new();
     loop {
-        state.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
+        state
+            .execution
+            .iter_mut()
+            .filter(|it| it.step != Step::Deleting)
+            .for_each(|it| it.step = Step::Withdrawing);
         for removal in actions(&state).iter().filter_map(cleaned) {
             if !removals.contains(&removal) {
                 removals.push(removal);
             }
         }
-        let Some(other) = state.others.pop() else { return Ok(Some(removals)) };
+        let Some(other) = state.others.pop() else {
+            return Ok(Some(removals));
+        };
         state.execution = Some(other);
     }
 }
@@ -44,11 +52,19 @@ pub(super) async fn leftovers(client: &Client) -> anyhow::Result<Option<Vec<Clea
 ///
 /// Like the controller, it records the withdrawal first. A leader that is still running then sees the changed record,
 /// and does not delete a node whose replacement this function removes.
-pub(super) async fn undo(client: &Client, rate: &TokenBucket, changed: &mut Vec<Cleaned>) -> anyhow::Result<()> {
+pub(super) async fn undo(
+    client: &Client,
+    rate: &TokenBucket,
+    changed: &mut Vec<Cleaned>,
+) -> anyhow::Result<()> {
     let shared_changed = &Mutex::new(changed);
     // Each command needs two passes.
     for _ in 0..PASSES * 2 {
-        let actions = read_state(client).await?.as_ref().map(actions).unwrap_or_default();
+        let actions = read_state(client)
+            .await?
+            .as_ref()
+            .map(actions)
+            .unwrap_or_default();
         if actions.is_empty() {
             return Ok(());
         }
@@ -61,7 +77,9 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, changed: &mut Vec<
             Ok(())
         });
         match written.await {
-            Err(error) if !error.is_benign() && !matches!(error, ApplyError::Unreachable { .. }) => {
+            Err(error)
+                if !error.is_benign() && !matches!(error, ApplyError::Unreachable { .. }) =>
+            {
                 bail!("failed to undo the consolidation: {error}; fix the cause and retry");
             }
             _ => {}
@@ -89,15 +107,32 @@ fn actions(state: &ObservedState) -> Vec<Action> {
 
 async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
     let read_all = async {
-        let claims = list_all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
+        let claims = list_all(&node_claims(client), "NodeClaims", |claim| {
+            Ok(claim_view(&read(claim)?))
+        })
+        .await?;
         let nodes = list_all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
-        let plan = with_timeout(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
-        let mut state = ObservedState { nodes, claims, ..recorded_state(plan.as_ref(), None) };
-        if state.others.iter().any(|execution| execution.evicting_since.is_some()) {
+        let plan = with_timeout(
+            OBJECT.to_owned(),
+            Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME),
+        )
+        .await?;
+        let mut state = ObservedState {
+            nodes,
+            claims,
+            ..recorded_state(plan.as_ref(), None)
+        };
+        if state
+            .others
+            .iter()
+            .any(|execution| execution.evicting_since.is_some())
+        {
             state.pods = nominated_pods(client).await?;
         }
         state.execution = state.others.pop();
-        check_replacement_pods(client, &mut state).await.map(|()| state)
+        check_replacement_pods(client, &mut state)
+            .await
+            .map(|()| state)
     };
     match read_all.await {
         Ok(observed) => Ok(Some(observed)),
@@ -112,20 +147,23 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
             );
             Ok(None)
         }
-        Err(error) => {
-            Err(read_error(error).context("consolidation cleanup failed (skip it with --keep-consolidation)"))
-        }
+        Err(error) => Err(read_error(error)
+            .context("consolidation cleanup failed (skip it with --keep-consolidation)")),
     }
 }
 
 /// Returns the report entry for an action, or `None` if the action removes nothing.
 fn cleaned(action: &Action) -> Option<Cleaned> {
     let key = match action {
-        Action::Record { execution: None, .. } => "status.execution",
+        Action::Record {
+            execution: None, ..
+        } => "status.execution",
         Action::Untaint { .. } => CONSOLIDATING,
         Action::UnlabelNode(_) | Action::UnlabelNodeClaim(_) => REPLACEMENT,
         Action::DeleteReplacement(_) => "unused replacement NodeClaim",
-        Action::ClearNomination(pod) => return Some(Cleaned::new("Pod", pod, ["status.nominatedNodeName"])),
+        Action::ClearNomination(pod) => {
+            return Some(Cleaned::new("Pod", pod, ["status.nominatedNodeName"]));
+        }
         Action::Record { .. }
         | Action::Evict(_)
         | Action::Nominate { .. }

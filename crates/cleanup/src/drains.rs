@@ -12,7 +12,11 @@ use super::report::Cleaned;
 use super::{Keep, read_error};
 
 /// Returns the marked nodes, and removes the marks unless this is a `dry_run`.
-pub(super) async fn pass(client: &Client, keep: Keep<'_>, dry_run: bool) -> anyhow::Result<Vec<Cleaned>> {
+pub(super) async fn pass(
+    client: &Client,
+    keep: Keep<'_>,
+    dry_run: bool,
+) -> anyhow::Result<Vec<Cleaned>> {
     let (api, mut cleaned) = (nodes(client), Vec::new());
     if keep.drains {
         return Ok(cleaned);

@@ -14,7 +14,12 @@ use belay_cluster::rate::TokenBucket;
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let api = Api::all(client.clone());
     let mut pass = Pass::default();
-    let listed = match with_timeout("the list of EvictionHolds".to_owned(), api.list(&ListParams::default())).await {
+    let listed = match with_timeout(
+        "the list of EvictionHolds".to_owned(),
+        api.list(&ListParams::default()),
+    )
+    .await
+    {
         Ok(listed) => listed.items,
         // The CRD is not installed.
         Err(ApplyError::Gone { .. }) => Vec::new(),
@@ -25,14 +30,21 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         }
         Err(error) => return Err(read_error(error)),
     };
-    let handover_holds =
-        listed.iter().filter_map(populate::hold).filter(|hold| hold.spec.reason == HoldReason::Handover);
-    for hold in handover_holds.filter(|hold| hold.status.phase != Phase::Completed).map(|hold| hold.object()) {
+    let handover_holds = listed
+        .iter()
+        .filter_map(populate::hold)
+        .filter(|hold| hold.spec.reason == HoldReason::Handover);
+    for hold in handover_holds
+        .filter(|hold| hold.status.phase != Phase::Completed)
+        .map(|hold| hold.object())
+    {
         let cleaned = Cleaned::new("EvictionHold", &hold, []);
         pass.found += 1;
         if let Some(rate) = rate {
             rate.take().await;
-            if let Err(error) = with_timeout(cleaned.to_string(), holds::delete(client, &hold)).await {
+            if let Err(error) =
+                with_timeout(cleaned.to_string(), holds::delete(client, &hold)).await
+            {
                 tracing::warn!(
                     %error,
                     "failed to delete EvictionHold; continuing the cleanup (delete the EvictionHold with kubectl)"

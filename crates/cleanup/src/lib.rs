@@ -74,7 +74,11 @@ impl Keep<'_> {
         if is_in_scope(self.scope, namespace) {
             self
         } else {
-            Self { scope: self.scope, drains: self.drains, ..Self::default() }
+            Self {
+                scope: self.scope,
+                drains: self.drains,
+                ..Self::default()
+            }
         }
     }
 
@@ -98,7 +102,11 @@ const UNFINISHED: &str = "the uninstall is incomplete. Retry the uninstall, skip
 pub async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyhow::Result<()> {
     let client = installation.client;
     if options.stop_controller {
-        let is_webhook_active = match if options.as_hook { installation.runs_hooks().await? } else { Some(true) } {
+        let is_webhook_active = match if options.as_hook {
+            installation.runs_hooks().await?
+        } else {
+            Some(true)
+        } {
             Some(true) => installation.stop().await?,
             Some(false) => {
                 tracing::info!(
@@ -126,18 +134,33 @@ pub async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyh
     // have nothing to clean up, so do a read-only pass first, and return without waiting if it finds nothing.
     let dry_pass = FullPass::run(client, None, options.keep).await?;
     let eviction_state = clean_holds(client, None, options).await?;
-    let command_leftovers = if options.keep_consolidation { Ok(None) } else { commands::leftovers(client).await };
+    let command_leftovers = if options.keep_consolidation {
+        Ok(None)
+    } else {
+        commands::leftovers(client).await
+    };
     // `Some` means that the caller can list NodeClaims. The chart grants its hook that permission only if the previous
     // leader may be in Execute mode. That leader can start a consolidation command until the rollout replaces it, so
     // the hook must wait and clean up even if there are no leftovers yet.
-    let may_have_command =
-        matches!(&command_leftovers, Ok(Some(leftover_objects)) if options.as_hook || !leftover_objects.is_empty());
+    let may_have_command = matches!(&command_leftovers, Ok(Some(leftover_objects)) if options.as_hook || !leftover_objects.is_empty());
     if options.dry_run || (dry_pass.found() + eviction_state.found == 0 && !may_have_command) {
-        let command_objects = command_leftovers.as_ref().ok().cloned().flatten().unwrap_or_default();
+        let command_objects = command_leftovers
+            .as_ref()
+            .ok()
+            .cloned()
+            .flatten()
+            .unwrap_or_default();
         let nodes = drains::pass(client, options.keep, options.dry_run).await?;
-        let objects =
-            [dry_pass.surges.objects, dry_pass.pods.objects, eviction_state.objects, command_objects, nodes].concat();
-        return (options.report)(&Report::new(options.dry_run, objects)).and(command_leftovers.map(drop));
+        let objects = [
+            dry_pass.surges.objects,
+            dry_pass.pods.objects,
+            eviction_state.objects,
+            command_objects,
+            nodes,
+        ]
+        .concat();
+        return (options.report)(&Report::new(options.dry_run, objects))
+            .and(command_leftovers.map(drop));
     }
     installation.await_rollout().await?;
     let result = clean(client, options).await;
@@ -148,8 +171,16 @@ pub async fn run(installation: &Installation<'_>, options: &Options<'_>) -> anyh
     }
 }
 
-async fn clean_holds(client: &Client, rate: Option<&TokenBucket>, options: &Options<'_>) -> anyhow::Result<Pass> {
-    if options.keep_holds || options.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
+async fn clean_holds(
+    client: &Client,
+    rate: Option<&TokenBucket>,
+    options: &Options<'_>,
+) -> anyhow::Result<Pass> {
+    if options.keep_holds || options.keep.handovers {
+        Ok(Pass::default())
+    } else {
+        holds::pass(client, rate).await
+    }
 }
 
 /// Removes what Belay wrote, except what `options` keeps, and reports the changed objects. Repeats the pass over surges
@@ -159,13 +190,22 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     // Undo the consolidation first, because its taint makes a node unusable. A failure here does not stop the pod
     // cleanup.
     let mut undone = Vec::new();
-    let undo_result =
-        if options.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
+    let undo_result = if options.keep_consolidation {
+        Ok(())
+    } else {
+        commands::undo(client, &rate, &mut undone).await
+    };
     let mut report = Report::new(false, undone);
     for _ in 0..PASSES {
         let full_pass = FullPass::run(client, Some(&rate), options.keep).await?;
         let is_finished = full_pass.found() == 0;
-        report.add(full_pass.surges.objects.into_iter().chain(full_pass.pods.objects));
+        report.add(
+            full_pass
+                .surges
+                .objects
+                .into_iter()
+                .chain(full_pass.pods.objects),
+        );
         if is_finished {
             // Delete the EvictionHolds only once, after the last pass. A running webhook recreates them as long as a
             // drain continues, so passes that included them might never find nothing.
@@ -174,7 +214,12 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
             return (options.report)(&report).and(undo_result);
         }
         // A rejected write would be rejected again in the next pass.
-        let rejections: Vec<_> = full_pass.surges.rejected.iter().chain(&full_pass.pods.rejected).collect();
+        let rejections: Vec<_> = full_pass
+            .surges
+            .rejected
+            .iter()
+            .chain(&full_pass.pods.rejected)
+            .collect();
         if let Some(first_rejection) = rejections.first() {
             (options.report)(&report)?;
             bail!(
@@ -197,13 +242,20 @@ struct FullPass {
 
 impl FullPass {
     /// Processes surges before pods, because the pods' deletion costs decide which pods the scale-down removes.
-    async fn run(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Self> {
+    async fn run(
+        client: &Client,
+        rate: Option<&TokenBucket>,
+        keep: Keep<'_>,
+    ) -> anyhow::Result<Self> {
         let surges = if keep.handovers && keep.scope.is_empty() {
             Pass::default()
         } else {
             surges::pass(client, rate, keep).await?
         };
-        Ok(Self { surges, pods: pass(client, rate, keep).await? })
+        Ok(Self {
+            surges,
+            pods: pass(client, rate, keep).await?,
+        })
     }
 
     fn found(&self) -> usize {
@@ -267,19 +319,33 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> an
     let pods = lists::select_metadata(&api, "pods", |pod| {
         let keep = keep.in_namespace(pod.namespace.as_deref().unwrap_or_default());
         let is_drained = keep.drains && pod.labels.as_ref().is_some_and(held_pod::is_held_by_drain);
-        let mut changes = if keep.held_pods || is_drained { Changes::default() } else { held_pod::unmark(pod) };
-        changes.keys.extend(cleanup_changes(pod, keep).into_iter().flatten());
+        let mut changes = if keep.held_pods || is_drained {
+            Changes::default()
+        } else {
+            held_pod::unmark(pod)
+        };
+        changes
+            .keys
+            .extend(cleanup_changes(pod, keep).into_iter().flatten());
         (!changes.is_empty()).then(|| (object_ref(pod), changes))
     });
     let mut pass = Pass::default();
     for (object, changes) in pods.await.map_err(read_error)? {
         let owners = changes.owners.as_ref().map(|_| "metadata.ownerReferences");
-        let cleaned = Cleaned::new("Pod", &object, changes.keys.keys().map(Key::name).chain(owners));
+        let cleaned = Cleaned::new(
+            "Pod",
+            &object,
+            changes.keys.keys().map(Key::name).chain(owners),
+        );
         let result = match rate {
             None => Ok(()),
             Some(rate) => {
                 rate.take().await;
-                with_timeout(cleaned.to_string(), patch_held_pod(client, &object, &changes)).await
+                with_timeout(
+                    cleaned.to_string(),
+                    patch_held_pod(client, &object, &changes),
+                )
+                .await
             }
         };
         pass.record(cleaned, result, is_in_scope(keep.scope, &object.namespace));
@@ -296,14 +362,23 @@ fn cleanup_changes(meta: &ObjectMeta, keep: Keep<'_>) -> Option<BTreeMap<Key, Op
     let annotations = meta.annotations.as_ref()?;
     let text = annotations.get(MANAGED_ANNOTATION)?;
     let mut record = Record::parse(Some(text));
-    let kept_record = record.split_off(|key, value| keep.keeps(key, value)).render();
+    let kept_record = record
+        .split_off(|key, value| keep.keeps(key, value))
+        .render();
     // The record lists only keys that are kept.
     if kept_record.as_ref() == Some(text) {
         return None;
     }
-    let labels = meta.labels.iter().flatten().map(|(key, value)| (Key::label(key), value.clone()));
-    let current_values =
-        annotations.iter().map(|(key, value)| (Key::annotation(key), value.clone())).chain(labels).collect();
+    let labels = meta
+        .labels
+        .iter()
+        .flatten()
+        .map(|(key, value)| (Key::label(key), value.clone()));
+    let current_values = annotations
+        .iter()
+        .map(|(key, value)| (Key::annotation(key), value.clone()))
+        .chain(labels)
+        .collect();
     let mut changes = remove_owned(&record, &current_values);
     changes.retain(|key, _| hints::keys().contains(key));
     changes.insert(Key::annotation(MANAGED_ANNOTATION), kept_record);

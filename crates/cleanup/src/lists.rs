@@ -17,10 +17,18 @@ pub(crate) async fn select_metadata<K: Clone + DeserializeOwned + Debug, T>(
     select: impl Fn(&ObjectMeta) -> Option<T>,
 ) -> Result<Vec<T>, ApplyError> {
     let request = |params| async move { api.list_metadata(&params).await };
-    read_pages(&ListParams::default(), request, |selected: &mut Vec<T>, page| {
-        selected.extend(page.items.iter().filter_map(|object| select(&object.metadata)));
-        Ok(page.metadata.continue_)
-    })
+    read_pages(
+        &ListParams::default(),
+        request,
+        |selected: &mut Vec<T>, page| {
+            selected.extend(
+                page.items
+                    .iter()
+                    .filter_map(|object| select(&object.metadata)),
+            );
+            Ok(page.metadata.continue_)
+        },
+    )
     .await
     .map_err(|error| list_error(error, plural))
 }
@@ -31,12 +39,16 @@ pub(crate) async fn list_all<V>(
     view: impl Fn(&DynamicObject) -> kube::Result<V>,
 ) -> Result<Vec<V>, ApplyError> {
     let request = |params| async move { api.list(&params).await };
-    read_pages(&ListParams::default(), request, |views: &mut Vec<V>, page| {
-        for object in &page.items {
-            views.push(view(object)?);
-        }
-        Ok(page.metadata.continue_)
-    })
+    read_pages(
+        &ListParams::default(),
+        request,
+        |views: &mut Vec<V>, page| {
+            for object in &page.items {
+                views.push(view(object)?);
+            }
+            Ok(page.metadata.continue_)
+        },
+    )
     .await
     .map_err(|error| list_error(error, plural))
 }

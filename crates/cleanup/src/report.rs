@@ -21,9 +21,18 @@ pub(super) struct Cleaned {
 }
 
 impl Cleaned {
-    pub(super) fn new<'a>(kind: &'static str, object: &ObjectRef, keys: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(super) fn new<'a>(
+        kind: &'static str,
+        object: &ObjectRef,
+        keys: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
         let keys = keys.into_iter().map(str::to_owned).collect();
-        Self { kind, namespace: object.namespace.clone(), name: object.name.clone(), keys }
+        Self {
+            kind,
+            namespace: object.namespace.clone(),
+            name: object.name.clone(),
+            keys,
+        }
     }
 }
 
@@ -49,7 +58,12 @@ pub struct Report {
 
 impl Report {
     pub(super) fn new(dry_run: bool, objects: Vec<Cleaned>) -> Self {
-        let mut report = Self { dry_run, pods: 0, surges: 0, objects: Vec::new() };
+        let mut report = Self {
+            dry_run,
+            pods: 0,
+            surges: 0,
+            objects: Vec::new(),
+        };
         report.add(objects);
         report
     }
@@ -69,9 +83,15 @@ impl Report {
     /// Returns a one-line summary.
     pub(super) fn summary(&self) -> String {
         let (pods, surges) = (counted(self.pods, "pod"), counted(self.surges, "surge"));
-        let has_command =
-            self.objects.iter().any(|object| object.namespace.is_empty() && !belay_drain::has_left(&object.keys));
-        let command = if has_command { ", and a consolidation undone" } else { "" };
+        let has_command = self
+            .objects
+            .iter()
+            .any(|object| object.namespace.is_empty() && !belay_drain::has_left(&object.keys));
+        let command = if has_command {
+            ", and a consolidation undone"
+        } else {
+            ""
+        };
         if self.dry_run {
             format!("{pods} would be cleaned and {surges} reverted{command}; nothing was changed")
         } else {
@@ -84,9 +104,16 @@ impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         // A dry run lists every object. A real run lists only cluster-scoped objects, which are few and are not
         // counted.
-        for object in self.objects.iter().filter(|object| self.dry_run || object.namespace.is_empty()) {
-            let change =
-                if object.kind == "EvictionHold" { "would be deleted".to_owned() } else { object.keys.join(", ") };
+        for object in self
+            .objects
+            .iter()
+            .filter(|object| self.dry_run || object.namespace.is_empty())
+        {
+            let change = if object.kind == "EvictionHold" {
+                "would be deleted".to_owned()
+            } else {
+                object.keys.join(", ")
+            };
             page.line(0, &format!("{object}: {change}"));
         }
         page.line(0, &self.summary());

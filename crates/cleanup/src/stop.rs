@@ -4,7 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use belay_core::managers::{ARGO_CD_TRACKING_ID, HELM_RELEASE_NAME};
-use k8s_openapi::api::admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
@@ -22,7 +24,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Label selector for the controller's pods, used if its Deployment does not exist.
-const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io/component=controller";
+const CONTROLLER_PODS: &str =
+    "app.kubernetes.io/part-of=belay,app.kubernetes.io/component=controller";
 
 /// Annotations that Helm (and therefore Flux) and Argo CD set on the objects they install. Only these tools run a hook
 /// at the right time; `kubectl apply` creates the hook's Job like any other object. The Helm release's status cannot be
@@ -51,7 +54,9 @@ impl Installation<'_> {
     }
 
     async fn deployment(&self) -> anyhow::Result<Option<Deployment>> {
-        with_timeout(self.object(), self.deployments().get_opt(self.controller)).await.map_err(read_error)
+        with_timeout(self.object(), self.deployments().get_opt(self.controller))
+            .await
+            .map_err(read_error)
     }
 
     /// Returns whether Belay was installed by a tool that runs the uninstall hook only during an uninstall. Returns
@@ -59,10 +64,16 @@ impl Installation<'_> {
     pub(super) async fn runs_hooks(&self) -> anyhow::Result<Option<bool>> {
         let meta = match self.deployment().await? {
             Some(deployment) => Some(deployment.metadata),
-            None => self.configuration().await?.map(|configuration| configuration.metadata),
+            None => self
+                .configuration()
+                .await?
+                .map(|configuration| configuration.metadata),
         };
         Ok(meta.map(|meta| {
-            meta.annotations.iter().flatten().any(|(key, _)| INSTALLER_ANNOTATIONS.contains(&&**key))
+            meta.annotations
+                .iter()
+                .flatten()
+                .any(|(key, _)| INSTALLER_ANNOTATIONS.contains(&&**key))
                 || meta
                     .managed_fields
                     .iter()
@@ -72,8 +83,13 @@ impl Installation<'_> {
     }
 
     async fn configuration(&self) -> anyhow::Result<Option<MutatingWebhookConfiguration>> {
-        let (api, object) = (Api::all(self.client.clone()), format!("MutatingWebhookConfiguration {}", self.mutating));
-        with_timeout(object, api.get_opt(self.mutating)).await.map_err(read_error)
+        let (api, object) = (
+            Api::all(self.client.clone()),
+            format!("MutatingWebhookConfiguration {}", self.mutating),
+        );
+        with_timeout(object, api.get_opt(self.mutating))
+            .await
+            .map_err(read_error)
     }
 
     /// Deletes the validating and then the mutating webhook configuration, and then scales the controller to zero. The
@@ -86,12 +102,19 @@ impl Installation<'_> {
         if deployment.is_none() {
             self.ensure_names_match().await?;
         }
-        self.disable(true).await.context("cannot stop Belay; nothing was changed, and Belay is still running")?;
+        self.disable(true)
+            .await
+            .context("cannot stop Belay; nothing was changed, and Belay is still running")?;
         let is_webhook_active = self.disable(false).await?;
         if let Some(deployment) = deployment {
-            let (controller_pods, awaited) =
-                (pod_list_params(deployment)?, format!("the pods of {} to terminate", self.object()));
-            wait_for(&awaited, async || self.ensure_no_pods(&controller_pods, |_| true).await).await?;
+            let (controller_pods, awaited) = (
+                pod_list_params(deployment)?,
+                format!("the pods of {} to terminate", self.object()),
+            );
+            wait_for(&awaited, async || {
+                self.ensure_no_pods(&controller_pods, |_| true).await
+            })
+            .await?;
         }
         Ok(is_webhook_active)
     }
@@ -99,11 +122,19 @@ impl Installation<'_> {
     /// Fails if the names point to the wrong objects. A typo must not delete the webhooks and leave the controller
     /// running.
     async fn ensure_names_match(&self) -> anyhow::Result<()> {
-        let entries =
-            self.configuration().await?.and_then(|mutating_config| mutating_config.webhooks).unwrap_or_default();
-        let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
+        let entries = self
+            .configuration()
+            .await?
+            .and_then(|mutating_config| mutating_config.webhooks)
+            .unwrap_or_default();
+        let mut namespaces = entries
+            .into_iter()
+            .filter_map(|entry| Some(entry.client_config.service?.namespace));
         if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
-            bail!("Belay runs in the namespace {other}, not in {}; set --belay-namespace", self.namespace);
+            bail!(
+                "Belay runs in the namespace {other}, not in {}; set --belay-namespace",
+                self.namespace
+            );
         }
         let (controllers, object) = (ListParams::default().labels(CONTROLLER_PODS), self.object());
         self.ensure_no_pods(&controllers, |pod| pod.deletion_timestamp.is_none()).await.with_context(|| {
@@ -114,9 +145,14 @@ impl Installation<'_> {
     }
 
     async fn disable(&self, dry_run: bool) -> Result<bool, ApplyError> {
-        let is_webhook_active = match self.delete::<ValidatingWebhookConfiguration>(self.validating, dry_run).await {
+        let is_webhook_active = match self
+            .delete::<ValidatingWebhookConfiguration>(self.validating, dry_run)
+            .await
+        {
             // Custom roles may lack this permission. Without a controller, the webhook starts no handovers.
-            Err(ApplyError::Forbidden { message, .. }) if message.contains("cannot delete resource") => {
+            Err(ApplyError::Forbidden { message, .. })
+                if message.contains("cannot delete resource") =>
+            {
                 if !dry_run {
                     tracing::warn!(
                         %message,
@@ -128,11 +164,22 @@ impl Installation<'_> {
             }
             deleted => deleted.map(|()| false)?,
         };
-        self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run).await?;
-        let (scale_to_zero, params) =
-            (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..belay_patch_params() });
+        self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run)
+            .await?;
+        let (scale_to_zero, params) = (
+            Patch::Merge(json!({ "spec": { "replicas": 0 } })),
+            PatchParams {
+                dry_run,
+                ..belay_patch_params()
+            },
+        );
         ignore_not_found(
-            with_timeout(self.object(), self.deployments().patch_scale(self.controller, &params, &scale_to_zero)).await,
+            with_timeout(
+                self.object(),
+                self.deployments()
+                    .patch_scale(self.controller, &params, &scale_to_zero),
+            )
+            .await,
         )?;
         Ok(is_webhook_active)
     }
@@ -141,8 +188,20 @@ impl Installation<'_> {
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
     {
-        let (api, params) = (Api::<K>::all(self.client.clone()), DeleteParams { dry_run, ..DeleteParams::default() });
-        ignore_not_found(with_timeout(format!("{} {name}", K::kind(&())), api.delete(name, &params)).await)
+        let (api, params) = (
+            Api::<K>::all(self.client.clone()),
+            DeleteParams {
+                dry_run,
+                ..DeleteParams::default()
+            },
+        );
+        ignore_not_found(
+            with_timeout(
+                format!("{} {name}", K::kind(&())),
+                api.delete(name, &params),
+            )
+            .await,
+        )
     }
 
     /// Waits until the controller pods with the old configuration are gone, because they would undo the cleanup.
@@ -150,19 +209,27 @@ impl Installation<'_> {
         wait_for(&format!("the rollout of {}", self.object()), async || {
             let Some(deployment) = self.deployment().await? else {
                 // All capabilities are disabled, so there is no Deployment. Its pods may still be terminating.
-                return self.ensure_no_pods(&ListParams::default().labels(CONTROLLER_PODS), |_| true).await;
+                return self
+                    .ensure_no_pods(&ListParams::default().labels(CONTROLLER_PODS), |_| true)
+                    .await;
             };
             let status = deployment.status.clone().unwrap_or_default();
             let desired = deployment.spec.replicas.unwrap_or(1);
             let observed = status.observed_generation >= deployment.metadata.generation;
-            let (total, updated) = (status.replicas.unwrap_or(0), status.updated_replicas.unwrap_or(0));
+            let (total, updated) = (
+                status.replicas.unwrap_or(0),
+                status.updated_replicas.unwrap_or(0),
+            );
             ensure!(
                 observed && updated >= desired && total <= updated,
                 "{updated} of {desired} replicas are updated, {} old replicas remain",
                 (total - updated).max(0)
             );
             // `status.terminatingReplicas` is enabled by default only in Kubernetes 1.35 and later.
-            self.ensure_no_pods(&pod_list_params(deployment)?, |pod| pod.deletion_timestamp.is_some()).await
+            self.ensure_no_pods(&pod_list_params(deployment)?, |pod| {
+                pod.deletion_timestamp.is_some()
+            })
+            .await
         })
         .await
     }
@@ -173,18 +240,30 @@ impl Installation<'_> {
         is_blocking: impl Fn(&ObjectMeta) -> bool,
     ) -> anyhow::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), self.namespace);
-        let remaining =
-            with_timeout("the controller's pods".to_owned(), pods.list_metadata(params)).await.map_err(read_error)?;
-        let names: Vec<_> =
-            remaining.items.iter().filter(|pod| is_blocking(&pod.metadata)).map(ResourceExt::name_any).collect();
-        ensure!(names.is_empty(), "controller pods still exist: {}", names.join(", "));
+        let remaining = with_timeout(
+            "the controller's pods".to_owned(),
+            pods.list_metadata(params),
+        )
+        .await
+        .map_err(read_error)?;
+        let names: Vec<_> = remaining
+            .items
+            .iter()
+            .filter(|pod| is_blocking(&pod.metadata))
+            .map(ResourceExt::name_any)
+            .collect();
+        ensure!(
+            names.is_empty(),
+            "controller pods still exist: {}",
+            names.join(", ")
+        );
         Ok(())
     }
 }
 
 fn pod_list_params(deployment: Deployment) -> anyhow::Result<ListParams> {
-    let selector =
-        Selector::try_from(deployment.spec.selector).context("the controller Deployment has an invalid selector")?;
+    let selector = Selector::try_from(deployment.spec.selector)
+        .context("the controller Deployment has an invalid selector")?;
     Ok(ListParams::default().labels_from(&selector))
 }
 
@@ -197,13 +276,19 @@ fn ignore_not_found<T>(result: Result<T, ApplyError>) -> Result<(), ApplyError> 
 
 /// Polls until `check` succeeds or [`WAIT_TIMEOUT`] expires. The conditions involve several objects and the wait is
 /// short, so a watch would be no better.
-async fn wait_for(awaited: &str, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+async fn wait_for(
+    awaited: &str,
+    check: impl AsyncFn() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
         match check().await {
             Ok(()) => return Ok(()),
             Err(error) if started.elapsed() >= WAIT_TIMEOUT => {
-                return Err(error.context(format!("timed out after {}s waiting for {awaited}", WAIT_TIMEOUT.as_secs())));
+                return Err(error.context(format!(
+                    "timed out after {}s waiting for {awaited}",
+                    WAIT_TIMEOUT.as_secs()
+                )));
             }
             Err(error) => tracing::debug!(%error, "waiting for {awaited}"),
         }

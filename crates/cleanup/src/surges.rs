@@ -16,7 +16,9 @@ use kube::{Api, Client, ResourceExt as _};
 use super::lists::select_metadata;
 use super::report::Cleaned;
 use super::{Keep, Pass, read_error};
-use belay_cluster::apply::{ApplyError, min_ready_patch, scaled_object, scaler_resource, with_timeout, write_surge};
+use belay_cluster::apply::{
+    ApplyError, min_ready_patch, scaled_object, scaler_resource, with_timeout, write_surge,
+};
 use belay_cluster::clock::Clock;
 use belay_cluster::project;
 use belay_cluster::project::autoscaler::is_owned_by_scaled_object;
@@ -25,15 +27,28 @@ use belay_cluster::rate::TokenBucket;
 use belay_cluster::watch::discovery::{Resources, ServedKind, look_up};
 
 /// Kinds that can have a surge. Autoscalers come first, because they would scale a workload back up to their minimum.
-const SCALER_KINDS: [ScalerKind; 4] =
-    [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject, ScalerKind::Deployment, ScalerKind::Rollout];
+const SCALER_KINDS: [ScalerKind; 4] = [
+    ScalerKind::HorizontalPodAutoscaler,
+    ScalerKind::ScaledObject,
+    ScalerKind::Deployment,
+    ScalerKind::Rollout,
+];
 
 /// Reverts every surge once. If `rate` is `None`, only lists the objects that have one.
-pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Pass> {
+pub(super) async fn pass(
+    client: &Client,
+    rate: Option<&TokenBucket>,
+    keep: Keep<'_>,
+) -> anyhow::Result<Pass> {
     let resources = Resources::default();
     for kind in [scaled_object(), project::rollout::kind()] {
-        let served = look_up(client, &kind).await.map_err(|error| with_advice(&error));
-        resources.set(&kind, served.with_context(|| format!("cannot look up {kind}"))?);
+        let served = look_up(client, &kind)
+            .await
+            .map_err(|error| with_advice(&error));
+        resources.set(
+            &kind,
+            served.with_context(|| format!("cannot look up {kind}"))?,
+        );
     }
     let mut pass = Pass::default();
     for scaler_kind in SCALER_KINDS {
@@ -57,9 +72,16 @@ async fn pass_for_kind(
             min_ready_label(scaler_kind, meta).map(|_| MIN_READY_LABEL),
         ];
         let object = object_ref(meta);
-        (keys != [None, None] && !keep.in_namespace(&object.namespace).handovers).then_some((object, keys))
+        (keys != [None, None] && !keep.in_namespace(&object.namespace).handovers)
+            .then_some((object, keys))
     };
-    let surged = match select_metadata(&kind.all(client), &format!("{}s", scaler_kind.kind()), select).await {
+    let surged = match select_metadata(
+        &kind.all(client),
+        &format!("{}s", scaler_kind.kind()),
+        select,
+    )
+    .await
+    {
         Ok(surged) => surged,
         // The kind's CRD was deleted after the discovery.
         Err(ApplyError::Gone { .. }) => Vec::new(),
@@ -81,7 +103,13 @@ async fn pass_for_kind(
             None => Ok(()),
             Some(rate) => {
                 rate.take().await;
-                undo_surge(&kind.api(client, &object.namespace), scaler_kind, &object.name, cleaned.to_string()).await
+                undo_surge(
+                    &kind.api(client, &object.namespace),
+                    scaler_kind,
+                    &object.name,
+                    cleaned.to_string(),
+                )
+                .await
             }
         };
         pass.record(cleaned, result, is_in_scope(keep.scope, &object.namespace));
@@ -90,13 +118,23 @@ async fn pass_for_kind(
 }
 
 fn has_surge(scaler_kind: ScalerKind, meta: &ObjectMeta) -> bool {
-    let has_label =
-        !scaler_kind.is_autoscaler() && meta.labels.as_ref().is_some_and(|labels| labels.contains_key(SURGE_LABEL));
-    has_label || meta.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(SURGE_ANNOTATION))
+    let has_label = !scaler_kind.is_autoscaler()
+        && meta
+            .labels
+            .as_ref()
+            .is_some_and(|labels| labels.contains_key(SURGE_LABEL));
+    has_label
+        || meta
+            .annotations
+            .as_ref()
+            .is_some_and(|annotations| annotations.contains_key(SURGE_ANNOTATION))
 }
 
 fn min_ready_label(scaler_kind: ScalerKind, meta: &ObjectMeta) -> Option<&String> {
-    meta.labels.as_ref()?.get(MIN_READY_LABEL).filter(|_| scaler_kind == ScalerKind::Deployment)
+    meta.labels
+        .as_ref()?
+        .get(MIN_READY_LABEL)
+        .filter(|_| scaler_kind == ScalerKind::Deployment)
 }
 
 async fn undo_surge(
@@ -107,28 +145,52 @@ async fn undo_surge(
 ) -> Result<(), ApplyError> {
     let mut object = with_timeout(description.clone(), api.get(name)).await?;
     if let Some(label) = min_ready_label(scaler_kind, &object.metadata) {
-        let current = object.data["spec"]["minReadySeconds"].as_i64().and_then(|number| i32::try_from(number).ok());
+        let current = object.data["spec"]["minReadySeconds"]
+            .as_i64()
+            .and_then(|number| i32::try_from(number).ok());
         let seconds = min_ready::restored(current.unwrap_or_default(), label);
         let patch = Patch::Merge(min_ready_patch(&object_ref(&object.metadata), seconds));
-        object = with_timeout(description.clone(), api.patch(name, &PatchParams::default(), &patch)).await?;
+        object = with_timeout(
+            description.clone(),
+            api.patch(name, &PatchParams::default(), &patch),
+        )
+        .await?;
     }
     if !has_surge(scaler_kind, &object.metadata) {
         return Ok(());
     }
-    let current = object.data["spec"][scaler_kind.field()].as_i64().and_then(|number| i32::try_from(number).ok());
+    let current = object.data["spec"][scaler_kind.field()]
+        .as_i64()
+        .and_then(|number| i32::try_from(number).ok());
     let record = if scaler_kind.is_autoscaler() {
         // KEDA copies the ScaledObject's record to the autoscaler that it creates, and sets that autoscaler's minimum.
-        surge::parse(object.annotations().get(SURGE_ANNOTATION).map(String::as_str))
-            .filter(|_| !is_owned_by_scaled_object(&object.metadata))
+        surge::parse(
+            object
+                .annotations()
+                .get(SURGE_ANNOTATION)
+                .map(String::as_str),
+        )
+        .filter(|_| !is_owned_by_scaled_object(&object.metadata))
     } else {
         let (workload_record, autoscaler_record) = project::surges(&object.metadata, Clock::wall());
         // Belay never surges a workload from zero, and the chart's policy would deny the write.
-        autoscaler_record.or(workload_record).filter(|record| record.original != Some(0))
+        autoscaler_record
+            .or(workload_record)
+            .filter(|record| record.original != Some(0))
     };
     let restored = restored_replicas(current, record.as_ref());
-    with_timeout(description, write_surge(api, scaler_kind, &object_ref(&object.metadata), restored, None))
-        .await
-        .map(drop)
+    with_timeout(
+        description,
+        write_surge(
+            api,
+            scaler_kind,
+            &object_ref(&object.metadata),
+            restored,
+            None,
+        ),
+    )
+    .await
+    .map(drop)
 }
 
 /// Returns the replica count from before the surge. If another client has changed the count since, returns `current`.

@@ -67,7 +67,10 @@ impl Superseded {
     /// Returns the replaced version, or `None` if the write was a no-op and did not change the resourceVersion.
     fn from_write(before: &ObjectRef, after: &ObjectMeta) -> Option<Self> {
         let changed = after.resource_version.as_ref() != Some(&before.resource_version);
-        changed.then(|| Self { uid: before.uid.clone(), version: before.resource_version.clone() })
+        changed.then(|| Self {
+            uid: before.uid.clone(),
+            version: before.resource_version.clone(),
+        })
     }
 }
 
@@ -93,10 +96,24 @@ impl Applier {
         metrics: Arc<Metrics>,
         tasks: &Tasks,
     ) -> Arc<Self> {
-        let reporter = Reporter { controller: "belay".to_owned(), instance: pod_name };
+        let reporter = Reporter {
+            controller: "belay".to_owned(),
+            instance: pod_name,
+        };
         let (events, queue) = mpsc::channel(EVENT_QUEUE);
-        tasks.spawn("Events", publish_all(client.clone(), reporter, queue, Arc::clone(&metrics)));
-        Arc::new(Self { started: Instant::now(), client, events, leadership, rate, resources, metrics })
+        tasks.spawn(
+            "Events",
+            publish_all(client.clone(), reporter, queue, Arc::clone(&metrics)),
+        );
+        Arc::new(Self {
+            started: Instant::now(),
+            client,
+            events,
+            leadership,
+            rate,
+            resources,
+            metrics,
+        })
     }
 
     /// Performs one write with the rate limit, leadership check and timeout, and counts the result.
@@ -113,12 +130,17 @@ impl Applier {
             Err(ApplyError::NotLeading { object })
         };
         let result = result.map_err(|error| self.allow_for_upgrade(error));
-        self.metrics.count_write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
+        self.metrics
+            .count_write(kind, result.as_ref().err().map_or("Ok", ApplyError::label));
         result
     }
 
     fn allow_for_upgrade(&self, error: ApplyError) -> ApplyError {
-        if self.started.elapsed() < POLICY_UPDATE_WINDOW { error.during_upgrade() } else { error }
+        if self.started.elapsed() < POLICY_UPDATE_WINDOW {
+            error.during_upgrade()
+        } else {
+            error
+        }
     }
 
     /// Performs actions in order and stops at the first failed write. Events are queued and never block.
@@ -139,41 +161,98 @@ impl Applier {
         match action {
             Action::UpdateHold { hold, status } => {
                 let write = holds::update(&self.client, hold, status);
-                let written = self.write("EvictionHoldStatus", describe_hold(hold), write).await?;
+                let written = self
+                    .write("EvictionHoldStatus", describe_hold(hold), write)
+                    .await?;
                 Ok(Superseded::from_write(hold, &written))
             }
             Action::RecordRequest { hold, at } => {
-                let write = holds::note_request(&self.client, &hold.namespace, &hold.name, &hold.uid, *at);
-                self.write("EvictionHoldStatus", describe_hold(hold), write).await.map(|()| None)
+                let write =
+                    holds::note_request(&self.client, &hold.namespace, &hold.name, &hold.uid, *at);
+                self.write("EvictionHoldStatus", describe_hold(hold), write)
+                    .await
+                    .map(|()| None)
             }
-            Action::DeleteHold { hold } => {
-                self.write("EvictionHold", describe_hold(hold), holds::delete(&self.client, hold)).await.map(|()| None)
-            }
-            Action::PatchTemplate { deployment, slot, records, raise_min_ready_from, field_manager } => {
+            Action::DeleteHold { hold } => self
+                .write(
+                    "EvictionHold",
+                    describe_hold(hold),
+                    holds::delete(&self.client, hold),
+                )
+                .await
+                .map(|()| None),
+            Action::PatchTemplate {
+                deployment,
+                slot,
+                records,
+                raise_min_ready_from,
+                field_manager,
+            } => {
                 let object = format!("Deployment {}/{}", deployment.namespace, deployment.name);
                 let manager = field_manager.as_deref().unwrap_or(FIELD_MANAGER);
-                let patch = template_patch(deployment, slot.as_deref(), records, *raise_min_ready_from);
-                self.write("Deployment", object, self.patch_template(deployment, manager, patch)).await
+                let patch =
+                    template_patch(deployment, slot.as_deref(), records, *raise_min_ready_from);
+                self.write(
+                    "Deployment",
+                    object,
+                    self.patch_template(deployment, manager, patch),
+                )
+                .await
             }
-            Action::RestoreMinReady { deployment, seconds, field_manager } => {
+            Action::RestoreMinReady {
+                deployment,
+                seconds,
+                field_manager,
+            } => {
                 let patch = min_ready_patch(deployment, *seconds);
-                self.patch_scaler(ScalerKind::Deployment, deployment, &patch, field_manager.as_deref()).await
+                self.patch_scaler(
+                    ScalerKind::Deployment,
+                    deployment,
+                    &patch,
+                    field_manager.as_deref(),
+                )
+                .await
             }
             Action::CreateHold { namespace, spec } => {
-                let object =
-                    holds::display_name(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
+                let object = holds::display_name(
+                    namespace,
+                    &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid),
+                );
                 let write = holds::create(&self.client, namespace, spec);
-                self.write("EvictionHold", object, write).await.map(|_| None)
+                self.write("EvictionHold", object, write)
+                    .await
+                    .map(|_| None)
             }
-            Action::Surge { scaler_kind, object, number, record, field_manager } => {
+            Action::Surge {
+                scaler_kind,
+                object,
+                number,
+                record,
+                field_manager,
+            } => {
                 let patch = surge_patch(*scaler_kind, object, *number, record.as_ref());
-                self.patch_scaler(*scaler_kind, object, &patch, field_manager.as_deref()).await
-            }
-            Action::UpdateSurgeRecord { scaler_kind, object, record } => {
-                self.patch_scaler(*scaler_kind, object, &record_patch(*scaler_kind, object, record.as_ref()), None)
+                self.patch_scaler(*scaler_kind, object, &patch, field_manager.as_deref())
                     .await
             }
-            Action::Scale { kind, deployment, replicas, field_manager } => {
+            Action::UpdateSurgeRecord {
+                scaler_kind,
+                object,
+                record,
+            } => {
+                self.patch_scaler(
+                    *scaler_kind,
+                    object,
+                    &record_patch(*scaler_kind, object, record.as_ref()),
+                    None,
+                )
+                .await
+            }
+            Action::Scale {
+                kind,
+                deployment,
+                replicas,
+                field_manager,
+            } => {
                 self.patch_scaler(
                     kind.scaler_kind(),
                     deployment,
@@ -182,39 +261,72 @@ impl Applier {
                 )
                 .await
             }
-            Action::CopySurge { kind, workload, record } => {
-                self.patch_scaler(kind.scaler_kind(), workload, &copy_patch(workload, record.as_ref()), None).await
+            Action::CopySurge {
+                kind,
+                workload,
+                record,
+            } => {
+                self.patch_scaler(
+                    kind.scaler_kind(),
+                    workload,
+                    &copy_patch(workload, record.as_ref()),
+                    None,
+                )
+                .await
             }
             Action::DeleteReplicaSet { set } => {
                 let api = ServedKind::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
                 let object = format!("ReplicaSet {}/{}", set.namespace, set.name);
-                self.write("ReplicaSet", object, api.delete(&set.name, &delete_params_if_unchanged(set)))
-                    .await
-                    .map(|_| None)
+                self.write(
+                    "ReplicaSet",
+                    object,
+                    api.delete(&set.name, &delete_params_if_unchanged(set)),
+                )
+                .await
+                .map(|_| None)
             }
             Action::PatchPod { pod, changes } => {
-                self.write("Pod", describe_pod(pod), self.patch_pod(pod, changes)).await
+                self.write("Pod", describe_pod(pod), self.patch_pod(pod, changes))
+                    .await
             }
             Action::MarkPod { pod, detach } => {
-                let write = update_held_pod(&self.client, pod, |meta| held_pod::mark(meta, detach.as_ref()));
-                self.write("Pod", describe_pod(pod), write).await.map(|()| None)
+                let write = update_held_pod(&self.client, pod, |meta| {
+                    held_pod::mark(meta, detach.as_ref())
+                });
+                self.write("Pod", describe_pod(pod), write)
+                    .await
+                    .map(|()| None)
             }
             Action::SetDoNotDisrupt { pod, seconds } => {
-                let write = update_held_pod(&self.client, pod, |meta| held_pod::set_do_not_disrupt(meta, *seconds));
-                self.write("Pod", describe_pod(pod), write).await.map(|()| None)
+                let write = update_held_pod(&self.client, pod, |meta| {
+                    held_pod::set_do_not_disrupt(meta, *seconds)
+                });
+                self.write("Pod", describe_pod(pod), write)
+                    .await
+                    .map(|()| None)
             }
             Action::UnmarkPod { pod } => {
                 let write = update_held_pod(&self.client, pod, held_pod::unmark);
-                self.write("Pod", describe_pod(pod), write).await.map(|()| None)
+                self.write("Pod", describe_pod(pod), write)
+                    .await
+                    .map(|()| None)
             }
-            Action::EvictPod { pod, grace_period_seconds } => {
+            Action::EvictPod {
+                pod,
+                grace_period_seconds,
+            } => {
                 let write = pods::evict(&self.client, pod, *grace_period_seconds);
-                self.write("PodEviction", describe_pod(pod), write).await.map(|_| None)
+                self.write("PodEviction", describe_pod(pod), write)
+                    .await
+                    .map(|_| None)
             }
-            Action::DeleteOwner { kind, owner } => self.delete_owner(kind, owner).await.map(|()| None),
+            Action::DeleteOwner { kind, owner } => {
+                self.delete_owner(kind, owner).await.map(|()| None)
+            }
             Action::Respond { eviction, report } => {
                 let object = format!("Eviction {}/{}", eviction.namespace, eviction.name);
-                self.write("EvictionStatus", object, self.respond(eviction, report)).await
+                self.write("EvictionStatus", object, self.respond(eviction, report))
+                    .await
             }
             Action::Event(event) => {
                 self.publish_event(event);
@@ -228,12 +340,18 @@ impl Applier {
     /// If an Event differs only in its note from one published in the last few minutes, it increments that Event's
     /// count and its note is lost.
     pub fn publish_event(&self, event: &Event) {
-        self.queue(QueuedEvent { event: event.clone(), is_distinct: false });
+        self.queue(QueuedEvent {
+            event: event.clone(),
+            is_distinct: false,
+        });
     }
 
     /// Queues an Event that is never merged with an earlier one, so that its note is preserved.
     pub fn publish_distinct_event(&self, event: &Event) {
-        self.queue(QueuedEvent { event: event.clone(), is_distinct: true });
+        self.queue(QueuedEvent {
+            event: event.clone(),
+            is_distinct: true,
+        });
     }
 
     fn queue(&self, queued: QueuedEvent) {
@@ -250,7 +368,9 @@ impl Applier {
     ) -> kube::Result<Option<Superseded>> {
         let api: Api<Deployment> = Api::namespaced(self.client.clone(), &deployment.namespace);
         let params = patch_params_for(manager);
-        let written = api.patch_metadata(&deployment.name, &params, &Patch::Merge(patch)).await?;
+        let written = api
+            .patch_metadata(&deployment.name, &params, &Patch::Merge(patch))
+            .await?;
         Ok(Superseded::from_write(deployment, &written.metadata))
     }
 
@@ -259,19 +379,26 @@ impl Applier {
         pod: &ObjectRef,
         changes: &BTreeMap<Key, Option<String>>,
     ) -> kube::Result<Option<Superseded>> {
-        Ok(Superseded::from_write(pod, &patch_pod(&self.client, pod, changes).await?))
+        Ok(Superseded::from_write(
+            pod,
+            &patch_pod(&self.client, pod, changes).await?,
+        ))
     }
 
     /// Deletes an owner. Succeeds if the owner no longer exists or has a different UID.
     async fn delete_owner(&self, kind: &GroupKind, owner: &ObjectRef) -> Result<(), ApplyError> {
         let object = format!("{kind} {}/{}", owner.namespace, owner.name);
         let Some(resource) = self.resources.get(kind).filter(ServedKind::is_namespaced) else {
-            let message = "the API server does not serve this kind as a namespaced resource".to_owned();
+            let message =
+                "the API server does not serve this kind as a namespaced resource".to_owned();
             return Err(ApplyError::Refused { object, message });
         };
         let api: Api<DynamicObject> = resource.api(&self.client, &owner.namespace);
         let params = DeleteParams {
-            preconditions: Some(Preconditions { uid: Some(owner.uid.clone()), resource_version: None }),
+            preconditions: Some(Preconditions {
+                uid: Some(owner.uid.clone()),
+                resource_version: None,
+            }),
             ..DeleteParams::default()
         };
         let write = async { api.delete(&owner.name, &params).await.map(drop) };
@@ -289,19 +416,40 @@ impl Applier {
         manager: Option<&str>,
     ) -> Result<Option<Superseded>, ApplyError> {
         let display_name = scaler_display_name(scaler_kind, object);
-        let api = self.served_scaler(scaler_kind, &display_name)?.api(&self.client, &object.namespace);
-        let written = self.write(scaler_kind.kind(), display_name, surges::patch(&api, object, patch, manager)).await?;
+        let api = self
+            .served_scaler(scaler_kind, &display_name)?
+            .api(&self.client, &object.namespace);
+        let written = self
+            .write(
+                scaler_kind.kind(),
+                display_name,
+                surges::patch(&api, object, patch, manager),
+            )
+            .await?;
         Ok(Superseded::from_write(object, &written))
     }
 
-    fn served_scaler(&self, scaler_kind: ScalerKind, display_name: &str) -> Result<ServedKind, ApplyError> {
-        scaler_resource(scaler_kind, &self.resources).filter(ServedKind::is_namespaced).ok_or_else(|| {
-            let message = "the API server no longer serves this kind".to_owned();
-            ApplyError::Refused { object: display_name.to_owned(), message }
-        })
+    fn served_scaler(
+        &self,
+        scaler_kind: ScalerKind,
+        display_name: &str,
+    ) -> Result<ServedKind, ApplyError> {
+        scaler_resource(scaler_kind, &self.resources)
+            .filter(ServedKind::is_namespaced)
+            .ok_or_else(|| {
+                let message = "the API server no longer serves this kind".to_owned();
+                ApplyError::Refused {
+                    object: display_name.to_owned(),
+                    message,
+                }
+            })
     }
 
-    async fn respond(&self, eviction: &ObjectRef, report: &Report) -> kube::Result<Option<Superseded>> {
+    async fn respond(
+        &self,
+        eviction: &ObjectRef,
+        report: &Report,
+    ) -> kube::Result<Option<Superseded>> {
         let api: Api<Eviction> = Api::namespaced(self.client.clone(), &eviction.namespace);
         let params = belay_patch_params();
         let patch = Patch::Strategic(responder_patch(eviction, report));

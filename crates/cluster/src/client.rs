@@ -55,7 +55,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time until a silent watch has a new connection. Its first retry can take a pooled connection that is about to
 /// time out, and the request restarts that timeout.
-const RECONNECTED_WITHIN: Duration = SILENCE_TIMEOUT.saturating_mul(2).saturating_add(CONNECT_TIMEOUT);
+const RECONNECTED_WITHIN: Duration = SILENCE_TIMEOUT
+    .saturating_mul(2)
+    .saturating_add(CONNECT_TIMEOUT);
 
 // Holds that wait for the cache must outlast the recovery.
 const _: () = assert!(RECONNECTED_WITHIN.as_secs() < STALE_CACHE_GRACE.as_secs());
@@ -77,25 +79,39 @@ pub fn includes_remedy(error: &kube::Error) -> bool {
 
 /// Creates a client for the webhook and the controller, which detects silent connections and does not retry.
 pub async fn connect() -> Result<Client, ClientError> {
-    for_server(&ClientConfig::load(None, None).await?, &ProxyEnvironment::from_process(), Connections::default())
+    for_server(
+        &ClientConfig::load(None, None).await?,
+        &ProxyEnvironment::from_process(),
+        Connections::default(),
+    )
 }
 
 /// Like [`connect`], but the client opens a new connection for every request.
 pub async fn connect_unpooled() -> Result<Client, ClientError> {
     let mut connections = Connections::default();
     connections.pool.pool_max_idle_per_host(0);
-    for_server(&ClientConfig::load(None, None).await?, &ProxyEnvironment::from_process(), connections)
+    for_server(
+        &ClientConfig::load(None, None).await?,
+        &ProxyEnvironment::from_process(),
+        connections,
+    )
 }
 
 /// Creates a client for a CLI command, which retries reads and accepts compressed responses.
 pub fn for_cli(config: &ClientConfig, proxies: &ProxyEnvironment) -> Result<Client, ClientError> {
     let mut config = config.clone();
     if !config.kube.disable_compression {
-        config.kube.headers.push((ACCEPT_ENCODING, HeaderValue::from_static("gzip")));
+        config
+            .kube
+            .headers
+            .push((ACCEPT_ENCODING, HeaderValue::from_static("gzip")));
     }
-    let service = Retry::new(RetriedReads::default(), api_transport(&config, proxies, Connections::default())?)
-        .and_then(|response| gzip::decompress(response, gzip::MAX_RESPONSE_BYTES))
-        .and_then(error_page::to_status);
+    let service = Retry::new(
+        RetriedReads::default(),
+        api_transport(&config, proxies, Connections::default())?,
+    )
+    .and_then(|response| gzip::decompress(response, gzip::MAX_RESPONSE_BYTES))
+    .and_then(error_page::to_status);
     Ok(Client::new(service, &config.kube.default_namespace))
 }
 
@@ -112,7 +128,9 @@ fn for_server(
     tcp.set_keepalive(Some(KEEPALIVE_IDLE));
     tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
     tcp.set_keepalive_retries(Some(
-        SILENCE_TIMEOUT.saturating_sub(KEEPALIVE_IDLE).div_duration_f32(KEEPALIVE_INTERVAL) as u32,
+        SILENCE_TIMEOUT
+            .saturating_sub(KEEPALIVE_IDLE)
+            .div_duration_f32(KEEPALIVE_INTERVAL) as u32,
     ));
     #[cfg(target_os = "linux")]
     tcp.set_tcp_user_timeout(Some(SILENCE_TIMEOUT));
@@ -129,11 +147,18 @@ fn api_transport(
     // Some clusters inject proxy variables into every pod. Admission and the chart's hooks must not depend on a proxy for
     // external traffic.
     let is_in_cluster = config.user.is_none();
-    let proxies = if is_in_cluster { &ProxyEnvironment::default() } else { proxies };
+    let proxies = if is_in_cluster {
+        &ProxyEnvironment::default()
+    } else {
+        proxies
+    };
     let proxy = proxies.select(&config.kube.cluster_url, config.proxy_url.as_deref())?;
     let oidc = Oidc::new(config, proxies);
     let mut kube = config.kube.clone();
-    kube.headers.push((USER_AGENT, HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION")))));
+    kube.headers.push((
+        USER_AGENT,
+        HeaderValue::from_static(concat!("belay/", env!("CARGO_PKG_VERSION"))),
+    ));
     let renewable = if is_in_cluster {
         None
     } else if let Some(provider) = &kube.auth_info.auth_provider {
@@ -144,7 +169,9 @@ fn api_transport(
     };
     kubeconfig::check_identity_files(&kube.auth_info)?;
     let transport = layered_transport(&kube, oidc, connections.clone(), proxy.clone())?;
-    let Some(renewable) = renewable else { return Ok(transport) };
+    let Some(renewable) = renewable else {
+        return Ok(transport);
+    };
     let connect = move |certificate: &Certificate| {
         let mut kube = kube.clone();
         certificate.add_to(&mut kube.auth_info);
@@ -159,7 +186,11 @@ fn layered_transport(
     connections: Connections,
     proxy: Option<Proxy>,
 ) -> Result<Transport, ClientError> {
-    let other_credentials = if oidc.is_some() { None } else { kube.auth_layer()? };
+    let other_credentials = if oidc.is_some() {
+        None
+    } else {
+        kube.auth_layer()?
+    };
     let service = ServiceBuilder::new()
         .map_err(|error: BoxError| match error.downcast::<AuthError>() {
             Ok(error) => ClientError::from(kube::Error::Auth(*error)).into(),
@@ -185,12 +216,18 @@ pub fn node_pools(client: &Client) -> Api<DynamicObject> {
 
 /// Returns an untyped API for Nodes, which preserves all their fields.
 pub fn nodes(client: &Client) -> Api<DynamicObject> {
-    Api::all_with(client.clone(), &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()))
+    Api::all_with(
+        client.clone(),
+        &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()),
+    )
 }
 
 fn karpenter_api(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("karpenter.sh", "v1", kind);
-    Api::all_with(client.clone(), &ApiResource::from_gvk_with_plural(&kind, plural))
+    Api::all_with(
+        client.clone(),
+        &ApiResource::from_gvk_with_plural(&kind, plural),
+    )
 }
 
 #[cfg(test)]

@@ -14,16 +14,24 @@ pub struct Clock {
 impl Clock {
     /// Creates a clock whose uptime starts now.
     pub fn start() -> Self {
-        Self { started: Instant::now() }
+        Self {
+            started: Instant::now(),
+        }
     }
 
     /// Returns the wall time and the uptime.
     pub fn now(&self) -> Moment {
-        Moment { wall: Self::wall(), uptime: self.started.elapsed() }
+        Moment {
+            wall: Self::wall(),
+            uptime: self.started.elapsed(),
+        }
     }
 
     /// Returns the wall time.
-    #[expect(clippy::disallowed_methods, reason = "the one place where wall time is read")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place where wall time is read"
+    )]
     pub fn wall() -> Timestamp {
         Timestamp::now()
     }

@@ -58,7 +58,9 @@ impl Changes {
 }
 
 fn has_label(meta: &ObjectMeta, key: &str) -> bool {
-    meta.labels.as_ref().is_some_and(|labels| labels.contains_key(key))
+    meta.labels
+        .as_ref()
+        .is_some_and(|labels| labels.contains_key(key))
 }
 
 fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
@@ -70,32 +72,54 @@ fn is_controller(owner: &OwnerReference, kind: &str) -> bool {
 }
 
 fn controller<'a>(meta: &'a ObjectMeta, kind: &str) -> Option<&'a OwnerReference> {
-    meta.owner_references.as_ref()?.iter().find(|owner| is_controller(owner, kind))
+    meta.owner_references
+        .as_ref()?
+        .iter()
+        .find(|owner| is_controller(owner, kind))
 }
 
 /// Returns the owners with another controller, or with none.
 fn with_controller(meta: &ObjectMeta, new: Option<&OwnerReference>) -> Vec<OwnerReference> {
     let owners = meta.owner_references.iter().flatten();
-    owners.filter_map(|owner| if owner.controller == Some(true) { new } else { Some(owner) }).cloned().collect()
+    owners
+        .filter_map(|owner| {
+            if owner.controller == Some(true) {
+                new
+            } else {
+                Some(owner)
+            }
+        })
+        .cloned()
+        .collect()
 }
 
 fn is_detached(meta: &ObjectMeta) -> bool {
-    controller(meta, "Deployment").is_some() && (has_label(meta, DETACHED) || annotation(meta, DETACHED_FROM).is_some())
+    controller(meta, "Deployment").is_some()
+        && (has_label(meta, DETACHED) || annotation(meta, DETACHED_FROM).is_some())
 }
 
 /// Returns the reference to the ReplicaSet that Belay detached the pod from.
 pub fn detached_from(meta: &ObjectMeta) -> Option<OwnerReference> {
     let recorded = annotation(meta, DETACHED_FROM).filter(|_| is_detached(meta))?;
-    serde_json::from_str(recorded).ok().filter(|owner| is_controller(owner, "ReplicaSet"))
+    serde_json::from_str(recorded)
+        .ok()
+        .filter(|owner| is_controller(owner, "ReplicaSet"))
 }
 
 /// Returns what Belay changed on the pod.
 pub fn read(meta: &ObjectMeta) -> Option<HoldMark> {
     if is_detached(meta) {
-        let since = annotation(meta, DETACHED_SINCE).and_then(|text| text.parse::<jiff::Timestamp>().ok());
-        let (since, is_drained) =
-            (since.unwrap_or_default().as_second(), meta.labels.as_ref().is_some_and(is_held_by_drain));
-        return Some(if is_drained { HoldMark::Drained { since } } else { HoldMark::Detached { since } });
+        let since =
+            annotation(meta, DETACHED_SINCE).and_then(|text| text.parse::<jiff::Timestamp>().ok());
+        let (since, is_drained) = (
+            since.unwrap_or_default().as_second(),
+            meta.labels.as_ref().is_some_and(is_held_by_drain),
+        );
+        return Some(if is_drained {
+            HoldMark::Drained { since }
+        } else {
+            HoldMark::Detached { since }
+        });
     }
     (has_label(meta, HELD_LABEL) || has_label(meta, DETACHED)).then_some(HoldMark::Labeled)
 }
@@ -106,7 +130,9 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
     if !has_label(meta, HELD_LABEL) {
         changes.set(Key::label(HELD_LABEL), "true");
     }
-    if let Some((Detachment { owner, since }, replica_set)) = detach.zip(controller(meta, "ReplicaSet")) {
+    if let Some((Detachment { owner, since }, replica_set)) =
+        detach.zip(controller(meta, "ReplicaSet"))
+    {
         let deployment = OwnerReference {
             api_version: replica_set.api_version.clone(),
             kind: owner.kind.clone(),
@@ -117,11 +143,21 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
         };
         changes.owners = Some(with_controller(meta, Some(&deployment)));
         changes.set(Key::label(DETACHED), "true");
-        changes.set(Key::annotation(DETACHED_FROM), serde_json::json!(replica_set).to_string());
+        changes.set(
+            Key::annotation(DETACHED_FROM),
+            serde_json::json!(replica_set).to_string(),
+        );
         changes.set(Key::annotation(DETACHED_SINCE), since.to_string());
     }
-    let wanted = [Some(NO_SCALE_UP), changes.owners.is_some().then_some(EVICTABLE)];
-    let missing: Vec<_> = wanted.into_iter().flatten().filter(|(key, _)| annotation(meta, key).is_none()).collect();
+    let wanted = [
+        Some(NO_SCALE_UP),
+        changes.owners.is_some().then_some(EVICTABLE),
+    ];
+    let missing: Vec<_> = wanted
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| annotation(meta, key).is_none())
+        .collect();
     if !missing.is_empty() {
         let added: Vec<&str> = listed(meta)
             .filter(|entry| missing.iter().all(|(key, _)| key != entry))
@@ -139,23 +175,34 @@ pub fn mark(meta: &ObjectMeta, detach: Option<&Detachment>) -> Changes {
 pub fn mark_for_drain(meta: &ObjectMeta, detachment: &Detachment) -> Changes {
     let mut changes = mark(meta, Some(detachment));
     changes.set(Key::label(HELD_LABEL), BY_DRAIN);
-    if changes.owners.is_some() { changes } else { Changes::default() }
+    if changes.owners.is_some() {
+        changes
+    } else {
+        Changes::default()
+    }
 }
 
 /// Returns whether `belay drain` marked the pod with these labels.
 pub fn is_held_by_drain(labels: &BTreeMap<String, String>) -> bool {
-    labels.get(HELD_LABEL).is_some_and(|value| value == BY_DRAIN)
+    labels
+        .get(HELD_LABEL)
+        .is_some_and(|value| value == BY_DRAIN)
 }
 
 fn listed(meta: &ObjectMeta) -> impl Iterator<Item = &str> {
-    annotation(meta, ADDED_ANNOTATIONS).unwrap_or_default().split(',').filter(|entry| !entry.is_empty())
+    annotation(meta, ADDED_ANNOTATIONS)
+        .unwrap_or_default()
+        .split(',')
+        .filter(|entry| !entry.is_empty())
 }
 
 /// Returns the annotations of other tools that Belay added, and that no client has changed since.
 fn added_annotations(meta: &ObjectMeta) -> impl Iterator<Item = &'static str> {
     [NO_SCALE_UP, EVICTABLE]
         .into_iter()
-        .filter(move |(key, value)| listed(meta).any(|one| one == *key) && annotation(meta, key) == Some(value))
+        .filter(move |(key, value)| {
+            listed(meta).any(|one| one == *key) && annotation(meta, key) == Some(value)
+        })
         .map(|(key, _)| key)
         .chain(added_do_not_disrupt(meta).map(|_| DO_NOT_DISRUPT))
 }
@@ -173,26 +220,44 @@ fn has_other_do_not_disrupt(meta: &ObjectMeta) -> bool {
 }
 
 /// Returns the state of the `karpenter.sh/do-not-disrupt` that a hold can set on a pod with this start time.
-pub fn read_do_not_disrupt(meta: &ObjectMeta, start_time: Option<jiff::Timestamp>) -> Option<DoNotDisruptMark> {
-    let start_second = saturating_seconds(start_time.filter(|_| !has_other_do_not_disrupt(meta))?.as_second());
-    Some(DoNotDisruptMark { start_second, seconds: added_do_not_disrupt(meta) })
+pub fn read_do_not_disrupt(
+    meta: &ObjectMeta,
+    start_time: Option<jiff::Timestamp>,
+) -> Option<DoNotDisruptMark> {
+    let start_second = saturating_seconds(
+        start_time
+            .filter(|_| !has_other_do_not_disrupt(meta))?
+            .as_second(),
+    );
+    Some(DoNotDisruptMark {
+        start_second,
+        seconds: added_do_not_disrupt(meta),
+    })
 }
 
 /// Returns the changes that set or remove a hold's `karpenter.sh/do-not-disrupt`. Setting it also marks the pod as held,
 /// so that a cleanup finds it.
 pub fn set_do_not_disrupt(meta: &ObjectMeta, seconds: Option<u32>) -> Changes {
     let mut changes = Changes::default();
-    if has_other_do_not_disrupt(meta) || added_do_not_disrupt(meta).map(NonZeroU32::get) == seconds {
+    if has_other_do_not_disrupt(meta) || added_do_not_disrupt(meta).map(NonZeroU32::get) == seconds
+    {
         return changes;
     }
     if seconds.is_some() && !has_label(meta, HELD_LABEL) {
         changes.set(Key::label(HELD_LABEL), "true");
     }
     let value = seconds.map(|seconds| format!("{seconds}s"));
-    let entry = value.as_ref().map(|value| format!("{DO_NOT_DISRUPT}={value}"));
-    let added: Vec<&str> =
-        listed(meta).filter(|old| !old.starts_with(DO_NOT_DISRUPT)).chain(entry.as_deref()).collect();
-    changes.keys.insert(Key::annotation(ADDED_ANNOTATIONS), (!added.is_empty()).then(|| added.join(",")));
+    let entry = value
+        .as_ref()
+        .map(|value| format!("{DO_NOT_DISRUPT}={value}"));
+    let added: Vec<&str> = listed(meta)
+        .filter(|old| !old.starts_with(DO_NOT_DISRUPT))
+        .chain(entry.as_deref())
+        .collect();
+    changes.keys.insert(
+        Key::annotation(ADDED_ANNOTATIONS),
+        (!added.is_empty()).then(|| added.join(",")),
+    );
     changes.keys.insert(Key::annotation(DO_NOT_DISRUPT), value);
     changes
 }
@@ -201,9 +266,13 @@ pub fn set_do_not_disrupt(meta: &ObjectMeta, seconds: Option<u32>) -> Changes {
 ///
 /// A detached pod whose record was removed gets no controller, so that its ReplicaSet adopts it.
 pub fn unmark(meta: &ObjectMeta) -> Changes {
-    let labels = [HELD_LABEL, DETACHED].into_iter().filter(|key| has_label(meta, key)).map(Key::label);
-    let own =
-        [DETACHED_FROM, DETACHED_SINCE, ADDED_ANNOTATIONS].into_iter().filter(|key| annotation(meta, key).is_some());
+    let labels = [HELD_LABEL, DETACHED]
+        .into_iter()
+        .filter(|key| has_label(meta, key))
+        .map(Key::label);
+    let own = [DETACHED_FROM, DETACHED_SINCE, ADDED_ANNOTATIONS]
+        .into_iter()
+        .filter(|key| annotation(meta, key).is_some());
     let annotations = own.chain(added_annotations(meta)).map(Key::annotation);
     Changes {
         keys: labels.chain(annotations).map(|key| (key, None)).collect(),

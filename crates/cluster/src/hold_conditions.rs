@@ -34,8 +34,18 @@ pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
     let conditions = [
         (RELEASED, status.released_at, reason, message),
         (WRITE_REJECTED, status.write_rejected_at, reason, message),
-        (NODE_REMOVAL_CANCELED, status.node_removal_canceled_at, "", "the pod's node is no longer being removed"),
-        (WAITING, status.wait.map(|wait| wait.since), wait_reason.as_str(), wait_reason.describe()),
+        (
+            NODE_REMOVAL_CANCELED,
+            status.node_removal_canceled_at,
+            "",
+            "the pod's node is no longer being removed",
+        ),
+        (
+            WAITING,
+            status.wait.map(|wait| wait.since),
+            wait_reason.as_str(),
+            wait_reason.describe(),
+        ),
     ];
     conditions
         .into_iter()
@@ -53,28 +63,60 @@ pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
 }
 
 /// Returns since when the API server has rejected the write that an active hold is waiting for.
-pub(crate) fn write_rejected_at(status: &EvictionHoldStatus, requested_at: Timestamp) -> Option<Timestamp> {
+pub(crate) fn write_rejected_at(
+    status: &EvictionHoldStatus,
+    requested_at: Timestamp,
+) -> Option<Timestamp> {
     since(status, WRITE_REJECTED, LEGACY_WRITE_REJECTED, requested_at)
         .filter(|_| status.phase == Some(HoldPhase::Active))
 }
 
 /// Returns why an active hold continues.
 pub(crate) fn wait(status: &EvictionHoldStatus) -> Option<Wait> {
-    let condition = status.conditions.iter().find(|it| it.type_ == WAITING && it.status == "True")?;
-    let reason = WaitReason::ALL.into_iter().find(|reason| reason.as_str() == condition.reason)?;
-    Some(Wait { reason, since: condition.last_transition_time.0 })
+    let condition = status
+        .conditions
+        .iter()
+        .find(|it| it.type_ == WAITING && it.status == "True")?;
+    let reason = WaitReason::ALL
+        .into_iter()
+        .find(|reason| reason.as_str() == condition.reason)?;
+    Some(Wait {
+        reason,
+        since: condition.last_transition_time.0,
+    })
 }
 
 /// Returns when the hold's node was no longer being removed.
-pub(crate) fn node_removal_canceled_at(status: &EvictionHoldStatus, requested_at: Timestamp) -> Option<Timestamp> {
-    since(status, NODE_REMOVAL_CANCELED, LEGACY_NODE_REMOVAL_CANCELED, requested_at)
+pub(crate) fn node_removal_canceled_at(
+    status: &EvictionHoldStatus,
+    requested_at: Timestamp,
+) -> Option<Timestamp> {
+    since(
+        status,
+        NODE_REMOVAL_CANCELED,
+        LEGACY_NODE_REMOVAL_CANCELED,
+        requested_at,
+    )
 }
 
 /// Returns the transition time of a true condition. A legacy phrase has no time, so `requested_at` is used for it.
-fn since(status: &EvictionHoldStatus, kind: &str, legacy_phrase: &str, requested_at: Timestamp) -> Option<Timestamp> {
-    let condition = status.conditions.iter().find(|condition| condition.type_ == kind && condition.status == "True");
-    let has_phrase = status.message.as_ref().is_some_and(|message| message.contains(legacy_phrase));
-    condition.map(|condition| condition.last_transition_time.0).or(has_phrase.then_some(requested_at))
+fn since(
+    status: &EvictionHoldStatus,
+    kind: &str,
+    legacy_phrase: &str,
+    requested_at: Timestamp,
+) -> Option<Timestamp> {
+    let condition = status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == kind && condition.status == "True");
+    let has_phrase = status
+        .message
+        .as_ref()
+        .is_some_and(|message| message.contains(legacy_phrase));
+    condition
+        .map(|condition| condition.last_transition_time.0)
+        .or(has_phrase.then_some(requested_at))
 }
 
 #[cfg(test)]

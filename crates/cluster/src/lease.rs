@@ -35,8 +35,17 @@ pub struct Timing {
 
 impl From<&LeaderElection> for Timing {
     fn from(election: &LeaderElection) -> Self {
-        let LeaderElection { lease_duration, renew_deadline, retry_period, .. } = *election;
-        Self { lease_duration, renew_deadline, retry_period }
+        let LeaderElection {
+            lease_duration,
+            renew_deadline,
+            retry_period,
+            ..
+        } = *election;
+        Self {
+            lease_duration,
+            renew_deadline,
+            retry_period,
+        }
     }
 }
 
@@ -51,7 +60,11 @@ pub struct Leadership {
 
 impl Default for Leadership {
     fn default() -> Self {
-        Self { started: Instant::now(), until: AtomicU64::new(0), changes: watch::Sender::new(false) }
+        Self {
+            started: Instant::now(),
+            until: AtomicU64::new(0),
+            changes: watch::Sender::new(false),
+        }
     }
 }
 
@@ -75,14 +88,19 @@ impl Leadership {
         // Leadership that lapsed before the renewal is announced as new, because subscribers have dropped work since.
         let had_lapsed = !self.is_leader();
         let until = since.duration_since(self.started) + span;
-        self.until.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Release);
-        self.changes.send_if_modified(|leading| !std::mem::replace(leading, true) || had_lapsed);
+        self.until.store(
+            u64::try_from(until.as_millis()).unwrap_or(u64::MAX),
+            Ordering::Release,
+        );
+        self.changes
+            .send_if_modified(|leading| !std::mem::replace(leading, true) || had_lapsed);
     }
 
     /// Ends leadership. Returns true if subscribers had not been notified yet.
     fn step_down(&self) -> bool {
         self.until.store(0, Ordering::Release);
-        self.changes.send_if_modified(|leading| std::mem::replace(leading, false))
+        self.changes
+            .send_if_modified(|leading| std::mem::replace(leading, false))
     }
 }
 
@@ -148,7 +166,16 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let api: Api<Lease> = Api::namespaced(client, &namespace);
-    let mut elector = Elector { api, namespace, name, identity, timing, leadership, observed: None, last_error: None };
+    let mut elector = Elector {
+        api,
+        namespace,
+        name,
+        identity,
+        timing,
+        leadership,
+        observed: None,
+        last_error: None,
+    };
     while !stop.is_cancelled() {
         elector.tick().await;
         tokio::select! {
@@ -176,7 +203,8 @@ impl Elector {
     async fn tick(&mut self) {
         let was_leading = self.leadership.is_leader();
         let sent_at = Instant::now();
-        let outcome = tokio::time::timeout(self.timing.renew_deadline, self.try_acquire_or_renew()).await;
+        let outcome =
+            tokio::time::timeout(self.timing.renew_deadline, self.try_acquire_or_renew()).await;
         match outcome {
             Ok(Ok(true)) => {
                 self.leadership.extend(sent_at, self.timing.renew_deadline);
@@ -240,7 +268,11 @@ impl Elector {
             return Ok(false);
         }
         self.set_holder(&mut lease, action == LeaseAction::Acquire);
-        match self.api.replace(&self.name, &PostParams::default(), &lease).await {
+        match self
+            .api
+            .replace(&self.name, &PostParams::default(), &lease)
+            .await
+        {
             Ok(_) => Ok(true),
             // Another replica updated the Lease first and is the leader.
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
@@ -256,9 +288,13 @@ impl Elector {
         };
         self.observed = Some((version, since));
         let spec = lease.spec.as_ref();
-        let seconds = spec.and_then(|spec| spec.lease_duration_seconds).unwrap_or_default();
+        let seconds = spec
+            .and_then(|spec| spec.lease_duration_seconds)
+            .unwrap_or_default();
         ObservedLease {
-            holder: spec.and_then(|spec| spec.holder_identity.clone()).unwrap_or_default(),
+            holder: spec
+                .and_then(|spec| spec.holder_identity.clone())
+                .unwrap_or_default(),
             duration: Duration::from_secs(u64::try_from(seconds).unwrap_or_default()),
             unchanged_for: since.elapsed(),
         }
@@ -269,7 +305,10 @@ impl Elector {
         let spec = lease.spec.get_or_insert_with(LeaseSpec::default);
         if acquired {
             spec.acquire_time = Some(now.clone());
-            spec.lease_transitions = Some(spec.lease_transitions.map_or(0, |count| count.saturating_add(1)));
+            spec.lease_transitions = Some(
+                spec.lease_transitions
+                    .map_or(0, |count| count.saturating_add(1)),
+            );
         }
         spec.holder_identity = Some(self.identity.clone());
         spec.lease_duration_seconds = i32::try_from(self.timing.lease_duration.as_secs()).ok();
@@ -282,14 +321,23 @@ impl Elector {
         if !was_leader {
             return;
         }
-        let Ok(Some(mut lease)) = self.api.get_opt(&self.name).await else { return };
-        let Some(spec) = lease.spec.as_mut().filter(|spec| spec.holder_identity.as_ref() == Some(&self.identity))
+        let Ok(Some(mut lease)) = self.api.get_opt(&self.name).await else {
+            return;
+        };
+        let Some(spec) = lease
+            .spec
+            .as_mut()
+            .filter(|spec| spec.holder_identity.as_ref() == Some(&self.identity))
         else {
             return;
         };
         spec.holder_identity = None;
         spec.renew_time = Some(MicroTime(Clock::wall()));
-        match self.api.replace(&self.name, &PostParams::default(), &lease).await {
+        match self
+            .api
+            .replace(&self.name, &PostParams::default(), &lease)
+            .await
+        {
             Ok(_) => tracing::info!(lease = %self.name, "gave up leadership"),
             Err(error) => {
                 tracing::warn!(lease = %self.name, %error, "failed to give up the Lease; it will expire automatically");
@@ -301,7 +349,10 @@ impl Elector {
 fn describe(error: &kube::Error, namespace: &str, name: &str) -> String {
     match error {
         kube::Error::Api(status) if status.code == 403 => {
-            format!("missing permission for Lease {namespace}/{name}: {}; grant it in the chart's Role", status.message)
+            format!(
+                "missing permission for Lease {namespace}/{name}: {}; grant it in the chart's Role",
+                status.message
+            )
         }
         other => client::describe(other),
     }

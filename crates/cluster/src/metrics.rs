@@ -215,8 +215,11 @@ impl Default for Metrics {
             "Number of handovers that ended, by the status.outcome of their EvictionHold. Holds of busy pods are \
              counted in belay_busy_holds_ended_total instead",
         );
-        let holds =
-            register(&mut registry, "holds", "Current number of EvictionHolds, by phase. Reported by the leader");
+        let holds = register(
+            &mut registry,
+            "holds",
+            "Current number of EvictionHolds, by phase. Reported by the leader",
+        );
         let overdue_detached_pods = register(
             &mut registry,
             "detached_pods_overdue",
@@ -229,7 +232,11 @@ impl Default for Metrics {
             "Unix time of the earliest deadline of any EvictionHold that is not yet released, or 0 if there is none. \
              Reported by the leader",
         );
-        let leader = register(&mut registry, "leader", "1 if this controller replica is the leader, otherwise 0");
+        let leader = register(
+            &mut registry,
+            "leader",
+            "1 if this controller replica is the leader, otherwise 0",
+        );
         let watch_failing = register(
             &mut registry,
             "watch_failing",
@@ -248,9 +255,15 @@ impl Default for Metrics {
             "Number of Belay's responses to EvictionRequests, by result: Held (Belay started a hold), Completed (Belay \
              passed the request to the next responder) or Withdrawn (Belay deleted the hold again)",
         );
-        let (costs, unprotected) = (Costs::register(&mut registry), Unprotected::register(&mut registry));
+        let (costs, unprotected) = (
+            Costs::register(&mut registry),
+            Unprotected::register(&mut registry),
+        );
         let commands = Commands::register(&mut registry);
-        let (probe, plans) = (Probe::register(&mut registry), Plans::register(&mut registry));
+        let (probe, plans) = (
+            Probe::register(&mut registry),
+            Plans::register(&mut registry),
+        );
         initial_series::initialize(&evictions, &records, &writes, &handovers, &busy.holds_ended);
         let certificates = Certificates::register(&mut registry);
         Self {
@@ -294,7 +307,9 @@ impl Metrics {
 
     /// Counts an eviction review.
     pub fn eviction_reviewed(&self, decision: &'static str, reason: &'static str) {
-        self.evictions.get_or_create(&Review { decision, reason }).inc();
+        self.evictions
+            .get_or_create(&Review { decision, reason })
+            .inc();
     }
 
     /// Returns the duration histogram for a webhook path.
@@ -333,22 +348,36 @@ impl Metrics {
 
     /// Sets the number of detached pods that should have been evicted or returned.
     pub fn set_overdue_detached_pods(&self, count: usize) {
-        self.overdue_detached_pods.set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.overdue_detached_pods
+            .set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Returns the gauge that is 1 while the watch for this kind is failing.
     pub fn watch_failing(&self, kind: Arc<str>) -> Gauge {
-        self.watch_failing.get_or_create_owned(&KindLabel { kind: Kind(kind) })
+        self.watch_failing
+            .get_or_create_owned(&KindLabel { kind: Kind(kind) })
     }
 
     /// Adds `change` to the number of a rule's pods in this state.
     pub fn adjust_busy_pods(&self, rule: &str, state: &'static str, change: i64) {
-        self.busy.pods.get_or_create(&BusyLabel { rule: rule.to_owned(), state }).inc_by(change);
+        self.busy
+            .pods
+            .get_or_create(&BusyLabel {
+                rule: rule.to_owned(),
+                state,
+            })
+            .inc_by(change);
     }
 
     /// Sets the number of a rule's pods on which another client owns this hint.
     pub fn foreign_hints(&self, rule: &str, hint: &str, pods: i64) {
-        self.busy.foreign_hints.get_or_create(&HintLabel { rule: rule.to_owned(), hint: hint.to_owned() }).set(pods);
+        self.busy
+            .foreign_hints
+            .get_or_create(&HintLabel {
+                rule: rule.to_owned(),
+                hint: hint.to_owned(),
+            })
+            .set(pods);
     }
 
     /// Clears the gauges of busy pods and foreign hints.
@@ -359,7 +388,10 @@ impl Metrics {
 
     /// Counts an ended Busy or Retire hold.
     pub fn busy_hold_ended(&self, outcome: &'static str) {
-        self.busy.holds_ended.get_or_create(&Outcome { outcome }).inc();
+        self.busy
+            .holds_ended
+            .get_or_create(&Outcome { outcome })
+            .inc();
     }
 
     /// Counts hints that Belay stopped managing because of a conflict with another client.
@@ -403,7 +435,13 @@ impl Metrics {
         self.cost_ranking(0.001, 1, 0);
         self.set_costs_paused(1, 0);
         let (not_before, not_after) = (jiff::Timestamp::UNIX_EPOCH, jiff::Timestamp::UNIX_EPOCH);
-        self.certificate_validity(Role::Leaf, Some(webhook_certs::cert::Validity { not_before, not_after }));
+        self.certificate_validity(
+            Role::Leaf,
+            Some(webhook_certs::cert::Validity {
+                not_before,
+                not_after,
+            }),
+        );
         self.rotation_step(Some("Publish"));
         self.certificate_step_failed("Damaged");
         self.probed("Reached", Some(true), jiff::Timestamp::UNIX_EPOCH);

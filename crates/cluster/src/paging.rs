@@ -23,7 +23,10 @@ pub async fn read_pages<Page, Items: Default, Response: Future<Output = kube::Re
                 None => return Ok(items),
             },
             Err(kube::Error::Api(status)) if status.code == 410 && params.limit.is_some() => {
-                params = ListParams { limit: None, ..selection.clone() };
+                params = ListParams {
+                    limit: None,
+                    ..selection.clone()
+                };
                 items = Items::default();
             }
             Err(error) => return Err(error),
@@ -32,7 +35,9 @@ pub async fn read_pages<Page, Items: Default, Response: Future<Output = kube::Re
 }
 
 /// Lists all objects.
-pub async fn list_paged<K: Clone + DeserializeOwned + std::fmt::Debug>(api: &Api<K>) -> kube::Result<Vec<K>> {
+pub async fn list_paged<K: Clone + DeserializeOwned + std::fmt::Debug>(
+    api: &Api<K>,
+) -> kube::Result<Vec<K>> {
     list_selected(api, &ListParams::default()).await
 }
 

@@ -25,8 +25,9 @@ use kube::{Api, ResourceExt as _};
 use crate::apply::scaled_object;
 use crate::cache::costs::{CostSink, DeletionCostCache, TeeSink};
 use crate::cache::index::{
-    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink, MemberSink,
-    NodeClaimSink, ObservedNode, OwnerSink, Policy, RelatedSink, Target, TerminationSink, TerminationSource,
+    AutoscalerSink, BusyPodSink, IGNORE_SELECTOR, IgnoredNamespace, Index, IndexSink, LinkedSink,
+    MemberSink, NodeClaimSink, ObservedNode, OwnerSink, Policy, RelatedSink, Target,
+    TerminationSink, TerminationSource,
 };
 use crate::clock::Clock;
 use crate::project::cost::CostExclusions;
@@ -35,7 +36,8 @@ use crate::project::node_claim::node_claim;
 use crate::project::{self, termination};
 use crate::watch::discovery::{self, Resources, WatchedKind};
 use crate::watch::subset::{
-    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
+    ReplicationControllerSubset,
 };
 use crate::watch::{Health, RuleHealth, Watches};
 
@@ -53,12 +55,21 @@ pub struct WatchNeeds {
 
 impl WatchNeeds {
     /// Determines from the configuration what needs to be watched.
-    pub fn from_config(config: &Config, costs: Option<DeletionCostCache>, exclusions: CostExclusions) -> Self {
+    pub fn from_config(
+        config: &Config,
+        costs: Option<DeletionCostCache>,
+        exclusions: CostExclusions,
+    ) -> Self {
         let busy = config.busy_hints.enabled;
         let plans = config.consolidation.mode != ConsolidationMode::Off;
         // With every capability disabled, the webhook must still respond and become ready.
         let handovers = config.eviction_hold.enabled || !busy && costs.is_none() && !plans;
-        Self { handovers, holds: handovers || busy, costs, exclusions }
+        Self {
+            handovers,
+            holds: handovers || busy,
+            costs,
+            exclusions,
+        }
     }
 }
 
@@ -83,7 +94,12 @@ impl WatchHealth {
 
 /// Starts the watches for eviction decisions (for handovers, or only for busy pods), and the pod, node and ReplicaSet
 /// watches for deletion costs. Each kind is watched once, even if several capabilities read it.
-pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, needs: &WatchNeeds) -> WatchHealth {
+pub fn start_watches(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+    needs: &WatchNeeds,
+) -> WatchHealth {
     let client = || watches.client.clone();
     let index_sink = || IndexSink(index.clone());
     let both_caches = || TeeSink(index_sink(), CostSink(needs.costs.clone()));
@@ -95,18 +111,26 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, ne
         let (cost_exclusions, interner) = (needs.exclusions.clone(), Arc::clone(&interner));
         let project = move |pod: &PodSubset| {
             let mut view = holds.then(|| project::pod(pod, costs));
-            let mut cost_pod = costs.then(|| project::cost::pod(pod, &cost_exclusions, Clock::wall()));
+            let mut cost_pod =
+                costs.then(|| project::cost::pod(pod, &cost_exclusions, Clock::wall()));
             interner.pod(view.as_mut(), cost_pod.as_mut());
             Some((view, cost_pod))
         };
-        health.add(watches.start("pods", Api::all(client()), config(), project, both_caches()), holds, costs);
+        health.add(
+            watches.start("pods", Api::all(client()), config(), project, both_caches()),
+            holds,
+            costs,
+        );
     }
     // Busy rules detect drains from nodes. Without this watch, they assume that every pod's node is being drained.
     if holds || costs {
         let node_interner = Arc::clone(&interner);
         let project = move |node: &NodeSubset| {
             let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
-            let mut observed = holds.then(|| ObservedNode { view: project::node(node), at: Clock::wall() });
+            let mut observed = holds.then(|| ObservedNode {
+                view: project::node(node),
+                at: Clock::wall(),
+            });
             if let Some(observed) = &mut observed {
                 node_interner.node(&mut observed.view);
             }
@@ -115,7 +139,17 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, ne
             }
             Some((observed, cost))
         };
-        health.add(watches.start("nodes", Api::all(client()), config(), project, both_caches()), handovers, costs);
+        health.add(
+            watches.start(
+                "nodes",
+                Api::all(client()),
+                config(),
+                project,
+                both_caches(),
+            ),
+            handovers,
+            costs,
+        );
     }
     if handovers || costs {
         let project = move |set: &ReplicaSetSubset| {
@@ -130,44 +164,88 @@ pub fn start_watches(watches: &Watches, index: &Index, resources: &Resources, ne
             Some((view, cost))
         };
         health.add(
-            watches.start("ReplicaSets", Api::all(client()), config(), project, both_caches()),
+            watches.start(
+                "ReplicaSets",
+                Api::all(client()),
+                config(),
+                project,
+                both_caches(),
+            ),
             handovers,
             costs,
         );
         // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
         // ReplicaSet repeats its Deployment's annotations, and pods with an unknown owner keep their current cost.
         let project = move |object: &DeploymentSubset| {
-            Some((handovers.then(|| project::deployment(object)), costs.then(|| project::cost::deployment(object))))
+            Some((
+                handovers.then(|| project::deployment(object)),
+                costs.then(|| project::cost::deployment(object)),
+            ))
         };
         health.add(
-            watches.start("Deployments", Api::all(client()), config(), project, both_caches()),
+            watches.start(
+                "Deployments",
+                Api::all(client()),
+                config(),
+                project,
+                both_caches(),
+            ),
             handovers,
             false,
         );
     }
     if costs {
-        let project = |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
-        watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(needs.costs.clone()));
+        let project =
+            |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
+        watches.start(
+            "ReplicationControllers",
+            Api::all(client()),
+            config(),
+            project,
+            CostSink(needs.costs.clone()),
+        );
     }
     if holds {
-        health.holds.push(watches.start(HOLDS_WATCH, Api::all(client()), config(), hold, index_sink()));
+        health.holds.push(watches.start(
+            HOLDS_WATCH,
+            Api::all(client()),
+            config(),
+            hold,
+            index_sink(),
+        ));
         // Optional, because custom RBAC may not grant access to namespaces.
-        let (api, ignored) =
-            (Api::all(client()), |namespace: &Namespace| Some(IgnoredNamespace(namespace.name_any().into())));
+        let (api, ignored) = (Api::all(client()), |namespace: &Namespace| {
+            Some(IgnoredNamespace(namespace.name_any().into()))
+        });
+        health.holds.push(
+            watches
+                .start(
+                    "namespaces",
+                    api,
+                    config().labels(IGNORE_SELECTOR),
+                    ignored,
+                    index_sink(),
+                )
+                .optional(),
+        );
         health
             .holds
-            .push(watches.start("namespaces", api, config().labels(IGNORE_SELECTOR), ignored, index_sink()).optional());
-        health.holds.extend(watch_terminations(watches, index, resources));
+            .extend(watch_terminations(watches, index, resources));
     }
     if handovers {
-        health.holds.extend(watch_handover_kinds(watches, index, resources));
+        health
+            .holds
+            .extend(watch_handover_kinds(watches, index, resources));
     }
     health
 }
 
 /// Watches the objects in which Karpenter announces when a node starts or terminates. Custom RBAC may not grant them.
 fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -> [Health; 2] {
-    let sink = TerminationSink { index: index.clone(), source: TerminationSource::SpotEvent };
+    let sink = TerminationSink {
+        index: index.clone(),
+        source: TerminationSource::SpotEvent,
+    };
     let events: Api<DynamicObject> = Api::namespaced_with(
         watches.client.clone(),
         termination::NODE_EVENT_NAMESPACE,
@@ -175,10 +253,17 @@ fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -
     );
     let warnings = watcher::Config::default().fields(termination::NODE_EVENT_SELECTOR);
     let interruption = |event: &DynamicObject| Some(termination::interruption(event));
-    let claims = WatchedKind::from(GroupKind::new("karpenter.sh", "NodeClaim")).with_purpose("node terminations");
+    let claims = WatchedKind::from(GroupKind::new("karpenter.sh", "NodeClaim"))
+        .with_purpose("node terminations");
     [
         watches.start("spot interruptions", events, warnings, interruption, sink),
-        discovery::follow(watches, resources.clone(), claims, node_claim, NodeClaimSink(index.clone())),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            claims,
+            node_claim,
+            NodeClaimSink(index.clone()),
+        ),
     ]
     .map(Health::optional)
 }
@@ -186,11 +271,20 @@ fn watch_terminations(watches: &Watches, index: &Index, resources: &Resources) -
 /// Starts the watches that only handovers need.
 fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources) -> Vec<Health> {
     let client = || watches.client.clone();
-    let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
+    let autoscalers = |scaler_kind| AutoscalerSink {
+        index: index.clone(),
+        scaler_kind,
+    };
     let index = || IndexSink(index.clone());
     let config = watcher::Config::default;
     let required = [
-        watches.start("HandoverPolicies", Api::all(client()), config(), |object| Some(policy(object)), index()),
+        watches.start(
+            "HandoverPolicies",
+            Api::all(client()),
+            config(),
+            |object| Some(policy(object)),
+            index(),
+        ),
         watches.start(
             "HorizontalPodAutoscalers",
             Api::all(client()),
@@ -208,7 +302,13 @@ fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources)
     ];
     // Optional, because custom RBAC may not grant these kinds, and Deployment handovers work without them.
     let optional = [
-        discovery::follow(watches, resources.clone(), project::rollout::kind(), project::rollout::rollout, index()),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            project::rollout::kind(),
+            project::rollout::rollout,
+            index(),
+        ),
         watches.start(
             "PersistentVolumeClaims",
             Api::all(client()),
@@ -216,9 +316,18 @@ fn watch_handover_kinds(watches: &Watches, index: &Index, resources: &Resources)
             |claim| Some(project::claim(claim)),
             index(),
         ),
-        watches.start("StatefulSets", Api::all(client()), config(), |set| Some(project::stateful_set(set)), index()),
+        watches.start(
+            "StatefulSets",
+            Api::all(client()),
+            config(),
+            |set| Some(project::stateful_set(set)),
+            index(),
+        ),
     ];
-    required.into_iter().chain(optional.map(Health::optional)).collect()
+    required
+        .into_iter()
+        .chain(optional.map(Health::optional))
+        .collect()
 }
 
 /// Returns the Eviction kind, pinned to the API version that Belay supports.
@@ -228,7 +337,13 @@ fn evictions() -> WatchedKind {
 
 /// Watches the Evictions created for EvictionRequests, if the API server serves them.
 pub fn watch_evictions(watches: &Watches, index: &Index, resources: &Resources) -> Health {
-    discovery::follow(watches, resources.clone(), evictions(), project::lifecycle::eviction, IndexSink(index.clone()))
+    discovery::follow(
+        watches,
+        resources.clone(),
+        evictions(),
+        project::lifecycle::eviction,
+        IndexSink(index.clone()),
+    )
 }
 
 /// Tracks whether the API server serves EvictionRequests, which the admission of new pods depends on.
@@ -237,15 +352,37 @@ pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Hea
 }
 
 /// Watches the additional inputs of deletion costs: PodDisruptionBudgets, and Karpenter's resources if installed.
-pub fn watch_cost_inputs(watches: &Watches, resources: &Resources, costs: &DeletionCostCache) -> Vec<Health> {
+pub fn watch_cost_inputs(
+    watches: &Watches,
+    resources: &Resources,
+    costs: &DeletionCostCache,
+) -> Vec<Health> {
     let sink = || CostSink(Some(costs.clone()));
     let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
     let budgets: Api<PodDisruptionBudget> = Api::all(watches.client.clone());
     let kind = |kind: &str| GroupKind::new("karpenter.sh", kind);
     vec![
-        watches.start("PodDisruptionBudgets", budgets, watcher::Config::default(), budget, sink()),
-        discovery::follow(watches, resources.clone(), kind("NodeClaim"), project::cost::claim, sink()),
-        discovery::follow(watches, resources.clone(), kind("NodePool"), project::cost::pool, sink()),
+        watches.start(
+            "PodDisruptionBudgets",
+            budgets,
+            watcher::Config::default(),
+            budget,
+            sink(),
+        ),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            kind("NodeClaim"),
+            project::cost::claim,
+            sink(),
+        ),
+        discovery::follow(
+            watches,
+            resources.clone(),
+            kind("NodePool"),
+            project::cost::pool,
+            sink(),
+        ),
     ]
 }
 
@@ -258,7 +395,13 @@ pub fn watch_consolidation_plan(
 ) -> Health {
     let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
     let planned_nodes = move |plan: &DynamicObject| project::cost::plan(plan, &config);
-    discovery::follow(watches, resources.clone(), kind, planned_nodes, CostSink(Some(costs.clone())))
+    discovery::follow(
+        watches,
+        resources.clone(),
+        kind,
+        planned_nodes,
+        CostSink(Some(costs.clone())),
+    )
 }
 
 /// Watches the inputs of busy rules: the full pods that each rule selects, and the objects that it reads.
@@ -269,32 +412,72 @@ pub fn watch_busy_inputs(
     selectors: &Arc<Vec<RuleSelector>>,
     rules: &Rules,
 ) -> RuleHealth {
-    let pods: Api<DynamicObject> = Api::all_with(watches.client.clone(), &ApiResource::erase::<Pod>(&()));
-    let kinds: BTreeSet<_> = index.rules().iter().flat_map(Rule::owner_kinds).cloned().collect();
+    let pods: Api<DynamicObject> =
+        Api::all_with(watches.client.clone(), &ApiResource::erase::<Pod>(&()));
+    let kinds: BTreeSet<_> = index
+        .rules()
+        .iter()
+        .flat_map(Rule::owner_kinds)
+        .cloned()
+        .collect();
     let owners: BTreeMap<_, _> = kinds
         .into_iter()
         .map(|kind| {
-            let sink = OwnerSink { index: index.clone(), kind: kind.clone() };
+            let sink = OwnerSink {
+                index: index.clone(),
+                kind: kind.clone(),
+            };
             let fields = sink.fields();
             let project = move |owner: &DynamicObject| project::busy::owner(owner, &fields);
-            (kind.clone(), discovery::follow(watches, resources.clone(), kind, project, sink))
+            (
+                kind.clone(),
+                discovery::follow(watches, resources.clone(), kind, project, sink),
+            )
         })
         .collect();
-    let labels: BTreeSet<_> = index.rules().iter().filter_map(|rule| rule.spec.linked_label.clone()).collect();
-    let linked: BTreeMap<_, _> =
-        labels.into_iter().map(|label| (label.clone(), watch_linked(watches, index, &pods, &label))).collect();
+    let labels: BTreeSet<_> = index
+        .rules()
+        .iter()
+        .filter_map(|rule| rule.spec.linked_label.clone())
+        .collect();
+    let linked: BTreeMap<_, _> = labels
+        .into_iter()
+        .map(|label| (label.clone(), watch_linked(watches, index, &pods, &label)))
+        .collect();
     let mut health = RuleHealth::default();
     let (mut related, mut members) = (BTreeMap::new(), None);
     for (rule_index, (rule, selector)) in index.rules().iter().zip(selectors.iter()).enumerate() {
-        health.pods.push(watch_rule(watches, index, &pods, rule_index, &rule.spec.name, selector, rules));
+        health.pods.push(watch_rule(
+            watches,
+            index,
+            &pods,
+            rule_index,
+            &rule.spec.name,
+            selector,
+            rules,
+        ));
         let owner_watches = rule.owner_kinds().filter_map(|kind| owners.get(kind));
-        let input_watches = owner_watches.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
+        let input_watches = owner_watches.chain(
+            rule.spec
+                .linked_label
+                .as_ref()
+                .and_then(|label| linked.get(label)),
+        );
         let mut inputs: Vec<_> = input_watches.cloned().collect();
         if let Some(kind) = rule.spec.related.as_ref().map(|related| &related.kind) {
-            inputs.push(related.entry(kind).or_insert_with(|| watch_related(watches, index, resources, kind)).clone());
+            inputs.push(
+                related
+                    .entry(kind)
+                    .or_insert_with(|| watch_related(watches, index, resources, kind))
+                    .clone(),
+            );
         }
         if rule.spec.wait_for == WaitFor::StatefulSet {
-            inputs.push(members.get_or_insert_with(|| watch_members(watches, index)).clone());
+            inputs.push(
+                members
+                    .get_or_insert_with(|| watch_members(watches, index))
+                    .clone(),
+            );
         }
         health.inputs.push(inputs);
     }
@@ -304,16 +487,35 @@ pub fn watch_busy_inputs(
 /// Page size for lists of related objects. A page is decoded completely before its objects are reduced.
 const RELATED_PAGE_SIZE: u32 = 100;
 
-fn watch_related(watches: &Watches, index: &Index, resources: &Resources, kind: &GroupKind) -> Health {
-    let sink = RelatedSink { index: index.clone(), kind: kind.clone(), resources: resources.clone() };
-    let kind = WatchedKind::from(kind.clone()).with_list_options("busy rules", None, RELATED_PAGE_SIZE);
+fn watch_related(
+    watches: &Watches,
+    index: &Index,
+    resources: &Resources,
+    kind: &GroupKind,
+) -> Health {
+    let sink = RelatedSink {
+        index: index.clone(),
+        kind: kind.clone(),
+        resources: resources.clone(),
+    };
+    let kind =
+        WatchedKind::from(kind.clone()).with_list_options("busy rules", None, RELATED_PAGE_SIZE);
     discovery::follow(watches, resources.clone(), kind, sink.projection(), sink)
 }
 
 fn watch_members(watches: &Watches, index: &Index) -> Health {
-    let (pods, config) = (Api::all(watches.client.clone()), watcher::Config::default().labels(MEMBER_LABEL));
+    let (pods, config) = (
+        Api::all(watches.client.clone()),
+        watcher::Config::default().labels(MEMBER_LABEL),
+    );
     let project = |pod: &PodSubset| Some(project::member::member(pod));
-    watches.start("pods of StatefulSets", pods, config, project, MemberSink(index.clone()))
+    watches.start(
+        "pods of StatefulSets",
+        pods,
+        config,
+        project,
+        MemberSink(index.clone()),
+    )
 }
 
 /// Watches the pods that a rule selects.
@@ -326,28 +528,60 @@ fn watch_rule(
     rule_selector: &RuleSelector,
     hold_rules: &Rules,
 ) -> Health {
-    let (rules, rule_selector_copy, hold_rules) =
-        (Arc::clone(index.rules()), rule_selector.clone(), hold_rules.clone());
+    let (rules, rule_selector_copy, hold_rules) = (
+        Arc::clone(index.rules()),
+        rule_selector.clone(),
+        hold_rules.clone(),
+    );
     let project = move |pod: &DynamicObject| {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         if !rule_selector_copy.covers(namespace) || hold_rules.excludes(namespace) {
             return None;
         }
-        Some(project::busy::pod(pod, rules.get(rule_index)?, Clock::wall()))
+        Some(project::busy::pod(
+            pod,
+            rules.get(rule_index)?,
+            Clock::wall(),
+        ))
     };
     let config = watcher::Config::default().labels_from(&rule_selector.selector);
-    let sink = BusyPodSink { index: index.clone(), rule: rule_index };
-    watches.start_named("busy pods", format!("pods of rule {name}").into(), pods.clone(), config, project, sink)
+    let sink = BusyPodSink {
+        index: index.clone(),
+        rule: rule_index,
+    };
+    watches.start_named(
+        "busy pods",
+        format!("pods of rule {name}").into(),
+        pods.clone(),
+        config,
+        project,
+        sink,
+    )
 }
 
 /// Watches the pods that are linked to others by a label.
-fn watch_linked(watches: &Watches, index: &Index, pods: &Api<DynamicObject>, label: &str) -> Health {
-    let sink = LinkedSink { index: index.clone(), label: label.into() };
+fn watch_linked(
+    watches: &Watches,
+    index: &Index,
+    pods: &Api<DynamicObject>,
+    label: &str,
+) -> Health {
+    let sink = LinkedSink {
+        index: index.clone(),
+        label: label.into(),
+    };
     let (fields, key) = (sink.fields(), label.to_owned());
     let project = move |pod: &DynamicObject| project::busy::linked(pod, &key, &fields);
     let config = watcher::Config::default().labels(label);
     let display_name = format!("pods linked by {label}").into();
-    watches.start_named("linked pods", display_name, pods.clone(), config, project, sink)
+    watches.start_named(
+        "linked pods",
+        display_name,
+        pods.clone(),
+        config,
+        project,
+        sink,
+    )
 }
 
 /// Converts a HandoverPolicy for the cache. A policy written for a newer version of Belay can contain unknown values.
@@ -358,7 +592,13 @@ pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
         Err(invalid) => {
             let mut blank = HandoverPolicy::new("", HandoverPolicySpec::default());
             blank.metadata = invalid.metadata.clone();
-            (blank, Some(format!("this version of Belay cannot read the policy: {}", invalid.error)))
+            (
+                blank,
+                Some(format!(
+                    "this version of Belay cannot read the policy: {}",
+                    invalid.error
+                )),
+            )
         }
     };
     let spec = &readable.spec;
@@ -371,7 +611,11 @@ pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
         view: project::policy(&readable),
         target: problem.map_or(target, Target::Invalid),
         generation: readable.metadata.generation.unwrap_or_default(),
-        resource_version: readable.metadata.resource_version.clone().unwrap_or_default(),
+        resource_version: readable
+            .metadata
+            .resource_version
+            .clone()
+            .unwrap_or_default(),
         uid: readable.metadata.uid.clone().unwrap_or_default(),
         status: readable.status.clone(),
     }

@@ -32,11 +32,13 @@ use belay_decide::policy::{
     stateful_set_annotation_error,
 };
 use belay_decide::view::ObjectRef;
-use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
+use belay_decide::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef,
+};
 use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
 use belay_decide::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, NodeView, PodPhase, PodView, Preemption, ReplicaSetView,
-    ScaleDownMark, Strategy, WorkloadKind, handover,
+    DeploymentStatus, DeploymentView, IntOrPercent, NodeView, PodPhase, PodView, Preemption,
+    ReplicaSetView, ScaleDownMark, Strategy, WorkloadKind, handover,
 };
 use belay_objects::Toleration;
 use jiff::Timestamp;
@@ -46,8 +48,8 @@ use kube::core::Selector;
 
 use super::clock::Clock;
 use super::watch::subset::{
-    ClaimSubset, Condition, ConditionWithMessage, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
-    StatefulSetSubset,
+    ClaimSubset, Condition, ConditionWithMessage, DeploymentSubset, NodeSubset, PodSubset,
+    ReplicaSetSubset, StatefulSetSubset,
 };
 use crate::{held_pod, hold_conditions};
 use belay_api as api;
@@ -95,7 +97,10 @@ pub(super) fn text<T: for<'a> From<&'a str>>(value: Option<&String>) -> T {
 }
 
 pub(super) fn label<T: for<'a> From<&'a str>>(meta: &ObjectMeta, key: &str) -> Option<T> {
-    meta.labels.as_ref()?.get(key).map(|value| value.as_str().into())
+    meta.labels
+        .as_ref()?
+        .get(key)
+        .map(|value| value.as_str().into())
 }
 
 pub(super) fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str> {
@@ -112,7 +117,8 @@ fn revision(meta: &ObjectMeta) -> Option<u64> {
 
 /// Returns whether Argo's revision annotation applies. A manifest that was migrated between kinds can have both.
 fn uses_argo_revision(meta: &ObjectMeta) -> bool {
-    annotation(meta, DEPLOYMENT_REVISION).is_none() || controller_uid::<String>(meta, "Rollout").is_some()
+    annotation(meta, DEPLOYMENT_REVISION).is_none()
+        || controller_uid::<String>(meta, "Rollout").is_some()
 }
 
 fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
@@ -121,12 +127,21 @@ fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
 
 /// Truncates a third-party message to about [`MAX_QUOTE_BYTES`].
 pub fn truncate_message(text: &str) -> String {
-    text.char_indices().take_while(|(offset, _)| *offset < MAX_QUOTE_BYTES).map(|(_, letter)| letter).collect()
+    text.char_indices()
+        .take_while(|(offset, _)| *offset < MAX_QUOTE_BYTES)
+        .map(|(_, letter)| letter)
+        .collect()
 }
 
 /// Returns the message of the condition with this type and status.
-fn message<'a>(conditions: &'a [ConditionWithMessage], type_: &str, status: &str) -> Option<&'a str> {
-    let found = conditions.iter().find(|condition| condition.type_ == type_ && condition.status == status)?;
+fn message<'a>(
+    conditions: &'a [ConditionWithMessage],
+    type_: &str,
+    status: &str,
+) -> Option<&'a str> {
+    let found = conditions
+        .iter()
+        .find(|condition| condition.type_ == type_ && condition.status == status)?;
     Some(found.message.as_deref().unwrap_or_default())
 }
 
@@ -134,11 +149,18 @@ fn message<'a>(conditions: &'a [ConditionWithMessage], type_: &str, status: &str
 pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option<SurgeRecord>) {
     let label: Option<String> = label(meta, SURGE_LABEL);
     let copy = |field: RaisedField| {
-        field.parse_label(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta))
+        field.parse_label(
+            label.as_deref(),
+            meta.uid.as_deref().unwrap_or_default(),
+            revision(meta),
+        )
     };
     let record = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
     let autoscaler_surge = copy(RaisedField::Minimum).map(|copy| surge::from_copy_only(copy, now));
-    (surge::resolve(record, copy(RaisedField::Replicas), revision(meta), now), autoscaler_surge)
+    (
+        surge::resolve(record, copy(RaisedField::Replicas), revision(meta), now),
+        autoscaler_surge,
+    )
 }
 
 /// Returns the UID of the controlling owner, if it is of this kind.
@@ -168,27 +190,50 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
         uid: text(meta.uid.as_ref()),
-        node: pod.spec.node_name.as_deref().filter(|node| !node.is_empty()).map(Into::into),
-        replica_set: controller_uid(meta, "ReplicaSet").or_else(|| Some(held_pod::detached_from(meta)?.uid.into())),
-        created_at: meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        node: pod
+            .spec
+            .node_name
+            .as_deref()
+            .filter(|node| !node.is_empty())
+            .map(Into::into),
+        replica_set: controller_uid(meta, "ReplicaSet")
+            .or_else(|| Some(held_pod::detached_from(meta)?.uid.into())),
+        created_at: meta
+            .creation_timestamp
+            .as_ref()
+            .map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         hold_mark: held_pod::read(meta),
-        do_not_disrupt: held_pod::read_do_not_disrupt(meta, pod.status.start_time.as_ref().map(|time| time.0)),
+        do_not_disrupt: held_pod::read_do_not_disrupt(
+            meta,
+            pod.status.start_time.as_ref().map(|time| time.0),
+        ),
         template_hash: template_hash(meta),
         phase: PodPhase::parse(pod.status.phase.as_deref()),
         // Without a transition time, the pod is treated as having been ready for a long time.
-        ready_since: ready
-            .map(|ready| ready.last_transition_time.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)),
+        ready_since: ready.map(|ready| {
+            ready
+                .last_transition_time
+                .as_ref()
+                .map_or(Timestamp::UNIX_EPOCH, |time| time.0)
+        }),
         unready_since: condition(&pod.status.conditions, "Ready")
-            .filter(|ready| ready.status == "False" && pod.status.phase.as_deref() == Some("Running"))
+            .filter(|ready| {
+                ready.status == "False" && pod.status.phase.as_deref() == Some("Running")
+            })
             .and_then(|ready| Some(ready.last_transition_time.as_ref()?.0)),
         terminating: meta.deletion_timestamp.is_some(),
         unschedulable: scheduled.is_some_and(|scheduled| {
             scheduled.status == "False" && scheduled.reason.as_deref() == Some("Unschedulable")
         }),
-        problem: if ready.is_some() { None } else { problem::describe(&pod.status).map(Into::into) },
+        problem: if ready.is_some() {
+            None
+        } else {
+            problem::describe(&pod.status).map(Into::into)
+        },
         startup: startup::view(pod),
         shutdown: shutdown::view(pod),
-        has_busy_hints: managed.is_some_and(|record| hints::has_busy_hints(record, costs_are_ranked)),
+        has_busy_hints: managed
+            .is_some_and(|record| hints::has_busy_hints(record, costs_are_ranked)),
         // Nearly all pods have neither.
         scale_down_mark: match (cost, managed) {
             (None, None) => ScaleDownMark::Free,
@@ -202,10 +247,20 @@ pub fn node(node: &NodeSubset) -> NodeView {
     NodeView {
         name: text(node.metadata.name.as_ref()),
         unschedulable: node.spec.unschedulable,
-        taints: node.spec.taints.iter().map(|taint| taint.key.as_str().into()).collect(),
-        preemption: message(&node.status.conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::parse),
+        taints: node
+            .spec
+            .taints
+            .iter()
+            .map(|taint| taint.key.as_str().into())
+            .collect(),
+        preemption: message(&node.status.conditions, PREEMPTION_SCHEDULED, "True")
+            .map(Preemption::parse),
         unreachable: message(&node.status.conditions, "Ready", "Unknown").is_some()
-            || node.spec.taints.iter().any(|taint| taint.key == UNREACHABLE),
+            || node
+                .spec
+                .taints
+                .iter()
+                .any(|taint| taint.key == UNREACHABLE),
         conditions: node
             .status
             .conditions
@@ -227,16 +282,27 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
         resource_version: text(meta.resource_version.as_ref()),
         replicas: set.spec.replicas.unwrap_or(1),
         template_fingerprint: set.spec.template.release,
-        failure: message(&set.status.conditions, "ReplicaFailure", "True").map(|why| truncate_message(why).into()),
+        failure: message(&set.status.conditions, "ReplicaFailure", "True")
+            .map(|why| truncate_message(why).into()),
         revision: revision(meta),
         template_hash: template_hash(meta),
-        slot: set.spec.template.metadata.annotations.get(handover::SLOT_ANNOTATION).map(|slot| slot.as_str().into()),
+        slot: set
+            .spec
+            .template
+            .metadata
+            .annotations
+            .get(handover::SLOT_ANNOTATION)
+            .map(|slot| slot.as_str().into()),
     }
 }
 
 /// Projects a PersistentVolumeClaim. If it is bound, the access modes of its volume also count.
 pub fn claim(claim: &ClaimSubset) -> Claim {
-    let mut modes = claim.spec.access_modes.iter().chain(&claim.status.access_modes);
+    let mut modes = claim
+        .spec
+        .access_modes
+        .iter()
+        .chain(&claim.status.access_modes);
     let meta = &claim.metadata;
     Claim {
         namespace: text(meta.namespace.as_ref()),
@@ -250,14 +316,21 @@ pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
     let object = object_ref(&set.metadata);
     let error = annotation(&set.metadata, HANDOVER_ANNOTATION)
         .and_then(|value| stateful_set_annotation_error(&object.name, value));
-    let is_opted_out = belay_decide::policy::is_opted_out(annotation(&set.metadata, HANDOVER_ANNOTATION));
-    StatefulSet { object, annotation_error: error, is_opted_out }
+    let is_opted_out =
+        belay_decide::policy::is_opted_out(annotation(&set.metadata, HANDOVER_ANNOTATION));
+    StatefulSet {
+        object,
+        annotation_error: error,
+        is_opted_out,
+    }
 }
 
 fn bound(value: Option<&IntOrString>) -> IntOrPercent {
     match value {
         Some(IntOrString::Int(count)) => IntOrPercent::from_int(*count).unwrap_or(DEFAULT_BOUND),
-        Some(IntOrString::String(share)) => IntOrPercent::parse_percent(share).unwrap_or(DEFAULT_BOUND),
+        Some(IntOrString::String(share)) => {
+            IntOrPercent::parse_percent(share).unwrap_or(DEFAULT_BOUND)
+        }
         None => DEFAULT_BOUND,
     }
 }
@@ -265,17 +338,26 @@ fn bound(value: Option<&IntOrString>) -> IntOrPercent {
 /// Formats a selector as a query string. The API server rejects Deployments with invalid selectors, but the fallback
 /// is the empty selector, which matches too many pods rather than too few.
 fn query(selector: &LabelSelector) -> String {
-    Selector::try_from(selector.clone()).map(|selector| selector.to_string()).unwrap_or_default()
+    Selector::try_from(selector.clone())
+        .map(|selector| selector.to_string())
+        .unwrap_or_default()
 }
 
 fn manager(meta: &ObjectMeta) -> Option<&'static str> {
-    let value_of = |key: &str| annotation(meta, key).or_else(|| meta.labels.as_ref()?.get(key).map(String::as_str));
+    let value_of = |key: &str| {
+        annotation(meta, key).or_else(|| meta.labels.as_ref()?.get(key).map(String::as_str))
+    };
     let owners = meta.owner_references.iter().flatten().map(|owner| Owner {
         kind: &owner.kind,
         name: &owner.name,
         is_controller: owner.controller == Some(true),
     });
-    Manager::find(meta.namespace.as_deref().unwrap_or_default(), value_of, owners)?.reconciler
+    Manager::find(
+        meta.namespace.as_deref().unwrap_or_default(),
+        value_of,
+        owners,
+    )?
+    .reconciler
 }
 
 /// Projects a Deployment.
@@ -293,14 +375,21 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         }
     };
     let (surge, autoscaler_surge) = surges(meta, Clock::wall());
-    let failure = status.conditions.iter().find(|one| one.reason.as_deref() == Some("ReplicaSetCreateError"));
-    let has_timed_out = status.conditions.iter().any(|one| one.reason.as_deref() == Some("ProgressDeadlineExceeded"));
+    let failure = status
+        .conditions
+        .iter()
+        .find(|one| one.reason.as_deref() == Some("ReplicaSetCreateError"));
+    let has_timed_out = status
+        .conditions
+        .iter()
+        .any(|one| one.reason.as_deref() == Some("ProgressDeadlineExceeded"));
     DeploymentView {
         has_failed_rollout: has_timed_out
             && status.observed_generation >= meta.generation
             && status.replicas > status.updated_replicas,
         manager: manager(meta),
-        failure: failure.map(|failure| truncate_message(failure.message.as_deref().unwrap_or_default())),
+        failure: failure
+            .map(|failure| truncate_message(failure.message.as_deref().unwrap_or_default())),
         kind: WorkloadKind::Deployment,
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
@@ -316,13 +405,23 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         surge,
         autoscaler_surge,
         claims: spec.template.spec.claims().map(str::to_owned).collect(),
-        tolerates_disruption: spec.template.spec.tolerations.iter().any(Toleration::tolerates_disruption),
+        tolerates_disruption: spec
+            .template
+            .spec
+            .tolerations
+            .iter()
+            .any(Toleration::tolerates_disruption),
         replicas: spec.replicas.unwrap_or(1),
         paused: spec.paused,
         min_ready_seconds: spec.min_ready_seconds,
         progress_deadline_seconds: spec.progress_deadline_seconds,
         strategy,
-        slot: spec.template.metadata.annotations.get(handover::SLOT_ANNOTATION).cloned(),
+        slot: spec
+            .template
+            .metadata
+            .annotations
+            .get(handover::SLOT_ANNOTATION)
+            .cloned(),
         revision: revision(meta),
         status: DeploymentStatus {
             observed_generation: status.observed_generation.unwrap_or_default(),
@@ -340,7 +439,10 @@ pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
     PolicyView {
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
-        created: meta.creation_timestamp.as_ref().map_or(i64::MAX, |time| time.0.as_second()),
+        created: meta
+            .creation_timestamp
+            .as_ref()
+            .map_or(i64::MAX, |time| time.0.as_second()),
         by_name: spec.target_ref.is_some(),
         settings: Settings {
             mode: spec.handover.into(),
@@ -367,14 +469,19 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
     let spec = &hold.spec;
     let status = hold.status.clone().unwrap_or_default();
     let write_rejected_at = hold_conditions::write_rejected_at(&status, spec.requested_at.0);
-    let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status, spec.requested_at.0);
+    let node_removal_canceled_at =
+        hold_conditions::node_removal_canceled_at(&status, spec.requested_at.0);
     let wait = hold_conditions::wait(&status);
     HoldView {
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
         uid: meta.uid.clone().unwrap_or_default(),
         resource_version: meta.resource_version.clone().unwrap_or_default(),
-        created_at: meta.creation_timestamp.as_ref().unwrap_or(&spec.requested_at).0,
+        created_at: meta
+            .creation_timestamp
+            .as_ref()
+            .unwrap_or(&spec.requested_at)
+            .0,
         spec: HoldSpec {
             victim_name: spec.victim.name.clone(),
             victim_uid: spec.victim.uid.clone(),
@@ -385,14 +492,20 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
                 api::HoldReason::Busy => HoldReason::Busy,
                 api::HoldReason::Retire => HoldReason::Retire,
             },
-            workload: spec.workload.as_ref().map_or_else(WorkloadRef::default, |workload| WorkloadRef {
-                group: workload.group.clone().unwrap_or_default(),
-                kind: workload.kind.clone(),
-                name: workload.name.clone(),
-                uid: workload.uid.clone(),
-            }),
+            workload: spec
+                .workload
+                .as_ref()
+                .map_or_else(WorkloadRef::default, |workload| WorkloadRef {
+                    group: workload.group.clone().unwrap_or_default(),
+                    kind: workload.kind.clone(),
+                    name: workload.name.clone(),
+                    uid: workload.uid.clone(),
+                }),
             evictor: spec.evictor.clone().unwrap_or_default(),
-            tainted_by: spec.node_tainted_by.as_deref().and_then(belay_decide::evictors::named),
+            tainted_by: spec
+                .node_tainted_by
+                .as_deref()
+                .and_then(belay_decide::evictors::named),
             trigger: match spec.trigger {
                 api::HoldTrigger::Eviction => HoldTrigger::Eviction,
                 api::HoldTrigger::Doom => HoldTrigger::NodeRemoval,
@@ -427,7 +540,9 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
                 .into_iter()
                 .find(|mode| status.method.as_deref() == Some(mode.as_str())),
             method_reason: status.method_reason.unwrap_or_default(),
-            from_revision: status.from_revision.and_then(|revision| u64::try_from(revision).ok()),
+            from_revision: status
+                .from_revision
+                .and_then(|revision| u64::try_from(revision).ok()),
             restarted_at: status.restarted_at.map(|time| time.0),
             reverted_at: status.reverted_at.map(|time| time.0),
             last_requested_at: status.last_requested_at.map(|time| time.0),

@@ -22,7 +22,13 @@ impl TokenBucket {
     /// Creates a full bucket that holds two seconds of tokens.
     pub fn new(per_second: u32) -> Self {
         let per_second = f64::from(per_second.max(1));
-        Self { per_second, state: Mutex::new(State { tokens: per_second * 2.0, last_refill: Instant::now() }) }
+        Self {
+            per_second,
+            state: Mutex::new(State {
+                tokens: per_second * 2.0,
+                last_refill: Instant::now(),
+            }),
+        }
     }
 
     /// Takes a token, and waits if none is available.
@@ -37,7 +43,10 @@ impl TokenBucket {
                 state.tokens -= 1.0;
                 return;
             }
-            tokio::time::sleep(Duration::from_secs_f64((1.0 - state.tokens) / self.per_second)).await;
+            tokio::time::sleep(Duration::from_secs_f64(
+                (1.0 - state.tokens) / self.per_second,
+            ))
+            .await;
         }
     }
 }

@@ -43,7 +43,8 @@ pub struct Settings {
 impl Settings {
     /// Derives the settings from a configuration, for Belay running in `own_namespace`.
     pub fn from_config(config: &Config, own_namespace: &str) -> Self {
-        let history_ttl = SignedDuration::try_from(config.eviction_hold.history_ttl).unwrap_or(SignedDuration::MAX);
+        let history_ttl = SignedDuration::try_from(config.eviction_hold.history_ttl)
+            .unwrap_or(SignedDuration::MAX);
         let node_removal = &config.eviction_hold.doom;
         Self {
             hold_enabled: config.eviction_hold.enabled,
@@ -80,7 +81,11 @@ pub async fn reload_on_change(
             () = stop.cancelled() => return,
         }
         let read = Config::read(&path);
-        if read.as_ref().ok().is_some_and(|text| last_text.as_ref() == Some(text)) {
+        if read
+            .as_ref()
+            .ok()
+            .is_some_and(|text| last_text.as_ref() == Some(text))
+        {
             continue;
         }
         last_text = read.as_ref().ok().cloned();
@@ -88,8 +93,10 @@ pub async fn reload_on_change(
             Ok(config) if config == current => reported = None,
             Ok(config) => {
                 let costs_are_ranked = settings.load().costs_are_ranked;
-                settings
-                    .store(Arc::new(Settings { costs_are_ranked, ..Settings::from_config(&config, &own_namespace) }));
+                settings.store(Arc::new(Settings {
+                    costs_are_ranked,
+                    ..Settings::from_config(&config, &own_namespace)
+                }));
                 changed();
                 let needs_restart = Config {
                     scope: config.scope.clone(),

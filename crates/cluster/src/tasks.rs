@@ -49,13 +49,23 @@ pub struct Tasks {
 impl Tasks {
     /// Creates a supervisor whose tasks can exit once `shutdown` is canceled.
     pub fn new(shutdown: CancellationToken) -> Self {
-        Self { shutdown, failed: CancellationToken::new(), first_failed: Arc::default(), runtime: None, bulk: None }
+        Self {
+            shutdown,
+            failed: CancellationToken::new(),
+            first_failed: Arc::default(),
+            runtime: None,
+            bulk: None,
+        }
     }
 
     /// Runs tasks on `runtime`, and on `bulk` [while they do bulk work](Self::spawn_with_bulk).
     #[must_use]
     pub fn with_runtimes(self, runtime: Handle, bulk: Option<Handle>) -> Self {
-        Self { runtime: Some(runtime), bulk, ..self }
+        Self {
+            runtime: Some(runtime),
+            bulk,
+            ..self
+        }
     }
 
     /// Spawns a task that runs on the bulk runtime while `is_bulk` is true. It switches runtimes only when it yields.
@@ -65,28 +75,41 @@ impl Tasks {
         task: impl Future<Output = ()> + Send + 'static,
         is_bulk: impl Fn() -> bool + Clone + Send + 'static,
     ) -> JoinHandle<()> {
-        let Some(bulk) = self.bulk.clone() else { return self.spawn(name, task) };
+        let Some(bulk) = self.bulk.clone() else {
+            return self.spawn(name, task);
+        };
         self.spawn(name, async move {
             let mut task = Box::pin(task);
             while let Some(unfinished) = run_until(task, is_bulk.clone()).await {
                 let is_bulk = is_bulk.clone();
-                let Ok(Some(returned)) = bulk.spawn(run_until(unfinished, move || !is_bulk())).await else { return };
+                let Ok(Some(returned)) =
+                    bulk.spawn(run_until(unfinished, move || !is_bulk())).await
+                else {
+                    return;
+                };
                 task = returned;
             }
         })
     }
 
     /// Spawns a supervised task.
-    pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    pub fn spawn(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
         let tasks = self.clone();
-        self.runtime.clone().unwrap_or_else(Handle::current).spawn(async move {
-            // The panic hook logs the panic. Only the task's exit matters here.
-            let _ = AssertUnwindSafe(task).catch_unwind().await;
-            if !tasks.shutdown.is_cancelled() {
-                let _ = tasks.first_failed.set(name);
-                tasks.failed.cancel();
-            }
-        })
+        self.runtime
+            .clone()
+            .unwrap_or_else(Handle::current)
+            .spawn(async move {
+                // The panic hook logs the panic. Only the task's exit matters here.
+                let _ = AssertUnwindSafe(task).catch_unwind().await;
+                if !tasks.shutdown.is_cancelled() {
+                    let _ = tasks.first_failed.set(name);
+                    tasks.failed.cancel();
+                }
+            })
     }
 
     /// Waits until a task exits early, and returns its name.

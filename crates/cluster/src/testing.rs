@@ -1,6 +1,11 @@
 //! A fake API server and fixtures, for the tests of this and other crates.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, reason = "only tests call this code")]
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "only tests call this code"
+)]
 
 mod api_server;
 
@@ -42,7 +47,10 @@ pub fn leading_applier(
     resources: Resources,
     pod_name: Option<&str>,
 ) -> (Arc<Applier>, Arc<Leadership>, Arc<Metrics>) {
-    let (leadership, metrics) = (Arc::new(Leadership::default()), Arc::new(Metrics::default()));
+    let (leadership, metrics) = (
+        Arc::new(Leadership::default()),
+        Arc::new(Metrics::default()),
+    );
     leadership.win();
     let applier = Applier::start(
         api.client.clone(),

@@ -43,7 +43,11 @@ const PERSISTENT_AFTER: Duration = Duration::from_secs(30);
 ///
 /// A reconnected watch sends no event if nothing changes, so only a list confirms the recovery. This is shorter than
 /// [`PERSISTENT_AFTER`], and long enough not to overload an API server that hangs.
-const RELIST_AFTER_SILENCE: Duration = if cfg!(test) { Duration::from_millis(100) } else { Duration::from_secs(10) };
+const RELIST_AFTER_SILENCE: Duration = if cfg!(test) {
+    Duration::from_millis(100)
+} else {
+    Duration::from_secs(10)
+};
 
 /// A receiver for the objects of a watch.
 pub trait Sink<K>: Send {
@@ -98,7 +102,11 @@ impl Health {
     /// Makes the watch optional: it is treated as synced once it is known that the objects cannot be listed.
     #[must_use]
     pub fn optional(self) -> Self {
-        Self { first_sync: self.settled.clone(), optional: true, ..self }
+        Self {
+            first_sync: self.settled.clone(),
+            optional: true,
+            ..self
+        }
     }
 
     /// Returns whether the watch is optional and has never completed a list.
@@ -116,7 +124,9 @@ impl Health {
         let synced = self.is_synced();
         match (&self.state.lock().error, synced) {
             (_, true) => Ok(()),
-            (Some(message), false) => Err(format!("cache of {} has not synced: {message}", self.what)),
+            (Some(message), false) => {
+                Err(format!("cache of {} has not synced: {message}", self.what))
+            }
             (None, false) => Err(format!("cache of {} has not synced yet", self.what)),
         }
     }
@@ -124,8 +134,14 @@ impl Health {
     /// Returns the current error if it has outlasted an API server restart, or is known to block the first sync.
     pub fn persistent_error(&self) -> Option<String> {
         let state = self.state.lock();
-        let is_persistent = state.failing_since.is_some_and(|since| since.elapsed() >= PERSISTENT_AFTER);
-        state.error.as_ref().filter(|_| is_persistent || self.settled.is_cancelled() && !state.synced).cloned()
+        let is_persistent = state
+            .failing_since
+            .is_some_and(|since| since.elapsed() >= PERSISTENT_AFTER);
+        state
+            .error
+            .as_ref()
+            .filter(|_| is_persistent || self.settled.is_cancelled() && !state.synced)
+            .cloned()
     }
 
     /// Returns whether the cache is up to date, as far as the watch can tell.
@@ -151,8 +167,9 @@ impl Health {
     /// because a starting API server denies all requests until it has loaded the RBAC roles.
     pub fn access_error(&self) -> Option<String> {
         let state = self.state.lock();
-        let is_confirmed =
-            state.needs_intervention_since.is_some_and(|since| !state.synced || since.elapsed() >= PERSISTENT_AFTER);
+        let is_confirmed = state
+            .needs_intervention_since
+            .is_some_and(|since| !state.synced || since.elapsed() >= PERSISTENT_AFTER);
         state.error.as_ref().filter(|_| is_confirmed).cloned()
     }
 
@@ -163,7 +180,11 @@ impl Health {
 
     /// Returns a one-line error until it is known whether the watch can sync.
     pub fn settled(&self) -> Result<(), String> {
-        if self.settled.is_cancelled() { Ok(()) } else { self.ready() }
+        if self.settled.is_cancelled() {
+            Ok(())
+        } else {
+            self.ready()
+        }
     }
 
     /// Marks the watch as synced and healthy, because there are currently no objects to watch.
@@ -184,7 +205,10 @@ impl Health {
     }
 
     fn mark_synced(&self) {
-        *self.state.lock() = State { synced: true, ..State::default() };
+        *self.state.lock() = State {
+            synced: true,
+            ..State::default()
+        };
         self.first_sync.cancel();
         self.settled.cancel();
     }
@@ -192,11 +216,16 @@ impl Health {
     /// Records an error, and returns whether it differs from the previous one.
     fn record_error(&self, message: &str, is_final: bool) -> bool {
         let mut state = self.state.lock();
-        let is_persistent = state.failing_since.get_or_insert_with(Instant::now).elapsed() >= PERSISTENT_AFTER;
+        let is_persistent = state
+            .failing_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            >= PERSISTENT_AFTER;
         let is_new = state.error.as_deref() != Some(message);
         self.failing.set(1);
         state.error = Some(message.to_owned());
-        state.needs_intervention_since = is_final.then(|| state.needs_intervention_since.unwrap_or_else(Instant::now));
+        state.needs_intervention_since =
+            is_final.then(|| state.needs_intervention_since.unwrap_or_else(Instant::now));
         if is_final || is_persistent {
             self.settled.cancel();
         }
@@ -226,10 +255,15 @@ pub async fn settled(health: impl Iterator<Item = &Health>, stop: &CancellationT
 /// Waits until every watch has synced. Returns false on timeout.
 pub async fn synced_within(health: &[Health], limit: Duration) -> bool {
     let never = CancellationToken::new();
-    tokio::time::timeout(limit, synced(health, &never)).await.is_ok()
+    tokio::time::timeout(limit, synced(health, &never))
+        .await
+        .is_ok()
 }
 
-async fn wait_for_all(tokens: impl Iterator<Item = &CancellationToken>, stop: &CancellationToken) -> bool {
+async fn wait_for_all(
+    tokens: impl Iterator<Item = &CancellationToken>,
+    stop: &CancellationToken,
+) -> bool {
     for token in tokens {
         tokio::select! {
             () = token.cancelled() => {}
@@ -256,14 +290,22 @@ impl RuleHealth {
 
     /// Returns a one-line error until the input watches of this rule have synced.
     pub fn inputs_ready(&self, rule: usize) -> Result<(), String> {
-        self.inputs.get(rule).into_iter().flatten().try_for_each(Health::ready)
+        self.inputs
+            .get(rule)
+            .into_iter()
+            .flatten()
+            .try_for_each(Health::ready)
     }
 
     /// Like [`Self::inputs_ready`], but also returns the error of a watch that has synced and now keeps failing.
     pub fn inputs_current(&self, rule: usize) -> Result<(), String> {
         self.inputs_ready(rule)?;
-        let mut failing =
-            self.inputs.get(rule).into_iter().flatten().filter(|watch| watch.persistent_error().is_some());
+        let mut failing = self
+            .inputs
+            .get(rule)
+            .into_iter()
+            .flatten()
+            .filter(|watch| watch.persistent_error().is_some());
         failing.find_map(Health::stale_error).map_or(Ok(()), Err)
     }
 }
@@ -312,9 +354,19 @@ impl Watches {
         V: Send + 'static,
     {
         let health = Health::new(Arc::clone(&what), self.metrics.watch_failing(what));
-        let (watch_task, task_health) =
-            (run(api, config, project, sink, health.clone(), self.stop.clone()), health.clone());
-        self.tasks.spawn_with_bulk(task, watch_task, move || task_health.is_relisting());
+        let (watch_task, task_health) = (
+            run(
+                api,
+                config,
+                project,
+                sink,
+                health.clone(),
+                self.stop.clone(),
+            ),
+            health.clone(),
+        );
+        self.tasks
+            .spawn_with_bulk(task, watch_task, move || task_health.is_relisting());
         health
     }
 }
@@ -354,7 +406,9 @@ pub async fn run<K, V>(
                         }
                     }
                     match event {
-                        Event::Init => (listed, health.state.lock().is_listing) = (Vec::new(), true),
+                        Event::Init => {
+                            (listed, health.state.lock().is_listing) = (Vec::new(), true)
+                        }
                         Event::InitApply(object) => listed.extend(project(&object)),
                         Event::InitDone => {
                             sink.replace(std::mem::take(&mut listed));
@@ -408,14 +462,14 @@ fn retry_after(error: &watcher::Error) -> Duration {
         | watcher::Error::WatchError(status) => status.details.as_ref(),
         _ => None,
     };
-    Duration::from_secs(details.map_or(0, |details| details.retry_after_seconds.into())).min(MAX_RETRY_AFTER)
+    Duration::from_secs(details.map_or(0, |details| details.retry_after_seconds.into()))
+        .min(MAX_RETRY_AFTER)
 }
 
 fn is_gone(error: &watcher::Error) -> bool {
     match error {
-        watcher::Error::WatchStartFailed(kube::Error::Api(status)) | watcher::Error::WatchError(status) => {
-            status.code == 410
-        }
+        watcher::Error::WatchStartFailed(kube::Error::Api(status))
+        | watcher::Error::WatchError(status) => status.code == 410,
         _ => false,
     }
 }
@@ -424,7 +478,9 @@ fn is_gone(error: &watcher::Error) -> bool {
 fn is_denied(error: &watcher::Error) -> bool {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))
-        | watcher::Error::WatchStartFailed(kube::Error::Api(status)) => matches!(status.code, 401 | 403),
+        | watcher::Error::WatchStartFailed(kube::Error::Api(status)) => {
+            matches!(status.code, 401 | 403)
+        }
         _ => false,
     }
 }

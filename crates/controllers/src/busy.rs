@@ -81,9 +81,17 @@ impl Controller {
     pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
         Box::pin(async move {
             let leadership = Arc::clone(&self.shared.leadership);
-            let health: Vec<_> = self.shared.health.iter().chain(&self.rule_health.pods).cloned().collect();
+            let health: Vec<_> = self
+                .shared
+                .health
+                .iter()
+                .chain(&self.rule_health.pods)
+                .cloned()
+                .collect();
             // Wait for slow watches so that their objects are not treated as missing. Skip rules whose watches fail.
-            if synced(&health, &stop).await && settled(self.rule_health.inputs.iter().flatten(), &stop).await {
+            if synced(&health, &stop).await
+                && settled(self.rule_health.inputs.iter().flatten(), &stop).await
+            {
                 queue::run(self, &leadership, &health, stop).await;
             }
         })
@@ -91,42 +99,84 @@ impl Controller {
 
     fn decide(&self, key: &PodKey, now: Timestamp) -> NextStep {
         let settings = self.shared.settings.load();
-        self.shared.index.busy(key, |BusyFacts { governed, active_uid, holds }| {
-            let pod_version =
-                |inputs: &StateInputs<'_>| (inputs.pod.uid.to_string(), inputs.pod.resource_version.to_string());
-            let pod = governed.as_ref().map(|governed| pod_version(&governed.inputs));
-            let versions = holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone())).chain(pod);
-            if self.pending_writes.is_cache_stale(key, versions) {
-                return NextStep::Requeue(RETRY);
-            }
-            if governed.as_ref().is_some_and(|governed| self.rule_health.inputs_ready(governed.rule_index).is_err()) {
-                return NextStep::Requeue(INPUTS_UNAVAILABLE_DELAY);
-            }
-            if governed.is_none() && holds.is_empty() {
-                return NextStep::Ungoverned;
-            }
-            let governed_uid = governed.as_ref().map(|governed| &*governed.inputs.pod.uid);
-            let is_cached = |uid: &str| [active_uid, governed_uid].contains(&Some(uid));
-            let in_effect = holds.iter().filter(|hold| uncached::is_in_effect(hold, now));
-            let uncached = in_effect.filter(|hold| !is_cached(&hold.spec.victim_uid)).map(|hold| UncachedPod::of(hold));
-            let uncached = uncached.collect();
-            let rule_index = governed.as_ref().map(|governed| governed.rule_index);
-            let siblings = governed.as_ref().map_or(0, |governed| governed.siblings);
-            let node = governed.as_ref().map_or(NodeDrain::None, |governed| governed.node);
-            let governed = governed.map(|governed| (governed.rule, governed.inputs));
-            let history_ttl = settings.handovers.history_ttl;
-            let input = Input { governed, existing_uid: active_uid, siblings, holds, node, history_ttl, now };
-            let previous_memory = self.state.memories.lock().get(key).cloned();
-            let plan = reconcile::reconcile(&input, previous_memory.as_ref());
-            let rule_and_state = rule_index.zip(plan.state);
-            NextStep::Plan { plan: Box::new(plan), previous_memory, rule_and_state, uncached }
-        })
+        self.shared.index.busy(
+            key,
+            |BusyFacts {
+                 governed,
+                 active_uid,
+                 holds,
+             }| {
+                let pod_version = |inputs: &StateInputs<'_>| {
+                    (
+                        inputs.pod.uid.to_string(),
+                        inputs.pod.resource_version.to_string(),
+                    )
+                };
+                let pod = governed
+                    .as_ref()
+                    .map(|governed| pod_version(&governed.inputs));
+                let versions = holds
+                    .iter()
+                    .map(|hold| (hold.uid.clone(), hold.resource_version.clone()))
+                    .chain(pod);
+                if self.pending_writes.is_cache_stale(key, versions) {
+                    return NextStep::Requeue(RETRY);
+                }
+                if governed.as_ref().is_some_and(|governed| {
+                    self.rule_health.inputs_ready(governed.rule_index).is_err()
+                }) {
+                    return NextStep::Requeue(INPUTS_UNAVAILABLE_DELAY);
+                }
+                if governed.is_none() && holds.is_empty() {
+                    return NextStep::Ungoverned;
+                }
+                let governed_uid = governed.as_ref().map(|governed| &*governed.inputs.pod.uid);
+                let is_cached = |uid: &str| [active_uid, governed_uid].contains(&Some(uid));
+                let in_effect = holds
+                    .iter()
+                    .filter(|hold| uncached::is_in_effect(hold, now));
+                let uncached = in_effect
+                    .filter(|hold| !is_cached(&hold.spec.victim_uid))
+                    .map(|hold| UncachedPod::of(hold));
+                let uncached = uncached.collect();
+                let rule_index = governed.as_ref().map(|governed| governed.rule_index);
+                let siblings = governed.as_ref().map_or(0, |governed| governed.siblings);
+                let node = governed
+                    .as_ref()
+                    .map_or(NodeDrain::None, |governed| governed.node);
+                let governed = governed.map(|governed| (governed.rule, governed.inputs));
+                let history_ttl = settings.handovers.history_ttl;
+                let input = Input {
+                    governed,
+                    existing_uid: active_uid,
+                    siblings,
+                    holds,
+                    node,
+                    history_ttl,
+                    now,
+                };
+                let previous_memory = self.state.memories.lock().get(key).cloned();
+                let plan = reconcile::reconcile(&input, previous_memory.as_ref());
+                let rule_and_state = rule_index.zip(plan.state);
+                NextStep::Plan {
+                    plan: Box::new(plan),
+                    previous_memory,
+                    rule_and_state,
+                    uncached,
+                }
+            },
+        )
     }
 
     async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
         let now = Clock::wall();
         let (plan, previous_memory, rule_and_state) = match self.decide(key, now) {
-            NextStep::Plan { plan, previous_memory, rule_and_state, uncached } => {
+            NextStep::Plan {
+                plan,
+                previous_memory,
+                rule_and_state,
+                uncached,
+            } => {
                 if !uncached::are_gone(&self.shared.client, &uncached).await {
                     return now.saturating_add(RETRY).ok();
                 }
@@ -142,10 +192,17 @@ impl Controller {
             }
         };
         self.update_state_gauge(key, rule_and_state);
-        self.count_foreign(key, rule_and_state.map(|(rule_index, _)| rule_index), &plan.foreign);
+        self.count_foreign(
+            key,
+            rule_and_state.map(|(rule_index, _)| rule_index),
+            &plan.foreign,
+        );
         let mut requeue_at = plan.wake_at;
         if plan.state.is_none() {
-            requeue_at = requeue_at.into_iter().chain(self.remove_hints(key, now).await).min();
+            requeue_at = requeue_at
+                .into_iter()
+                .chain(self.remove_hints(key, now).await)
+                .min();
         }
         let mut memory = plan.memory;
         for sequence in &plan.sequences {
@@ -161,9 +218,13 @@ impl Controller {
                 }
                 Err(error) => {
                     if is_patch {
-                        memory = memory.and_then(|memory| memory.after_failed_patch(previous_memory.as_ref()));
+                        memory = memory
+                            .and_then(|memory| memory.after_failed_patch(previous_memory.as_ref()));
                     }
-                    requeue_at = requeue_at.into_iter().chain([requeue_after_error(key, &error, now)]).min();
+                    requeue_at = requeue_at
+                        .into_iter()
+                        .chain([requeue_after_error(key, &error, now)])
+                        .min();
                 }
             }
         }
@@ -194,13 +255,23 @@ impl Controller {
         // A pod arrives through both the all-pods watch and its rule's watch, and either can be ahead.
         let labels = meta.labels.clone().unwrap_or_default();
         let excluded = self.shared.excludes(&key.namespace);
-        if !excluded && self.selects.iter().any(|selects| selects.matches(&key.namespace, &labels)) {
+        if !excluded
+            && self
+                .selects
+                .iter()
+                .any(|selects| selects.matches(&key.namespace, &labels))
+        {
             return now.saturating_add(RETRY).ok();
         }
         let managed = project::busy::managed(meta);
         let costs_are_ranked = self.shared.settings.load().costs_are_ranked;
         let marks = project::busy::marks(meta);
-        let action = reconcile::remove_hints(&object_ref(meta), managed.as_deref(), &marks, costs_are_ranked)?;
+        let action = reconcile::remove_hints(
+            &object_ref(meta),
+            managed.as_deref(),
+            &marks,
+            costs_are_ranked,
+        )?;
         let sequence = [action];
         match self.shared.applier.perform(&sequence).await.1 {
             Ok(()) => self.log_decision(key, &sequence),
@@ -216,7 +287,9 @@ impl Controller {
                 Action::PatchPod { changes, .. } => {
                     let hints: Vec<_> = changes
                         .iter()
-                        .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("(removed)")))
+                        .map(|(key, value)| {
+                            format!("{key}={}", value.as_deref().unwrap_or("(removed)"))
+                        })
                         .filter(|hint| !hint.starts_with(MANAGED_ANNOTATION))
                         .collect();
                     tracing::info!(pod = %key, hints = %hints.join(" "), "updated the pod's eviction annotations and labels to match its busy state");
@@ -226,7 +299,9 @@ impl Controller {
                          (eviction.idle: DeleteOwner); no action is needed");
                 }
                 Action::UpdateHold { hold, status } if is_ending(status) => {
-                    let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
+                    let outcome = status
+                        .outcome
+                        .map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.busy_hold_ended(outcome);
                     tracing::info!(
                         pod = %key, hold = %hold.name, outcome, why = %status.message,
@@ -252,7 +327,9 @@ impl Controller {
             if let Some((rule_index, state)) = rule_and_state
                 && let Some(rule) = self.shared.index.rules().get(rule_index)
             {
-                self.shared.metrics.adjust_busy_pods(&rule.spec.name, state.as_str(), change);
+                self.shared
+                    .metrics
+                    .adjust_busy_pods(&rule.spec.name, state.as_str(), change);
             }
         }
     }
@@ -260,7 +337,11 @@ impl Controller {
 
 /// Returns whether this status update ends the hold. A hold that was released earlier has already been reported.
 fn is_ending(status: &HoldStatus) -> bool {
-    status.released_at.is_some_and(|released_at| status.completed_at.is_none_or(|completed| completed == released_at))
+    status.released_at.is_some_and(|released_at| {
+        status
+            .completed_at
+            .is_none_or(|completed| completed == released_at)
+    })
 }
 
 fn requeue_after_error(key: &PodKey, error: &ApplyError, now: Timestamp) -> Timestamp {

@@ -22,7 +22,9 @@ impl BusyPods {
     ///
     /// This evaluates the rules for every governed pod, so call it on the planner's thread.
     pub fn list(&self) -> Vec<(String, String)> {
-        let mut pods = self.index.busy_or_starting_pods(|rule| self.health.inputs_ready(rule).is_ok(), Clock::wall());
+        let mut pods = self
+            .index
+            .busy_or_starting_pods(|rule| self.health.inputs_ready(rule).is_ok(), Clock::wall());
         pods.sort_unstable();
         pods
     }

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
-use k8s_openapi::api::admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
+use k8s_openapi::api::admissionregistration::v1::{
+    MutatingWebhookConfiguration, ValidatingWebhookConfiguration,
+};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -77,7 +79,9 @@ impl StepError {
         match self {
             Self::Apply(error) => error.is_benign(),
             Self::Damaged(_) | Self::Unreadable(_) | Self::Unusable(_) => false,
-            Self::NotMade(error) => matches!(error, webhook_certs::plan::ApplyError::Outdated { .. }),
+            Self::NotMade(error) => {
+                matches!(error, webhook_certs::plan::ApplyError::Outdated { .. })
+            }
         }
     }
 }
@@ -206,20 +210,28 @@ impl Controller {
             CaSource::Files(directory, memory) => {
                 let now = Clock::wall();
                 let read_result = read_ca_certificates(directory, now);
-                let longest = read_result.as_ref().ok().and_then(|cas| external::longest_validity(cas));
+                let longest = read_result
+                    .as_ref()
+                    .ok()
+                    .and_then(|cas| external::longest_validity(cas));
                 self.metrics.certificate_validity(Role::Authority, longest);
                 let cas = read_result?;
-                let mut desired_for = |live: &[LiveCaBundle]| Some(memory.as_mut()?.desired_bundle(&cas, live, now));
-                if desired_for(&self.trust.live_bundles()).is_some_and(|desired| desired.targets.is_empty()) {
+                let mut desired_for =
+                    |live: &[LiveCaBundle]| Some(memory.as_mut()?.desired_bundle(&cas, live, now));
+                if desired_for(&self.trust.live_bundles())
+                    .is_some_and(|desired| desired.targets.is_empty())
+                {
                     return Ok(false);
                 }
                 let live = read_configurations(&self.client, &self.configurations).await?;
-                let memory = memory.get_or_insert_with(|| ExternalCa::new(&cas, &live.bundles, now));
+                let memory =
+                    memory.get_or_insert_with(|| ExternalCa::new(&cas, &live.bundles, now));
                 let desired = memory.desired_bundle(&cas, &live.bundles, now);
                 if desired.targets.is_empty() {
                     return Ok(false);
                 }
-                self.patch(&live, &desired.ca_bundle, &desired.targets).await?;
+                self.patch(&live, &desired.ca_bundle, &desired.targets)
+                    .await?;
                 log_step("PatchBundles");
                 Ok(true)
             }
@@ -233,21 +245,33 @@ impl Controller {
             Some(Ok(secret)) => Some(secret),
             None => None,
         };
-        let validity = cached_secret.as_ref().map(|secret| secret.active().certificate().validity);
+        let validity = cached_secret
+            .as_ref()
+            .map(|secret| secret.active().certificate().validity);
         self.metrics.certificate_validity(Role::Authority, validity);
-        let step = plan(cached_secret.as_ref(), &self.trust.live_bundles(), Clock::wall());
+        let step = plan(
+            cached_secret.as_ref(),
+            &self.trust.live_bundles(),
+            Clock::wall(),
+        );
         self.metrics.rotation_step(Some(next_step_name(&step)));
         if matches!(step, Step::Wait { .. }) {
             return Ok(false);
         }
         let secret = self.read_secret(secret_name).await?;
-        let parsed = secret.as_ref().map(parse_secret).transpose().map_err(StepError::Damaged)?;
+        let parsed = secret
+            .as_ref()
+            .map(parse_secret)
+            .transpose()
+            .map_err(StepError::Damaged)?;
         let live = read_configurations(&self.client, &self.configurations).await?;
         let now = Clock::wall();
         let step = plan(parsed.as_ref(), &live.bundles, now);
         match &step {
             Step::Wait { .. } => return Ok(false),
-            Step::PatchBundles { ca_bundle, targets } => self.patch(&live, ca_bundle, targets).await?,
+            Step::PatchBundles { ca_bundle, targets } => {
+                self.patch(&live, ca_bundle, targets).await?
+            }
             _ => {
                 if let Some(new_secret) = step.apply(parsed.as_ref(), "belay-ca", now)? {
                     self.write(secret_name, secret, &new_secret).await?;
@@ -268,10 +292,22 @@ impl Controller {
     }
 
     /// Creates the Secret, or replaces it with the resource version of `existing` as a precondition.
-    async fn write(&self, name: &str, existing: Option<Secret>, secret: &CaSecret) -> Result<(), StepError> {
+    async fn write(
+        &self,
+        name: &str,
+        existing: Option<Secret>,
+        secret: &CaSecret,
+    ) -> Result<(), StepError> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
-        let data = secret.to_data().into_iter().map(|(key, value)| (key, ByteString(value))).collect();
-        let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+        let data = secret
+            .to_data()
+            .into_iter()
+            .map(|(key, value)| (key, ByteString(value)))
+            .collect();
+        let params = PostParams {
+            field_manager: Some(FIELD_MANAGER.to_owned()),
+            ..PostParams::default()
+        };
         let write = async {
             match existing {
                 Some(mut object) => {
@@ -279,15 +315,20 @@ impl Controller {
                     api.replace(name, &params, &object).await
                 }
                 None => {
-                    let mut object =
-                        Secret { type_: Some("kubernetes.io/tls".to_owned()), data: Some(data), ..Secret::default() };
+                    let mut object = Secret {
+                        type_: Some("kubernetes.io/tls".to_owned()),
+                        data: Some(data),
+                        ..Secret::default()
+                    };
                     object.metadata.name = Some(name.to_owned());
                     object.metadata.owner_references = self.owner().await.map(|owner| vec![owner]);
                     api.create(&params, &object).await
                 }
             }
         };
-        self.applier.write("Certificates", self.secret_object(name), Box::pin(write)).await?;
+        self.applier
+            .write("Certificates", self.secret_object(name), Box::pin(write))
+            .await?;
         Ok(())
     }
 
@@ -296,15 +337,41 @@ impl Controller {
     async fn owner(&self) -> Option<OwnerReference> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
         let replica_sets: Api<ReplicaSet> = Api::namespaced(self.client.clone(), &self.namespace);
-        let pod = pods.get_opt(self.pod_name.as_deref()?).await.ok().flatten()?;
-        let replica_set_name = pod.owner_references().iter().find(|owner| owner.kind == "ReplicaSet")?.name.clone();
-        let replica_set = replica_sets.get_opt(&replica_set_name).await.ok().flatten()?;
-        let owner = replica_set.owner_references().iter().find(|owner| owner.kind == "Deployment")?.clone();
-        Some(OwnerReference { controller: None, block_owner_deletion: None, ..owner })
+        let pod = pods
+            .get_opt(self.pod_name.as_deref()?)
+            .await
+            .ok()
+            .flatten()?;
+        let replica_set_name = pod
+            .owner_references()
+            .iter()
+            .find(|owner| owner.kind == "ReplicaSet")?
+            .name
+            .clone();
+        let replica_set = replica_sets
+            .get_opt(&replica_set_name)
+            .await
+            .ok()
+            .flatten()?;
+        let owner = replica_set
+            .owner_references()
+            .iter()
+            .find(|owner| owner.kind == "Deployment")?
+            .clone();
+        Some(OwnerReference {
+            controller: None,
+            block_owner_deletion: None,
+            ..owner
+        })
     }
 
     /// Patches the `caBundle` of `targets`, with the resource versions in `live` as preconditions.
-    async fn patch(&self, live: &LiveConfigurations, ca_bundle: &[u8], targets: &[Entry]) -> Result<(), StepError> {
+    async fn patch(
+        &self,
+        live: &LiveConfigurations,
+        ca_bundle: &[u8],
+        targets: &[Entry],
+    ) -> Result<(), StepError> {
         let bundle = ByteString(ca_bundle.to_vec());
         for kind in [ConfigKind::Validating, ConfigKind::Mutating] {
             let entries: Vec<_> = targets
@@ -317,7 +384,9 @@ impl Controller {
             }
             let params = belay_patch_params();
             let patch = |version: Option<String>| {
-                Patch::Strategic(json!({ "metadata": { "resourceVersion": version }, "webhooks": entries }))
+                Patch::Strategic(
+                    json!({ "metadata": { "resourceVersion": version }, "webhooks": entries }),
+                )
             };
             let name = match kind {
                 ConfigKind::Validating => &self.configurations.validating,
@@ -327,14 +396,25 @@ impl Controller {
             let write = async {
                 match kind {
                     ConfigKind::Validating => {
-                        let version = live.validating.as_ref().and_then(ResourceExt::resource_version);
-                        let api: Api<ValidatingWebhookConfiguration> = Api::all(self.client.clone());
-                        api.patch_metadata(name, &params, &patch(version)).await.map(drop)
+                        let version = live
+                            .validating
+                            .as_ref()
+                            .and_then(ResourceExt::resource_version);
+                        let api: Api<ValidatingWebhookConfiguration> =
+                            Api::all(self.client.clone());
+                        api.patch_metadata(name, &params, &patch(version))
+                            .await
+                            .map(drop)
                     }
                     ConfigKind::Mutating => {
-                        let version = live.mutating.as_ref().and_then(ResourceExt::resource_version);
+                        let version = live
+                            .mutating
+                            .as_ref()
+                            .and_then(ResourceExt::resource_version);
                         let api: Api<MutatingWebhookConfiguration> = Api::all(self.client.clone());
-                        api.patch_metadata(name, &params, &patch(version)).await.map(drop)
+                        api.patch_metadata(name, &params, &patch(version))
+                            .await
+                            .map(drop)
                     }
                 }
             };
@@ -346,7 +426,10 @@ impl Controller {
 
 /// Reads the CA certificates from the directory.
 fn read_ca_certificates(directory: &Path, now: Timestamp) -> Result<Vec<Certificate>, StepError> {
-    Ok(external::parse_cas(&mounted::read_ca_bundle(directory)?, now)?)
+    Ok(external::parse_cas(
+        &mounted::read_ca_bundle(directory)?,
+        now,
+    )?)
 }
 
 fn log_step(step: &'static str) {
@@ -356,23 +439,42 @@ fn log_step(step: &'static str) {
 /// Returns the name of the next step. For `Wait`, that is the step that follows the wait.
 fn next_step_name(step: &Step) -> &'static str {
     match step {
-        Step::Wait { reason: WaitReason::Renewal, .. } => "Publish",
-        Step::Wait { reason: WaitReason::Settled, .. } => "Activate",
-        Step::Wait { reason: WaitReason::Retirement, .. } => "Retire",
+        Step::Wait {
+            reason: WaitReason::Renewal,
+            ..
+        } => "Publish",
+        Step::Wait {
+            reason: WaitReason::Settled,
+            ..
+        } => "Activate",
+        Step::Wait {
+            reason: WaitReason::Retirement,
+            ..
+        } => "Retire",
         step => step.name(),
     }
 }
 
-async fn read_configurations(client: &Client, names: &WebhookConfigurations) -> Result<LiveConfigurations, StepError> {
+async fn read_configurations(
+    client: &Client,
+    names: &WebhookConfigurations,
+) -> Result<LiveConfigurations, StepError> {
     let object = format!("ValidatingWebhookConfiguration {}", names.validating);
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let validating = with_timeout(object, configurations.get_opt(&names.validating)).await?;
     let object = format!("MutatingWebhookConfiguration {}", names.mutating);
     let configurations: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
     let mutating = with_timeout(object, configurations.get_opt(&names.mutating)).await?;
-    let bundles =
-        validating.iter().flat_map(validating_bundles).chain(mutating.iter().flat_map(mutating_bundles)).collect();
-    Ok(LiveConfigurations { validating, mutating, bundles })
+    let bundles = validating
+        .iter()
+        .flat_map(validating_bundles)
+        .chain(mutating.iter().flat_map(mutating_bundles))
+        .collect();
+    Ok(LiveConfigurations {
+        validating,
+        mutating,
+        bundles,
+    })
 }
 
 #[cfg(test)]

@@ -13,15 +13,27 @@ use belay_api::config::Config;
 use belay_cluster::live::schemas;
 
 /// Runs until `stop` is cancelled.
-pub fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: CancellationToken) -> crate::ControlLoop {
+pub fn run(
+    shared: Shared,
+    config: Config,
+    own_pod: OwnPod,
+    stop: CancellationToken,
+) -> crate::ControlLoop {
     Box::pin(async move {
-        stop.run_until_cancelled(report(&shared, &config, &own_pod)).await;
+        stop.run_until_cancelled(report(&shared, &config, &own_pod))
+            .await;
         stop.cancelled().await;
     })
 }
 
 async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
-    if shared.leadership.changes().wait_for(|is_leader| *is_leader).await.is_err() {
+    if shared
+        .leadership
+        .changes()
+        .wait_for(|is_leader| *is_leader)
+        .await
+        .is_err()
+    {
         return;
     }
     let (schemas, unread) = schemas::read(&shared.client, config.rule_kinds().collect()).await;

@@ -115,7 +115,15 @@ impl Controller {
     ) -> Self {
         let rate = TokenBucket::new(writes_per_second);
         let (pending_writes, state) = (PendingWrites::default(), ControllerState::default());
-        Self { shared, costs, health, own_pod, rate, pending_writes, state }
+        Self {
+            shared,
+            costs,
+            health,
+            own_pod,
+            rate,
+            pending_writes,
+            state,
+        }
     }
 
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
@@ -143,29 +151,36 @@ impl Controller {
     ///
     /// On the leader, this also reports a new watch failure or a missing permission to patch pods.
     fn has_failing_watch(&self) -> bool {
-        let failing_watch = self.health.iter().find_map(|health| Some((&health.what, health.persistent_error()?)));
+        let failing_watch = self
+            .health
+            .iter()
+            .find_map(|health| Some((&health.what, health.persistent_error()?)));
         let has_failing_watch = failing_watch.is_some();
         if !self.shared.leadership.is_leader() {
             return has_failing_watch;
         }
         let trouble = match failing_watch {
-            Some((what, trouble)) => {
-                Some(format!("Stopped ranking nodes and updating pod deletion costs: cannot watch {what}: {trouble}"))
-            }
-            None => {
-                self.state.denials.error_message().map(|trouble| format!("Cannot update pod deletion costs: {trouble}"))
-            }
+            Some((what, trouble)) => Some(format!(
+                "Stopped ranking nodes and updating pod deletion costs: cannot watch {what}: {trouble}"
+            )),
+            None => self
+                .state
+                .denials
+                .error_message()
+                .map(|trouble| format!("Cannot update pod deletion costs: {trouble}")),
         };
         let mut last_reported = self.state.last_reported.lock();
         if last_reported.error != trouble {
             if let Some(trouble) = &trouble {
                 tracing::warn!(error = %trouble, "cannot update pod deletion costs; until the error is fixed, scale-downs may not empty nodes in order");
-                self.shared.applier.publish_distinct_event(&self.own_pod.event(
-                    true,
-                    "RankingFailed",
-                    "Rank",
-                    trouble.clone(),
-                ));
+                self.shared
+                    .applier
+                    .publish_distinct_event(&self.own_pod.event(
+                        true,
+                        "RankingFailed",
+                        "Rank",
+                        trouble.clone(),
+                    ));
             } else {
                 tracing::info!("resumed updating pod deletion costs");
             }
@@ -176,14 +191,23 @@ impl Controller {
 
     /// Ranks the nodes unless a watch is failing. Returns the pods to reconcile.
     fn rank_if_synced(&self) -> BTreeSet<PodKey> {
-        if self.has_failing_watch() { BTreeSet::new() } else { self.rank(Clock::wall()) }
+        if self.has_failing_watch() {
+            BTreeSet::new()
+        } else {
+            self.rank(Clock::wall())
+        }
     }
 
     /// Ranks the nodes if anything changed. Returns the pods to reconcile.
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
         let full_resync = self.state.full_resync.swap(false, Ordering::Relaxed);
         let (outcome, duration) = self.costs.reconcile(now);
-        let ReconcileOutcome { ranked, mut pods, pause_changes, steered } = outcome;
+        let ReconcileOutcome {
+            ranked,
+            mut pods,
+            pause_changes,
+            steered,
+        } = outcome;
         let seconds = duration.as_secs_f64();
         let paused_counts = self.costs.read(|cluster| {
             if full_resync {
@@ -198,8 +222,12 @@ impl Controller {
             let metrics = &self.shared.metrics;
             let is_new_leader = self.state.is_new_leader.swap(false, Ordering::Relaxed);
             match ranked {
-                Some(ranked) if is_new_leader => metrics.cost_ranking(seconds, 0, ranked.renumbered),
-                Some(ranked) => metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered),
+                Some(ranked) if is_new_leader => {
+                    metrics.cost_ranking(seconds, 0, ranked.renumbered)
+                }
+                Some(ranked) => {
+                    metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered)
+                }
                 None => metrics.cost_pass_unchanged(),
             }
             // The pods have the previous leader's values, regardless of what this replica ranked as a follower.
@@ -208,7 +236,8 @@ impl Controller {
             }
             // A new leader must export the node counts even if its ranking has not changed.
             if ranked.is_some() || full_resync {
-                self.costs.read(|cluster| metrics.cost_nodes(&count_nodes_by_group(cluster)));
+                self.costs
+                    .read(|cluster| metrics.cost_nodes(&count_nodes_by_group(cluster)));
             }
             metrics.set_costs_paused(paused_counts.0, paused_counts.1);
             self.report_order(now);
@@ -219,14 +248,21 @@ impl Controller {
                 self.report_pause(pause_change);
             }
         }
-        pods.into_iter().map(|(namespace, name)| PodKey::new(&namespace, &name)).collect()
+        pods.into_iter()
+            .map(|(namespace, name)| PodKey::new(&namespace, &name))
+            .collect()
     }
 
     /// Counts the distinct nodes that these pods run on.
     fn count_nodes(&self, pods: &BTreeSet<PodName>) -> usize {
         self.costs.read(|cluster| {
-            let known = pods.iter().filter_map(|(namespace, name)| cluster.pending_write(namespace, name));
-            known.filter_map(|(known, _)| known.pod.node.as_deref()).collect::<BTreeSet<_>>().len()
+            let known = pods
+                .iter()
+                .filter_map(|(namespace, name)| cluster.pending_write(namespace, name));
+            known
+                .filter_map(|(known, _)| known.pod.node.as_deref())
+                .collect::<BTreeSet<_>>()
+                .len()
         })
     }
 
@@ -251,8 +287,14 @@ impl Controller {
         // Decide after waiting for the rate limit, because the pod may have changed in the meantime.
         let plan = self.costs.read(|cluster| {
             let (known, desired) = cluster.pending_write(&key.namespace, &key.name)?;
-            let version = (known.pod.uid.to_string(), known.resource_version.to_string());
-            if self.pending_writes.is_cache_stale(key, std::iter::once(version)) {
+            let version = (
+                known.pod.uid.to_string(),
+                known.resource_version.to_string(),
+            );
+            if self
+                .pending_writes
+                .is_cache_stale(key, std::iter::once(version))
+            {
                 return Some(Err(RETRY));
             }
             if removals.0 != known.pod.uid {
@@ -290,24 +332,38 @@ impl Controller {
                 Some(pause) => time_after(pause),
                 None => {
                     let previous_failures = self.state.failures.add(key);
-                    Some(queue::handle_pod_write_error(key, "deletion cost", &error, previous_failures, now))
+                    Some(queue::handle_pod_write_error(
+                        key,
+                        "deletion cost",
+                        &error,
+                        previous_failures,
+                        now,
+                    ))
                 }
             },
         }
     }
 
     fn has_pending_write(&self, key: &PodKey) -> bool {
-        self.costs.read(|cluster| cluster.pending_write(&key.namespace, &key.name).is_some())
+        self.costs
+            .read(|cluster| cluster.pending_write(&key.namespace, &key.name).is_some())
     }
 
     fn removals_of(&self, key: &PodKey) -> (Arc<str>, Removals) {
-        self.state.removals.lock().get(key).cloned().unwrap_or_default()
+        self.state
+            .removals
+            .lock()
+            .get(key)
+            .cloned()
+            .unwrap_or_default()
     }
 }
 
 /// Returns the wall-clock time after `delay`.
 fn time_after(delay: Duration) -> Option<Timestamp> {
-    Clock::wall().saturating_add(SignedDuration::try_from(delay).ok()?).ok()
+    Clock::wall()
+        .saturating_add(SignedDuration::try_from(delay).ok()?)
+        .ok()
 }
 
 impl Reconciler for Controller {
@@ -326,7 +382,12 @@ impl Reconciler for Controller {
                     () = tokio::time::sleep(delay) => {}
                 }
                 // Store the time, because any other wakeup of the loop cancels this future.
-                *self.state.schedule.lock().due.get_or_insert_with(|| Instant::now() + DEBOUNCE)
+                *self
+                    .state
+                    .schedule
+                    .lock()
+                    .due
+                    .get_or_insert_with(|| Instant::now() + DEBOUNCE)
             }
         };
         tokio::time::sleep_until(due).await;
@@ -338,7 +399,10 @@ impl Reconciler for Controller {
         if schedule.is_debouncing(now) && !self.state.full_resync.load(Ordering::Relaxed) {
             return BTreeSet::new();
         }
-        *schedule = RankingSchedule { last: Some(now), due: None };
+        *schedule = RankingSchedule {
+            last: Some(now),
+            due: None,
+        };
         drop(schedule);
         self.rank_if_synced()
     }
@@ -356,8 +420,9 @@ impl Reconciler for Controller {
     fn is_urgent(&self, key: &PodKey) -> bool {
         self.costs.read(|cluster| {
             let pending_write = cluster.pending_write(&key.namespace, &key.name);
-            pending_write
-                .is_some_and(|(known, desired)| desired.is_none_or(|value| value > known.pod.cost_owner.effective()))
+            pending_write.is_some_and(|(known, desired)| {
+                desired.is_none_or(|value| value > known.pod.cost_owner.effective())
+            })
         })
     }
 
@@ -366,7 +431,9 @@ impl Reconciler for Controller {
         if leading && !was_leading {
             self.state.is_new_leader.store(true, Ordering::Relaxed);
             // The previous leader already reported this order.
-            let order = self.costs.read(|cluster| cluster.ranking().order().map(Into::into).collect());
+            let order = self
+                .costs
+                .read(|cluster| cluster.ranking().order().map(Into::into).collect());
             self.state.last_reported.lock().order = order;
         }
         if !leading {

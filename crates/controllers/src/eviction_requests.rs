@@ -16,7 +16,9 @@ use belay_decide::busy::eviction as busy_eviction;
 use belay_decide::drain::Moment;
 use belay_decide::eviction::{self, EvictionOutcome};
 use belay_decide::hold;
-use belay_decide::lifecycle::{EvictionAnswer, EvictionView, Input, Plan, has_begun, respond, withdrawn};
+use belay_decide::lifecycle::{
+    EvictionAnswer, EvictionView, Input, Plan, has_begun, respond, withdrawn,
+};
 use belay_decide::view::hold::HoldView;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
@@ -53,16 +55,26 @@ struct EvictionState {
 
 impl EvictionState {
     fn from_cache(cached: &PodEvictions<'_>) -> Self {
-        let started = cached.holds.iter().filter(|hold| has_begun(hold, cached.workload));
+        let started = cached
+            .holds
+            .iter()
+            .filter(|hold| has_begun(hold, cached.workload));
         Self {
-            evictions: cached.evictions.iter().map(|&eviction| eviction.clone()).collect(),
+            evictions: cached
+                .evictions
+                .iter()
+                .map(|&eviction| eviction.clone())
+                .collect(),
             started_holds: started.map(|hold| hold.name.clone()).collect(),
             holds: cached.holds.iter().map(|&hold| hold.clone()).collect(),
         }
     }
 
     fn versions(&self) -> impl Iterator<Item = (String, String)> {
-        let holds = self.holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone()));
+        let holds = self
+            .holds
+            .iter()
+            .map(|hold| (hold.uid.clone(), hold.resource_version.clone()));
         let objects = self.evictions.iter().map(|eviction| &eviction.object);
         holds.chain(objects.map(|object| (object.uid.clone(), object.resource_version.clone())))
     }
@@ -72,9 +84,16 @@ impl Controller {
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
     pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
         Box::pin(async move {
-            let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
+            let (leadership, health) = (
+                Arc::clone(&self.shared.leadership),
+                self.shared.health.clone(),
+            );
             // A rule's watch may never sync, but wait for slow ones so that their objects are not treated as missing.
-            let rules = self.rule_health.pods.iter().chain(self.rule_health.inputs.iter().flatten());
+            let rules = self
+                .rule_health
+                .pods
+                .iter()
+                .chain(self.rule_health.inputs.iter().flatten());
             if settled(rules.chain([&self.evictions]), &stop).await {
                 queue::run(self, &leadership, &health, stop).await;
             }
@@ -87,7 +106,10 @@ impl Controller {
             // An Eviction that is not cached may still exist, so keep its hold. The next list enqueues the pod.
             return None;
         }
-        let cached = self.shared.index.with_evictions(key, EvictionState::from_cache);
+        let cached = self
+            .shared
+            .index
+            .with_evictions(key, EvictionState::from_cache);
         if self.pending_writes.is_cache_stale(key, cached.versions()) {
             return now.saturating_add(RETRY).ok();
         }
@@ -98,25 +120,43 @@ impl Controller {
             return None;
         }
         let begun = |hold: &HoldView| cached.started_holds.contains(&hold.name);
-        let mut plans = vec![Plan { sequences: withdrawn(&evictions, &holds, begun), ..Plan::default() }];
+        let mut plans = vec![Plan {
+            sequences: withdrawn(&evictions, &holds, begun),
+            ..Plan::default()
+        }];
         for eviction in evictions {
             let is_for_pod = |hold: &&HoldView| hold.spec.victim_uid == eviction.pod_uid;
             let begun = holds.iter().copied().filter(is_for_pod).any(begun);
-            let input = Input { eviction, holds: &holds, begun, decision: None, now };
+            let input = Input {
+                eviction,
+                holds: &holds,
+                begun,
+                decision: None,
+                now,
+            };
             let mut plan: Plan = respond(&input);
             if plan.needs_answer {
                 let answer = self.answer_eviction(eviction, now).await;
-                plan = respond(&Input { decision: Some(&answer), ..input });
+                plan = respond(&Input {
+                    decision: Some(&answer),
+                    ..input
+                });
             }
             plans.push(plan);
         }
         let mut retry_at = None;
         for plan in &plans {
             for sequence in &plan.sequences {
-                let Err(error) = self.perform(key, sequence, &cached.evictions).await else { continue };
+                let Err(error) = self.perform(key, sequence, &cached.evictions).await else {
+                    continue;
+                };
                 let next_attempt = queue::retry_at(&error, now);
-                retry_at = Some(retry_at.map_or(next_attempt, |earlier: Timestamp| earlier.min(next_attempt)));
-                let creates_hold = sequence.iter().any(|action| matches!(action, Action::CreateHold { .. }));
+                retry_at = Some(
+                    retry_at.map_or(next_attempt, |earlier: Timestamp| earlier.min(next_attempt)),
+                );
+                let creates_hold = sequence
+                    .iter()
+                    .any(|action| matches!(action, Action::CreateHold { .. }));
                 if creates_hold && !error.is_benign() && !plan.fallback.is_empty() {
                     // If this also fails, both sequences are retried.
                     let _ = self.perform(key, &plan.fallback, &cached.evictions).await;
@@ -127,12 +167,19 @@ impl Controller {
         retry_at.or_else(|| plans.iter().filter_map(|plan| plan.wake_at).min())
     }
 
-    async fn perform(&self, key: &PodKey, sequence: &[Action], evictions: &[EvictionView]) -> Result<(), ApplyError> {
+    async fn perform(
+        &self,
+        key: &PodKey,
+        sequence: &[Action],
+        evictions: &[EvictionView],
+    ) -> Result<(), ApplyError> {
         let (superseded, result) = self.shared.applier.perform(sequence).await;
         self.pending_writes.add(key, superseded);
         match &result {
             Ok(()) => self.log_decision(key, sequence, evictions),
-            Err(error) if error.is_benign() => tracing::debug!(pod = %key, %error, "write skipped; requeueing"),
+            Err(error) if error.is_benign() => {
+                tracing::debug!(pod = %key, %error, "write skipped; requeueing")
+            }
             Err(error) => tracing::warn!(
                 pod = %key,
                 %error,
@@ -147,7 +194,10 @@ impl Controller {
     /// not cached, because the hold arrives through the watch.
     async fn answer_eviction(&self, eviction: &EvictionView, now: Timestamp) -> EvictionAnswer {
         let settings = self.shared.settings.load_full();
-        let moment = Moment { wall: now, uptime: Duration::ZERO };
+        let moment = Moment {
+            wall: now,
+            uptime: Duration::ZERO,
+        };
         let request = hold::Request {
             namespace: &eviction.object.namespace,
             name: &eviction.pod,
@@ -157,13 +207,26 @@ impl Controller {
             grace_period_seconds: None,
         };
         let (index, rules) = (&self.shared.index, &settings.rules);
-        let query = BusyRuleCheck { index, health: &self.rule_health, live: Some(&self.live), rules, now };
-        let by_rule =
-            query.evaluate(&request, |facts| busy_eviction::decide(&request, rules, facts, None, moment)).await;
-        let by_policy = || {
-            index.with_eviction_facts(request.namespace, request.name, &settings.default_policy, true, |facts| {
-                hold::decide(&request, rules, facts, None, moment)
+        let query = BusyRuleCheck {
+            index,
+            health: &self.rule_health,
+            live: Some(&self.live),
+            rules,
+            now,
+        };
+        let by_rule = query
+            .evaluate(&request, |facts| {
+                busy_eviction::decide(&request, rules, facts, None, moment)
             })
+            .await;
+        let by_policy = || {
+            index.with_eviction_facts(
+                request.namespace,
+                request.name,
+                &settings.default_policy,
+                true,
+                |facts| hold::decide(&request, rules, facts, None, moment),
+            )
         };
         let EvictionOutcome { answer, record, .. } =
             eviction::decide(by_rule, || settings.hold_enabled.then(by_policy));
@@ -180,7 +243,9 @@ impl Controller {
                 }
                 Action::Respond { eviction, report } => {
                     let previous = evictions.iter().find(|known| known.object == *eviction);
-                    if let Some(previous) = previous.filter(|before| before.reported.heartbeat.is_none()) {
+                    if let Some(previous) =
+                        previous.filter(|before| before.reported.heartbeat.is_none())
+                    {
                         self.shared.metrics.responded("Held");
                         tracing::info!(
                             pod = %key, requesters = %previous.requesters, awaited = %report.message,

@@ -97,7 +97,12 @@ enum Requeue {
 }
 
 impl Controller {
-    pub fn new(shared: Shared, planner: Planner, config: &Consolidation, busy_pods: BusyPods) -> Self {
+    pub fn new(
+        shared: Shared,
+        planner: Planner,
+        config: &Consolidation,
+        busy_pods: BusyPods,
+    ) -> Self {
         Self {
             shared,
             planner,
@@ -120,9 +125,14 @@ impl Controller {
     /// Runs until `stop` is cancelled. It can stop between any two writes, because the next leader resumes the command.
     pub fn run(mut self, stop: CancellationToken) -> crate::ControlLoop {
         Box::pin(async move {
-            let (mut leadership, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
-            let (shared, planner, running, steers) =
-                (self.shared.clone(), self.planner.clone(), self.running.subscribe(), self.steers);
+            let (mut leadership, mut changes) =
+                (self.shared.leadership.changes(), self.planner.changes());
+            let (shared, planner, running, steers) = (
+                self.shared.clone(),
+                self.planner.clone(),
+                self.running.subscribe(),
+                self.steers,
+            );
             let (unscheduled, options) = (self.unscheduled.clone(), self.options.clone());
             let drains = async {
                 if steers {
@@ -138,7 +148,9 @@ impl Controller {
                             Requeue::After(delay) => tokio::time::sleep(delay).await,
                             Requeue::OnChange(delay) => {
                                 tokio::time::sleep(delay).await;
-                                drop(tokio::time::timeout(RESYNC_INTERVAL, changes.changed()).await);
+                                drop(
+                                    tokio::time::timeout(RESYNC_INTERVAL, changes.changed()).await,
+                                );
                             }
                             Requeue::OnLeadershipChange => std::future::pending().await,
                         }
@@ -149,7 +161,8 @@ impl Controller {
                     }
                 }
             };
-            stop.run_until_cancelled(Box::pin(futures::future::join(work, drains))).await;
+            stop.run_until_cancelled(Box::pin(futures::future::join(work, drains)))
+                .await;
         })
     }
 
@@ -181,7 +194,9 @@ impl Controller {
     }
 
     fn set_running(&self, executions: Vec<Execution>) {
-        self.shared.metrics.oldest_step_started(executions.iter().map(|execution| execution.since).min());
+        self.shared
+            .metrics
+            .oldest_step_started(executions.iter().map(|execution| execution.since).min());
         self.running.send_replace(executions);
     }
 
@@ -194,8 +209,10 @@ impl Controller {
     async fn try_reconcile(&mut self) -> Result<Requeue, ApplyError> {
         let mut plan = self.read_plan().await?;
         let running = plan.status.executions();
-        self.refusals.retain(|id, _| running.iter().any(|execution| execution.id() == id));
-        self.evicting.retain(|id, _| running.iter().any(|execution| execution.id() == id));
+        self.refusals
+            .retain(|id, _| running.iter().any(|execution| execution.id() == id));
+        self.evicting
+            .retain(|id, _| running.iter().any(|execution| execution.id() == id));
         let (mut delay, mut failure) = (POLL_INTERVAL, None);
         for (index, execution) in running.iter().enumerate() {
             if index > 0 {
@@ -208,7 +225,8 @@ impl Controller {
             }
         }
         failure.map_or(Ok(()), Err)?;
-        let is_search_due = self.executes && delay == POLL_INTERVAL && Instant::now() >= self.next_search;
+        let is_search_due =
+            self.executes && delay == POLL_INTERVAL && Instant::now() >= self.next_search;
         if !running.is_empty() && (running.len() >= self.max_concurrent || !is_search_due) {
             return Ok(Requeue::After(delay));
         }
@@ -216,12 +234,20 @@ impl Controller {
             return Ok(Requeue::After(delay));
         }
         let requeue = self.start_next_command(&running).await?;
-        Ok(if running.is_empty() { requeue } else { Requeue::After(WATCH_DELAY) })
+        Ok(if running.is_empty() {
+            requeue
+        } else {
+            Requeue::After(WATCH_DELAY)
+        })
     }
 
     /// Advances the command with this ID, or cleans up objects that no command covers. Returns when to check again, or
     /// `None` if there is nothing to do.
-    async fn advance(&mut self, plan: &ConsolidationPlan, id: Option<&str>) -> Result<Option<Duration>, ApplyError> {
+    async fn advance(
+        &mut self,
+        plan: &ConsolidationPlan,
+        id: Option<&str>,
+    ) -> Result<Option<Duration>, ApplyError> {
         let mut observed = observe::observe(&self.shared.client, &self.planner, plan, id).await?;
         self.observe_evictions(&mut observed).await?;
         // If the cache was lost in the meantime, it returned no objects. That does not mean that they were deleted.
@@ -230,11 +256,22 @@ impl Controller {
         }
         let refusal = id.and_then(|id| self.refusals.get(id)).map(String::as_str);
         let (executes, steers) = (self.executes, self.steers);
-        let input = Input { observed: &observed, executes, steers, refusal, verdict: None, now: Clock::wall() };
+        let input = Input {
+            observed: &observed,
+            executes,
+            steers,
+            refusal,
+            verdict: None,
+            now: Clock::wall(),
+        };
         let mut next = consolidation::next(&input);
         if let (Next::Validate(request), Some(execution)) = (&next, &observed.execution) {
             let verdict = self.validate(request, execution, &observed.others).await?;
-            next = consolidation::next(&Input { verdict: verdict.as_ref(), now: Clock::wall(), ..input });
+            next = consolidation::next(&Input {
+                verdict: verdict.as_ref(),
+                now: Clock::wall(),
+                ..input
+            });
         }
         match next {
             Next::Idle => Ok(None),
@@ -247,12 +284,24 @@ impl Controller {
     async fn start_next_command(&mut self, running: &[Execution]) -> Result<Requeue, ApplyError> {
         let search_start = Instant::now();
         self.back_off_undone_pools();
-        let choice = if self.executes { self.choose(running).await } else { Some(Choice::default()) };
+        let choice = if self.executes {
+            self.choose(running).await
+        } else {
+            Some(Choice::default())
+        };
         let is_waiting = self.pacing.is_waiting(Clock::wall());
-        let interval = if is_waiting { POLL_INTERVAL } else { IDLE_INTERVAL };
-        let pause = interval.max(search_start.elapsed() * SEARCH_PAUSE_FACTOR).min(RESYNC_INTERVAL);
+        let interval = if is_waiting {
+            POLL_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        };
+        let pause = interval
+            .max(search_start.elapsed() * SEARCH_PAUSE_FACTOR)
+            .min(RESYNC_INTERVAL);
         self.next_search = Instant::now() + pause;
-        let Some(Choice { refused, step, .. }) = choice else { return Ok(Requeue::After(RETRY)) };
+        let Some(Choice { refused, step, .. }) = choice else {
+            return Ok(Requeue::After(RETRY));
+        };
         // Read it again, because a new plan may have been published during the search.
         let mut plan = self.read_plan().await?;
         if plan.status.refused != refused {
@@ -267,13 +316,20 @@ impl Controller {
             });
         };
         self.next_search = Instant::now();
-        let (Some(object), true, Some(command)) =
-            (&observed.plan, observed.others == running, self.new_command(step).await)
-        else {
+        let (Some(object), true, Some(command)) = (
+            &observed.plan,
+            observed.others == running,
+            self.new_command(step).await,
+        ) else {
             return Ok(Requeue::After(POLL_INTERVAL));
         };
         let (pools, replaces) = (command.node_pools.clone(), !command.replacements.is_empty());
-        let delay = self.write(&observed, &consolidation::begin(object, running, command, Clock::wall())).await?;
+        let delay = self
+            .write(
+                &observed,
+                &consolidation::begin(object, running, command, Clock::wall()),
+            )
+            .await?;
         for pool in &pools {
             self.shared.metrics.command_started(pool, replaces);
         }
@@ -284,12 +340,22 @@ impl Controller {
     /// NodePools that are not in `Execute` mode.
     fn back_off_undone_pools(&mut self) {
         let is_undone = |replacement: &Replacement| {
-            let claim = self.planner.object(Kind::NodeClaim, &replacement.node_claim);
-            !self.options.execute_node_pools.contains(&replacement.node_pool)
+            let claim = self
+                .planner
+                .object(Kind::NodeClaim, &replacement.node_claim);
+            !self
+                .options
+                .execute_node_pools
+                .contains(&replacement.node_pool)
                 && claim.is_none_or(|claim| claim.metadata().deletion_timestamp.is_some())
         };
-        for Replacement { node_pool, node_claim, .. } in
-            self.pool_rotation.back_off_from_undone(is_undone, Clock::wall())
+        for Replacement {
+            node_pool,
+            node_claim,
+            ..
+        } in self
+            .pool_rotation
+            .back_off_from_undone(is_undone, Clock::wall())
         {
             tracing::warn!(
                 node_pool,
@@ -301,24 +367,45 @@ impl Controller {
         }
     }
 
-    async fn publish_refused_pools(&self, refused: &[RefusedNodePool]) -> Result<ConsolidationPlan, ApplyError> {
+    async fn publish_refused_pools(
+        &self,
+        refused: &[RefusedNodePool],
+    ) -> Result<ConsolidationPlan, ApplyError> {
         let plans: Api<ConsolidationPlan> = Api::all(self.shared.client.clone());
-        let patch = Patch::Merge(json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }));
+        let patch = Patch::Merge(
+            json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }),
+        );
         let params = belay_patch_params();
         let request = plans.patch_status(NAME, &params, &patch);
-        let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), request).await?;
+        let plan = self
+            .shared
+            .applier
+            .write("ConsolidationPlanStatus", OBJECT.to_owned(), request)
+            .await?;
         for RefusedNodePool { node_pool, message } in refused {
-            tracing::warn!(node_pool, why = message, "skipping a NodePool listed in consolidation.executeNodePools");
+            tracing::warn!(
+                node_pool,
+                why = message,
+                "skipping a NodePool listed in consolidation.executeNodePools"
+            );
         }
         Ok(plan)
     }
 
-    async fn write(&mut self, observed: &ObservedState, actions: &[Action]) -> Result<Duration, ApplyError> {
+    async fn write(
+        &mut self,
+        observed: &ObservedState,
+        actions: &[Action],
+    ) -> Result<Duration, ApplyError> {
         let (has_changed, controller, shared) = (&AtomicBool::new(false), &*self, &self.shared);
         let result = commands::perform_in_order(actions, |action| async move {
             match action {
                 Action::Event(event) if has_changed.load(Ordering::Relaxed) => {
-                    tracing::info!(reason = event.reason, note = event.note, "consolidation event");
+                    tracing::info!(
+                        reason = event.reason,
+                        note = event.note,
+                        "consolidation event"
+                    );
                     shared.applier.publish_distinct_event(event);
                 }
                 Action::Event(_) => {}
@@ -338,18 +425,31 @@ impl Controller {
             match &result {
                 Ok(()) => drop(self.refusals.remove(execution.id())),
                 Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. })) => {
-                    self.refusals.insert(execution.id().to_owned(), error.to_string());
+                    self.refusals
+                        .insert(execution.id().to_owned(), error.to_string());
                 }
                 Err(_) => {}
             }
         }
         result?;
         if let Some(finished) = &observed.execution
-            && actions.iter().any(|action| matches!(action, Action::Record { execution: None, .. }))
+            && actions.iter().any(|action| {
+                matches!(
+                    action,
+                    Action::Record {
+                        execution: None,
+                        ..
+                    }
+                )
+            })
         {
             self.record_finished(finished).await;
         }
-        Ok(if has_changed.load(Ordering::Relaxed) { WATCH_DELAY } else { POLL_INTERVAL })
+        Ok(if has_changed.load(Ordering::Relaxed) {
+            WATCH_DELAY
+        } else {
+            POLL_INTERVAL
+        })
     }
 
     async fn record_finished(&mut self, finished: &Execution) {
@@ -358,12 +458,17 @@ impl Controller {
             tracing::info!(node_claims = ?unplanned, "Karpenter launched unplanned nodes during a consolidation");
             self.shared.metrics.unplanned_nodes(unplanned.len());
         }
-        let savings = finished.savings_per_hour.as_ref().filter(|_| finished.step == Step::Deleting);
+        let savings = finished
+            .savings_per_hour
+            .as_ref()
+            .filter(|_| finished.step == Step::Deleting);
         if let Some(savings) = savings.and_then(|savings| savings.parse().ok()) {
             self.shared.metrics.command_completed(savings);
         }
-        self.pool_rotation.record_finished(finished, &unplanned, Clock::wall());
-        self.pacing.record_finished(finished, !unplanned.is_empty(), Clock::wall());
+        self.pool_rotation
+            .record_finished(finished, &unplanned, Clock::wall());
+        self.pacing
+            .record_finished(finished, !unplanned.is_empty(), Clock::wall());
         self.next_search = Instant::now();
         self.planner.request_replan();
     }
@@ -372,8 +477,14 @@ impl Controller {
 fn record_metrics(shared: &Shared, action: &Action) {
     match action {
         Action::DeleteSource { .. } => shared.metrics.node_deleted(),
-        Action::Record { execution: Some(execution), .. } if execution.step == Step::Withdrawing => {
-            execution.withdrawal.iter().for_each(|withdrawal| shared.metrics.command_withdrawn(withdrawal.reason));
+        Action::Record {
+            execution: Some(execution),
+            ..
+        } if execution.step == Step::Withdrawing => {
+            execution
+                .withdrawal
+                .iter()
+                .for_each(|withdrawal| shared.metrics.command_withdrawn(withdrawal.reason));
         }
         _ => {}
     }

@@ -88,7 +88,11 @@ impl PodQuery {
     fn new(workload: &Workload<'_>) -> Self {
         Self {
             selector: workload.deployment.query.clone(),
-            replica_set_uids: workload.replica_sets.iter().map(|set| set.uid.clone()).collect(),
+            replica_set_uids: workload
+                .replica_sets
+                .iter()
+                .map(|set| set.uid.clone())
+                .collect(),
         }
     }
 }
@@ -105,7 +109,11 @@ struct Decision {
 }
 
 impl Controller {
-    pub fn new(shared: Shared, cost_exclusions: CostExclusions, webhook_pods: Option<WebhookPods>) -> Self {
+    pub fn new(
+        shared: Shared,
+        cost_exclusions: CostExclusions,
+        webhook_pods: Option<WebhookPods>,
+    ) -> Self {
         Self {
             shared,
             pending_writes: PendingWrites::default(),
@@ -120,7 +128,10 @@ impl Controller {
     /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
     pub fn run(self, stop: CancellationToken) -> crate::ControlLoop {
         Box::pin(async move {
-            let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
+            let (leadership, health) = (
+                Arc::clone(&self.shared.leadership),
+                self.shared.health.clone(),
+            );
             queue::run(self, &leadership, &health, stop).await;
         })
     }
@@ -133,8 +144,20 @@ impl Controller {
         }
         if *key == WorkloadKey::for_stray_pods(&key.namespace) {
             let strays = self.shared.index.stray_pods(&key.namespace);
-            let sequences = strays.into_iter().map(|pod| vec![Action::UnmarkPod { pod }]).collect();
-            return self.perform(key, &Plan { sequences, ..Plan::default() }, now).await;
+            let sequences = strays
+                .into_iter()
+                .map(|pod| vec![Action::UnmarkPod { pod }])
+                .collect();
+            return self
+                .perform(
+                    key,
+                    &Plan {
+                        sequences,
+                        ..Plan::default()
+                    },
+                    now,
+                )
+                .await;
         }
         let Some(first) = self.decide(key, &LiveReads::default(), now) else {
             // The workload has no handover in progress.
@@ -146,7 +169,10 @@ impl Controller {
         let (mut plan, mut uncached) = (first.plan, first.uncached);
         let mut retry = None;
         if first.pods.is_some() || plan.needs_outlook.is_some() {
-            match self.read_live(key, first.pods.as_ref(), plan.needs_outlook.as_ref(), now).await {
+            match self
+                .read_live(key, first.pods.as_ref(), plan.needs_outlook.as_ref(), now)
+                .await
+            {
                 Ok(live) => match self.decide(key, &live, now) {
                     // Use the pods only if the Deployment and its autoscaler did not change during the read.
                     Some(second) if second.scaler_versions == first.scaler_versions => {
@@ -169,58 +195,114 @@ impl Controller {
             return now.saturating_add(RETRY).ok();
         }
         let write_retry = self.perform(key, &plan, now).await;
-        plan.wake_at.into_iter().chain(retry).chain(write_retry).min()
+        plan.wake_at
+            .into_iter()
+            .chain(retry)
+            .chain(write_retry)
+            .min()
     }
 
     /// Returns whether the workload is a Rollout and Rollouts cannot be watched, so it must not be treated as deleted.
     /// It is reconciled when the watch recovers. Until then, the webhook enforces the deadlines of its holds.
     fn is_unwatched(&self, key: &WorkloadKey) -> bool {
-        let mut skipped_watches = self.shared.health.iter().filter(|health| health.is_skipped());
+        let mut skipped_watches = self
+            .shared
+            .health
+            .iter()
+            .filter(|health| health.is_skipped());
         skipped_watches.any(|health| *health.what == project::rollout::kind().to_string())
             && key.name.starts_with(&*WorkloadKind::Rollout.qualified(""))
     }
 
     fn is_watch_behind(&self) -> bool {
-        self.shared.health.iter().any(|health| !health.is_skipped() && !health.is_current())
+        self.shared
+            .health
+            .iter()
+            .any(|health| !health.is_skipped() && !health.is_current())
     }
 
     /// Decides the next actions. Returns `None` if the workload has no handover in progress.
     fn decide(&self, key: &WorkloadKey, reads: &LiveReads, now: Timestamp) -> Option<Decision> {
         let settings = self.shared.settings.load();
         let leftover = self.shared.index.orphaned_autoscaler(key);
-        self.shared.index.with_workload(key, &settings.default_policy, |workload, protection, holds| {
-            let deployment = workload.map(|workload| (&workload.deployment.uid, &workload.deployment.resource_version));
-            let autoscaler = workload.map_or(leftover.as_ref(), |workload| workload.autoscaler);
-            let autoscaler = autoscaler.map(|autoscaler| &autoscaler.object);
-            let autoscaler = autoscaler.map(|object| (&object.uid, &object.resource_version));
-            let owned = |(uid, version): (&String, &String)| (uid.clone(), version.clone());
-            let scaler_versions: Vec<_> = deployment.into_iter().chain(autoscaler).map(owned).collect();
-            let hold_versions = holds.iter().map(|(hold, _)| owned((&hold.uid, &hold.resource_version)));
-            let in_effect = || holds.iter().filter(|(hold, _)| uncached::is_in_effect(hold, now));
-            // The workload and its policy can be as new as the hold, so a failing watch could hide them.
-            let may_be_hidden = protection.is_none() && in_effect().next().is_some() && self.is_watch_behind();
-            if self.pending_writes.is_cache_stale(key, hold_versions.chain(scaler_versions.iter().cloned()))
-                || may_be_hidden
-            {
-                let plan = Plan { wake_at: now.saturating_add(RETRY).ok(), ..Plan::default() };
-                return Decision { plan, pods: None, scaler_versions, uncached: Vec::new() };
-            }
-            let uncached =
-                in_effect().filter(|(_, pod)| pod.is_none()).map(|(hold, _)| UncachedPod::of(hold)).collect();
-            let is_enabled = settings.hold_enabled && !settings.rules.excludes(&key.namespace);
-            let protection = protection.filter(|_| is_enabled);
-            let (rejection, rules) = (self.refusals.get(key), &settings.handovers);
-            let rejection = rejection.as_deref();
-            let (live, outlook) = (reads.pods.as_deref(), reads.outlook);
-            let mut plan =
-                reconcile(&Input { workload, protection, holds, live, outlook, refused: rejection, rules, now });
-            // `leftover` came from an earlier cache read, and the Deployment may have been created since.
-            if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
-                plan.sequences.push(scale::leftover(autoscaler));
-            }
-            let pods = workload.filter(|_| plan.needs_live_pods).map(PodQuery::new);
-            Decision { plan, pods, scaler_versions, uncached }
-        })
+        self.shared.index.with_workload(
+            key,
+            &settings.default_policy,
+            |workload, protection, holds| {
+                let deployment = workload.map(|workload| {
+                    (
+                        &workload.deployment.uid,
+                        &workload.deployment.resource_version,
+                    )
+                });
+                let autoscaler = workload.map_or(leftover.as_ref(), |workload| workload.autoscaler);
+                let autoscaler = autoscaler.map(|autoscaler| &autoscaler.object);
+                let autoscaler = autoscaler.map(|object| (&object.uid, &object.resource_version));
+                let owned = |(uid, version): (&String, &String)| (uid.clone(), version.clone());
+                let scaler_versions: Vec<_> = deployment
+                    .into_iter()
+                    .chain(autoscaler)
+                    .map(owned)
+                    .collect();
+                let hold_versions = holds
+                    .iter()
+                    .map(|(hold, _)| owned((&hold.uid, &hold.resource_version)));
+                let in_effect = || {
+                    holds
+                        .iter()
+                        .filter(|(hold, _)| uncached::is_in_effect(hold, now))
+                };
+                // The workload and its policy can be as new as the hold, so a failing watch could hide them.
+                let may_be_hidden =
+                    protection.is_none() && in_effect().next().is_some() && self.is_watch_behind();
+                if self
+                    .pending_writes
+                    .is_cache_stale(key, hold_versions.chain(scaler_versions.iter().cloned()))
+                    || may_be_hidden
+                {
+                    let plan = Plan {
+                        wake_at: now.saturating_add(RETRY).ok(),
+                        ..Plan::default()
+                    };
+                    return Decision {
+                        plan,
+                        pods: None,
+                        scaler_versions,
+                        uncached: Vec::new(),
+                    };
+                }
+                let uncached = in_effect()
+                    .filter(|(_, pod)| pod.is_none())
+                    .map(|(hold, _)| UncachedPod::of(hold))
+                    .collect();
+                let is_enabled = settings.hold_enabled && !settings.rules.excludes(&key.namespace);
+                let protection = protection.filter(|_| is_enabled);
+                let (rejection, rules) = (self.refusals.get(key), &settings.handovers);
+                let rejection = rejection.as_deref();
+                let (live, outlook) = (reads.pods.as_deref(), reads.outlook);
+                let mut plan = reconcile(&Input {
+                    workload,
+                    protection,
+                    holds,
+                    live,
+                    outlook,
+                    refused: rejection,
+                    rules,
+                    now,
+                });
+                // `leftover` came from an earlier cache read, and the Deployment may have been created since.
+                if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
+                    plan.sequences.push(scale::leftover(autoscaler));
+                }
+                let pods = workload.filter(|_| plan.needs_live_pods).map(PodQuery::new);
+                Decision {
+                    plan,
+                    pods,
+                    scaler_versions,
+                    uncached,
+                }
+            },
+        )
     }
 
     async fn read_live(
@@ -234,10 +316,12 @@ impl Controller {
         if let Some(query) = outlook {
             let Shared { client, index, .. } = &self.shared;
             let is_launching = index.is_node_launching(query.needs_node_since, now);
-            let read = live::handover::outlook(client, &key.namespace, query, is_launching, now).await?;
+            let read =
+                live::handover::outlook(client, &key.namespace, query, is_launching, now).await?;
             let unavailable = index.unavailable_nodes(now);
             let is_node_returning =
-                live::capacity::is_node_returning(client, &key.namespace, query, unavailable).await?;
+                live::capacity::is_node_returning(client, &key.namespace, query, unavailable)
+                    .await?;
             reads.outlook = Some(Outlook {
                 is_node_returning,
                 stranded_since: index.stranded_since(query, self.started_at),
@@ -260,17 +344,29 @@ impl Controller {
         let api: Api<PodSubset> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let params = ListParams::default().labels(&pods.selector);
         let list = with_timeout(format!("the pods of Deployment {key}"), api.list(&params)).await?;
-        let live_pods = list.items.iter().map(|pod| project::cost::live_pod(pod, &self.cost_exclusions, now));
+        let live_pods = list
+            .items
+            .iter()
+            .map(|pod| project::cost::live_pod(pod, &self.cost_exclusions, now));
         // The selector may also match another workload's pods.
         Ok(live_pods
-            .filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.replica_set_uids.contains(set)))
+            .filter(|pod| {
+                pod.pod
+                    .set
+                    .as_ref()
+                    .is_some_and(|set| pods.replica_set_uids.contains(set))
+            })
             .collect())
     }
 
     /// Executes a plan. If anything failed, returns the time to retry.
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
         let mut retry_at: Option<Timestamp> = None;
-        for sequence in plan.sequences.iter().filter(|sequence| !self.copies.exceeds_write_limit(key, sequence)) {
+        for sequence in plan
+            .sequences
+            .iter()
+            .filter(|sequence| !self.copies.exceeds_write_limit(key, sequence))
+        {
             let sequence = self.permitted_part(key, sequence);
             if let Some(later) = self.refusals.delayed_until(key, sequence, now) {
                 retry_at = retry_at.into_iter().chain([later]).min();
@@ -294,13 +390,22 @@ impl Controller {
                         );
                     }
                     let usual_retry = queue::retry_at(&error, now);
-                    let new_rejection = self.refusals.record_failure(key, sequence, &error, usual_retry);
+                    let new_rejection =
+                        self.refusals
+                            .record_failure(key, sequence, &error, usual_retry);
                     if let Some(message) = &new_rejection {
                         self.report_refusal(key, sequence, message);
                     }
                     // Requeue soon so that the holds' messages show the rejection.
-                    let early_retry = if new_rejection.is_some() { now.saturating_add(RETRY).ok() } else { None };
-                    retry_at = retry_at.into_iter().chain([early_retry.unwrap_or(usual_retry)]).min();
+                    let early_retry = if new_rejection.is_some() {
+                        now.saturating_add(RETRY).ok()
+                    } else {
+                        None
+                    };
+                    retry_at = retry_at
+                        .into_iter()
+                        .chain([early_retry.unwrap_or(usual_retry)])
+                        .min();
                 }
             }
         }
@@ -310,9 +415,15 @@ impl Controller {
     /// Outside the scope, returns only the actions before the first write to a pod or workload.
     fn permitted_part<'a>(&self, key: &WorkloadKey, sequence: &'a [Action]) -> &'a [Action] {
         let needs_scope = |action: &Action| {
-            !matches!(action, Action::UpdateHold { .. } | Action::DeleteHold { .. } | Action::Event(_))
+            !matches!(
+                action,
+                Action::UpdateHold { .. } | Action::DeleteHold { .. } | Action::Event(_)
+            )
         };
-        let Some(end) = sequence.iter().position(needs_scope).filter(|_| !self.shared.is_in_scope(&key.namespace))
+        let Some(end) = sequence
+            .iter()
+            .position(needs_scope)
+            .filter(|_| !self.shared.is_in_scope(&key.namespace))
         else {
             return sequence;
         };
@@ -321,14 +432,38 @@ impl Controller {
     }
 
     /// Executes one sequence. It stops before it would detach a pod that a webhook replica would then allow to be evicted.
-    async fn perform_sequence(&self, key: &WorkloadKey, sequence: &[Action]) -> Result<(), ApplyError> {
+    async fn perform_sequence(
+        &self,
+        key: &WorkloadKey,
+        sequence: &[Action],
+    ) -> Result<(), ApplyError> {
         let (mut actions, mut outcome) = (sequence, Ok(()));
-        if let (Some((Action::MarkPod { pod, detach: Some(_) }, earlier)), Some(WebhookPods { namespace, selector })) =
-            (sequence.split_last(), &self.webhook_pods)
-            && let Some(name) = live::handover::outdated_webhook(&self.shared.client, namespace, selector).await?
+        if let (
+            Some((
+                Action::MarkPod {
+                    pod,
+                    detach: Some(_),
+                },
+                earlier,
+            )),
+            Some(WebhookPods {
+                namespace,
+                selector,
+            }),
+        ) = (sequence.split_last(), &self.webhook_pods)
+            && let Some(name) =
+                live::handover::outdated_webhook(&self.shared.client, namespace, selector).await?
         {
-            let message = format!("webhook pod {name} does not support Detach; wait for Belay's upgrade to complete");
-            (actions, outcome) = (earlier, Err(ApplyError::Refused { object: describe_pod(pod), message }));
+            let message = format!(
+                "webhook pod {name} does not support Detach; wait for Belay's upgrade to complete"
+            );
+            (actions, outcome) = (
+                earlier,
+                Err(ApplyError::Refused {
+                    object: describe_pod(pod),
+                    message,
+                }),
+            );
         }
         let (superseded, result) = self.shared.applier.perform(actions).await;
         self.pending_writes.add(key, superseded);
@@ -337,11 +472,21 @@ impl Controller {
 
     fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], message: &str) {
         let default = &self.shared.settings.load().default_policy;
-        let regarding =
-            self.shared.index.with_deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
-        let (reason, action, field) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
+        let regarding = self
+            .shared
+            .index
+            .with_deployment(key, default, |selected, _, _| {
+                Reference::workload(selected.deployment)
+            });
+        let (reason, action, field) = if sequence
+            .iter()
+            .any(|action| matches!(action, Action::PatchTemplate { .. }))
+        {
             ("RestartRefused", "Restart", "pod template")
-        } else if sequence.iter().any(|action| matches!(action, Action::MarkPod { .. })) {
+        } else if sequence
+            .iter()
+            .any(|action| matches!(action, Action::MarkPod { .. }))
+        {
             ("DetachRefused", "Detach", "pod's owner")
         } else {
             ("SurgeRefused", "Surge", "replica count")
@@ -353,7 +498,9 @@ impl Controller {
             warning: true,
             reason,
             action,
-            note: format!("Failed to update the {field} for a handover (Belay keeps retrying): {message}"),
+            note: format!(
+                "Failed to update the {field} for a handover (Belay keeps retrying): {message}"
+            ),
         });
     }
 
@@ -366,15 +513,22 @@ impl Controller {
                 {
                     // Let the next drain detect and report a rejection again.
                     self.refusals.forget(key);
-                    let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
+                    let outcome = status
+                        .outcome
+                        .map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.handover_ended(outcome);
                     tracing::info!(
                         workload = %key, hold = %hold.name, outcome, why = %status.message, "released the eviction hold"
                     );
                 }
                 // The rejection was that of the previous method's write.
-                Action::UpdateHold { status, .. } if status.reason == method::SWITCHING => self.refusals.forget(key),
-                Action::MarkPod { pod, detach: Some(_) } => {
+                Action::UpdateHold { status, .. } if status.reason == method::SWITCHING => {
+                    self.refusals.forget(key)
+                }
+                Action::MarkPod {
+                    pod,
+                    detach: Some(_),
+                } => {
                     tracing::info!(workload = %key, pod = %pod.name, "detached a held pod from its ReplicaSet");
                 }
                 Action::UnmarkPod { pod } => {
@@ -386,14 +540,26 @@ impl Controller {
                         "patched the pod template to start or undo the replacement of a pod that is being evicted"
                     );
                 }
-                Action::Surge { scaler_kind, object, number, record: Some(record), .. } => {
+                Action::Surge {
+                    scaler_kind,
+                    object,
+                    number,
+                    record: Some(record),
+                    ..
+                } => {
                     let (kind, surge) = (scaler_kind.kind(), record.surge);
                     tracing::info!(
                         workload = %key, kind, object = %object.name, number, surge,
                         "set the replica count to replace a pod before its eviction"
                     );
                 }
-                Action::Surge { scaler_kind, object, number, record: None, .. } => {
+                Action::Surge {
+                    scaler_kind,
+                    object,
+                    number,
+                    record: None,
+                    ..
+                } => {
                     let kind = scaler_kind.kind();
                     tracing::info!(
                         workload = %key, kind, object = %object.name, number,
@@ -417,7 +583,9 @@ impl Controller {
 
     fn count_holds(&self) {
         let (phases, deadline) = self.shared.index.hold_phases();
-        self.shared.metrics.set_holds(&phases, deadline.map(|at| at.as_second() as f64));
+        self.shared
+            .metrics
+            .set_holds(&phases, deadline.map(|at| at.as_second() as f64));
     }
 }
 
@@ -442,7 +610,9 @@ impl Reconciler for Controller {
 
     fn observe(&self, leading: bool) {
         self.shared.metrics.set_leader(leading);
-        self.shared.metrics.set_overdue_detached_pods(self.shared.index.overdue_detached_pods(Clock::wall()));
+        self.shared
+            .metrics
+            .set_overdue_detached_pods(self.shared.index.overdue_detached_pods(Clock::wall()));
         if leading {
             self.count_holds();
         } else {

@@ -75,9 +75,27 @@ pub struct OwnPod {
 
 impl OwnPod {
     /// Builds an Event about this pod.
-    pub fn event(&self, warning: bool, reason: &'static str, action: &'static str, note: String) -> Event {
-        let Self { namespace, name, uid } = self;
+    pub fn event(
+        &self,
+        warning: bool,
+        reason: &'static str,
+        action: &'static str,
+        note: String,
+    ) -> Event {
+        let Self {
+            namespace,
+            name,
+            uid,
+        } = self;
         let regarding = Reference::pod(name, uid);
-        Event { namespace: namespace.clone(), regarding, related: None, warning, reason, action, note }
+        Event {
+            namespace: namespace.clone(),
+            regarding,
+            related: None,
+            warning,
+            reason,
+            action,
+            note,
+        }
     }
 }

@@ -55,7 +55,10 @@ const EXTRA_INPUTS: [(&str, &str); 2] = [
         karpenter_metrics::KIND,
         "Karpenter's instance prices are unavailable; set rbac.karpenterNamespace or consolidation.instanceTypes",
     ),
-    (cache::INSTANCE_TYPES, "only the instance types of existing nodes are considered"),
+    (
+        cache::INSTANCE_TYPES,
+        "only the instance types of existing nodes are considered",
+    ),
 ];
 
 /// The controller that computes and publishes consolidation plans.
@@ -87,7 +90,9 @@ struct PlanOutcome {
 impl PlanOutcome {
     fn has_same_inputs(&self, later: &Self) -> bool {
         (self.changes, &self.busy_pods) == (later.changes, &later.busy_pods)
-            && self.next_change_at.is_none_or(|moment| later.plan.planned_for < moment)
+            && self
+                .next_change_at
+                .is_none_or(|moment| later.plan.planned_for < moment)
     }
 
     /// Returns whether a search of `later` timed out without finding anything better.
@@ -107,11 +112,15 @@ impl Controller {
         Box::pin(async move {
             let mut leadership = self.leadership.changes();
             while matches!(
-                stop.run_until_cancelled(async { leadership.wait_for(|it| *it).await.is_ok() }).await,
+                stop.run_until_cancelled(async { leadership.wait_for(|it| *it).await.is_ok() })
+                    .await,
                 Some(true)
             ) {
                 let plan_deleted = Arc::new(Notify::new());
-                let health = Health::new("ConsolidationPlan", self.metrics.watch_failing("ConsolidationPlan".into()));
+                let health = Health::new(
+                    "ConsolidationPlan",
+                    self.metrics.watch_failing("ConsolidationPlan".into()),
+                );
                 let api: Api<ConsolidationPlan> = Api::all(self.publisher.client.clone());
                 let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
                 tokio::select! {
@@ -131,10 +140,13 @@ impl Controller {
         let mut previous: Option<PlanOutcome> = None;
         loop {
             let new = self.compute_plan_when_synced(&options, &mut changes).await;
-            let (min_interval, is_incomplete) = (sleep(self.config.interval), new.plan.next_lane.is_some());
+            let (min_interval, is_incomplete) =
+                (sleep(self.config.interval), new.plan.next_lane.is_some());
             options.begin_with.clone_from(&new.plan.next_lane);
             let outcome = &*match previous.take() {
-                Some(old) if old.has_same_inputs(&new) && old.is_as_good_as(&new) => previous.insert(old),
+                Some(old) if old.has_same_inputs(&new) && old.is_as_good_as(&new) => {
+                    previous.insert(old)
+                }
                 _ => previous.insert(new),
             };
             let mut is_published = self.publish(outcome).await;
@@ -166,7 +178,10 @@ impl Controller {
     async fn wait_for_busy_pods_change(&self, known: &[(String, String)]) {
         loop {
             let busy_pods = self.busy_pods.clone();
-            if tokio::task::spawn_blocking(move || busy_pods.list()).await.is_ok_and(|current| current != known) {
+            if tokio::task::spawn_blocking(move || busy_pods.list())
+                .await
+                .is_ok_and(|current| current != known)
+            {
                 return;
             }
             sleep(self.config.interval).await;
@@ -174,13 +189,20 @@ impl Controller {
     }
 
     /// Computes a plan as soon as the cache is synced.
-    async fn compute_plan_when_synced(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> PlanOutcome {
+    async fn compute_plan_when_synced(
+        &self,
+        options: &PlanOptions,
+        changes: &mut watch::Receiver<u64>,
+    ) -> PlanOutcome {
         let (start, mut last_logged) = (Instant::now(), None);
         loop {
             changes.mark_unchanged();
             match self.compute_plan(options.clone()).await {
                 Ok(outcome) => return outcome,
-                Err(why) if start.elapsed() >= SYNC_WARNING_DELAY && last_logged.as_ref() != Some(&why) => {
+                Err(why)
+                    if start.elapsed() >= SYNC_WARNING_DELAY
+                        && last_logged.as_ref() != Some(&why) =>
+                {
                     tracing::warn!(%why, "cannot compute a consolidation plan; keeping the previous plan");
                     last_logged = Some(why);
                 }
@@ -201,29 +223,64 @@ impl Controller {
         let max_bytes = MAX_PLAN_BYTES - if executes { MAX_MOVES_BYTES } else { 0 };
         let job = self.planner.run(
             |_| true,
-            move |JobInput { builder, now, options: cluster_options, about, unreadable }, job| {
+            move |JobInput {
+                      builder,
+                      now,
+                      options: cluster_options,
+                      about,
+                      unreadable,
+                  },
+                  job| {
                 let cluster = builder.clone().finish(now, cluster_options.clone());
                 let start = Instant::now();
-                let options = PlanOptions { busy_pods: busy_pods.list(), ..options };
+                let options = PlanOptions {
+                    busy_pods: busy_pods.list(),
+                    ..options
+                };
                 let mut plan = plan(&cluster, &options, &mut || job.has_time());
                 about.add_unread_reasons(&EXTRA_INPUTS, &mut plan.unread);
-                let (pools, next_change_at) = (by_pool(&cluster, &options, &plan), next_change_time(&cluster));
+                let (pools, next_change_at) = (
+                    by_pool(&cluster, &options, &plan),
+                    next_change_time(&cluster),
+                );
                 // The target search builds its own models, and the executor must not wait for it.
                 drop(cluster);
                 job.move_to_background();
-                let mut savings = savings(builder, now, &cluster_options, &options, &mut || job.has_time());
-                savings.warnings.extend(about.input_warnings().into_iter().chain(unreadable.warning()));
+                let mut savings = savings(builder, now, &cluster_options, &options, &mut || {
+                    job.has_time()
+                });
+                savings.warnings.extend(
+                    about
+                        .input_warnings()
+                        .into_iter()
+                        .chain(unreadable.warning()),
+                );
                 savings.warnings.sort_by_key(|warning| warning.reason);
-                let kept_by = pools.values().filter_map(|pool| pool.kept_by.clone()).collect();
+                let kept_by = pools
+                    .values()
+                    .filter_map(|pool| pool.kept_by.clone())
+                    .collect();
                 let published = status::published(plan.clone(), savings, kept_by, max_bytes);
                 let (busy_pods, duration) = (options.busy_pods, start.elapsed());
-                PlanOutcome { plan, published, pools, next_change_at, busy_pods, changes, duration }
+                PlanOutcome {
+                    plan,
+                    published,
+                    pools,
+                    next_change_at,
+                    busy_pods,
+                    changes,
+                    duration,
+                }
             },
         );
-        let JobResult { result: mut outcome, is_current } = job.await?;
+        let JobResult {
+            result: mut outcome,
+            is_current,
+        } = job.await?;
         outcome.plan.exhausted &= is_current;
         outcome.published.plan.exhausted &= is_current;
-        self.metrics.planned(outcome.plan.planned_for, outcome.duration);
+        self.metrics
+            .planned(outcome.plan.planned_for, outcome.duration);
         Ok(outcome)
     }
 
@@ -241,13 +298,23 @@ impl Controller {
                 return false;
             }
         };
-        self.metrics.published(&outcome.plan, &published.savings.target, &outcome.pools);
+        self.metrics
+            .published(&outcome.plan, &published.savings.target, &outcome.pools);
         let command = outcome.plan.command.as_ref();
-        let nodes: Vec<String> = command.iter().flat_map(|command| command.nodes.clone()).collect();
-        let is_new_command = std::mem::replace(&mut *self.last_command_nodes.lock(), nodes.clone()) != nodes;
+        let nodes: Vec<String> = command
+            .iter()
+            .flat_map(|command| command.nodes.clone())
+            .collect();
+        let is_new_command =
+            std::mem::replace(&mut *self.last_command_nodes.lock(), nodes.clone()) != nodes;
         if is_written {
-            tracing::debug!(nodes = published.total.nodes, "updated the ConsolidationPlan");
-            command.filter(|_| is_new_command).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
+            tracing::debug!(
+                nodes = published.total.nodes,
+                "updated the ConsolidationPlan"
+            );
+            command
+                .filter(|_| is_new_command)
+                .inspect(|command| self.metrics.pools_chosen(&command.node_pools));
         }
         true
     }
@@ -255,7 +322,9 @@ impl Controller {
 
 /// Waits until the wall clock reaches `moment`, or forever if it is `None`.
 async fn sleep_until_wall_time(moment: Option<Timestamp>) {
-    let Some(moment) = moment else { return std::future::pending().await };
+    let Some(moment) = moment else {
+        return std::future::pending().await;
+    };
     // Sleep in steps, because the wall clock can be adjusted.
     while let Ok(remaining) = Duration::try_from(moment.duration_since(Clock::wall())) {
         sleep(remaining.min(SYNC_WARNING_DELAY)).await;

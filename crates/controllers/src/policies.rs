@@ -89,10 +89,24 @@ struct Update {
 
 impl Controller {
     /// Creates the controller. `probe` is `None` if the self-probe is disabled.
-    pub fn new(shared: Shared, own_deployment: WorkloadKey, quotas: Quotas, probe: Option<&probe::Controller>) -> Self {
-        let reachability =
-            probe.map_or_else(|| watch::channel(Reachability::NoKnownOutage).1, |probe| probe.reachability.subscribe());
-        Self { shared, own_deployment, reachability, quotas, dry_runs: DryRuns::default(), samples: Mutex::default() }
+    pub fn new(
+        shared: Shared,
+        own_deployment: WorkloadKey,
+        quotas: Quotas,
+        probe: Option<&probe::Controller>,
+    ) -> Self {
+        let reachability = probe.map_or_else(
+            || watch::channel(Reachability::NoKnownOutage).1,
+            |probe| probe.reachability.subscribe(),
+        );
+        Self {
+            shared,
+            own_deployment,
+            reachability,
+            quotas,
+            dry_runs: DryRuns::default(),
+            samples: Mutex::default(),
+        }
     }
 
     /// Runs until `stop` is cancelled.
@@ -110,7 +124,9 @@ impl Controller {
                 && (self.is_scaled_to_zero() || self.read_replicas().await == Some(0))
                 && tokio::time::timeout(SHUTDOWN_TIMEOUT, self.report_stop()).await != Ok(true)
             {
-                tracing::warn!("failed to report in every HandoverPolicy that the controller is scaled to zero");
+                tracing::warn!(
+                    "failed to report in every HandoverPolicy that the controller is scaled to zero"
+                );
             }
         })
     }
@@ -120,7 +136,9 @@ impl Controller {
         self.shared.index.enqueue_policies();
         let mut succeeded = true;
         for namespace in self.shared.dirty.take_policies() {
-            succeeded &= self.reconcile_namespace(&namespace, &Results::new(), true).await;
+            succeeded &= self
+                .reconcile_namespace(&namespace, &Results::new(), true)
+                .await;
         }
         succeeded
     }
@@ -133,27 +151,44 @@ impl Controller {
         }
         let WorkloadKey { namespace, name } = &self.own_deployment;
         let api: Api<Deployment> = Api::namespaced(self.shared.client.clone(), namespace);
-        let read = with_custom_timeout(SHUTDOWN_TIMEOUT, format!("Deployment {namespace}/{name}"), api.get(name)).await;
-        read.inspect_err(|error| tracing::info!(%error, "cannot check whether the controller is scaled to zero"))
-            .ok()?
-            .spec
-            .replicas
+        let read = with_custom_timeout(
+            SHUTDOWN_TIMEOUT,
+            format!("Deployment {namespace}/{name}"),
+            api.get(name),
+        )
+        .await;
+        read.inspect_err(
+            |error| tracing::info!(%error, "cannot check whether the controller is scaled to zero"),
+        )
+        .ok()?
+        .spec
+        .replicas
     }
 
     fn is_scaled_to_zero(&self) -> bool {
         let default = &self.shared.settings.load().default_policy;
-        self.shared.index.with_deployment(&self.own_deployment, default, |own, _, _| own.deployment.replicas) == Some(0)
+        self.shared
+            .index
+            .with_deployment(&self.own_deployment, default, |own, _, _| {
+                own.deployment.replicas
+            })
+            == Some(0)
     }
 
     async fn reconcile_changes(&self, stop: &CancellationToken) {
-        let (mut leadership, mut reachability) = (self.shared.leadership.changes(), self.reachability.clone());
+        let (mut leadership, mut reachability) =
+            (self.shared.leadership.changes(), self.reachability.clone());
         // This replica may have become the leader before it subscribed.
         self.shared.index.enqueue_policies();
         let mut retry_namespaces: BTreeSet<Box<str>> = BTreeSet::new();
         let mut reported = BTreeMap::new();
         let mut retry_at = Instant::now();
         loop {
-            let retry = if retry_namespaces.is_empty() { retry_at + NEVER } else { retry_at };
+            let retry = if retry_namespaces.is_empty() {
+                retry_at + NEVER
+            } else {
+                retry_at
+            };
             tokio::select! {
                 () = self.shared.dirty.policies_changed() => tokio::time::sleep(DEBOUNCE).await,
                 () = tokio::time::sleep_until(retry) => {}
@@ -166,7 +201,9 @@ impl Controller {
                 () = stop.cancelled() => return,
             }
             let mut due = self.shared.dirty.take_policies();
-            self.shared.metrics.set_unprotected_policies(self.shared.index.unprotected_policies());
+            self.shared
+                .metrics
+                .set_unprotected_policies(self.shared.index.unprotected_policies());
             if !self.shared.leadership.is_leader() {
                 retry_namespaces.clear();
                 continue;
@@ -180,7 +217,10 @@ impl Controller {
                 }
                 let results = self.dry_runs.sync(&self.shared, &namespace);
                 self.publish_warnings(&namespace, &results, &mut reported);
-                if !self.reconcile_namespace(&namespace, &results, self.is_scaled_to_zero()).await {
+                if !self
+                    .reconcile_namespace(&namespace, &results, self.is_scaled_to_zero())
+                    .await
+                {
                     retry_namespaces.insert(namespace);
                     retry_at = Instant::now() + RETRY;
                 }
@@ -189,7 +229,12 @@ impl Controller {
     }
 
     /// Publishes one Event for each handover annotation that has no effect, and for each finding that no status shows.
-    fn publish_warnings(&self, namespace: &str, results: &Results, reported: &mut BTreeMap<Box<str>, Vec<Event>>) {
+    fn publish_warnings(
+        &self,
+        namespace: &str,
+        results: &Results,
+        reported: &mut BTreeMap<Box<str>, Vec<Event>>,
+    ) {
         let warning = |regarding, reason, note| Event {
             namespace: namespace.to_owned(),
             regarding,
@@ -201,18 +246,33 @@ impl Controller {
         };
         let (index, now) = (&self.shared.index, Clock::wall());
         let mistakes = index.annotation_errors(namespace).into_iter();
-        let mut events: Vec<_> =
-            mistakes.map(|(about, note)| warning(about, "HandoverAnnotationIgnored", note)).collect();
-        let findings =
-            index.map_protected(namespace, &self.shared.settings.load().default_policy, |workload, protection| {
+        let mut events: Vec<_> = mistakes
+            .map(|(about, note)| warning(about, "HandoverAnnotationIgnored", note))
+            .collect();
+        let findings = index.map_protected(
+            namespace,
+            &self.shared.settings.load().default_policy,
+            |workload, protection| {
                 let deployment = workload.deployment;
                 let has_policy = matches!(protection.source, Source::Policy(_));
-                let writes = results.get(&*deployment.kind.qualified(&deployment.name)).filter(|_| !has_policy)?;
-                let standby = Standby::observe(deployment, &workload.pods, &protection.settings, now);
-                let (reason, message) =
-                    Evidence { name: &deployment.name, writes: Some(writes), standby }.finding(None)?;
-                Some(warning(Reference::workload(deployment), "NotProtected", format!("{reason}: {message}")))
-            });
+                let writes = results
+                    .get(&*deployment.kind.qualified(&deployment.name))
+                    .filter(|_| !has_policy)?;
+                let standby =
+                    Standby::observe(deployment, &workload.pods, &protection.settings, now);
+                let (reason, message) = Evidence {
+                    name: &deployment.name,
+                    writes: Some(writes),
+                    standby,
+                }
+                .finding(None)?;
+                Some(warning(
+                    Reference::workload(deployment),
+                    "NotProtected",
+                    format!("{reason}: {message}"),
+                ))
+            },
+        );
         events.extend(findings.into_iter().flatten());
         let previous = reported.remove(namespace).unwrap_or_default();
         for event in events.iter().filter(|event| !previous.contains(event)) {
@@ -224,18 +284,31 @@ impl Controller {
     }
 
     /// Returns why a quota would reject the replacement pod, for each such workload that a policy selects.
-    async fn quota_rejections(&self, namespace: &str) -> Result<BTreeMap<WorkloadKey, String>, ApplyError> {
+    async fn quota_rejections(
+        &self,
+        namespace: &str,
+    ) -> Result<BTreeMap<WorkloadKey, String>, ApplyError> {
         let (index, quotas) = (&self.shared.index, self.quotas.in_namespace(namespace));
         let mut known = self.samples.lock().remove(namespace).unwrap_or_default();
         let (mut rejections, mut samples) = (BTreeMap::new(), PodSpecs::new());
         if quotas.is_empty() {
             return Ok(rejections);
         }
-        let selected = index.map_policies(namespace, &self.shared.settings.load().default_policy, |state| {
-            state.deployments.iter().map(|it| WorkloadKey::for_workload(it.deployment)).collect::<Vec<_>>()
-        });
+        let selected = index.map_policies(
+            namespace,
+            &self.shared.settings.load().default_policy,
+            |state| {
+                state
+                    .deployments
+                    .iter()
+                    .map(|it| WorkloadKey::for_workload(it.deployment))
+                    .collect::<Vec<_>>()
+            },
+        );
         for key in selected.into_iter().flatten().collect::<BTreeSet<_>>() {
-            let Some(name) = index.quota_sample(&key) else { continue };
+            let Some(name) = index.quota_sample(&key) else {
+                continue;
+            };
             let spec = match known.remove(&name) {
                 Some(spec) => spec,
                 None => quotas::read_spec(&self.shared.client, namespace, &name).await?,
@@ -248,7 +321,12 @@ impl Controller {
     }
 
     /// Updates the status of the policies in a namespace. Returns `false` if a write must be retried.
-    async fn reconcile_namespace(&self, namespace: &str, results: &Results, is_scaled_to_zero: bool) -> bool {
+    async fn reconcile_namespace(
+        &self,
+        namespace: &str,
+        results: &Results,
+        is_scaled_to_zero: bool,
+    ) -> bool {
         let rejections = self.quota_rejections(namespace).await;
         let mut succeeded = rejections.is_ok();
         let rejections = rejections.unwrap_or_else(|error| {
@@ -262,18 +340,37 @@ impl Controller {
         let excluded = !settings.hold_enabled || self.shared.excludes(namespace);
         let stopped = is_scaled_to_zero.then(Outage::controller_scaled_to_zero);
         let reachability = self.reachability.borrow().clone();
-        let updates = self.shared.index.map_policies(namespace, &settings.default_policy, |state| {
-            let mut conditions = state.policy.status.iter().flat_map(|status| &status.conditions);
-            let stored = conditions.find_map(|condition| Outage::from_stored(&condition.reason, &condition.message));
-            let outage = stopped.clone().or_else(|| reachability.outage(stored));
-            status_update(state, &rejections, results, excluded, outage.as_ref(), settings.rules.abandon_after, now)
-        });
+        let updates =
+            self.shared
+                .index
+                .map_policies(namespace, &settings.default_policy, |state| {
+                    let mut conditions = state
+                        .policy
+                        .status
+                        .iter()
+                        .flat_map(|status| &status.conditions);
+                    let stored = conditions.find_map(|condition| {
+                        Outage::from_stored(&condition.reason, &condition.message)
+                    });
+                    let outage = stopped.clone().or_else(|| reachability.outage(stored));
+                    status_update(
+                        state,
+                        &rejections,
+                        results,
+                        excluded,
+                        outage.as_ref(),
+                        settings.rules.abandon_after,
+                        now,
+                    )
+                });
         for update in updates.into_iter().flatten() {
             if let Err(error) = self.write(namespace, &update).await {
                 match error {
                     ApplyError::Gone { .. } => {}
                     // The conflicting change triggers another reconcile, or the new leader takes over.
-                    ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => succeeded = false,
+                    ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => {
+                        succeeded = false
+                    }
                     _ => {
                         tracing::warn!(
                             %error,
@@ -297,7 +394,11 @@ impl Controller {
         let params = belay_patch_params();
         let object = format!("HandoverPolicy {namespace}/{}", update.name);
         let write = api.patch_status(&update.name, &params, &patch);
-        self.shared.applier.write("HandoverPolicyStatus", object, write).await.map(drop)
+        self.shared
+            .applier
+            .write("HandoverPolicyStatus", object, write)
+            .await
+            .map(drop)
     }
 }
 
@@ -327,17 +428,41 @@ fn status_update(
         outage.apply(&mut conditions);
     }
     let evidence = state.deployments.iter().map(|selected| {
-        selected.evidence(results.get(&*selected.deployment.kind.qualified(&selected.deployment.name)), now)
+        selected.evidence(
+            results.get(
+                &*selected
+                    .deployment
+                    .kind
+                    .qualified(&selected.deployment.name),
+            ),
+            now,
+        )
     });
-    evidence::apply(&mut conditions, &evidence.collect::<Vec<_>>(), policy.stored_protected(), NO_RESULT);
+    evidence::apply(
+        &mut conditions,
+        &evidence.collect::<Vec<_>>(),
+        policy.stored_protected(),
+        NO_RESULT,
+    );
     let conditions = conditions
         .into_iter()
-        .map(|condition| to_api_condition(condition, &current_status.conditions, policy.generation, now))
+        .map(|condition| {
+            to_api_condition(
+                condition,
+                &current_status.conditions,
+                policy.generation,
+                now,
+            )
+        })
         .collect();
     let last_handover = state.last_released.map(|hold| api::LastHandover {
         victim: hold.spec.victim_name.clone(),
         workload: hold.spec.workload.name.clone(),
-        outcome: hold.status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str).to_owned(),
+        outcome: hold
+            .status
+            .outcome
+            .map_or("Released", belay_decide::view::hold::Outcome::as_str)
+            .to_owned(),
         message: Some(hold.status.message.clone()),
         released_at: Time(hold.status.released_at.unwrap_or(now)),
     });
@@ -356,13 +481,20 @@ fn status_update(
 }
 
 /// Converts a condition to its API form. `lastTransitionTime` changes only when the status does.
-fn to_api_condition(new: Condition, previous: &[ApiCondition], generation: i64, now: Timestamp) -> ApiCondition {
+fn to_api_condition(
+    new: Condition,
+    previous: &[ApiCondition],
+    generation: i64,
+    now: Timestamp,
+) -> ApiCondition {
     let status = match new.status {
         Some(true) => "True",
         Some(false) => "False",
         None => "Unknown",
     };
-    let unchanged = previous.iter().find(|old| old.type_ == new.kind && old.status == status);
+    let unchanged = previous
+        .iter()
+        .find(|old| old.type_ == new.kind && old.status == status);
     ApiCondition {
         type_: new.kind.to_owned(),
         status: status.to_owned(),

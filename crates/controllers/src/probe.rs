@@ -75,7 +75,10 @@ impl Controller {
 
     /// Probes once and returns the delay until the next probe.
     async fn probe(&mut self) -> Duration {
-        let ProbeOutcome { verdict, unread: config_error } = self.prober.probe().await;
+        let ProbeOutcome {
+            verdict,
+            unread: config_error,
+        } = self.prober.probe().await;
         if self.leadership.is_leader() {
             if self.last_config_error != config_error {
                 if let Some(problem) = &config_error {
@@ -87,14 +90,20 @@ impl Controller {
                 }
                 self.last_config_error = config_error;
             }
-            self.metrics.probed(verdict.result(), verdict.is_reached(), Clock::wall());
+            self.metrics
+                .probed(verdict.result(), verdict.is_reached(), Clock::wall());
             let transition = self.memory.observe(&verdict);
-            self.reachability.send_if_modified(|reachability| reachability.observe(&verdict, transition));
+            self.reachability
+                .send_if_modified(|reachability| reachability.observe(&verdict, transition));
             if let Some(transition) = transition {
                 self.report(transition, &verdict);
             }
         }
-        if verdict.is_reached() == Some(true) { self.interval } else { self.interval.min(RETRY_INTERVAL) }
+        if verdict.is_reached() == Some(true) {
+            self.interval
+        } else {
+            self.interval.min(RETRY_INTERVAL)
+        }
     }
 
     fn report(&self, transition: Transition, verdict: &Verdict) {
@@ -119,9 +128,12 @@ impl Controller {
             }
         };
         let note = match verdict {
-            Verdict::NotReached(miss) => format!("The API server cannot reach Belay's webhook: {miss}"),
+            Verdict::NotReached(miss) => {
+                format!("The API server cannot reach Belay's webhook: {miss}")
+            }
             _ => "The API server can reach Belay's webhook again".to_owned(),
         };
-        self.applier.publish_distinct_event(&self.own_pod.event(warning, reason, "Probe", note));
+        self.applier
+            .publish_distinct_event(&self.own_pod.event(warning, reason, "Probe", note));
     }
 }

@@ -72,7 +72,12 @@ pub trait Reconciler {
 }
 
 /// Runs the reconciler until `stop` is cancelled, then finishes the reconciles in progress.
-pub async fn run<W: Reconciler>(reconciler: W, leadership: &Leadership, health: &[Health], stop: CancellationToken) {
+pub async fn run<W: Reconciler>(
+    reconciler: W,
+    leadership: &Leadership,
+    health: &[Health],
+    stop: CancellationToken,
+) {
     let mut timers = RequeueTimers::default();
     let mut changes = leadership.changes();
     if !synced(health, &stop).await {
@@ -142,18 +147,31 @@ struct DueQueue<K> {
 
 impl<K> Default for DueQueue<K> {
     fn default() -> Self {
-        Self { urgent: VecDeque::new(), others: VecDeque::new(), queued: HashMap::new() }
+        Self {
+            urgent: VecDeque::new(),
+            others: VecDeque::new(),
+            queued: HashMap::new(),
+        }
     }
 }
 
 impl<K: Clone + Eq + Hash> DueQueue<K> {
     fn insert(&mut self, key: K, is_urgent: bool) {
         // A key that becomes urgent leaves a stale entry in `others`, which `take` skips.
-        if self.queued.get(&key).is_some_and(|urgent| *urgent || !is_urgent) {
+        if self
+            .queued
+            .get(&key)
+            .is_some_and(|urgent| *urgent || !is_urgent)
+        {
             return;
         }
         self.queued.insert(key.clone(), is_urgent);
-        if is_urgent { &mut self.urgent } else { &mut self.others }.push_back(key);
+        if is_urgent {
+            &mut self.urgent
+        } else {
+            &mut self.others
+        }
+        .push_back(key);
     }
 
     /// Removes and returns up to `limit` keys, skipping those in `in_flight`.
@@ -189,7 +207,10 @@ struct RequeueTimers<K> {
 
 impl<K> Default for RequeueTimers<K> {
     fn default() -> Self {
-        Self { by_key: BTreeMap::new(), by_time: BTreeSet::new() }
+        Self {
+            by_key: BTreeMap::new(),
+            by_time: BTreeSet::new(),
+        }
     }
 }
 
@@ -218,7 +239,9 @@ impl<K: Clone + Ord> RequeueTimers<K> {
     }
 
     fn sleep(&self, now: Timestamp) -> Duration {
-        let Some((next, _)) = self.by_time.first() else { return MAX_SLEEP };
+        let Some((next, _)) = self.by_time.first() else {
+            return MAX_SLEEP;
+        };
         // Sleep slightly longer, so that the timer is due on wakeup.
         let wait = Duration::try_from(next.duration_since(now)).unwrap_or_default();
         wait.saturating_add(Duration::from_millis(5)).min(MAX_SLEEP)
@@ -227,7 +250,8 @@ impl<K: Clone + Ord> RequeueTimers<K> {
 
 /// Returns the time to retry a failed write.
 pub fn retry_at(error: &ApplyError, now: Timestamp) -> Timestamp {
-    now.saturating_add(retry_delay(error)).unwrap_or(Timestamp::MAX)
+    now.saturating_add(retry_delay(error))
+        .unwrap_or(Timestamp::MAX)
 }
 
 fn retry_delay(error: &ApplyError) -> SignedDuration {
@@ -263,7 +287,8 @@ pub fn handle_pod_write_error(
     };
     // Ten doublings already exceed every maximum backoff.
     let factor = 1 << previous_failures.min(10);
-    now.saturating_add((initial_delay * factor).min(max_delay)).unwrap_or(Timestamp::MAX)
+    now.saturating_add((initial_delay * factor).min(max_delay))
+        .unwrap_or(Timestamp::MAX)
 }
 
 /// The number of consecutive failed writes for each key.
@@ -317,7 +342,9 @@ impl<K: Clone + Eq + Hash> PendingWrites<K> {
     pub fn add(&self, key: &K, superseded: Vec<Superseded>) {
         if !superseded.is_empty() {
             let mut pending = self.0.lock();
-            let (since, known) = pending.entry(key.clone()).or_insert_with(|| (Instant::now(), Vec::new()));
+            let (since, known) = pending
+                .entry(key.clone())
+                .or_insert_with(|| (Instant::now(), Vec::new()));
             *since = Instant::now();
             known.extend(superseded);
         }
@@ -325,11 +352,20 @@ impl<K: Clone + Eq + Hash> PendingWrites<K> {
 
     /// Returns whether any of these cached `(UID, version)` pairs has been superseded. Clears the key's entry once the
     /// cache has caught up or the wait has timed out.
-    pub fn is_cache_stale(&self, key: &K, mut versions: impl Iterator<Item = (String, String)>) -> bool {
+    pub fn is_cache_stale(
+        &self,
+        key: &K,
+        mut versions: impl Iterator<Item = (String, String)>,
+    ) -> bool {
         let mut pending = self.0.lock();
-        let Some((since, superseded)) = pending.get(key) else { return false };
-        let is_stale =
-            versions.any(|(uid, version)| superseded.iter().any(|old| old.uid == uid && old.version == version));
+        let Some((since, superseded)) = pending.get(key) else {
+            return false;
+        };
+        let is_stale = versions.any(|(uid, version)| {
+            superseded
+                .iter()
+                .any(|old| old.uid == uid && old.version == version)
+        });
         if !is_stale || since.elapsed() > CACHE_SYNC_TIMEOUT {
             pending.remove(key);
             return false;

@@ -24,15 +24,22 @@ struct Replicas(watch::Sender<BTreeMap<String, Replica>>);
 
 impl Sink<Replica> for Replicas {
     fn replace(&mut self, replicas: Vec<Replica>) {
-        self.0.send_replace(replicas.into_iter().map(|replica| (replica.pod.name.clone(), replica)).collect());
+        self.0.send_replace(
+            replicas
+                .into_iter()
+                .map(|replica| (replica.pod.name.clone(), replica))
+                .collect(),
+        );
     }
 
     fn apply(&mut self, replica: Replica) {
-        self.0.send_modify(|replicas| drop(replicas.insert(replica.pod.name.clone(), replica)));
+        self.0
+            .send_modify(|replicas| drop(replicas.insert(replica.pod.name.clone(), replica)));
     }
 
     fn delete(&mut self, replica: Replica) {
-        self.0.send_modify(|replicas| drop(replicas.remove(&replica.pod.name)));
+        self.0
+            .send_modify(|replicas| drop(replicas.remove(&replica.pod.name)));
     }
 }
 
@@ -56,9 +63,17 @@ impl Controller {
     /// Creates the controller and starts watching the pods in `namespace` that match `selector`.
     pub fn new(shared: Shared, watches: &Watches, namespace: &str, selector: &str) -> Self {
         let (sender, replicas) = watch::channel(BTreeMap::new());
-        let (api, config) =
-            (Api::namespaced(shared.client.clone(), namespace), watcher::Config::default().labels(selector));
-        watches.start("webhook pods", api, config, |pod| Some(replica(pod)), Replicas(sender));
+        let (api, config) = (
+            Api::namespaced(shared.client.clone(), namespace),
+            watcher::Config::default().labels(selector),
+        );
+        watches.start(
+            "webhook pods",
+            api,
+            config,
+            |pod| Some(replica(pod)),
+            Replicas(sender),
+        );
         Self { shared, replicas }
     }
 

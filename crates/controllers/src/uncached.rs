@@ -25,16 +25,27 @@ pub(crate) fn is_in_effect(hold: &HoldView, now: Timestamp) -> bool {
 impl UncachedPod {
     pub(crate) fn of(hold: &HoldView) -> Self {
         let (name, uid) = (hold.spec.victim_name.clone(), hold.spec.victim_uid.clone());
-        Self { namespace: hold.namespace.clone(), name, uid }
+        Self {
+            namespace: hold.namespace.clone(),
+            name,
+            uid,
+        }
     }
 }
 
 /// Returns whether the API server confirms that all of these pods are terminating, finished or gone.
 pub(crate) async fn are_gone(client: &Client, pods: &[UncachedPod]) -> bool {
-    for UncachedPod { namespace, name, uid } in pods {
+    for UncachedPod {
+        namespace,
+        name,
+        uid,
+    } in pods
+    {
         let api: Api<Pod> = Api::namespaced(client.clone(), namespace);
         match with_timeout(format!("Pod {namespace}/{name}"), api.get_opt(name)).await {
-            Ok(Some(pod)) if pod.metadata.uid.as_ref() == Some(uid) && is_active(&pod) => return false,
+            Ok(Some(pod)) if pod.metadata.uid.as_ref() == Some(uid) && is_active(&pod) => {
+                return false;
+            }
             Ok(_) => {}
             Err(error) => {
                 tracing::warn!(
@@ -52,6 +63,9 @@ pub(crate) async fn are_gone(client: &Client, pods: &[UncachedPod]) -> bool {
 }
 
 fn is_active(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    let phase = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.phase.as_deref());
     pod.metadata.deletion_timestamp.is_none() && !belay_core::PodPhase::parse(phase).is_finished()
 }

@@ -34,9 +34,14 @@ pub fn run(shared: Shared, stop: CancellationToken) -> crate::ControlLoop {
 /// Reports a removal if it was unprotected. Returns `false` if it must be checked again.
 fn report(shared: &Shared, removal: &Removal) -> bool {
     let (settings, now) = (shared.settings.load(), Clock::wall());
-    match shared.index.check_removal(removal, &settings.default_policy, &settings.rules, now) {
+    match shared
+        .index
+        .check_removal(removal, &settings.default_policy, &settings.rules, now)
+    {
         Verdict::Undecided => return false,
-        Verdict::Unprotected { outcome, event } if settings.hold_enabled && shared.leadership.is_leader() => {
+        Verdict::Unprotected { outcome, event }
+            if settings.hold_enabled && shared.leadership.is_leader() =>
+        {
             tracing::warn!(namespace = %event.namespace, workload = %event.regarding.name, outcome, "{}", event.note);
             shared.metrics.unprotected_eviction(outcome);
             shared.applier.publish_distinct_event(&event);

@@ -38,7 +38,9 @@ pub enum SafeToEvict {
 impl SafeToEvict {
     /// Parses the annotation's value. Returns `None` unless it matches exactly.
     pub fn parse(value: &str) -> Option<Self> {
-        [Self::True, Self::False, Self::OnCompletion].into_iter().find(|known| known.as_str() == value)
+        [Self::True, Self::False, Self::OnCompletion]
+            .into_iter()
+            .find(|known| known.as_str() == value)
     }
 
     pub fn as_str(self) -> &'static str {

@@ -36,20 +36,32 @@ impl DoNotDisrupt {
         let Some(period) = duration::parse(value).filter(SignedDuration::is_positive) else {
             return Self::Unreadable;
         };
-        let Some(started) = started else { return Self::NotStarted };
+        let Some(started) = started else {
+            return Self::NotStarted;
+        };
         // The end time can overflow the timestamp range.
-        started.checked_add(period).map_or(Self::Always, Self::Until)
+        started
+            .checked_add(period)
+            .map_or(Self::Always, Self::Until)
     }
 
     /// Returns the effect at `now`.
     #[must_use]
     pub fn at(self, now: Timestamp) -> Self {
-        if self.until().is_some_and(|until| until <= now) { Self::Expired } else { self }
+        if self.until().is_some_and(|until| until <= now) {
+            Self::Expired
+        } else {
+            self
+        }
     }
 
     /// Returns when the duration elapses, if that is known.
     pub fn until(self) -> Option<Timestamp> {
-        if let Self::Until(until) = self { Some(until) } else { None }
+        if let Self::Until(until) = self {
+            Some(until)
+        } else {
+            None
+        }
     }
 
     /// Returns whether the pod currently blocks disruption of its node.

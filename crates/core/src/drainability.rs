@@ -22,7 +22,10 @@ pub const SYSTEM_NAMESPACE: &str = "kube-system";
 const LONG_TERMINATING: SignedDuration = SignedDuration::from_secs(30);
 
 /// The flags and version differences that the rules depend on.
-#[expect(clippy::struct_excessive_bools, reason = "each field is an independent setting")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each field is an independent setting"
+)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `--skip-nodes-with-system-pods`.
@@ -53,7 +56,10 @@ impl Default for Settings {
 }
 
 /// The properties of a pod that the rules read.
-#[expect(clippy::struct_excessive_bools, reason = "each field is an independent fact")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each field is an independent fact"
+)]
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     pub namespace: &'a str,
@@ -135,28 +141,56 @@ pub fn drainability(pod: &Facts<'_>, settings: &Settings, now: Timestamp) -> Dra
 
     let is_replicated = pod.controller_kind.is_some_and(|kind| {
         !settings.skips_custom_controller_pods
-            || matches!(kind, "ReplicationController" | "Job" | "ReplicaSet" | "StatefulSet")
+            || matches!(
+                kind,
+                "ReplicationController" | "Job" | "ReplicaSet" | "StatefulSet"
+            )
     });
-    let is_system_pod = settings.skips_system_pods && pod.namespace == SYSTEM_NAMESPACE && !pod.has_budget;
-    let is_old = settings.system_pod_timeout.is_some_and(|timeout| now.duration_since(pod.created) > timeout);
+    let is_system_pod =
+        settings.skips_system_pods && pod.namespace == SYSTEM_NAMESPACE && !pod.has_budget;
+    let is_old = settings
+        .system_pod_timeout
+        .is_some_and(|timeout| now.duration_since(pod.created) > timeout);
     let has_hint = |hint| pod.safe_to_evict == Some(hint);
     let rules = [
         (pod.is_mirror, Drainability::Mirror),
-        (pod.overdue_at.is_some_and(|at| now.duration_since(at) > LONG_TERMINATING), Drainability::LongTerminating),
+        (
+            pod.overdue_at
+                .is_some_and(|at| now.duration_since(at) > LONG_TERMINATING),
+            Drainability::LongTerminating,
+        ),
         (pod.is_finished, Drainability::Finished),
-        (pod.priority < settings.expendable_below, Drainability::Expendable),
-        (pod.is_controller_missing && settings.skips_custom_controller_pods, Blocked(Blocker::ControllerNotFound)),
+        (
+            pod.priority < settings.expendable_below,
+            Drainability::Expendable,
+        ),
+        (
+            pod.is_controller_missing && settings.skips_custom_controller_pods,
+            Blocked(Blocker::ControllerNotFound),
+        ),
         (pod.is_daemon, Drainability::DaemonSet),
         (has_hint(SafeToEvict::True), Drainability::SafeToEvict),
-        (has_hint(SafeToEvict::OnCompletion) && settings.supports_on_completion, Blocked(Blocker::OnCompletion)),
+        (
+            has_hint(SafeToEvict::OnCompletion) && settings.supports_on_completion,
+            Blocked(Blocker::OnCompletion),
+        ),
         (!is_replicated, Blocked(Blocker::NotReplicated)),
         (is_system_pod && is_old, Drainability::OldSystemPod),
         (is_system_pod, Blocked(Blocker::SystemPod)),
-        (has_hint(SafeToEvict::False), Blocked(Blocker::NotSafeToEvict)),
-        (pod.has_local_storage && settings.skips_local_storage, Blocked(Blocker::LocalStorage)),
+        (
+            has_hint(SafeToEvict::False),
+            Blocked(Blocker::NotSafeToEvict),
+        ),
+        (
+            pod.has_local_storage && settings.skips_local_storage,
+            Blocked(Blocker::LocalStorage),
+        ),
         (pod.has_exhausted_budget, Blocked(Blocker::Budget)),
     ];
-    rules.into_iter().find_map(|(applies, result)| applies.then_some(result)).unwrap_or(Drainability::Evictable)
+    rules
+        .into_iter()
+        .find_map(|(applies, result)| applies.then_some(result))
+        .unwrap_or(Drainability::Evictable)
 }
 
 /// Returns whether a pod is treated as a DaemonSet pod, given the value of its [`DAEMON_SET_POD`] annotation.

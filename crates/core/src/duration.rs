@@ -37,8 +37,12 @@ pub fn parse(text: &str) -> Option<SignedDuration> {
         rest = remaining;
     }
     // Go's durations are 64-bit nanoseconds.
-    let nanos =
-        i64::try_from(if negative { -i128::try_from(total).ok()? } else { i128::try_from(total).ok()? }).ok()?;
+    let nanos = i64::try_from(if negative {
+        -i128::try_from(total).ok()?
+    } else {
+        i128::try_from(total).ok()?
+    })
+    .ok()?;
     Some(SignedDuration::from_nanos(nanos))
 }
 
@@ -52,7 +56,9 @@ fn parse_component(text: &str) -> Option<(u128, &str)> {
     if whole.is_empty() && fraction.is_empty() {
         return None;
     }
-    let end = after.find(|symbol: char| symbol == '.' || symbol.is_ascii_digit()).unwrap_or(after.len());
+    let end = after
+        .find(|symbol: char| symbol == '.' || symbol.is_ascii_digit())
+        .unwrap_or(after.len());
     let (unit, after) = after.split_at(end);
     let scale: u128 = match unit {
         "ns" => 1,
@@ -63,7 +69,11 @@ fn parse_component(text: &str) -> Option<(u128, &str)> {
         "h" => 3_600 * 1_000_000_000,
         _ => return None,
     };
-    let whole: u128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
+    let whole: u128 = if whole.is_empty() {
+        0
+    } else {
+        whole.parse().ok()?
+    };
     // An hour has fewer than 10^13 ns: digits after the eighteenth cannot matter.
     let fraction = &fraction[..fraction.len().min(18)];
     let fraction_nanos = if fraction.is_empty() {
@@ -71,11 +81,17 @@ fn parse_component(text: &str) -> Option<(u128, &str)> {
     } else {
         fraction.parse::<u128>().ok()? * scale / 10_u128.pow(u32::try_from(fraction.len()).ok()?)
     };
-    Some((whole.checked_mul(scale)?.checked_add(fraction_nanos)?, after))
+    Some((
+        whole.checked_mul(scale)?.checked_add(fraction_nanos)?,
+        after,
+    ))
 }
 
 fn split_digits(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|symbol: char| !symbol.is_ascii_digit()).unwrap_or(text.len()))
+    text.split_at(
+        text.find(|symbol: char| !symbol.is_ascii_digit())
+            .unwrap_or(text.len()),
+    )
 }
 
 #[cfg(test)]

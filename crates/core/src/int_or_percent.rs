@@ -45,7 +45,8 @@ impl IntOrPercent {
         match self {
             Self::Int(count) => count,
             Self::Percent(percent) => {
-                u32::try_from(divide(u64::from(percent) * u64::from(total), 100)).unwrap_or(u32::MAX)
+                u32::try_from(divide(u64::from(percent) * u64::from(total), 100))
+                    .unwrap_or(u32::MAX)
             }
         }
     }
@@ -62,7 +63,9 @@ impl fmt::Display for IntOrPercent {
 
 /// `str::parse` alone would also accept a sign.
 fn parse_digits(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
+    text.parse()
+        .ok()
+        .filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 #[cfg(test)]

@@ -29,15 +29,39 @@ struct Reconciler {
 const RECONCILERS: [Reconciler; 6] = [
     // argoproj/argo-cd `docs/user-guide/resource_tracking.md`. Its other label, `app.kubernetes.io/instance`, is also
     // set by most Helm charts.
-    Reconciler { tool: "Argo CD", key: ARGO_CD_TRACKING_ID, source: Some("Application") },
-    Reconciler { tool: "Argo CD", key: ARGO_CD_INSTANCE, source: Some("Application") },
+    Reconciler {
+        tool: "Argo CD",
+        key: ARGO_CD_TRACKING_ID,
+        source: Some("Application"),
+    },
+    Reconciler {
+        tool: "Argo CD",
+        key: ARGO_CD_INSTANCE,
+        source: Some("Application"),
+    },
     // fluxcd/helm-controller and fluxcd/kustomize-controller, the labels that identify an object's origin.
-    Reconciler { tool: "Flux", key: FLUX_HELM_RELEASE, source: Some("HelmRelease") },
-    Reconciler { tool: "Flux", key: FLUX_KUSTOMIZATION, source: Some("Kustomization") },
+    Reconciler {
+        tool: "Flux",
+        key: FLUX_HELM_RELEASE,
+        source: Some("HelmRelease"),
+    },
+    Reconciler {
+        tool: "Flux",
+        key: FLUX_KUSTOMIZATION,
+        source: Some("Kustomization"),
+    },
     // rancher/wrangler `pkg/apply`.
-    Reconciler { tool: "Rancher", key: RANCHER, source: None },
+    Reconciler {
+        tool: "Rancher",
+        key: RANCHER,
+        source: None,
+    },
     // GoogleContainerTools/kpt-config-sync `pkg/metadata`.
-    Reconciler { tool: "Config Sync", key: CONFIG_SYNC, source: None },
+    Reconciler {
+        tool: "Config Sync",
+        key: CONFIG_SYNC,
+        source: None,
+    },
 ];
 
 /// One of an object's owners.
@@ -75,7 +99,9 @@ impl Manager {
         let name = &self.name;
         match self.kind {
             ManagerKind::Platform => {
-                format!("The {object} belongs to the platform ({name}), which can revert a change. Use its settings")
+                format!(
+                    "The {object} belongs to the platform ({name}), which can revert a change. Use its settings"
+                )
             }
             ManagerKind::Operator | ManagerKind::Deployer => {
                 format!("{name} manages the {object}, so make any change there")
@@ -96,8 +122,14 @@ impl Manager {
             reconciler: Some(name),
         });
         let operator = || {
-            let Owner { kind, name, .. } = owners.into_iter().min_by_key(|owner| !owner.is_controller)?;
-            Some(Self { kind: ManagerKind::Operator, name: format!("{kind} {name}"), reconciler: Some("an operator") })
+            let Owner { kind, name, .. } = owners
+                .into_iter()
+                .min_by_key(|owner| !owner.is_controller)?;
+            Some(Self {
+                kind: ManagerKind::Operator,
+                name: format!("{kind} {name}"),
+                reconciler: Some("an operator"),
+            })
         };
         platform.or_else(operator).or_else(|| deployer(&value_of))
     }
@@ -105,32 +137,74 @@ impl Manager {
 
 /// Returns whether the namespace belongs to Kubernetes, to its distribution or to its provider.
 pub fn is_system_namespace(namespace: &str) -> bool {
-    matches!(namespace, "kube-system" | "kube-flannel" | "calico-system" | "tigera-operator")
-        || platform(namespace, |_| None).is_some()
+    matches!(
+        namespace,
+        "kube-system" | "kube-flannel" | "calico-system" | "tigera-operator"
+    ) || platform(namespace, |_| None).is_some()
 }
 
-fn platform<'a>(namespace: &str, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<&'static str> {
+fn platform<'a>(
+    namespace: &str,
+    value_of: impl Fn(&str) -> Option<&'a str>,
+) -> Option<&'static str> {
     let platforms = [
         ("OpenShift", namespace.starts_with("openshift-")),
-        ("GKE", namespace.starts_with("gke-managed-") || matches!(namespace, "gmp-system" | "gke-gmp-system")),
-        ("AKS", value_of("kubernetes.azure.com/managedby") == Some("aks")),
-        ("EKS", value_of("eks.amazonaws.com/component").is_some() || value_of(MANAGED_BY) == Some("EKS")),
-        ("the provider's add-on manager", value_of(ADD_ON_MODE) == Some("Reconcile")),
+        (
+            "GKE",
+            namespace.starts_with("gke-managed-")
+                || matches!(namespace, "gmp-system" | "gke-gmp-system"),
+        ),
+        (
+            "AKS",
+            value_of("kubernetes.azure.com/managedby") == Some("aks"),
+        ),
+        (
+            "EKS",
+            value_of("eks.amazonaws.com/component").is_some()
+                || value_of(MANAGED_BY) == Some("EKS"),
+        ),
+        (
+            "the provider's add-on manager",
+            value_of(ADD_ON_MODE) == Some("Reconcile"),
+        ),
     ];
-    platforms.into_iter().find_map(|(name, applies)| applies.then_some(name))
+    platforms
+        .into_iter()
+        .find_map(|(name, applies)| applies.then_some(name))
 }
 
 /// Argo CD and Flux come first, because the charts that they deploy also have Helm's labels.
 fn deployer<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Manager> {
-    let found = RECONCILERS.iter().find_map(|reconciler| Some((reconciler, value_of(reconciler.key)?)));
+    let found = RECONCILERS
+        .iter()
+        .find_map(|reconciler| Some((reconciler, value_of(reconciler.key)?)));
     let reconciler = found.map(|(reconciler, _)| reconciler.tool);
     let source = found.and_then(|(Reconciler { tool, source, .. }, value)| {
-        Some(format!("{tool} {} {}", (*source)?, value.split(':').next()?))
+        Some(format!(
+            "{tool} {} {}",
+            (*source)?,
+            value.split(':').next()?
+        ))
     });
     let is_from_helm = value_of(MANAGED_BY) == Some("Helm") || value_of("heritage") == Some("Helm");
-    let instance = value_of(APP_INSTANCE).or_else(|| value_of("release")).filter(|_| is_from_helm);
+    let instance = value_of(APP_INSTANCE)
+        .or_else(|| value_of("release"))
+        .filter(|_| is_from_helm);
     let name = source
-        .or_else(|| Some(format!("Helm release {}", value_of(HELM_RELEASE_NAME).or(instance)?)))
-        .or_else(|| reconciler.or(is_from_helm.then_some("Helm")).map(str::to_owned))?;
-    Some(Manager { kind: ManagerKind::Deployer, name, reconciler })
+        .or_else(|| {
+            Some(format!(
+                "Helm release {}",
+                value_of(HELM_RELEASE_NAME).or(instance)?
+            ))
+        })
+        .or_else(|| {
+            reconciler
+                .or(is_from_helm.then_some("Helm"))
+                .map(str::to_owned)
+        })?;
+    Some(Manager {
+        kind: ManagerKind::Deployer,
+        name,
+        reconciler,
+    })
 }

@@ -14,17 +14,22 @@ pub fn is_dns_label(text: &str) -> bool {
 /// Returns whether `text` is a valid DNS subdomain, such as an API group.
 pub fn is_dns_subdomain(text: &str) -> bool {
     text.len() <= MAX_SUBDOMAIN_LEN
-        && text.split('.').all(|part| is_valid_segment(part, is_lowercase_alphanumeric, b"-"))
+        && text
+            .split('.')
+            .all(|part| is_valid_segment(part, is_lowercase_alphanumeric, b"-"))
 }
 
 pub fn is_label_key(text: &str) -> bool {
-    let (prefix, name) = text.split_once('/').map_or((None, text), |(prefix, name)| (Some(prefix), name));
+    let (prefix, name) = text
+        .split_once('/')
+        .map_or((None, text), |(prefix, name)| (Some(prefix), name));
     !name.is_empty() && is_label_value(name) && prefix.is_none_or(is_dns_subdomain)
 }
 
 pub fn is_label_value(text: &str) -> bool {
     text.is_empty()
-        || (text.len() <= MAX_LABEL_LEN && is_valid_segment(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
+        || (text.len() <= MAX_LABEL_LEN
+            && is_valid_segment(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
 }
 
 fn is_lowercase_alphanumeric(byte: u8) -> bool {
@@ -34,5 +39,7 @@ fn is_lowercase_alphanumeric(byte: u8) -> bool {
 fn is_valid_segment(text: &str, is_alphanumeric: fn(u8) -> bool, inner_symbols: &[u8]) -> bool {
     let ends = [text.bytes().next(), text.bytes().next_back()];
     ends.into_iter().all(|end| end.is_some_and(is_alphanumeric))
-        && text.bytes().all(|byte| is_alphanumeric(byte) || inner_symbols.contains(&byte))
+        && text
+            .bytes()
+            .all(|byte| is_alphanumeric(byte) || inner_symbols.contains(&byte))
 }

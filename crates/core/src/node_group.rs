@@ -36,7 +36,10 @@ pub const KEYS: [&str; 11] = [
 
 /// Returns the name of a node's group. `value` looks up a label or an annotation. Empty values are ignored.
 pub fn name<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
-    let named = node_pool::GROUPS.into_iter().chain(KEYS).find_map(|key| value(key).filter(|name| !name.is_empty()));
+    let named = node_pool::GROUPS
+        .into_iter()
+        .chain(KEYS)
+        .find_map(|key| value(key).filter(|name| !name.is_empty()));
     named.or_else(|| machine_set(value(OPENSHIFT_MACHINE)?))
 }
 
@@ -58,9 +61,15 @@ pub enum NonWorker {
 
 impl NonWorker {
     /// Classifies a node by its labels and the keys of its taints. Returns `None` for a worker node.
-    pub fn classify<'a>(label: impl Fn(&str) -> Option<&'a str>, has_taint: impl Fn(&str) -> bool) -> Option<Self> {
+    pub fn classify<'a>(
+        label: impl Fn(&str) -> Option<&'a str>,
+        has_taint: impl Fn(&str) -> bool,
+    ) -> Option<Self> {
         /// RKE's spellings, and its dedicated etcd nodes.
-        const RKE_ROLES: [&str; 2] = ["node-role.kubernetes.io/controlplane", "node-role.kubernetes.io/etcd"];
+        const RKE_ROLES: [&str; 2] = [
+            "node-role.kubernetes.io/controlplane",
+            "node-role.kubernetes.io/etcd",
+        ];
         if label(node_pool::KARPENTER).is_some_and(|pool| !pool.is_empty()) {
             None
         } else if label(EKS_COMPUTE_TYPE) == Some("fargate") {
@@ -71,8 +80,12 @@ impl NonWorker {
         {
             Some(Self::Virtual)
         } else {
-            let has_role = CONTROL_PLANE.into_iter().chain(RKE_ROLES).any(|key| label(key).is_some());
-            (has_role || label("kubernetes.io/role") == Some("master")).then_some(Self::ControlPlane)
+            let has_role = CONTROL_PLANE
+                .into_iter()
+                .chain(RKE_ROLES)
+                .any(|key| label(key).is_some());
+            (has_role || label("kubernetes.io/role") == Some("master"))
+                .then_some(Self::ControlPlane)
         }
     }
 
@@ -80,7 +93,9 @@ impl NonWorker {
     pub fn description(self) -> &'static str {
         match self {
             Self::ControlPlane => "the node is a control plane node",
-            Self::Fargate => "the node is a Fargate node, which runs one pod and is deleted with it",
+            Self::Fargate => {
+                "the node is a Fargate node, which runs one pod and is deleted with it"
+            }
             Self::Virtual => "the node is a virtual node, which is billed by pod",
         }
     }

@@ -59,7 +59,11 @@ impl BudgetIdentity<'_> {
     }
 
     fn has_owner_in(&self, group: &str) -> bool {
-        self.owner_api_versions.iter().any(|version| version.split_once('/').is_some_and(|(name, _)| name == group))
+        self.owner_api_versions.iter().any(|version| {
+            version
+                .split_once('/')
+                .is_some_and(|(name, _)| name == group)
+        })
     }
 }
 
@@ -82,7 +86,9 @@ const CLOUD_NATIVE_PG: Profile = Profile {
 /// documentation, `high-availability/k8s-cluster-autoscaler`.
 const LONGHORN: Profile = Profile {
     name: "Longhorn",
-    owns_budget: |budget| budget.name.starts_with("instance-manager-") && budget.has_label("longhorn.io/component"),
+    owns_budget: |budget| {
+        budget.name.starts_with("instance-manager-") && budget.has_label("longhorn.io/component")
+    },
     node_pod_owner: Some(("longhorn.io", "InstanceManager")),
     spanning_budgets: None,
     requirement: Requirement::None,
@@ -95,7 +101,9 @@ const LONGHORN: Profile = Profile {
 /// Source: rook/rook `design/ceph/ceph-managed-disruptionbudgets.md`.
 const ROOK: Profile = Profile {
     name: "Rook",
-    owns_budget: |budget| budget.name == "rook-ceph-osd" || budget.name.starts_with("rook-ceph-osd-"),
+    owns_budget: |budget| {
+        budget.name == "rook-ceph-osd" || budget.name.starts_with("rook-ceph-osd-")
+    },
     node_pod_owner: None,
     spanning_budgets: Some("rook-ceph-"),
     requirement: Requirement::ReadyElsewhere,
@@ -121,7 +129,12 @@ const STRIMZI: Profile = Profile {
 };
 
 impl Operator {
-    const ALL: [Self; 4] = [Self::CloudNativePg, Self::Longhorn, Self::Rook, Self::Strimzi];
+    const ALL: [Self; 4] = [
+        Self::CloudNativePg,
+        Self::Longhorn,
+        Self::Rook,
+        Self::Strimzi,
+    ];
 
     pub fn profile(self) -> &'static Profile {
         match self {
@@ -134,18 +147,24 @@ impl Operator {
 
     /// Returns the operator that opens this budget during a drain.
     pub fn from_budget(budget: &BudgetIdentity<'_>) -> Option<Self> {
-        Self::ALL.into_iter().find(|operator| (operator.profile().owns_budget)(budget))
+        Self::ALL
+            .into_iter()
+            .find(|operator| (operator.profile().owns_budget)(budget))
     }
 
     /// Returns the operator whose pods belong to their node if their owner has this API group and kind.
     pub fn from_node_pod_owner(group: &str, kind: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
+        Self::ALL
+            .into_iter()
+            .find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
     }
 }
 
 /// Returns whether each pod of the budget has a dedicated Deployment, although the pods are replicas of one service.
 pub fn spans_deployments(budget_name: &str) -> bool {
-    let mut prefixes = Operator::ALL.into_iter().filter_map(|operator| operator.profile().spanning_budgets);
+    let mut prefixes = Operator::ALL
+        .into_iter()
+        .filter_map(|operator| operator.profile().spanning_budgets);
     prefixes.any(|prefix| budget_name.starts_with(prefix))
 }
 

@@ -24,7 +24,10 @@ impl BudgetStatus {
     /// Adds `status.currentHealthy` and `status.desiredHealthy` (Kubernetes `pkg/registry/core/pod/storage/eviction.go`).
     #[must_use]
     pub fn with_health(self, current: i64, desired: i64) -> Self {
-        Self { has_desired_healthy: desired > 0 && current >= desired, ..self }
+        Self {
+            has_desired_healthy: desired > 0 && current >= desired,
+            ..self
+        }
     }
 }
 

@@ -19,8 +19,11 @@ pub fn lacks_delay(mut containers: impl Iterator<Item = Container> + Clone) -> b
 /// Returns whether a hook is the `sleep` action, or a command line that starts with `sleep`. Any other hook can stop the
 /// server first, as `nginx -s quit; sleep 5` does.
 pub fn sleeps<'a>(sleep_seconds: Option<i64>, command: impl Iterator<Item = &'a str>) -> bool {
-    let mut programs = command.flat_map(str::split_whitespace).filter_map(|word| word.rsplit('/').next());
-    let is_shell =
-        |word: &&str| matches!(*word, "sh" | "bash" | "ash" | "dash" | "env" | "busybox") || word.starts_with('-');
+    let mut programs = command
+        .flat_map(str::split_whitespace)
+        .filter_map(|word| word.rsplit('/').next());
+    let is_shell = |word: &&str| {
+        matches!(*word, "sh" | "bash" | "ash" | "dash" | "env" | "busybox") || word.starts_with('-')
+    };
     sleep_seconds > Some(0) || programs.find(|word| !is_shell(word)) == Some("sleep")
 }

@@ -81,9 +81,15 @@ pub fn order(pods: &[Pod<'_>], related: &[Pod<'_>], now: Timestamp) -> Vec<Vec<u
             SortEntry::new(index, class, pod, now)
         })
         .collect();
+    entries.sort_by(|one, other| {
+        one.magnitudes()
+            .cmp(&other.magnitudes())
+            .then_with(|| one.pod.uid.cmp(other.pod.uid))
+    });
     entries
-        .sort_by(|one, other| one.magnitudes().cmp(&other.magnitudes()).then_with(|| one.pod.uid.cmp(other.pod.uid)));
-    entries.chunk_by(|one, other| one.magnitudes() == other.magnitudes()).flat_map(split_into_batches).collect()
+        .chunk_by(|one, other| one.magnitudes() == other.magnitudes())
+        .flat_map(split_into_batches)
+        .collect()
 }
 
 /// The criteria that are compared before any time, in order of precedence.
@@ -119,7 +125,11 @@ struct SortEntry<'a> {
 type Magnitude = Option<i64>;
 
 /// See [`SortEntry::magnitudes`].
-type Magnitudes = (Class, Option<Magnitude>, Option<(Reverse<i32>, Reverse<i32>, Magnitude)>);
+type Magnitudes = (
+    Class,
+    Option<Magnitude>,
+    Option<(Reverse<i32>, Reverse<i32>, Magnitude)>,
+);
 
 impl<'a> SortEntry<'a> {
     fn new(index: usize, class: Class, pod: &'a Pod<'a>, now: Timestamp) -> Self {
@@ -127,7 +137,13 @@ impl<'a> SortEntry<'a> {
             Readiness::Ready(since) => Some((since, since.map(|since| magnitude(since, now)))),
             Readiness::NotReady(_) => None,
         };
-        Self { index, class, pod, ready, created: Some(magnitude(pod.created, now)) }
+        Self {
+            index,
+            class,
+            pod,
+            ready,
+            created: Some(magnitude(pod.created, now)),
+        }
     }
 
     /// Returns the transitive part of the sort key. Cycles occur only among pods for which it is equal.
@@ -136,18 +152,26 @@ impl<'a> SortEntry<'a> {
             Some((_, ready)) => (self.class, Some(ready), None),
             None => {
                 let (restarts, sidecar_restarts) = self.restarts();
-                (self.class, None, Some((restarts, sidecar_restarts, self.created)))
+                (
+                    self.class,
+                    None,
+                    Some((restarts, sidecar_restarts, self.created)),
+                )
             }
         }
     }
 
     fn restarts(&self) -> (Reverse<i32>, Reverse<i32>) {
-        (Reverse(self.pod.restarts), Reverse(self.pod.sidecar_restarts))
+        (
+            Reverse(self.pod.restarts),
+            Reverse(self.pod.sidecar_restarts),
+        )
     }
 
     /// Returns the time that is compared first. If it differs, the UID decides.
     fn time(&self) -> Option<Timestamp> {
-        self.ready.map_or(Some(self.pod.created), |(since, _)| since)
+        self.ready
+            .map_or(Some(self.pod.created), |(since, _)| since)
     }
 
     /// Compares two pods with equal magnitudes. Returns `Equal` if neither sorts before the other.
@@ -159,7 +183,9 @@ impl<'a> SortEntry<'a> {
             if self.pod.created == other.pod.created {
                 return Ordering::Equal;
             }
-            self.created.cmp(&other.created).then_with(|| self.pod.uid.cmp(other.pod.uid))
+            self.created
+                .cmp(&other.created)
+                .then_with(|| self.pod.uid.cmp(other.pod.uid))
         })
     }
 }
@@ -169,7 +195,10 @@ impl<'a> SortEntry<'a> {
 /// Kubernetes uses a floating-point logarithm, which rounds up within a few nanoseconds below a power of two.
 fn magnitude(since: Timestamp, now: Timestamp) -> i64 {
     let age = now.duration_since(since).as_nanos();
-    u128::try_from(age).ok().and_then(u128::checked_ilog2).map_or(-1, i64::from)
+    u128::try_from(age)
+        .ok()
+        .and_then(u128::checked_ilog2)
+        .map_or(-1, i64::from)
 }
 
 /// Splits pods with equal magnitudes, sorted by UID, wherever all pods on one side sort before all on the other.
@@ -183,7 +212,9 @@ fn split_into_batches(tied: &[SortEntry<'_>]) -> Vec<Vec<usize>> {
     let sorts_before = |one: usize, other: usize| tied[one].compare(&tied[other]) == Ordering::Less;
     let indexes = || 0..tied.len();
     // A pod that sorts before all pods of a later batch wins more comparisons than any of them.
-    let wins: Vec<_> = indexes().map(|one| indexes().filter(|&other| sorts_before(one, other)).count()).collect();
+    let wins: Vec<_> = indexes()
+        .map(|one| indexes().filter(|&other| sorts_before(one, other)).count())
+        .collect();
     let mut by_wins: Vec<_> = indexes().collect();
     by_wins.sort_by_key(|&one| Reverse(wins[one]));
     let mut batches = Vec::new();
@@ -192,8 +223,14 @@ fn split_into_batches(tied: &[SortEntry<'_>]) -> Vec<Vec<usize>> {
     let mut ordered_pairs = 0;
     for (count, &one) in by_wins.iter().enumerate() {
         let (before, after) = (&by_wins[..count], &by_wins[count + 1..]);
-        ordered_pairs -= before.iter().filter(|&&other| sorts_before(other, one)).count();
-        ordered_pairs += after.iter().filter(|&&other| sorts_before(one, other)).count();
+        ordered_pairs -= before
+            .iter()
+            .filter(|&&other| sorts_before(other, one))
+            .count();
+        ordered_pairs += after
+            .iter()
+            .filter(|&&other| sorts_before(one, other))
+            .count();
         current.push(tied[one].index);
         if ordered_pairs == (count + 1) * after.len() {
             batches.push(std::mem::take(&mut current));

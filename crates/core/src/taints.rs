@@ -20,13 +20,22 @@ pub const REMOVING: [&str; 4] = [DISRUPTED, DISRUPTION, TO_BE_DELETED, CONSOLIDA
 /// Returns whether a toleration matches `karpenter.sh/disrupted:NoSchedule`, which has no value (`k8s.io/api`
 /// `core/v1/toleration.go`, `ToleratesTaint`).
 pub fn tolerates_disrupted(key: &str, operator: &str, value: &str, effect: &str) -> bool {
-    tolerates([key, operator, value, effect], [DISRUPTED, "", "NoSchedule"])
+    tolerates(
+        [key, operator, value, effect],
+        [DISRUPTED, "", "NoSchedule"],
+    )
 }
 
 /// Returns whether a toleration matches a taint. The numeric operators match nothing.
-pub fn tolerates([key, operator, value, effect]: [&str; 4], [taint_key, taint_value, taint_effect]: [&str; 3]) -> bool {
-    let matches_value = operator == "Exists" || (matches!(operator, "" | "Equal") && value == taint_value);
-    (key.is_empty() || key == taint_key) && (effect.is_empty() || effect == taint_effect) && matches_value
+pub fn tolerates(
+    [key, operator, value, effect]: [&str; 4],
+    [taint_key, taint_value, taint_effect]: [&str; 3],
+) -> bool {
+    let matches_value =
+        operator == "Exists" || (matches!(operator, "" | "Equal") && value == taint_value);
+    (key.is_empty() || key == taint_key)
+        && (effect.is_empty() || effect == taint_effect)
+        && matches_value
 }
 
 /// Set by Cluster Autoscaler on a node that it considers unneeded.

@@ -25,13 +25,21 @@ pub fn and_more(omitted: impl Display) -> String {
 
 /// Appends the number of omitted items to a list, if there are any.
 pub fn with_omitted(listed: &str, omitted: usize) -> String {
-    if omitted == 0 { listed.to_owned() } else { format!("{listed} {}", and_more(omitted)) }
+    if omitted == 0 {
+        listed.to_owned()
+    } else {
+        format!("{listed} {}", and_more(omitted))
+    }
 }
 
 /// Lists the first `max` items and counts the rest.
 pub fn list_at_most(items: impl IntoIterator<Item = impl Display>, max: usize) -> String {
     let mut items = items.into_iter();
-    let listed: Vec<String> = items.by_ref().take(max).map(|item| item.to_string()).collect();
+    let listed: Vec<String> = items
+        .by_ref()
+        .take(max)
+        .map(|item| item.to_string())
+        .collect();
     with_omitted(&listed.join(", "), items.count())
 }
 
@@ -43,10 +51,21 @@ pub fn abbreviated_list(names: &[impl AsRef<str>]) -> String {
 /// Removes the value that a serde error quotes, because a value from the input can be a secret.
 pub fn without_value(message: &str) -> String {
     let phrases = ["invalid type: ", "invalid value: ", "unknown variant "];
-    let Some(start) = phrases.iter().filter_map(|phrase| message.find(phrase)).min() else { return message.to_owned() };
+    let Some(start) = phrases
+        .iter()
+        .filter_map(|phrase| message.find(phrase))
+        .min()
+    else {
+        return message.to_owned();
+    };
     let (context, rest) = message.split_at(start);
     let (found, expected) = rest.split_at(rest.rfind(", expected ").unwrap_or(rest.len()));
-    let problem = match found.split(['"', '`']).next().unwrap_or_default().trim_end() {
+    let problem = match found
+        .split(['"', '`'])
+        .next()
+        .unwrap_or_default()
+        .trim_end()
+    {
         wrong_type if wrong_type.starts_with("invalid type") => wrong_type,
         _ => "invalid value",
     };

@@ -20,9 +20,15 @@ impl<'a> Parent<'a> {
     /// Derives the parent from the ReplicaSet's name, which is `<parent>-<template hash>`. `label` returns a label of
     /// the pod.
     pub fn derive(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
-        let kinds = [(ParentKind::Deployment, TEMPLATE_HASH_LABEL), (ParentKind::Rollout, ROLLOUT_HASH_LABEL)];
+        let kinds = [
+            (ParentKind::Deployment, TEMPLATE_HASH_LABEL),
+            (ParentKind::Rollout, ROLLOUT_HASH_LABEL),
+        ];
         kinds.into_iter().find_map(|(kind, key)| {
-            Some(Self { kind, name: replica_set.strip_suffix(label(key)?)?.strip_suffix('-')? })
+            Some(Self {
+                kind,
+                name: replica_set.strip_suffix(label(key)?)?.strip_suffix('-')?,
+            })
         })
     }
 }

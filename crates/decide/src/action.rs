@@ -116,7 +116,10 @@ pub enum Action {
     /// Revert [`Self::MarkPod`] and [`Self::SetDoNotDisrupt`].
     UnmarkPod { pod: ObjectRef },
     /// Request the eviction of a detached pod. Succeeds if the eviction is denied for now.
-    EvictPod { pod: ObjectRef, grace_period_seconds: Option<i64> },
+    EvictPod {
+        pod: ObjectRef,
+        grace_period_seconds: Option<i64>,
+    },
     /// Delete the owner of a pod that is being retired. The owner's finalizer decides when the pod is removed.
     DeleteOwner {
         kind: GroupKind,
@@ -166,7 +169,13 @@ pub struct Reference {
 
 impl Reference {
     pub fn deployment(name: &str, uid: &str) -> Self {
-        Self { api_version: APPS_V1, kind: "Deployment", name: name.to_owned(), uid: uid.to_owned(), field: None }
+        Self {
+            api_version: APPS_V1,
+            kind: "Deployment",
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+            field: None,
+        }
     }
 
     pub fn workload(workload: &DeploymentView) -> Self {
@@ -175,25 +184,51 @@ impl Reference {
 
     /// Returns a reference to the workload of a handover hold.
     pub fn workload_of(hold: &HoldSpec) -> Self {
-        Self::for_workload_kind(WorkloadKind::from_kind(&hold.workload.kind), &hold.workload.name, &hold.workload.uid)
+        Self::for_workload_kind(
+            WorkloadKind::from_kind(&hold.workload.kind),
+            &hold.workload.name,
+            &hold.workload.uid,
+        )
     }
 
     fn for_workload_kind(kind: WorkloadKind, name: &str, uid: &str) -> Self {
-        Self { api_version: kind.api_version(), kind: kind.as_str(), ..Self::deployment(name, uid) }
+        Self {
+            api_version: kind.api_version(),
+            kind: kind.as_str(),
+            ..Self::deployment(name, uid)
+        }
     }
 
     /// Returns a reference to a Node. The UID is the node's name, as in kubelet Events, because `kubectl describe node`
     /// searches for that.
     pub fn node(name: &str) -> Self {
-        Self { api_version: "v1", kind: "Node", name: name.to_owned(), uid: name.to_owned(), field: None }
+        Self {
+            api_version: "v1",
+            kind: "Node",
+            name: name.to_owned(),
+            uid: name.to_owned(),
+            field: None,
+        }
     }
 
     pub fn replica_set(name: &str, uid: &str) -> Self {
-        Self { api_version: APPS_V1, kind: "ReplicaSet", name: name.to_owned(), uid: uid.to_owned(), field: None }
+        Self {
+            api_version: APPS_V1,
+            kind: "ReplicaSet",
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+            field: None,
+        }
     }
 
     pub fn pod(name: &str, uid: &str) -> Self {
-        Self { api_version: "v1", kind: "Pod", name: name.to_owned(), uid: uid.to_owned(), field: None }
+        Self {
+            api_version: "v1",
+            kind: "Pod",
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+            field: None,
+        }
     }
 
     /// Returns a reference to a label or annotation of a pod.
@@ -202,7 +237,10 @@ impl Reference {
             Key::Label(_) => "labels",
             Key::Annotation(_) => "annotations",
         };
-        Self { field: Some(format!("metadata.{map}[{}]", key.name())), ..Self::pod(name, uid) }
+        Self {
+            field: Some(format!("metadata.{map}[{}]", key.name())),
+            ..Self::pod(name, uid)
+        }
     }
 }
 
@@ -229,10 +267,16 @@ impl Event {
     /// Returns the Event that shows a new hold in `kubectl describe node`.
     pub(crate) fn held_on_node(hold: &HoldView, note: String) -> Self {
         // The field path keeps the Events of different pods separate.
-        let field = Some(format!("pods[{}/{}]", hold.namespace, hold.spec.victim_name));
+        let field = Some(format!(
+            "pods[{}/{}]",
+            hold.namespace, hold.spec.victim_name
+        ));
         Self {
             namespace: String::new(),
-            regarding: Reference { field, ..Reference::node(&hold.spec.victim_node) },
+            regarding: Reference {
+                field,
+                ..Reference::node(&hold.spec.victim_node)
+            },
             related: None,
             warning: false,
             reason: "EvictionHeld",

@@ -148,11 +148,19 @@ impl Allowed {
         match self {
             Self::DryRun(real) => match &**real {
                 Answer::Hold(held) => {
-                    let warning = format!("dry run: the eviction of {} would be held: {}", held.victim, held.awaited);
+                    let warning = format!(
+                        "dry run: the eviction of {} would be held: {}",
+                        held.victim, held.awaited
+                    );
                     let notes = held.template.into_iter().flat_map(|template| {
                         std::iter::once(BUDGET_NOTE.to_owned()).chain(template.warnings("the pod"))
                     });
-                    Some(std::iter::once(warning).chain(notes).collect::<Vec<_>>().join(". Note: "))
+                    Some(
+                        std::iter::once(warning)
+                            .chain(notes)
+                            .collect::<Vec<_>>()
+                            .join(". Note: "),
+                    )
                 }
                 Answer::Allow(allowed) => {
                     let released = (*allowed == Self::Released).then(|| {
@@ -160,10 +168,17 @@ impl Allowed {
                             .to_owned()
                     });
                     let why = allowed.why_unprotected().or(released)?;
-                    Some(format!("dry run: eviction would not be held ({}): {why}", allowed.reason()))
+                    Some(format!(
+                        "dry run: eviction would not be held ({}): {why}",
+                        allowed.reason()
+                    ))
                 }
             },
-            Self::Unsupported(why) => Some(format!("not protected ({}): {}", why.reason(), why.advice())),
+            Self::Unsupported(why) => Some(format!(
+                "not protected ({}): {}",
+                why.reason(),
+                why.advice()
+            )),
             _ => self.why_unprotected(),
         }
     }
@@ -172,8 +187,12 @@ impl Allowed {
     fn why_unprotected(&self) -> Option<String> {
         let why = match self {
             Self::Unsupported(unsupported) => return Some(unsupported.advice()),
-            Self::InvalidOptIn(why) | Self::ExcludedOptIn(why) | Self::ReleasedUnreplaced(why) => why,
-            Self::NotSynced => "the webhook's cache has not synced yet; the eviction is allowed without protection",
+            Self::InvalidOptIn(why) | Self::ExcludedOptIn(why) | Self::ReleasedUnreplaced(why) => {
+                why
+            }
+            Self::NotSynced => {
+                "the webhook's cache has not synced yet; the eviction is allowed without protection"
+            }
             Self::NoController => {
                 "Belay's controller is scaled to zero and cannot start a replacement pod; the eviction is allowed \
                  without protection"
@@ -220,7 +239,8 @@ pub struct Held {
 }
 
 /// The API server checks PodDisruptionBudgets in a dry run, but a handover removes the pod without an eviction.
-const BUDGET_NOTE: &str = "a PodDisruptionBudget usually does not block the handover, even if it fails this dry run";
+const BUDGET_NOTE: &str =
+    "a PodDisruptionBudget usually does not block the handover, even if it fails this dry run";
 
 /// If the replacement pod becomes available within this time, the denial asks the client to retry within its call. Three
 /// silent one-second retries are still shorter than kubectl's five-second pause.
@@ -229,7 +249,12 @@ const RELEASE_IS_NEAR: SignedDuration = SignedDuration::from_secs(3);
 /// Formats a time for messages. Includes the date only if the time is at least a day from `now`.
 pub fn format_time(time: Timestamp, now: Timestamp) -> String {
     let near = time.duration_since(now).abs() < SignedDuration::from_hours(24);
-    time.strftime(if near { "%H:%M:%SZ" } else { "%Y-%m-%d %H:%M:%SZ" }).to_string()
+    time.strftime(if near {
+        "%H:%M:%SZ"
+    } else {
+        "%Y-%m-%d %H:%M:%SZ"
+    })
+    .to_string()
 }
 
 impl Held {
@@ -245,18 +270,25 @@ impl Held {
     ) -> Self {
         let (reason, awaited, is_write_rejected) = match (self.reason, unsupported, refusal) {
             ("AwaitingRestart" | "AwaitingSurge" | "AwaitingDetach", Some(why), _)
-            | ("RolloutNotObserved", Some(why @ Unsupported::Paused), _) => ("HandoverBlocked", why.advice(), false),
+            | ("RolloutNotObserved", Some(why @ Unsupported::Paused), _) => {
+                ("HandoverBlocked", why.advice(), false)
+            }
             ("AwaitingRestart" | "AwaitingSurge" | "AwaitingDetach", None, Some(refusal)) => {
                 (self.reason, refusal.to_owned(), true)
             }
             _ => return self,
         };
-        Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, None, self.deadline, now) }
+        Self {
+            is_write_rejected,
+            ..Self::with_message(victim, reason, awaited, None, self.deadline, now)
+        }
     }
 
     /// Builds the denial for a pod whose cached state is out of date.
     pub fn for_stale_cache(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
-        let awaited = "the pod or its policy changed recently; waiting for the webhook's cache to sync".to_owned();
+        let awaited =
+            "the pod or its policy changed recently; waiting for the webhook's cache to sync"
+                .to_owned();
         Self::with_message(victim, "NotSeenYet", awaited, None, deadline, now)
     }
 

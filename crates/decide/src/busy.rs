@@ -28,9 +28,10 @@ mod tests;
 pub use expression::Related;
 pub use fields::Fields;
 pub use rule::{
-    AutoscalerHint, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown, OwnerRule, RelatedRule, Rule, RuleError,
-    RuleSpec, State, WaitFor,
+    AutoscalerHint, HintSwitches, MAX_BUSY_LIMIT, OnBusy, OnIdle, OnUnknown, OwnerRule,
+    RelatedRule, Rule, RuleError, RuleSpec, State, WaitFor,
 };
 pub use state::{
-    BusyPod, ControllerRef, Owner, OwnerLookup, StateInputs, StateReason, Verdict, Waiting, evaluate_state, is_exempt,
+    BusyPod, ControllerRef, Owner, OwnerLookup, StateInputs, StateReason, Verdict, Waiting,
+    evaluate_state, is_exempt,
 };

@@ -52,7 +52,10 @@ pub use nodes::Nodes;
 pub use pass::{Input, Pass, pass, pass_with_history};
 pub use ranking::{FreedTimes, Occupancies, RankedNode, Ranking, RankingHistory, Verdict, rank};
 pub use values::{ValueContext, Withheld, at_bind, desired, spread_over, withheld};
-pub use view::{Constraint, CostPod, KeepReason, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, SkipReason};
+pub use view::{
+    Constraint, CostPod, KeepReason, NodeFacts, Options, PodHold, Readiness, SetKind, SetView,
+    SkipReason,
+};
 pub use write::{Write, bind_annotations, write};
 
 /// The annotation that a workload sets to `Off` to opt out of deletion costs.
@@ -61,5 +64,9 @@ pub const OPT_OUT: &str = "belay.dev/deletion-cost";
 /// Returns whether this [`OPT_OUT`] value opts out. Values such as `false` or `disabled` also do, so that Belay writes
 /// nothing when in doubt.
 pub fn opts_out(value: Option<&str>) -> bool {
-    value.is_some_and(|value| !["", "on", "true"].iter().any(|on| value.trim().eq_ignore_ascii_case(on)))
+    value.is_some_and(|value| {
+        !["", "on", "true"]
+            .iter()
+            .any(|on| value.trim().eq_ignore_ascii_case(on))
+    })
 }

@@ -56,7 +56,11 @@ pub(crate) fn is_silenced_when_detached(hold: &HoldView) -> bool {
 /// Returns the time of the last recorded eviction request for the held pod.
 pub(crate) fn last_request(hold: &HoldView) -> Timestamp {
     let created = (!hold.status.phase.is_released()).then_some(hold.created_at);
-    hold.status.last_requested_at.into_iter().chain(created).fold(hold.spec.requested_at, Timestamp::max)
+    hold.status
+        .last_requested_at
+        .into_iter()
+        .chain(created)
+        .fold(hold.spec.requested_at, Timestamp::max)
 }
 
 /// Returns when the hold's drain ends if no further request arrives.
@@ -72,12 +76,18 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
             released.max(last_request(hold))
         }
         // An EvictionRequest is a continuous request while it exists. That is only recorded after the handover starts.
-        (_, HoldTrigger::EvictionRequest) if hold.status.last_requested_at.is_none() => {
-            hold.status.restarted_at.unwrap_or(released).max(last_request(hold))
-        }
+        (_, HoldTrigger::EvictionRequest) if hold.status.last_requested_at.is_none() => hold
+            .status
+            .restarted_at
+            .unwrap_or(released)
+            .max(last_request(hold)),
         _ => last_request(hold),
     };
-    last.saturating_add(hold.abandon_after(abandon_after).saturating_add(TIMESTAMP_PRECISION)).unwrap_or(Timestamp::MAX)
+    last.saturating_add(
+        hold.abandon_after(abandon_after)
+            .saturating_add(TIMESTAMP_PRECISION),
+    )
+    .unwrap_or(Timestamp::MAX)
 }
 
 /// The known state of the drain that a request belongs to. Empty if the request starts a new drain.
@@ -102,13 +112,16 @@ impl<'a> Drain<'a> {
         abandon_after: SignedDuration,
         now: Moment,
     ) -> Self {
-        let is_current_drain =
-            |memory: &LocalHoldState| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
+        let is_current_drain = |memory: &LocalHoldState| {
+            now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs()
+        };
         let memory = memory.copied().filter(is_current_drain);
         // The time since which this replica has received requests continuously, whether or not they could be recorded.
         let since = memory.map_or(now.wall, |memory| memory.first.wall.min(now.wall));
         let (hold, record) = match hold {
-            Some(hold) if since < ends_at(hold, abandon_after) => (Some(hold), deployment.record_for(hold)),
+            Some(hold) if since < ends_at(hold, abandon_after) => {
+                (Some(hold), deployment.record_for(hold))
+            }
             Some(_) => (None, None),
             None => {
                 let is_under_way = |record: &&HandoverRecord| {
@@ -119,17 +132,28 @@ impl<'a> Drain<'a> {
                 (None, deployment.record_of(victim_uid).filter(is_under_way))
             }
         };
-        Self { memory, hold, record, abandon_after }
+        Self {
+            memory,
+            hold,
+            record,
+            abandon_after,
+        }
     }
 
     /// Returns the hold, unless it ended as `NotNeeded` or `Abandoned`. In those cases a new request for a protected
     /// pod is held again, until the original deadline.
     pub fn effective_hold(&self) -> Option<&'a HoldView> {
-        self.hold.filter(|hold| !matches!(hold.status.outcome, Some(Outcome::NotNeeded | Outcome::Abandoned)))
+        self.hold.filter(|hold| {
+            !matches!(
+                hold.status.outcome,
+                Some(Outcome::NotNeeded | Outcome::Abandoned)
+            )
+        })
     }
 
     /// Returns whether the pod has been held in this drain.
     pub fn has_begun(&self) -> bool {
-        self.effective_hold().is_some() || self.hold.is_none() && (self.memory.is_some() || self.record.is_some())
+        self.effective_hold().is_some()
+            || self.hold.is_none() && (self.memory.is_some() || self.record.is_some())
     }
 }

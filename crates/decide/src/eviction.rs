@@ -43,18 +43,23 @@ pub struct EvictionOutcome {
 
 /// Evaluates the busy rule and then the policy. `by_policy` is called only if the rule does not decide the eviction. It
 /// returns `None` if handovers are disabled.
-pub fn decide(by_rule: BusyRuleResult, by_policy: impl FnOnce() -> Option<hold::Decision>) -> EvictionOutcome {
-    let is_allowed_by_rule = matches!(&by_rule, BusyRuleResult::Evaluated(step) if step.is_allowed_by_rule());
+pub fn decide(
+    by_rule: BusyRuleResult,
+    by_policy: impl FnOnce() -> Option<hold::Decision>,
+) -> EvictionOutcome {
+    let is_allowed_by_rule =
+        matches!(&by_rule, BusyRuleResult::Evaluated(step) if step.is_allowed_by_rule());
     // The reason for allowing the eviction if no policy protects the pod.
     let unprotected = match by_rule {
-        BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::NotHeld) | Step::ReadLive) => {
+        BusyRuleResult::NoRule
+        | BusyRuleResult::Evaluated(Step::Pass(PassReason::NotHeld) | Step::ReadLive) => {
             Allowed::NotProtected
         }
         // Fail open, and report it.
         BusyRuleResult::NotSynced => Allowed::NotSynced,
-        BusyRuleResult::Evaluated(Step::Pass(PassReason::Idle | PassReason::Recovered | PassReason::NotStarted)) => {
-            Allowed::Idle
-        }
+        BusyRuleResult::Evaluated(Step::Pass(
+            PassReason::Idle | PassReason::Recovered | PassReason::NotStarted,
+        )) => Allowed::Idle,
         BusyRuleResult::Evaluated(Step::Decided(decision)) => match decision.release() {
             // The rule released the pod, but it could still be its Deployment's only replica.
             Some(released) => released.clone(),
@@ -73,19 +78,36 @@ pub fn decide(by_rule: BusyRuleResult, by_policy: impl FnOnce() -> Option<hold::
     let by_policy = by_policy();
     let is_counted = by_policy.is_some() || unprotected != Allowed::NotProtected;
     let (answer, record) = match by_policy {
-        Some(decision) if decision.answer != Answer::Allow(Allowed::NotProtected) => (decision.answer, decision.record),
+        Some(decision) if decision.answer != Answer::Allow(Allowed::NotProtected) => {
+            (decision.answer, decision.record)
+        }
         _ => (Answer::Allow(unprotected), None),
     };
-    EvictionOutcome { answer, record, is_decided_by_rule: false, is_allowed_by_rule, is_counted }
+    EvictionOutcome {
+        answer,
+        record,
+        is_decided_by_rule: false,
+        is_allowed_by_rule,
+        is_counted,
+    }
 }
 
 impl EvictionOutcome {
     /// Returns the response for the eviction client, or `None` if no enabled feature applies to the pod. `unseen` is
     /// the hold for a pod whose state is newer than the cache.
     pub fn answer_to(self, request: &Request<'_>, unseen: Option<Held>) -> Option<Answer> {
-        let answer = unseen.map(Answer::Hold).or(self.is_counted.then_some(self.answer))?;
+        let answer = unseen
+            .map(Answer::Hold)
+            .or(self.is_counted.then_some(self.answer))?;
         // These two responses do not depend on the pod, so a dry run receives them unchanged.
-        let is_about_pod = !matches!(answer, Answer::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced));
-        Some(if request.dry_run && is_about_pod { Answer::Allow(Allowed::DryRun(Box::new(answer))) } else { answer })
+        let is_about_pod = !matches!(
+            answer,
+            Answer::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced)
+        );
+        Some(if request.dry_run && is_about_pod {
+            Answer::Allow(Allowed::DryRun(Box::new(answer)))
+        } else {
+            answer
+        })
     }
 }

@@ -25,7 +25,9 @@ use crate::evictors;
 use crate::handover::{Situation, Workload, method, scale, situation, step, wait};
 use crate::node_removal;
 use crate::policy::{self, Mode, Protection, Source, Unsupported};
-use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline,
+};
 use crate::view::{PodPhase, PodView, Strategy};
 
 /// How long a webhook replica holds a pod if it cannot see a record of the hold in the API.
@@ -88,7 +90,10 @@ impl Rules {
 
     /// Returns whether the namespace is excluded. Its pods are never held, and Belay reports nothing about them.
     pub fn excludes(&self, namespace: &str) -> bool {
-        self.excluded_namespaces.iter().any(|excluded| excluded == namespace) || !is_in_scope(&self.scope, namespace)
+        self.excluded_namespaces
+            .iter()
+            .any(|excluded| excluded == namespace)
+            || !is_in_scope(&self.scope, namespace)
     }
 }
 
@@ -129,7 +134,11 @@ pub struct Decision {
 
 impl Decision {
     fn allow(reason: Allowed) -> Self {
-        Self { answer: Answer::Allow(reason), memory: None, record: None }
+        Self {
+            answer: Answer::Allow(reason),
+            memory: None,
+            record: None,
+        }
     }
 }
 
@@ -142,20 +151,28 @@ pub fn decide(
     now: Moment,
 ) -> Decision {
     if rules.excludes(request.namespace) {
-        let opted_in =
-            facts.workload.zip(facts.protection).filter(|(_, protection)| protection.source != Source::Default);
-        return Decision::allow(opted_in.map_or(Allowed::ExcludedNamespace, |(workload, _)| {
-            let remedy = if rules.excluded_namespaces.iter().any(|excluded| excluded == request.namespace) {
-                "run several replicas with a PodDisruptionBudget instead"
-            } else {
-                "add the namespace to the Helm value scope.namespaces"
-            };
-            Allowed::ExcludedOptIn(format!(
-                "{} is opted in, but Belay never holds evictions in namespace {}; {remedy}",
-                workload.deployment.title(),
-                request.namespace
-            ))
-        }));
+        let opted_in = facts
+            .workload
+            .zip(facts.protection)
+            .filter(|(_, protection)| protection.source != Source::Default);
+        return Decision::allow(
+            opted_in.map_or(Allowed::ExcludedNamespace, |(workload, _)| {
+                let remedy = if rules
+                    .excluded_namespaces
+                    .iter()
+                    .any(|excluded| excluded == request.namespace)
+                {
+                    "run several replicas with a PodDisruptionBudget instead"
+                } else {
+                    "add the namespace to the Helm value scope.namespaces"
+                };
+                Allowed::ExcludedOptIn(format!(
+                    "{} is opted in, but Belay never holds evictions in namespace {}; {remedy}",
+                    workload.deployment.title(),
+                    request.namespace
+                ))
+            }),
+        );
     }
     if !facts.synced {
         return Decision::allow(Allowed::NotSynced);
@@ -164,9 +181,18 @@ pub fn decide(
     if let Answer::Hold(held) = &mut decision.answer
         && facts.controller_is_stopped
     {
-        held.message.push_str("; note: Belay's controller is scaled to zero");
+        held.message
+            .push_str("; note: Belay's controller is scaled to zero");
     }
-    if request.dry_run { Decision { memory: None, record: None, ..decision } } else { decision }
+    if request.dry_run {
+        Decision {
+            memory: None,
+            record: None,
+            ..decision
+        }
+    } else {
+        decision
+    }
 }
 
 fn decide_for_pod(
@@ -185,9 +211,9 @@ fn decide_for_pod(
         None => {}
     }
     let (Some(workload), Some(protection)) = (facts.workload, facts.protection) else {
-        return Decision::allow(
-            facts.opt_in_error.map_or(Allowed::NotProtected, |why| Allowed::InvalidOptIn(why.to_owned())),
-        );
+        return Decision::allow(facts.opt_in_error.map_or(Allowed::NotProtected, |why| {
+            Allowed::InvalidOptIn(why.to_owned())
+        }));
     };
     let ignored = |patterns: &[String]| policy::evictor_matches(patterns, request.evictor);
     if ignored(&rules.ignore_evictors)
@@ -196,15 +222,36 @@ fn decide_for_pod(
     {
         return Decision::allow(Allowed::IgnoredEvictor);
     }
-    let hold = facts.hold.filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
-    let drain = Drain::current(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
+    let hold = facts
+        .hold
+        .filter(|hold| hold.is_for(HoldReason::Handover, &victim.uid));
+    let drain = Drain::current(
+        &victim.uid,
+        memory,
+        hold,
+        workload.deployment,
+        rules.abandon_after,
+        now,
+    );
     let open_hold = drain.hold.filter(|hold| !hold.status.phase.is_released());
     let protection = &*method::current(workload, protection, open_hold.into_iter());
     let unsupported = workload.supported(&protection.settings).err();
     match unsupported {
-        Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),
-        None if facts.controller_is_stopped && !drain.has_begun() => Decision::allow(Allowed::NoController),
-        _ => hold_or_release(request, victim, workload, protection, unsupported, &drain, now),
+        Some(why) if why.ends_holds() || !drain.has_begun() => {
+            Decision::allow(Allowed::Unsupported(why))
+        }
+        None if facts.controller_is_stopped && !drain.has_begun() => {
+            Decision::allow(Allowed::NoController)
+        }
+        _ => hold_or_release(
+            request,
+            victim,
+            workload,
+            protection,
+            unsupported,
+            &drain,
+            now,
+        ),
     }
 }
 
@@ -217,7 +264,10 @@ fn must_run_alone(facts: &Facts<'_>, victim: &PodView) -> bool {
     victim.phase == PodPhase::Running
         && facts.workload.is_some_and(|workload| {
             workload.deployment.strategy == Strategy::Recreate
-                && victim.node.as_deref().is_some_and(|node| !workload.unreachable_nodes.contains(node))
+                && victim
+                    .node
+                    .as_deref()
+                    .is_some_and(|node| !workload.unreachable_nodes.contains(node))
         })
 }
 
@@ -232,31 +282,62 @@ fn hold_or_release(
     now: Moment,
 ) -> Decision {
     let limit = Duration::from_secs(u64::from(protection.settings.readiness_deadline_seconds));
-    let initial_memory = LocalHoldState { first: now, last: now.uptime, limit, released: false };
-    let memory = LocalHoldState { last: now.uptime, ..drain.memory.unwrap_or(initial_memory) };
+    let initial_memory = LocalHoldState {
+        first: now,
+        last: now.uptime,
+        limit,
+        released: false,
+    };
+    let memory = LocalHoldState {
+        last: now.uptime,
+        ..drain.memory.unwrap_or(initial_memory)
+    };
     let (hold, record) = (drain.effective_hold(), drain.record);
     let release = |reason: Allowed| Decision {
         answer: Answer::Allow(reason),
-        memory: Some(LocalHoldState { released: true, ..memory }),
+        memory: Some(LocalHoldState {
+            released: true,
+            ..memory
+        }),
         record: None,
     };
     if let Some(failed) = hold.filter(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
-        return release(Allowed::ReleasedUnreplaced(failed.allow_message(drain.abandon_after)));
+        return release(Allowed::ReleasedUnreplaced(
+            failed.allow_message(drain.abandon_after),
+        ));
     }
     let mode = protection.settings.mode;
-    let is_released_by_surge = mode == Mode::Scale && scale::is_released_by_surge(workload, &victim.uid);
-    if memory.released || is_released_by_surge || hold.is_some_and(|hold| hold.status.phase.is_released()) {
+    let is_released_by_surge =
+        mode == Mode::Scale && scale::is_released_by_surge(workload, &victim.uid);
+    if memory.released
+        || is_released_by_surge
+        || hold.is_some_and(|hold| hold.status.phase.is_released())
+    {
         return release(Allowed::Released);
     }
-    let tainted_by = victim.node.as_deref().and_then(|node| workload.node_removals.get(node)?.tainted_by);
+    let tainted_by = victim
+        .node
+        .as_deref()
+        .and_then(|node| workload.node_removals.get(node)?.tainted_by);
     let bounds = Bounds::earliest(
         &memory,
         drain.hold,
         record.map(|record| (record.requested_at, record.deadline)),
         |requested_at| {
             let grace_period = workload.deployment.template.grace_period_seconds;
-            let of_client = node_removal::client_deadline(request.evictor, tainted_by, requested_at, grace_period);
-            victim.node.as_deref().and_then(|node| workload.node_deadline(node)).into_iter().chain(of_client).min()
+            let of_client = node_removal::client_deadline(
+                request.evictor,
+                tainted_by,
+                requested_at,
+                grace_period,
+            );
+            victim
+                .node
+                .as_deref()
+                .and_then(|node| workload.node_deadline(node))
+                .into_iter()
+                .chain(of_client)
+                .min()
         },
     );
     let situation = situation(workload, victim, now.wall);
@@ -264,7 +345,9 @@ fn hold_or_release(
     if let Situation::Served { by } = situation
         && mode == Mode::Restart
     {
-        return release(Allowed::ReplacementAvailable { replacement: by.name.to_string() });
+        return release(Allowed::ReplacementAvailable {
+            replacement: by.name.to_string(),
+        });
     }
     if bounds.is_expired(&memory, now) {
         return release(Allowed::DeadlinePassed);
@@ -280,7 +363,14 @@ fn hold_or_release(
         return release(Allowed::Reverted);
     }
     let awaited = step::awaited(workload, victim, mode, true, now.wall);
-    if wait::is_overdue(workload, &protection.settings, victim, hold, bounds.requested_at, now.wall) {
+    if wait::is_overdue(
+        workload,
+        &protection.settings,
+        victim,
+        hold,
+        bounds.requested_at,
+        now.wall,
+    ) {
         return release(Allowed::ReleasedUnreplaced(format!(
             "eviction of {} is allowed because its handover makes no progress ({}); check that Belay's controller is \
              running, and can update EvictionHolds",
@@ -289,25 +379,43 @@ fn hold_or_release(
         )));
     }
     let denial = Held::awaiting(workload, victim, &awaited, bounds.deadline, now.wall);
-    let refusal = hold.map(|hold| &hold.status).filter(|status| status.is_refused()).map(|status| &*status.message);
+    let refusal = hold
+        .map(|hold| &hold.status)
+        .filter(|status| status.is_refused())
+        .map(|status| &*status.message);
     let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
     let mut denial = denial.with_blocker(victim, unsupported, refusal, now.wall);
-    if let Some(wait) = hold.and_then(|hold| hold.status.wait).filter(|wait| wait.reason != wait::WaitReason::Progress)
+    if let Some(wait) = hold
+        .and_then(|hold| hold.status.wait)
+        .filter(|wait| wait.reason != wait::WaitReason::Progress)
     {
-        denial.message = format!("{}; the hold continues because {}", denial.message, wait.reason.describe());
+        denial.message = format!(
+            "{}; the hold continues because {}",
+            denial.message,
+            wait.reason.describe()
+        );
     }
     if mode != Mode::Detach
         && !protection.settings.is_auto
         && method::shortens_grace_period(workload, request.grace_period_seconds)
     {
-        denial.message.push_str("; note: only handover: Detach or Auto applies the eviction's grace period");
+        denial
+            .message
+            .push_str("; note: only handover: Detach or Auto applies the eviction's grace period");
     }
-    let answer = Answer::Hold(Held { template: Some(workload.deployment.template), ..denial });
+    let answer = Answer::Hold(Held {
+        template: Some(workload.deployment.template),
+        ..denial
+    });
     let spec = hold.is_none().then(|| HoldSpec {
         victim_name: victim.name.to_string(),
         victim_uid: victim.uid.to_string(),
         victim_node: victim.node.as_deref().unwrap_or_default().to_owned(),
-        victim_hash: victim.template_hash.as_deref().unwrap_or_default().to_owned(),
+        victim_hash: victim
+            .template_hash
+            .as_deref()
+            .unwrap_or_default()
+            .to_owned(),
         reason: HoldReason::Handover,
         workload: WorkloadRef::from_view(workload.deployment),
         evictor: request.evictor.to_owned(),
@@ -318,7 +426,14 @@ fn hold_or_release(
         deadline: bounds.deadline,
     });
     // Remember an extended limit, so that deleting the hold does not release the pod.
-    Decision { answer, memory: Some(LocalHoldState { limit: bounds.limit, ..memory }), record: spec }
+    Decision {
+        answer,
+        memory: Some(LocalHoldState {
+            limit: bounds.limit,
+            ..memory
+        }),
+        record: spec,
+    }
 }
 
 /// Returns the reason to allow the eviction if the pod is not serving or its UID does not match the request.
@@ -358,7 +473,13 @@ impl Bounds {
         record: Option<(Timestamp, Timestamp)>,
         node_deadline: impl FnOnce(Timestamp) -> Option<Timestamp>,
     ) -> Self {
-        let moved = hold.and_then(|hold| hold.status.deadline?.duration_since(hold.spec.requested_at).try_into().ok());
+        let moved = hold.and_then(|hold| {
+            hold.status
+                .deadline?
+                .duration_since(hold.spec.requested_at)
+                .try_into()
+                .ok()
+        });
         let limit = memory.limit.max(moved.unwrap_or_default());
         let seconds = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX);
         let from_memory = (memory.first.wall, deadline(memory.first.wall, seconds));
@@ -366,8 +487,15 @@ impl Bounds {
         let all = [Some(from_memory), from_hold, record];
         let known = || all.iter().flatten();
         let requested_at = known().map(|(at, _)| *at).min().unwrap_or(from_memory.0);
-        let deadline = known().map(|(_, until)| *until).chain(node_deadline(requested_at)).min();
-        Self { requested_at, deadline: deadline.unwrap_or(from_memory.1), limit }
+        let deadline = known()
+            .map(|(_, until)| *until)
+            .chain(node_deadline(requested_at))
+            .min();
+        Self {
+            requested_at,
+            deadline: deadline.unwrap_or(from_memory.1),
+            limit,
+        }
     }
 
     fn is_expired(&self, memory: &LocalHoldState, now: Moment) -> bool {

@@ -70,7 +70,10 @@ impl EvictionView {
 
     /// Returns whether Belay is the active responder.
     pub fn is_active(&self) -> bool {
-        self.state == Some(State::Active) && self.reported.completed.is_none() && !self.failed && !self.evicted
+        self.state == Some(State::Active)
+            && self.reported.completed.is_none()
+            && !self.failed
+            && !self.evicted
     }
 }
 

@@ -34,20 +34,36 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 /// An insertion point for the term: the patch path, and the JSON prefix and suffix that create missing parent fields.
 type InsertionPoint = [&'static str; 3];
 
-const AFFINITY: InsertionPoint =
-    ["/spec/affinity", r#"{"nodeAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":["#, "]}}"];
-const NODE_AFFINITY: InsertionPoint =
-    ["/spec/affinity/nodeAffinity", r#"{"preferredDuringSchedulingIgnoredDuringExecution":["#, "]}"];
-const TERMS: InsertionPoint = ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution", "[", "]"];
-const NEXT_TERM: InsertionPoint =
-    ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-", "", ""];
+const AFFINITY: InsertionPoint = [
+    "/spec/affinity",
+    r#"{"nodeAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":["#,
+    "]}}",
+];
+const NODE_AFFINITY: InsertionPoint = [
+    "/spec/affinity/nodeAffinity",
+    r#"{"preferredDuringSchedulingIgnoredDuringExecution":["#,
+    "]}",
+];
+const TERMS: InsertionPoint = [
+    "/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution",
+    "[",
+    "]",
+];
+const NEXT_TERM: InsertionPoint = [
+    "/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-",
+    "",
+    "",
+];
 
 /// The term's JSON before and after its expression. Writing it as text is five times faster than serializing it.
 /// kube-scheduler scales the best node's sum of weights to the maximum score, so the lowest weight is enough.
 const TERM: [&str; 2] = [r#"{"weight":1,"preference":{"matchExpressions":["#, "]}}"];
 
 /// The expression's JSON before and after the node list.
-const EXPRESSION: [&str; 2] = [r#"{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#, "}"];
+const EXPRESSION: [&str; 2] = [
+    r#"{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#,
+    "}",
+];
 
 /// Maximum number of the pod's own terms that get the expression. Each copy repeats the node list.
 const MAX_OWN_TERMS: usize = 10;
@@ -64,8 +80,13 @@ pub struct HandoverState<'a> {
 /// Returns the sorted nodes that a new pod should avoid: the nodes of held pods and, up to the limit, other nodes that
 /// are being removed.
 pub fn nodes_to_avoid(workload: &HandoverState<'_>) -> Vec<String> {
-    let unfinished = workload.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
-    let held_pod_nodes = unfinished.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty());
+    let unfinished = workload
+        .holds
+        .iter()
+        .filter(|hold| hold.status.phase != Phase::Completed);
+    let held_pod_nodes = unfinished
+        .map(|hold| &*hold.spec.victim_node)
+        .filter(|node| !node.is_empty());
     let mut nodes: Vec<String> = held_pod_nodes.map(str::to_owned).collect();
     nodes.sort_unstable();
     nodes.dedup();
@@ -97,7 +118,11 @@ impl AffinityPatch<'_> {
         self.write_operation(json, path, [prefix, TERM[0]], [TERM[1], suffix]);
         for (index, term) in self.own_terms.iter().enumerate().take(MAX_OWN_TERMS) {
             let preference = &term["preference"];
-            let has = |field| preference[field].as_array().is_some_and(|requirements| !requirements.is_empty());
+            let has = |field| {
+                preference[field]
+                    .as_array()
+                    .is_some_and(|requirements| !requirements.is_empty())
+            };
             let (end, prefix, suffix) = match (has("matchExpressions"), has("matchFields")) {
                 (true, _) => ("/-", "", ""),
                 (false, true) if preference["matchExpressions"].is_null() => ("", "[", "]"),
@@ -112,7 +137,16 @@ impl AffinityPatch<'_> {
 
     /// Writes an operation whose value is the expression between `before` and `after`.
     fn write_operation(&self, json: &mut Vec<u8>, path: &str, before: [&str; 2], after: [&str; 2]) {
-        extend(json, [r#"{"op":"add","path":""#, path, r#"","value":"#, before[0], before[1]]);
+        extend(
+            json,
+            [
+                r#"{"op":"add","path":""#,
+                path,
+                r#"","value":"#,
+                before[0],
+                before[1],
+            ],
+        );
         write_expression(json, self.nodes);
         extend(json, [after[0], after[1], "}"]);
     }
@@ -149,7 +183,11 @@ pub fn patch<'a>(nodes: &'a [String], affinity: &'a Value) -> Option<AffinityPat
         (.., Value::Array(terms)) if !terms.contains(&term(nodes)?) => NEXT_TERM,
         _ => return None,
     };
-    Some(AffinityPatch { insertion_point, nodes, own_terms: preferred_terms.as_array().map_or(&[], Vec::as_slice) })
+    Some(AffinityPatch {
+        insertion_point,
+        nodes,
+        own_terms: preferred_terms.as_array().map_or(&[], Vec::as_slice),
+    })
 }
 
 fn term(nodes: &[String]) -> Option<Value> {

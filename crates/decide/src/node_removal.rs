@@ -55,9 +55,17 @@ impl NodeRemoval {
     /// Updates the `previous` state with the current signals. `since` is kept if the softness and notice period are
     /// unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
     pub fn observe(previous: Option<&Self>, summary: SignalSummary, now: Timestamp) -> Self {
-        let continued = previous.filter(|previous| previous.soft == summary.soft && previous.notice == summary.notice);
+        let continued = previous
+            .filter(|previous| previous.soft == summary.soft && previous.notice == summary.notice);
         let since = continued.map_or(now, |previous| previous.since);
-        let SignalSummary { by, soft, notice, deadline, only_cordoned, tainted_by } = summary;
+        let SignalSummary {
+            by,
+            soft,
+            notice,
+            deadline,
+            only_cordoned,
+            tainted_by,
+        } = summary;
         Self {
             by: by.into(),
             since,
@@ -77,41 +85,67 @@ impl NodeRemoval {
 
     /// Returns until when evictions from the node can be held, or `None` if the removal waits for the pods.
     pub fn until(&self) -> Option<Timestamp> {
-        self.deadline.or(self.notice.map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
+        self.deadline.or(self
+            .notice
+            .map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
     }
 
     /// Like [`Self::until`], but earlier for a pod that needs more than the default grace period to stop, or that
     /// must be gone before the client evicts other pods.
     pub fn until_for(&self, grace_period_seconds: Option<i64>, group: Group) -> Option<Timestamp> {
-        let until = self.until()?.saturating_sub(self.groups.after(group)).unwrap_or(Timestamp::MIN);
+        let until = self
+            .until()?
+            .saturating_sub(self.groups.after(group))
+            .unwrap_or(Timestamp::MIN);
         Some(leave_grace_period(until, grace_period_seconds))
     }
 
     /// Reserves a part of the notice period for the node's pods that the client evicts after others.
     #[must_use]
     pub fn with_pods<'a>(self, pods: impl Iterator<Item = &'a PodView>) -> Self {
-        if self.until().is_none() || self.tainted_by.is_none_or(|client| client.order != ClientOrder::ByGroup) {
+        if self.until().is_none()
+            || self
+                .tainted_by
+                .is_none_or(|client| client.order != ClientOrder::ByGroup)
+        {
             return self;
         }
         let evicted = pods.filter(|pod| pod.is_active() && !pod.shutdown.is_skipped_by_karpenter);
-        Self { groups: evicted.map(|pod| (pod.shutdown.group, pod.shutdown.grace_seconds)).collect(), ..self }
+        Self {
+            groups: evicted
+                .map(|pod| (pod.shutdown.group, pod.shutdown.grace_seconds))
+                .collect(),
+            ..self
+        }
     }
 
     /// Limits the removal by the times at which other objects announce that the node terminates.
     #[must_use]
     pub fn with_terminations(self, times: impl Iterator<Item = Timestamp>) -> Self {
-        let is_current = |at: &Timestamp| !self.soft && self.since.duration_since(*at) < STALE_TERMINATION;
-        let Some(earliest) = times.filter(is_current).min() else { return self };
-        let until = earliest.saturating_sub(DEFAULT_GRACE_PERIOD).unwrap_or(earliest);
-        Self { deadline: Some(self.until().map_or(until, |other| other.min(until))), ..self }
+        let is_current =
+            |at: &Timestamp| !self.soft && self.since.duration_since(*at) < STALE_TERMINATION;
+        let Some(earliest) = times.filter(is_current).min() else {
+            return self;
+        };
+        let until = earliest
+            .saturating_sub(DEFAULT_GRACE_PERIOD)
+            .unwrap_or(earliest);
+        Self {
+            deadline: Some(self.until().map_or(until, |other| other.min(until))),
+            ..self
+        }
     }
 }
 
 /// Moves a deadline forward by the part of a pod's grace period that exceeds the default. Every deadline assumes that a
 /// pod stops within the default.
 fn leave_grace_period(deadline: Timestamp, grace_period_seconds: Option<i64>) -> Timestamp {
-    let excess = grace_period(grace_period_seconds).max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
-    deadline.saturating_sub(excess).unwrap_or(Timestamp::MIN).max(Timestamp::UNIX_EPOCH)
+    let excess =
+        grace_period(grace_period_seconds).max(DEFAULT_GRACE_PERIOD) - DEFAULT_GRACE_PERIOD;
+    deadline
+        .saturating_sub(excess)
+        .unwrap_or(Timestamp::MIN)
+        .max(Timestamp::UNIX_EPOCH)
 }
 
 /// Returns until when a pod can be held against a client whose node terminates without waiting for its pods.
@@ -126,8 +160,13 @@ pub fn client_deadline(
     grace_period_seconds: Option<i64>,
 ) -> Option<Timestamp> {
     let client = evictors::recognize(username).filter(|client| tainted_by != Some(*client))?;
-    let terminates_at = requested_at.checked_add(client.node_terminates_after?).ok()?;
-    Some(leave_grace_period(terminates_at.checked_sub(DEFAULT_GRACE_PERIOD).ok()?, grace_period_seconds))
+    let terminates_at = requested_at
+        .checked_add(client.node_terminates_after?)
+        .ok()?;
+    Some(leave_grace_period(
+        terminates_at.checked_sub(DEFAULT_GRACE_PERIOD).ok()?,
+        grace_period_seconds,
+    ))
 }
 
 /// The way a signal appears on a node.
@@ -177,16 +216,29 @@ const AZURE_STOP: SignedDuration = SignedDuration::from_secs(10);
 pub const PREEMPTION_SCHEDULED: &str = "PreemptionScheduled";
 
 const fn taint(key: &'static str, by: &'static str, source: &'static str) -> Signal {
-    Signal { kind: SignalKind::Taint, key, by, soft: false, notice: None, source }
+    Signal {
+        kind: SignalKind::Taint,
+        key,
+        by,
+        soft: false,
+        notice: None,
+        source,
+    }
 }
 
 /// A node lifecycle condition (KEP-5683), which any tool can set.
 const fn lifecycle_condition(key: &'static str) -> Signal {
-    Signal { kind: SignalKind::Condition, ..taint(key, "a maintenance tool", "kubernetes/api core/v1/types.go") }
+    Signal {
+        kind: SignalKind::Condition,
+        ..taint(key, "a maintenance tool", "kubernetes/api core/v1/types.go")
+    }
 }
 
 const fn with_notice(notice: SignedDuration, signal: Signal) -> Signal {
-    Signal { notice: Some(notice), ..signal }
+    Signal {
+        notice: Some(notice),
+        ..signal
+    }
 }
 
 const BELAY: &str = "Belay";
@@ -195,15 +247,32 @@ const CLUSTER_AUTOSCALER: &str = evictors::CLUSTER_AUTOSCALER.name;
 const NTH: &str = evictors::AWS_NODE_TERMINATION_HANDLER.name;
 const NTH_SOURCE: &str = "aws/aws-node-termination-handler pkg/node/node.go";
 const AKS_NTH: &str = "aks-node-termination-handler";
-const AKS_NTH_SOURCE: &str = "maksim-paskal/aks-node-termination-handler pkg/api/api.go (getTaintKey)";
+const AKS_NTH_SOURCE: &str =
+    "maksim-paskal/aks-node-termination-handler pkg/api/api.go (getTaintKey)";
 
 /// All known node removal signals, in a fixed order.
 pub const SIGNALS: &[Signal] = &[
-    taint(taints::DISRUPTED, KARPENTER, "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
-    taint("karpenter.sh/rebooting", KARPENTER, "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
+    taint(
+        taints::DISRUPTED,
+        KARPENTER,
+        "kubernetes-sigs/karpenter pkg/apis/v1/taints.go",
+    ),
+    taint(
+        "karpenter.sh/rebooting",
+        KARPENTER,
+        "kubernetes-sigs/karpenter pkg/apis/v1/taints.go",
+    ),
     // Karpenter before v1.
-    taint(taints::DISRUPTION, KARPENTER, "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
-    taint(taints::TO_BE_DELETED, CLUSTER_AUTOSCALER, "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go"),
+    taint(
+        taints::DISRUPTION,
+        KARPENTER,
+        "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go",
+    ),
+    taint(
+        taints::TO_BE_DELETED,
+        CLUSTER_AUTOSCALER,
+        "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go",
+    ),
     Signal {
         soft: true,
         ..taint(
@@ -212,10 +281,28 @@ pub const SIGNALS: &[Signal] = &[
             "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go, core/scaledown/actuation/softtaint.go",
         )
     },
-    with_notice(AWS_SPOT, taint("aws-node-termination-handler/spot-itn", NTH, NTH_SOURCE)),
-    taint("aws-node-termination-handler/scheduled-maintenance", NTH, NTH_SOURCE),
-    with_notice(AWS_LIFECYCLE_HOOK, taint("aws-node-termination-handler/asg-lifecycle-termination", NTH, NTH_SOURCE)),
-    taint("aws-node-termination-handler/rebalance-recommendation", NTH, NTH_SOURCE),
+    with_notice(
+        AWS_SPOT,
+        taint("aws-node-termination-handler/spot-itn", NTH, NTH_SOURCE),
+    ),
+    taint(
+        "aws-node-termination-handler/scheduled-maintenance",
+        NTH,
+        NTH_SOURCE,
+    ),
+    with_notice(
+        AWS_LIFECYCLE_HOOK,
+        taint(
+            "aws-node-termination-handler/asg-lifecycle-termination",
+            NTH,
+            NTH_SOURCE,
+        ),
+    ),
+    taint(
+        "aws-node-termination-handler/rebalance-recommendation",
+        NTH,
+        NTH_SOURCE,
+    ),
     with_notice(
         GOOGLE_SPOT,
         taint(
@@ -224,30 +311,92 @@ pub const SIGNALS: &[Signal] = &[
             "GoogleCloudPlatform/k8s-node-termination-handler deploy/k8s.yaml; GKE documentation, handle-disruption-gpu-tpu",
         ),
     ),
-    taint("remediator.kubernetes.azure.com/unschedulable", "AKS", "AKS documentation, node-auto-drain"),
+    taint(
+        "remediator.kubernetes.azure.com/unschedulable",
+        "AKS",
+        "AKS documentation, node-auto-drain",
+    ),
     // The older name of the previous taint.
-    taint("remediator.aks.microsoft.com/unschedulable", "AKS", "Azure/AKS CHANGELOG.md"),
+    taint(
+        "remediator.aks.microsoft.com/unschedulable",
+        "AKS",
+        "Azure/AKS CHANGELOG.md",
+    ),
     with_notice(
         AZURE_SPOT,
         Signal {
             kind: SignalKind::Condition,
-            ..taint(PREEMPTION_SCHEDULED, "AKS", "Azure/karpenter-provider-azure pkg/controllers/node/interruption")
+            ..taint(
+                PREEMPTION_SCHEDULED,
+                "AKS",
+                "Azure/karpenter-provider-azure pkg/controllers/node/interruption",
+            )
         },
     ),
-    with_notice(AZURE_SPOT, taint("aks-node-termination-handler/preempt", AKS_NTH, AKS_NTH_SOURCE)),
-    taint("aks-node-termination-handler/terminate", AKS_NTH, AKS_NTH_SOURCE),
-    taint("aks-node-termination-handler/redeploy", AKS_NTH, AKS_NTH_SOURCE),
-    taint("aks-node-termination-handler/reboot", AKS_NTH, AKS_NTH_SOURCE),
-    taint("autoscaling.cast.ai/draining", "CAST AI", "castai/spot-handler handler.go"),
-    taint("kubevirt.io/drain", "KubeVirt", "kubevirt/kubevirt pkg/virt-config (NodeDrainTaintDefaultKey)"),
-    taint("medik8s.io/drain", "medik8s", "medik8s/node-maintenance-operator controllers/taint.go"),
-    taint("medik8s.io/remediation", "medik8s", "medik8s/self-node-remediation controllers"),
-    taint("medik8s.io/fence-agents-remediation", "medik8s", "medik8s/fence-agents-remediation api/v1alpha1"),
-    taint("remediation.medik8s.io/fence-agents-remediation", "medik8s", "medik8s/fence-agents-remediation pkg/utils"),
-    taint(OUT_OF_SERVICE, "an operator", "kubernetes/api core/v1/well_known_taints.go"),
+    with_notice(
+        AZURE_SPOT,
+        taint(
+            "aks-node-termination-handler/preempt",
+            AKS_NTH,
+            AKS_NTH_SOURCE,
+        ),
+    ),
+    taint(
+        "aks-node-termination-handler/terminate",
+        AKS_NTH,
+        AKS_NTH_SOURCE,
+    ),
+    taint(
+        "aks-node-termination-handler/redeploy",
+        AKS_NTH,
+        AKS_NTH_SOURCE,
+    ),
+    taint(
+        "aks-node-termination-handler/reboot",
+        AKS_NTH,
+        AKS_NTH_SOURCE,
+    ),
+    taint(
+        "autoscaling.cast.ai/draining",
+        "CAST AI",
+        "castai/spot-handler handler.go",
+    ),
+    taint(
+        "kubevirt.io/drain",
+        "KubeVirt",
+        "kubevirt/kubevirt pkg/virt-config (NodeDrainTaintDefaultKey)",
+    ),
+    taint(
+        "medik8s.io/drain",
+        "medik8s",
+        "medik8s/node-maintenance-operator controllers/taint.go",
+    ),
+    taint(
+        "medik8s.io/remediation",
+        "medik8s",
+        "medik8s/self-node-remediation controllers",
+    ),
+    taint(
+        "medik8s.io/fence-agents-remediation",
+        "medik8s",
+        "medik8s/fence-agents-remediation api/v1alpha1",
+    ),
+    taint(
+        "remediation.medik8s.io/fence-agents-remediation",
+        "medik8s",
+        "medik8s/fence-agents-remediation pkg/utils",
+    ),
+    taint(
+        OUT_OF_SERVICE,
+        "an operator",
+        "kubernetes/api core/v1/well_known_taints.go",
+    ),
     lifecycle_condition("DrainInProgress"),
     // The maintenance can be days away, and need not include a drain.
-    Signal { soft: true, ..lifecycle_condition("MaintenancePlanned") },
+    Signal {
+        soft: true,
+        ..lifecycle_condition("MaintenancePlanned")
+    },
     // Must be last, so that every other hard signal takes precedence. See `NodeRemoval::is_own_command`.
     taint(taints::CONSOLIDATING, BELAY, "docs/concepts/execution.md"),
 ];
@@ -281,13 +430,22 @@ pub struct SignalSummary {
 impl Signal {
     /// Evaluates this signal for a node that has it.
     fn evaluate(&self, node: &NodeView) -> SignalSummary {
-        let summary =
-            SignalSummary { by: self.by.into(), soft: self.soft, notice: self.notice, ..SignalSummary::default() };
+        let summary = SignalSummary {
+            by: self.by.into(),
+            soft: self.soft,
+            notice: self.notice,
+            ..SignalSummary::default()
+        };
         match node.preemption.filter(|_| self.key == PREEMPTION_SCHEDULED) {
-            Some(Preemption::Advisory) => SignalSummary { soft: true, notice: None, ..summary },
-            Some(Preemption::Notice(Some(preemption_time))) => {
-                SignalSummary { deadline: preemption_time.checked_sub(AZURE_STOP).ok(), ..summary }
-            }
+            Some(Preemption::Advisory) => SignalSummary {
+                soft: true,
+                notice: None,
+                ..summary
+            },
+            Some(Preemption::Notice(Some(preemption_time))) => SignalSummary {
+                deadline: preemption_time.checked_sub(AZURE_STOP).ok(),
+                ..summary
+            },
             _ => summary,
         }
     }
@@ -307,8 +465,10 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
         ..SignalSummary::default()
     });
     let conditions = signals.conditions.iter().filter(|kind| has_condition(kind));
-    let conditions =
-        conditions.map(|kind| SignalSummary { by: format!("condition {kind}").into(), ..SignalSummary::default() });
+    let conditions = conditions.map(|kind| SignalSummary {
+        by: format!("condition {kind}").into(),
+        ..SignalSummary::default()
+    });
     let is_overridden = |signal: &Signal| match signal.kind {
         SignalKind::Taint => signals.taints.iter().any(|(key, _)| key == signal.key),
         SignalKind::Condition => signals.conditions.iter().any(|kind| kind == signal.key),
@@ -317,21 +477,37 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
         SignalKind::Taint => has_taint(signal.key),
         SignalKind::Condition => has_condition(signal.key),
     });
-    let tainted_by = present.clone().filter(|signal| !signal.soft).find_map(|signal| evictors::named(signal.by));
-    let built_in = present.filter(|signal| !is_overridden(signal)).map(|signal| signal.evaluate(node));
+    let tainted_by = present
+        .clone()
+        .filter(|signal| !signal.soft)
+        .find_map(|signal| evictors::named(signal.by));
+    let built_in = present
+        .filter(|signal| !is_overridden(signal))
+        .map(|signal| signal.evaluate(node));
     let others = taints.chain(conditions).chain(built_in);
-    let only_cordoned = others.clone().all(|summary| summary.soft || summary.by == BELAY);
-    let cordon =
-        node.unschedulable.then(|| SignalSummary { by: "cordoned".into(), only_cordoned, ..SignalSummary::default() });
+    let only_cordoned = others
+        .clone()
+        .all(|summary| summary.soft || summary.by == BELAY);
+    let cordon = node.unschedulable.then(|| SignalSummary {
+        by: "cordoned".into(),
+        only_cordoned,
+        ..SignalSummary::default()
+    });
     let all = cordon.into_iter().chain(others);
     // `min_by_key` returns the first of several equal elements.
-    let strongest = all.min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))?;
-    Some(SignalSummary { tainted_by, ..strongest })
+    let strongest =
+        all.min_by_key(|summary| (summary.soft, summary.notice.unwrap_or(SignedDuration::MAX)))?;
+    Some(SignalSummary {
+        tainted_by,
+        ..strongest
+    })
 }
 
 /// Returns why a node is being removed, or `None` if it is not. Ignores configured signals and soft signals.
 pub fn reason(node: &NodeView) -> Option<Cow<'static, str>> {
-    evaluate_signals(node, &Signals::default()).filter(|summary| !summary.soft).map(|judged| judged.by)
+    evaluate_signals(node, &Signals::default())
+        .filter(|summary| !summary.soft)
+        .map(|judged| judged.by)
 }
 
 #[cfg(test)]

@@ -69,13 +69,24 @@ pub fn next_steps(pods: &[Pod], workloads: &[Workload]) -> Vec<Step> {
     for pod in pods {
         counts[pod.workload].add(pod);
     }
-    let started: Vec<Option<Step>> = pods.iter().map(|pod| own_step(pod, &counts[pod.workload])).collect();
-    let mut node =
-        Node { awaited_neighbor: awaited_neighbor(pods), has_handover: false, has_unscheduled_handover: false };
+    let started: Vec<Option<Step>> = pods
+        .iter()
+        .map(|pod| own_step(pod, &counts[pod.workload]))
+        .collect();
+    let mut node = Node {
+        awaited_neighbor: awaited_neighbor(pods),
+        has_handover: false,
+        has_unscheduled_handover: false,
+    };
     for (pod, step) in pods.iter().zip(&started) {
         let (is_handed_over, is_scheduled) = match pod.state {
-            State::Running => (step.is_some() && pod.rules.handover != Handover::Never, false),
-            State::HandingOver { is_scheduled } | State::Held { is_scheduled } => (true, is_scheduled),
+            State::Running => (
+                step.is_some() && pod.rules.handover != Handover::Never,
+                false,
+            ),
+            State::HandingOver { is_scheduled } | State::Held { is_scheduled } => {
+                (true, is_scheduled)
+            }
             State::Replaced => (true, true),
             State::Terminating { was_handed_over } => (was_handed_over, true),
             State::Overdue => (false, true),
@@ -84,7 +95,9 @@ pub fn next_steps(pods: &[Pod], workloads: &[Workload]) -> Vec<Step> {
         node.has_unscheduled_handover |= is_handed_over && !is_scheduled;
     }
     let steps = pods.iter().zip(started);
-    steps.map(|(pod, step)| step.unwrap_or_else(|| node.plain_step(pod, &mut counts[pod.workload]))).collect()
+    steps
+        .map(|(pod, step)| step.unwrap_or_else(|| node.plain_step(pod, &mut counts[pod.workload])))
+        .collect()
 }
 
 /// Returns the step of a pod that does not depend on its neighbors. `None` means that it needs a plain eviction.
@@ -106,7 +119,9 @@ fn own_step(pod: &Pod, counts: &Counts<'_>) -> Option<Step> {
             (is_only_pod || counts.workload.members > 1).then_some(Step::Wait(Wait::Readiness))
         }
         (State::Running, Readiness::Unready | Readiness::Working) => None,
-        (State::HandingOver { .. } | State::Held { .. } | State::Replaced, _) => Some(Step::HandOver),
+        (State::HandingOver { .. } | State::Held { .. } | State::Replaced, _) => {
+            Some(Step::HandOver)
+        }
     }
 }
 
@@ -120,7 +135,9 @@ impl Node {
     /// Decides the eviction of a pod without a handover, and counts it if it is due.
     fn plain_step(&self, pod: &Pod, counts: &mut Counts<'_>) -> Step {
         let is_harmless = match pod.readiness {
-            Readiness::Ready => !counts.loses_last_pod(pod.rules) && !counts.loses_majority(pod.rules),
+            Readiness::Ready => {
+                !counts.loses_last_pod(pod.rules) && !counts.loses_majority(pod.rules)
+            }
             Readiness::Working => false,
             Readiness::Interrupted => counts.ready_here + counts.recovery.ready > 0,
             Readiness::Unready => true,
@@ -132,7 +149,10 @@ impl Node {
             return Step::Wait(Wait::Scheduling);
         }
         let can_serve = matches!(pod.readiness, Readiness::Ready | Readiness::Interrupted);
-        if let Some(neighbor) = self.awaited_neighbor.filter(|_| pod.rules.is_pinned && can_serve) {
+        if let Some(neighbor) = self
+            .awaited_neighbor
+            .filter(|_| pod.rules.is_pinned && can_serve)
+        {
             return Step::Wait(Wait::Neighbor(neighbor));
         }
         if pod.readiness != Readiness::Ready {
@@ -155,7 +175,11 @@ fn awaited_neighbor(pods: &[Pod]) -> Option<usize> {
             State::Terminating { .. } => Activity::Terminating,
             State::Overdue => return false,
         };
-        let neighbor = Neighbor { activity, group: Group::Regular, is_pinned: pod.rules.is_pinned };
+        let neighbor = Neighbor {
+            activity,
+            group: Group::Regular,
+            is_pinned: pod.rules.is_pinned,
+        };
         LastPod::default().waits_for(neighbor, ClientOrder::WithoutDaemons)
     })
 }
@@ -171,14 +195,21 @@ struct Counts<'a> {
 
 impl<'a> Counts<'a> {
     fn new(workload: &'a Workload) -> Self {
-        Self { workload, recovery: workload.recovery, ready_here: 0, pinned_here: 0 }
+        Self {
+            workload,
+            recovery: workload.recovery,
+            ready_here: 0,
+            pinned_here: 0,
+        }
     }
 
     fn add(&mut self, pod: &Pod) {
         if pod.is_serving() {
             self.ready_here += 1;
             self.pinned_here += u32::from(pod.rules.is_pinned);
-        } else if (pod.state, pod.readiness) == (State::Running, Readiness::Interrupted) && self.workload.members > 1 {
+        } else if (pod.state, pod.readiness) == (State::Running, Readiness::Interrupted)
+            && self.workload.members > 1
+        {
             self.recovery.missing = self.recovery.missing.max(1);
         }
     }
@@ -214,10 +245,17 @@ impl<'a> Counts<'a> {
 
     /// Decides whether the workload can lose a ready pod now.
     fn check(&self, rules: PodRules) -> Step {
-        let Workload { members, consent, .. } = *self.workload;
-        let Recovery { available, missing, is_stalled, .. } = self.recovery;
-        let can_overlap =
-            missing < rules.allowed_by_budget && self.ready_here + available - self.leaving(rules) > members / 2;
+        let Workload {
+            members, consent, ..
+        } = *self.workload;
+        let Recovery {
+            available,
+            missing,
+            is_stalled,
+            ..
+        } = self.recovery;
+        let can_overlap = missing < rules.allowed_by_budget
+            && self.ready_here + available - self.leaving(rules) > members / 2;
         let (harm, required) = if rules.needs_ready_pod && self.loses_last_pod(rules) {
             (Harm::NoReadyPod, Consent::Outage)
         } else if self.loses_majority(rules) {
@@ -228,10 +266,18 @@ impl<'a> Counts<'a> {
             return Step::Evict;
         };
         let is_unavoidable = missing == 0 || is_stalled;
-        if is_unavoidable && consent >= required { Step::Evict } else { self.wait_or_stop(harm) }
+        if is_unavoidable && consent >= required {
+            Step::Evict
+        } else {
+            self.wait_or_stop(harm)
+        }
     }
 
     fn wait_or_stop(&self, harm: Harm) -> Step {
-        if self.recovery.is_stalled { Step::Stop(harm) } else { Step::Wait(Wait::Recovery(harm)) }
+        if self.recovery.is_stalled {
+            Step::Stop(harm)
+        } else {
+            Step::Wait(Wait::Recovery(harm))
+        }
     }
 }

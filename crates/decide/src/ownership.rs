@@ -54,7 +54,8 @@ impl Key {
     }
 
     fn parse(text: &str) -> Self {
-        text.strip_prefix(LABEL_PREFIX).map_or_else(|| Self::annotation(text), Self::label)
+        text.strip_prefix(LABEL_PREFIX)
+            .map_or_else(|| Self::annotation(text), Self::label)
     }
 }
 
@@ -76,13 +77,22 @@ impl Record {
     pub fn parse(annotation: Option<&str>) -> Self {
         let entries: Option<BTreeMap<String, Option<String>>> =
             annotation.and_then(|text| serde_json::from_str(text).ok());
-        Self(entries.into_iter().flatten().map(|(key, value)| (Key::parse(&key), value)).collect())
+        Self(
+            entries
+                .into_iter()
+                .flatten()
+                .map(|(key, value)| (Key::parse(&key), value))
+                .collect(),
+        )
     }
 
     /// Returns the annotation's value, or `None` if the record is empty.
     pub fn render(&self) -> Option<String> {
-        let plain: BTreeMap<String, &Option<String>> =
-            self.0.iter().map(|(key, value)| (key.to_string(), value)).collect();
+        let plain: BTreeMap<String, &Option<String>> = self
+            .0
+            .iter()
+            .map(|(key, value)| (key.to_string(), value))
+            .collect();
         (!plain.is_empty()).then(|| serde_json::to_string(&plain).unwrap_or_default())
     }
 
@@ -107,7 +117,8 @@ impl Record {
 
     /// Removes the given-up entries for `keys`, which Belay no longer writes.
     pub fn drop_given_up<V>(&mut self, keys: &BTreeMap<Key, V>) {
-        self.0.retain(|key, value| value.is_some() || !keys.contains_key(key));
+        self.0
+            .retain(|key, value| value.is_some() || !keys.contains_key(key));
     }
 
     /// Moves the entries that match `is_taken` into a new record.
@@ -170,8 +181,14 @@ impl Removals {
     fn add(&mut self, key: &Key, now: Timestamp) -> usize {
         let removals = self.by_key.entry(key.clone()).or_default();
         removals.retain(|removal| now.duration_since(removal.at) < REMOVAL_WINDOW);
-        if removals.last().is_none_or(|last| last.version != self.version) {
-            removals.push(Removal { at: now, version: self.version.clone() });
+        if removals
+            .last()
+            .is_none_or(|last| last.version != self.version)
+        {
+            removals.push(Removal {
+                at: now,
+                version: self.version.clone(),
+            });
         }
         removals.len()
     }
@@ -204,7 +221,10 @@ pub fn reconcile(
     removals: &mut Removals,
     now: Timestamp,
 ) -> Outcome {
-    let mut outcome = Outcome { record: record.clone(), ..Outcome::default() };
+    let mut outcome = Outcome {
+        record: record.clone(),
+        ..Outcome::default()
+    };
     for (key, wanted) in desired {
         let present = present.get(key).map(String::as_str);
         match (holder(record, key, present), present, wanted) {
@@ -244,7 +264,10 @@ pub fn reconcile(
 }
 
 /// Returns the changes that remove every key that still has the value Belay wrote.
-pub fn remove_owned(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key, Option<String>> {
+pub fn remove_owned(
+    record: &Record,
+    present: &BTreeMap<Key, String>,
+) -> BTreeMap<Key, Option<String>> {
     let owned_keys = record.keys().filter(|key| {
         let present = present.get(*key).map(String::as_str);
         present.is_some() && holder(record, key, present) == Holder::Belay
@@ -256,7 +279,8 @@ impl Outcome {
     /// Returns one patch with both the changes and the updated record, for a pod whose record was `before`. Writing one
     /// without the other would lose track of who owns a value.
     pub fn to_patch(&self, before: &Record) -> BTreeMap<Key, Option<String>> {
-        let record = (self.record != *before).then(|| (Key::annotation(MANAGED_ANNOTATION), self.record.render()));
+        let record = (self.record != *before)
+            .then(|| (Key::annotation(MANAGED_ANNOTATION), self.record.render()));
         self.changes.clone().into_iter().chain(record).collect()
     }
 

@@ -55,8 +55,16 @@ impl Awaited {
             Some(Strategy::Recreate) => Cause::Recreate,
             _ => Cause::Handover,
         };
-        let activity = if outcome.record.is_none() { Activity::Held(cause) } else { Activity::Queued(Some(cause)) };
-        Some(Self { pod: pod.clone(), activity, deadline: pod.shutdown.end_after(held.deadline) })
+        let activity = if outcome.record.is_none() {
+            Activity::Held(cause)
+        } else {
+            Activity::Queued(Some(cause))
+        };
+        Some(Self {
+            pod: pod.clone(),
+            activity,
+            deadline: pod.shutdown.end_after(held.deadline),
+        })
     }
 
     /// Returns a pod that was released or is terminating, unless its time is over. `limit` is the latest deadline of the
@@ -67,7 +75,11 @@ impl Awaited {
         } else {
             (Activity::Queued(None), limit)
         };
-        (now < deadline && !pod.is_finished()).then(|| Self { pod: pod.clone(), activity, deadline })
+        (now < deadline && !pod.is_finished()).then(|| Self {
+            pod: pod.clone(),
+            activity,
+            deadline,
+        })
     }
 
     /// Returns whether the pod's hold or termination has started.
@@ -86,27 +98,54 @@ pub fn candidate(
     now: Moment,
 ) -> Option<LastPod> {
     let can_become_busy = match by_rule {
-        BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered)) => false,
+        BusyRuleResult::NoRule | BusyRuleResult::Evaluated(Step::Pass(PassReason::Recovered)) => {
+            false
+        }
         BusyRuleResult::Evaluated(Step::Pass(_)) => true,
         BusyRuleResult::NotSynced | BusyRuleResult::Evaluated(_) => return None,
     };
-    let group = facts.victim.filter(|pod| pod.ready_since.is_some())?.shutdown.group;
-    if policy::evictor_matches(&rules.ignore_evictors, request.evictor) || rules.ignores_restarter(request.evictor) {
+    let group = facts
+        .victim
+        .filter(|pod| pod.ready_since.is_some())?
+        .shutdown
+        .group;
+    if policy::evictor_matches(&rules.ignore_evictors, request.evictor)
+        || rules.ignores_restarter(request.evictor)
+    {
         return None;
     }
-    let by_policy = hold::decide(&Request { dry_run: false, ..*request }, rules, facts, None, now);
+    let by_policy = hold::decide(
+        &Request {
+            dry_run: false,
+            ..*request
+        },
+        rules,
+        facts,
+        None,
+        now,
+    );
     let would_stop = match by_policy.answer {
         Answer::Allow(Allowed::Unsupported(why)) => why != Unsupported::ZeroReplicas,
-        Answer::Allow(Allowed::NotProtected | Allowed::InvalidOptIn(_) | Allowed::NoController) => true,
+        Answer::Allow(Allowed::NotProtected | Allowed::InvalidOptIn(_) | Allowed::NoController) => {
+            true
+        }
         Answer::Allow(_) => false,
-        Answer::Hold(_) => by_policy.record.is_some() && strategy(facts) == Some(Strategy::Recreate),
+        Answer::Hold(_) => {
+            by_policy.record.is_some() && strategy(facts) == Some(Strategy::Recreate)
+        }
     };
-    would_stop.then_some(LastPod { group, can_become_busy })
+    would_stop.then_some(LastPod {
+        group,
+        can_become_busy,
+    })
 }
 
 /// Returns the order of the client that sent a request.
 pub fn client_order(request: &Request<'_>, removal: Option<&NodeRemoval>) -> ClientOrder {
-    let client = evictors::identify(request.evictor, removal.and_then(|removal| removal.tainted_by));
+    let client = evictors::identify(
+        request.evictor,
+        removal.and_then(|removal| removal.tainted_by),
+    );
     client.map(|client| client.order).unwrap_or_default()
 }
 
@@ -169,19 +208,38 @@ pub fn decide(
     };
     let node_deadlines = [
         removal.until_for(grace_period_seconds, pod.shutdown.group),
-        client_deadline(request.evictor, removal.tainted_by, memory.first, grace_period_seconds),
+        client_deadline(
+            request.evictor,
+            removal.tainted_by,
+            memory.first,
+            grace_period_seconds,
+        ),
     ];
     let deadline = neighbors.iter().map(|neighbor| neighbor.deadline).max();
-    let deadline = deadline.map(|latest| node_deadlines.into_iter().flatten().fold(latest, Timestamp::min));
-    let deadline = deadline.filter(|at| now.wall < *at && elapsed(memory.grace_started) < UNREQUESTED_GRACE);
-    let awaited = neighbors.iter().max_by_key(|neighbor| (neighbor.has_started(), neighbor.deadline));
+    let deadline = deadline.map(|latest| {
+        node_deadlines
+            .into_iter()
+            .flatten()
+            .fold(latest, Timestamp::min)
+    });
+    let deadline =
+        deadline.filter(|at| now.wall < *at && elapsed(memory.grace_started) < UNREQUESTED_GRACE);
+    let awaited = neighbors
+        .iter()
+        .max_by_key(|neighbor| (neighbor.has_started(), neighbor.deadline));
     let held = awaited.zip(deadline).map(|(neighbor, deadline)| {
         let (reason, why) = if pod.shutdown.group.is_daemon() {
-            ("DaemonSetPodLast", "the node's other pods may need this DaemonSet pod")
+            (
+                "DaemonSetPodLast",
+                "the node's other pods may need this DaemonSet pod",
+            )
         } else {
             ("PinnedPodLast", "the pod can run only on this node")
         };
-        let message = format!("{why}, so it is evicted last; {}", describe(neighbor, neighbors.len() - 1));
+        let message = format!(
+            "{why}, so it is evicted last; {}",
+            describe(neighbor, neighbors.len() - 1)
+        );
         Held::with_message(pod, reason, message, None, deadline, now.wall)
     });
     Decision { held, memory }
@@ -195,6 +253,13 @@ fn describe(awaited: &Awaited, others: usize) -> String {
         Activity::Held(Cause::Busy) => "job",
         Activity::Terminating => "termination",
     };
-    let others = if others == 0 { String::new() } else { format!(" and {others} more") };
-    format!("waiting for the {event} of pod {}/{}{others}", awaited.pod.namespace, awaited.pod.name)
+    let others = if others == 0 {
+        String::new()
+    } else {
+        format!(" and {others} more")
+    };
+    format!(
+        "waiting for the {event} of pod {}/{}{others}",
+        awaited.pod.namespace, awaited.pod.name
+    )
 }

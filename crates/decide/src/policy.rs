@@ -11,8 +11,8 @@ mod unsupported;
 
 pub use self::auto::default_mode;
 pub use self::settings::{
-    AutoReason, DEFAULT_MAX_DETACHED_PODS, DEFAULT_READINESS_DEADLINE_SECONDS, DEFAULT_SURGE_REPLICAS, OnBlocked,
-    OnFailure, Settings, Trigger,
+    AutoReason, DEFAULT_MAX_DETACHED_PODS, DEFAULT_READINESS_DEADLINE_SECONDS,
+    DEFAULT_SURGE_REPLICAS, OnBlocked, OnFailure, Settings, Trigger,
 };
 pub use self::support::supported;
 pub use self::unsupported::Unsupported;
@@ -46,9 +46,15 @@ impl OptIn {
     /// Parses the annotation's value, ignoring case and surrounding whitespace.
     fn parse(text: &str) -> Option<Self> {
         let fixed = |mode: Mode| (mode.as_str(), Self::Fixed(mode));
-        [("Off", Self::Off), ("Auto", Self::Auto), fixed(Mode::Restart), fixed(Mode::Scale), fixed(Mode::Detach)]
-            .into_iter()
-            .find_map(|(name, value)| text.trim().eq_ignore_ascii_case(name).then_some(value))
+        [
+            ("Off", Self::Off),
+            ("Auto", Self::Auto),
+            fixed(Mode::Restart),
+            fixed(Mode::Scale),
+            fixed(Mode::Detach),
+        ]
+        .into_iter()
+        .find_map(|(name, value)| text.trim().eq_ignore_ascii_case(name).then_some(value))
     }
 }
 
@@ -83,7 +89,10 @@ pub struct Protection {
 /// Returns the policy that applies among those that select a Deployment. `targetRef` takes precedence over a selector,
 /// then the oldest policy wins, then the first by name. Every replica therefore chooses the same policy.
 pub fn effective_policy<'a>(policies: &[&'a PolicyView]) -> Option<&'a PolicyView> {
-    policies.iter().min_by_key(|policy| (!policy.by_name, policy.created, policy.name.as_str())).copied()
+    policies
+        .iter()
+        .min_by_key(|policy| (!policy.by_name, policy.created, policy.name.as_str()))
+        .copied()
 }
 
 /// Returns a Deployment's protection, if any. `policies` are the policies that select the Deployment.
@@ -99,20 +108,44 @@ pub fn protection(
     }
     let settings = |base: &Settings| {
         let is_auto = opt_in.map_or(base.is_auto, |opt_in| opt_in == OptIn::Auto);
-        let mode = if let Some(OptIn::Fixed(mode)) = opt_in { mode } else { base.mode };
-        let settings = Settings { mode, is_auto, disabled: default.settings.disabled.clone(), ..base.clone() };
-        if is_auto { auto::choose(deployment, autoscaler, settings) } else { settings }
+        let mode = if let Some(OptIn::Fixed(mode)) = opt_in {
+            mode
+        } else {
+            base.mode
+        };
+        let settings = Settings {
+            mode,
+            is_auto,
+            disabled: default.settings.disabled.clone(),
+            ..base.clone()
+        };
+        if is_auto {
+            auto::choose(deployment, autoscaler, settings)
+        } else {
+            settings
+        }
     };
     if let Some(policy) = effective_policy(policies) {
         let source = Source::Policy(policy.name.clone());
-        return Some(Protection { source, settings: settings(&policy.settings) });
+        return Some(Protection {
+            source,
+            settings: settings(&policy.settings),
+        });
     }
     if opt_in.is_some() {
-        return Some(Protection { source: Source::Annotation, settings: settings(&default.settings) });
+        return Some(Protection {
+            source: Source::Annotation,
+            settings: settings(&default.settings),
+        });
     }
     let covered = |name: &String| name == "*" || *name == deployment.namespace;
-    (default.enabled && deployment.kind == WorkloadKind::Deployment && default.namespaces.iter().any(covered))
-        .then(|| Protection { source: Source::Default, settings: settings(&default.settings) })
+    (default.enabled
+        && deployment.kind == WorkloadKind::Deployment
+        && default.namespaces.iter().any(covered))
+    .then(|| Protection {
+        source: Source::Default,
+        settings: settings(&default.settings),
+    })
 }
 
 /// Returns whether the value of the handover annotation is `Off`.
@@ -122,7 +155,10 @@ pub fn is_opted_out(annotation: Option<&str>) -> bool {
 
 /// Returns whether the value of the handover annotation allows detaching a pod.
 pub(crate) fn allows_detach(annotation: Option<&str>) -> bool {
-    matches!(annotation.and_then(OptIn::parse), Some(OptIn::Auto | OptIn::Fixed(Mode::Detach)))
+    matches!(
+        annotation.and_then(OptIn::parse),
+        Some(OptIn::Auto | OptIn::Fixed(Mode::Detach))
+    )
 }
 
 /// Returns whether an annotation is probably a misspelling of the handover annotation.
@@ -173,10 +209,12 @@ pub fn stateful_set_annotation_error(name: &str, annotation: &str) -> Option<Str
 
 /// Returns whether a user name matches any of the patterns. A trailing `*` matches a prefix.
 pub fn evictor_matches(patterns: &[String], user: &str) -> bool {
-    patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
-        Some(prefix) => user.starts_with(prefix),
-        None => pattern == user,
-    })
+    patterns
+        .iter()
+        .any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => user.starts_with(prefix),
+            None => pattern == user,
+        })
 }
 
 #[cfg(test)]

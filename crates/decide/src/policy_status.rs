@@ -41,7 +41,9 @@ use jiff::SignedDuration;
 
 pub use self::outage::{Outage, Reachability};
 use crate::handover::Workload;
-use crate::policy::{self, AutoReason, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported};
+use crate::policy::{
+    self, AutoReason, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported,
+};
 use crate::view::hold::{HoldView, Outcome};
 use crate::view::{AutoscalerView, DeploymentView, PodView, Strategy};
 
@@ -83,8 +85,12 @@ impl Target<'_> {
     /// Returns warnings that apply even though the Deployment is protected.
     fn caveats(&self) -> impl Iterator<Item = String> {
         let blocked = self.draining.iter().find(|hold| hold.status.is_blocked());
-        let blocked = blocked
-            .map(|hold| format!("the handover of {} is blocked: {}", hold.spec.victim_name, hold.status.message));
+        let blocked = blocked.map(|hold| {
+            format!(
+                "the handover of {} is blocked: {}",
+                hold.spec.victim_name, hold.status.message
+            )
+        });
         let tolerates = self.deployment.tolerates_disruption.then(|| {
             format!(
                 "the pods of {} tolerate the taint {}, so Karpenter removes their nodes without evicting them first: \
@@ -96,11 +102,20 @@ impl Target<'_> {
         let choice = self.protection.and_then(|Protection { settings, .. }| {
             let (name, reason) = (
                 &self.deployment.name,
-                settings.auto_reason.filter(|reason| *reason != AutoReason::Preferred)?.describe(),
+                settings
+                    .auto_reason
+                    .filter(|reason| *reason != AutoReason::Preferred)?
+                    .describe(),
             );
-            Some(format!("Auto uses {} for {name}, because {reason}", settings.mode.as_str()))
+            Some(format!(
+                "Auto uses {} for {name}, because {reason}",
+                settings.mode.as_str()
+            ))
         });
-        let mode = self.protection.map(|protection| protection.settings.mode).filter(|mode| *mode != Mode::Detach);
+        let mode = self
+            .protection
+            .map(|protection| protection.settings.mode)
+            .filter(|mode| *mode != Mode::Detach);
         let busy = self.busy_rule.zip(mode).map(|(rule, mode)| {
             format!(
                 "busy rule {rule} selects the pods of {}, but a {} handover deletes a pod that becomes busy after the \
@@ -109,37 +124,71 @@ impl Target<'_> {
                 mode.as_str()
             )
         });
-        [blocked, busy, choice, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
+        [
+            blocked,
+            busy,
+            choice,
+            tolerates,
+            policy::annotation_error(self.deployment),
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// Checks whether the Deployment can be handed over. If it cannot, its evictions are allowed without a hold.
     fn supported(&self, settings: &Settings) -> Result<(), Unsupported> {
-        policy::supported(self.deployment, settings, self.autoscaler, self.exclusive_claim)
+        policy::supported(
+            self.deployment,
+            settings,
+            self.autoscaler,
+            self.exclusive_claim,
+        )
     }
 
     /// Returns the Deployment's effective settings, or the policy's settings if it is not protected.
     fn settings<'a>(&'a self, policy: &'a PolicyView) -> &'a Settings {
-        self.protection.map_or(&policy.settings, |protection| &protection.settings)
+        self.protection
+            .map_or(&policy.settings, |protection| &protection.settings)
     }
 
     /// Describes how many pods can be unavailable in a rollout, for example `web (1 of 4)`. Returns `None` if none can
     /// be, or if the strategy is Recreate. Uses the autoscaler's maximum, so that scaling does not cause status writes.
     fn describe_max_unavailable(&self) -> Option<String> {
-        let base_replicas = self.deployment.surge.as_ref().map_or(self.deployment.replicas, |surge| surge.base);
-        let replicas = self.autoscaler.map_or(base_replicas, |autoscaler| autoscaler.maximum).max(1);
+        let base_replicas = self
+            .deployment
+            .surge
+            .as_ref()
+            .map_or(self.deployment.replicas, |surge| surge.base);
+        let replicas = self
+            .autoscaler
+            .map_or(base_replicas, |autoscaler| autoscaler.maximum)
+            .max(1);
         let unavailable = self.deployment.strategy.max_unavailable_pods(replicas)?;
-        (unavailable > 0).then(|| format!("{} ({} of {replicas})", self.deployment.name, unavailable.min(replicas)))
+        (unavailable > 0).then(|| {
+            format!(
+                "{} ({} of {replicas})",
+                self.deployment.name,
+                unavailable.min(replicas)
+            )
+        })
     }
 }
 
 /// Returns the pod whose quota a handover needs a second time. Returns `None` if a handover needs no extra pod, or if the
 /// workload has an extra pod now, whose quota is about to be freed.
 pub fn quota_sample<'a>(workload: &Workload<'a>) -> Option<&'a PodView> {
-    let pods = workload.pods.iter().filter(|pod| !pod.is_finished()).count();
+    let pods = workload
+        .pods
+        .iter()
+        .filter(|pod| !pod.is_finished())
+        .count();
     let deployment = workload.deployment;
     let is_surged = deployment.surge.is_some() || deployment.autoscaler_surge.is_some();
-    let has_extra_pod = is_surged || usize::try_from(deployment.replicas).is_ok_and(|replicas| pods > replicas);
-    let oldest = workload.active_pods().min_by_key(|pod| (pod.created_at, &pod.name));
+    let has_extra_pod =
+        is_surged || usize::try_from(deployment.replicas).is_ok_and(|replicas| pods > replicas);
+    let oldest = workload
+        .active_pods()
+        .min_by_key(|pod| (pod.created_at, &pod.name));
     oldest.filter(|_| deployment.strategy != Strategy::Recreate && !has_extra_pod)
 }
 
@@ -170,7 +219,11 @@ pub fn conditions(
     [supported, strategy, protected]
 }
 
-fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]) -> [Condition; 3] {
+fn target_conditions(
+    policy: &PolicyView,
+    invalid: Option<&str>,
+    targets: &[Target<'_>],
+) -> [Condition; 3] {
     let unknown = |kind: &'static str, reason: &'static str, message: &str| Condition {
         kind,
         status: None,
@@ -178,8 +231,12 @@ fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Targ
         message: message.to_owned(),
     };
     if let Some(problem) = invalid {
-        let false_condition =
-            |kind| Condition { kind, status: Some(false), reason: "InvalidPolicy", message: problem.to_owned() };
+        let false_condition = |kind| Condition {
+            kind,
+            status: Some(false),
+            reason: "InvalidPolicy",
+            message: problem.to_owned(),
+        };
         return [
             false_condition("TargetSupported"),
             unknown("ZeroDowntimeUpdateStrategy", "InvalidPolicy", problem),
@@ -192,15 +249,23 @@ fn target_conditions(policy: &PolicyView, invalid: Option<&str>, targets: &[Targ
         } else {
             "no Deployment in this namespace matches spec.selector; check the Deployments' labels"
         };
-        let false_condition =
-            |kind| Condition { kind, status: Some(false), reason: "TargetNotFound", message: message.to_owned() };
+        let false_condition = |kind| Condition {
+            kind,
+            status: Some(false),
+            reason: "TargetNotFound",
+            message: message.to_owned(),
+        };
         return [
             false_condition("TargetSupported"),
             unknown("ZeroDowntimeUpdateStrategy", "TargetNotFound", message),
             false_condition("Protected"),
         ];
     }
-    [supported_condition(policy, targets), strategy_condition(policy, targets), protected_condition(policy, targets)]
+    [
+        supported_condition(policy, targets),
+        strategy_condition(policy, targets),
+        protected_condition(policy, targets),
+    ]
 }
 
 /// Computes `TargetSupported`. `LossyStrategy` is reported in `ZeroDowntimeUpdateStrategy` instead.
@@ -208,17 +273,36 @@ fn supported_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
     let kind = "TargetSupported";
     let failing: Vec<_> = targets
         .iter()
-        .filter_map(|target| target.supported(target.settings(policy)).err().map(|unsupported| (target, unsupported)))
+        .filter_map(|target| {
+            target
+                .supported(target.settings(policy))
+                .err()
+                .map(|unsupported| (target, unsupported))
+        })
         .filter(|(_, unsupported)| *unsupported != Unsupported::LossyStrategy)
         .collect();
     match failing.first() {
         Some((_, unsupported)) => {
-            let message = format!("{}: {}", names(failing.iter().map(|(target, _)| *target)), unsupported.advice());
-            Condition { kind, status: Some(false), reason: unsupported.reason(), message }
+            let message = format!(
+                "{}: {}",
+                names(failing.iter().map(|(target, _)| *target)),
+                unsupported.advice()
+            );
+            Condition {
+                kind,
+                status: Some(false),
+                reason: unsupported.reason(),
+                message,
+            }
         }
         None => {
             let message = format!("{} can be handed over", names(targets.iter()));
-            Condition { kind, status: Some(true), reason: "Supported", message }
+            Condition {
+                kind,
+                status: Some(true),
+                reason: "Supported",
+                message,
+            }
         }
     }
 }
@@ -226,9 +310,14 @@ fn supported_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
 /// Computes `ZeroDowntimeUpdateStrategy`: whether rollouts keep each pod until its replacement is available.
 fn strategy_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "ZeroDowntimeUpdateStrategy";
-    let lossy: Vec<_> = targets.iter().filter_map(Target::describe_max_unavailable).collect();
+    let lossy: Vec<_> = targets
+        .iter()
+        .filter_map(Target::describe_max_unavailable)
+        .collect();
     if !lossy.is_empty() {
-        let by_restart = targets.iter().any(|target| target.settings(policy).mode == Mode::Restart);
+        let by_restart = targets
+            .iter()
+            .any(|target| target.settings(policy).mode == Mode::Restart);
         let handovers = if by_restart {
             "; Restart handovers are also affected"
         } else {
@@ -239,77 +328,141 @@ fn strategy_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition 
              set maxUnavailable: 0 and maxSurge: 1",
             list_at_most(&lossy, MAX_LISTED)
         );
-        return Condition { kind, status: Some(false), reason: "LossyStrategy", message };
+        return Condition {
+            kind,
+            status: Some(false),
+            reason: "LossyStrategy",
+            message,
+        };
     }
-    let recreate: Vec<_> = targets.iter().filter(|target| target.deployment.strategy == Strategy::Recreate).collect();
+    let recreate: Vec<_> = targets
+        .iter()
+        .filter(|target| target.deployment.strategy == Strategy::Recreate)
+        .collect();
     if !recreate.is_empty() {
         let message = format!(
             "{}: the Recreate strategy stops the old pod before the new one starts, so rollouts and Restart handovers \
              cause downtime; no two copies run while an eviction is held",
             names(recreate.into_iter())
         );
-        return Condition { kind, status: Some(false), reason: "Recreate", message };
+        return Condition {
+            kind,
+            status: Some(false),
+            reason: "Recreate",
+            message,
+        };
     }
-    if let Some((target, claim)) = targets.iter().find_map(|target| Some((target, target.exclusive_claim?))) {
+    if let Some((target, claim)) = targets
+        .iter()
+        .find_map(|target| Some((target, target.exclusive_claim?)))
+    {
         let message = format!(
             "{}: PersistentVolumeClaim {claim} is ReadWriteOnce, so a replacement pod cannot start on another node \
              while the old pod is running; use the Recreate strategy",
             target.deployment.name
         );
-        return Condition { kind, status: Some(false), reason: "ReadWriteOnceVolume", message };
+        return Condition {
+            kind,
+            status: Some(false),
+            reason: "ReadWriteOnceVolume",
+            message,
+        };
     }
     let message = "rollouts keep the old pod until its replacement is available".to_owned();
-    Condition { kind, status: Some(true), reason: "SurgingStrategy", message }
+    Condition {
+        kind,
+        status: Some(true),
+        reason: "SurgingStrategy",
+        message,
+    }
 }
 
 fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "Protected";
-    let false_condition = |reason, message| Condition { kind, status: Some(false), reason, message };
+    let false_condition = |reason, message| Condition {
+        kind,
+        status: Some(false),
+        reason,
+        message,
+    };
     for target in targets {
         let deployment = target.deployment;
         match target.protection.map(|protection| &protection.source) {
             None => {
-                let message =
-                    format!("{} is opted out by its annotation {}", deployment.name, policy::HANDOVER_ANNOTATION);
+                let message = format!(
+                    "{} is opted out by its annotation {}",
+                    deployment.name,
+                    policy::HANDOVER_ANNOTATION
+                );
                 return false_condition("OptedOut", message);
             }
             Some(Source::Policy(name)) if *name != policy.name => {
-                let message = format!("HandoverPolicy {name} takes precedence for {}", deployment.name);
+                let message = format!(
+                    "HandoverPolicy {name} takes precedence for {}",
+                    deployment.name
+                );
                 return false_condition("GovernedByAnotherPolicy", message);
             }
             Some(_) => {}
         }
         if let Err(unsupported) = target.supported(target.settings(policy)) {
-            return false_condition(unsupported.reason(), format!("{}: {}", deployment.name, unsupported.advice()));
+            return false_condition(
+                unsupported.reason(),
+                format!("{}: {}", deployment.name, unsupported.advice()),
+            );
         }
         if let Some(why) = target.quota_rejection {
-            let message = format!("{}: no replacement pod can be created: {why}; raise the quota", deployment.name);
+            let message = format!(
+                "{}: no replacement pod can be created: {why}; raise the quota",
+                deployment.name
+            );
             return false_condition("QuotaExceeded", message);
         }
-        if let Some(hold) = target.draining.iter().find(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
+        if let Some(hold) = target
+            .draining
+            .iter()
+            .find(|hold| hold.status.outcome.is_some_and(Outcome::is_failure))
+        {
             return false_condition(
                 "Released",
-                format!("{}: {}", deployment.name, hold.allow_message(target.abandon_after)),
+                format!(
+                    "{}: {}",
+                    deployment.name,
+                    hold.allow_message(target.abandon_after)
+                ),
             );
         }
     }
-    let with_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
+    let with_mode = |mode: Mode| {
+        targets
+            .iter()
+            .filter(move |target| target.settings(policy).mode == mode)
+    };
     let by_restart = with_mode(Mode::Restart).next().map(|_| {
         format!(
             "evictions of {} wait until Belay has restarted the Deployment to replace the pod",
             names(with_mode(Mode::Restart))
         )
     });
-    let surges: Vec<_> = with_mode(Mode::Scale).map(|target| describe_surge(target, target.settings(policy))).collect();
-    let by_scale = (!surges.is_empty())
-        .then(|| format!("evictions of {} wait until a surge pod is available", list_at_most(&surges, MAX_LISTED)));
+    let surges: Vec<_> = with_mode(Mode::Scale)
+        .map(|target| describe_surge(target, target.settings(policy)))
+        .collect();
+    let by_scale = (!surges.is_empty()).then(|| {
+        format!(
+            "evictions of {} wait until a surge pod is available",
+            list_at_most(&surges, MAX_LISTED)
+        )
+    });
     let by_detach = with_mode(Mode::Detach).next().map(|_| {
         format!(
             "evictions of {} wait until Belay has detached the pod and its replacement is available",
             names(with_mode(Mode::Detach))
         )
     });
-    let mode_clauses: Vec<_> = [by_restart, by_scale, by_detach].into_iter().flatten().collect();
+    let mode_clauses: Vec<_> = [by_restart, by_scale, by_detach]
+        .into_iter()
+        .flatten()
+        .collect();
     let trigger_clause = match policy.settings.trigger {
         Trigger::OnEviction => "",
         Trigger::OnNodeRemoval => {
@@ -322,10 +475,24 @@ fn protected_condition(policy: &PolicyView, targets: &[Target<'_>]) -> Condition
         policy.settings.readiness_deadline_seconds
     );
     // Template warnings are last, so that they do not displace a blocked handover.
-    let warnings = targets.iter().flat_map(|target| policy::template_warnings(target.deployment));
-    let caveats = targets.iter().flat_map(Target::caveats).chain(warnings).take(MAX_LISTED);
-    let message = std::iter::once(summary).chain(caveats).collect::<Vec<_>>().join("; ");
-    Condition { kind, status: Some(true), reason: "Protected", message }
+    let warnings = targets
+        .iter()
+        .flat_map(|target| policy::template_warnings(target.deployment));
+    let caveats = targets
+        .iter()
+        .flat_map(Target::caveats)
+        .chain(warnings)
+        .take(MAX_LISTED);
+    let message = std::iter::once(summary)
+        .chain(caveats)
+        .collect::<Vec<_>>()
+        .join("; ");
+    Condition {
+        kind,
+        status: Some(true),
+        reason: "Protected",
+        message,
+    }
 }
 
 /// Describes a workload's surge, for example `web (3 replicas, 4 during a handover)`. Omits the replica count if an
@@ -334,9 +501,16 @@ fn describe_surge(target: &Target<'_>, settings: &Settings) -> String {
     let (deployment, added) = (target.deployment, settings.surge_replicas);
     match target.autoscaler {
         None => {
-            let base = deployment.surge.as_ref().map_or(deployment.replicas, |record| record.base);
+            let base = deployment
+                .surge
+                .as_ref()
+                .map_or(deployment.replicas, |record| record.base);
             let replicas = if base == 1 { "replica" } else { "replicas" };
-            format!("{} ({base} {replicas}, {} during a handover)", deployment.name, base.saturating_add(added))
+            format!(
+                "{} ({base} {replicas}, {} during a handover)",
+                deployment.name,
+                base.saturating_add(added)
+            )
         }
         Some(autoscaler) => format!(
             "{} (adds {added} by raising the minimum of {} {}, up to {} replicas)",
@@ -349,7 +523,9 @@ fn describe_surge(target: &Target<'_>, settings: &Settings) -> String {
 }
 
 fn names<'a>(targets: impl Iterator<Item = &'a Target<'a>>) -> String {
-    let all: Vec<_> = targets.map(|target| target.deployment.name.clone()).collect();
+    let all: Vec<_> = targets
+        .map(|target| target.deployment.name.clone())
+        .collect();
     list_at_most(&all, MAX_LISTED)
 }
 

@@ -40,13 +40,17 @@ pub const STALE_CACHE: &str = "may be out of date";
 
 /// Returns the warning with which a replica responds to a probe, or `None` if `nonce` is malformed.
 pub fn echo(nonce: &str, replica: &str) -> Option<String> {
-    let is_nonce = (1..=MAX_NONCE_LEN).contains(&nonce.len()) && nonce.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_nonce = (1..=MAX_NONCE_LEN).contains(&nonce.len())
+        && nonce.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_nonce.then(|| format!("belay: probe {nonce} reached {replica}"))
 }
 
 /// Returns the replica's name, if `warning` is the response to the probe with this nonce.
 fn parse_echo<'a>(warning: &'a str, nonce: &str) -> Option<&'a str> {
-    warning.strip_prefix("belay: probe ")?.strip_prefix(nonce)?.strip_prefix(" reached ")
+    warning
+        .strip_prefix("belay: probe ")?
+        .strip_prefix(nonce)?
+        .strip_prefix(" reached ")
 }
 
 /// The endpoint and CA bundle of a webhook entry.
@@ -162,7 +166,10 @@ impl fmt::Display for NotReachedReason {
                 replicas.join(", ")
             ),
             Self::Unserved { warning } => {
-                write!(f, "a webhook replica allowed the probe request without evaluating it: {warning}")
+                write!(
+                    f,
+                    "a webhook replica allowed the probe request without evaluating it: {warning}"
+                )
             }
         }
     }
@@ -171,8 +178,12 @@ impl fmt::Display for NotReachedReason {
 impl Entries {
     /// Returns why evictions would not reach the server that the canary points to, if there is a reason.
     fn misconfiguration(&self) -> Option<NotReachedReason> {
-        let Some(canary) = &self.canary else { return Some(NotReachedReason::NoCanaryEntry) };
-        let Some(eviction) = &self.eviction else { return Some(NotReachedReason::NoEvictionEntry) };
+        let Some(canary) = &self.canary else {
+            return Some(NotReachedReason::NoCanaryEntry);
+        };
+        let Some(eviction) = &self.eviction else {
+            return Some(NotReachedReason::NoEvictionEntry);
+        };
         let to = format!("{}{}", eviction.server, eviction.path);
         let expected = format!("{}{EVICTION_PATH}", canary.server);
         if to != expected {
@@ -239,11 +250,23 @@ impl Verdict {
 
     /// Interprets the response to the probe with this nonce.
     pub fn from_reply(reply: &Reply, nonce: &str) -> Self {
-        if let Some(replica) = reply.warnings.iter().find_map(|warning| parse_echo(warning, nonce)) {
-            return Self::Reached { replica: replica.to_owned() };
+        if let Some(replica) = reply
+            .warnings
+            .iter()
+            .find_map(|warning| parse_echo(warning, nonce))
+        {
+            return Self::Reached {
+                replica: replica.to_owned(),
+            };
         }
-        if let Some(warning) = reply.warnings.iter().find(|warning| warning.starts_with("belay: ")) {
-            return Self::NotReached(NotReachedReason::Unserved { warning: warning.clone() });
+        if let Some(warning) = reply
+            .warnings
+            .iter()
+            .find(|warning| warning.starts_with("belay: "))
+        {
+            return Self::NotReached(NotReachedReason::Unserved {
+                warning: warning.clone(),
+            });
         }
         let message = || format!("HTTP {}: {}", reply.code, reply.message);
         match reply.code {
@@ -257,7 +280,10 @@ impl Verdict {
 
     /// Returns a verdict if a request would be pointless, because there is no canary entry for the API server to call.
     pub fn from_entries(entries: &Entries) -> Option<Self> {
-        entries.canary.is_none().then_some(Self::NotReached(NotReachedReason::NoCanaryEntry))
+        entries
+            .canary
+            .is_none()
+            .then_some(Self::NotReached(NotReachedReason::NoCanaryEntry))
     }
 
     /// Applies the canary's verdict to evictions. It holds only if both entries have the same server and CA bundle.
@@ -275,10 +301,17 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Reached { replica } => write!(f, "the API server can reach the webhook: replica {replica} responded"),
+            Self::Reached { replica } => write!(
+                f,
+                "the API server can reach the webhook: replica {replica} responded"
+            ),
             Self::NotReached(reason) => write!(f, "{reason}"),
-            Self::Refused { message } => write!(f, "the API server rejected the probe request: {message}"),
-            Self::Unreachable { message } => write!(f, "the API server is unavailable or throttling: {message}"),
+            Self::Refused { message } => {
+                write!(f, "the API server rejected the probe request: {message}")
+            }
+            Self::Unreachable { message } => {
+                write!(f, "the API server is unavailable or throttling: {message}")
+            }
         }
     }
 }
@@ -319,7 +352,10 @@ impl ProbeHistory {
         (self.consecutive_failures, self.inconclusive) = match verdict.is_reached() {
             Some(true) => (0, 0),
             Some(false) => (self.consecutive_failures.saturating_add(1), 0),
-            None => (self.consecutive_failures, self.inconclusive.saturating_add(1)),
+            None => (
+                self.consecutive_failures,
+                self.inconclusive.saturating_add(1),
+            ),
         };
         let (last_reported, transition) = if self.consecutive_failures >= FAILURE_THRESHOLD {
             (LastReported::NotReached, Transition::Lost)
@@ -330,6 +366,7 @@ impl ProbeHistory {
         } else {
             return None;
         };
-        (std::mem::replace(&mut self.last_reported, last_reported) != last_reported).then_some(transition)
+        (std::mem::replace(&mut self.last_reported, last_reported) != last_reported)
+            .then_some(transition)
     }
 }

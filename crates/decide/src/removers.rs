@@ -27,8 +27,13 @@ use crate::evictors::{self, Evictor, Predictor};
 
 /// Returns what each tool would do with the pod, in the order of the table of eviction clients.
 pub fn predictions(pod: &PodFacts<'_>, now: Timestamp) -> Vec<Prediction> {
-    let clients = evictors::known().iter().filter_map(|evictor| predict(pod, evictor, now));
-    clients.chain(others::scale_down(pod)).chain([others::deletion(pod)]).collect()
+    let clients = evictors::known()
+        .iter()
+        .filter_map(|evictor| predict(pod, evictor, now));
+    clients
+        .chain(others::scale_down(pod))
+        .chain([others::deletion(pod)])
+        .collect()
 }
 
 fn predict(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Option<Prediction> {

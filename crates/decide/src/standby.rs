@@ -32,7 +32,10 @@ pub struct Replica {
 pub fn assign<'a>(replicas: impl Iterator<Item = &'a Replica>) -> Vec<Action> {
     let mut revisions: BTreeMap<&str, Vec<&Replica>> = BTreeMap::new();
     for replica in replicas.filter(|replica| replica.active) {
-        revisions.entry(&replica.revision).or_default().push(replica);
+        revisions
+            .entry(&replica.revision)
+            .or_default()
+            .push(replica);
     }
     revisions.into_values().flat_map(assign_revision).collect()
 }
@@ -40,8 +43,17 @@ pub fn assign<'a>(replicas: impl Iterator<Item = &'a Replica>) -> Vec<Action> {
 fn assign_revision(mut replicas: Vec<&Replica>) -> Vec<Action> {
     replicas.sort_by_key(|replica| &replica.pod.name);
     let is_in = |replica: &Replica, group| replica.group.as_deref() == Some(group);
-    let mut sizes = GROUPS.map(|group| (replicas.iter().filter(|replica| is_in(replica, group)).count(), group));
-    let all_in_one_group = replicas.len() > 1 && sizes.iter().any(|(size, _)| *size == replicas.len());
+    let mut sizes = GROUPS.map(|group| {
+        (
+            replicas
+                .iter()
+                .filter(|replica| is_in(replica, group))
+                .count(),
+            group,
+        )
+    });
+    let all_in_one_group =
+        replicas.len() > 1 && sizes.iter().any(|(size, _)| *size == replicas.len());
     if all_in_one_group {
         replicas.truncate(1);
     } else {
@@ -51,9 +63,15 @@ fn assign_revision(mut replicas: Vec<&Replica>) -> Vec<Action> {
         let (size, group) = sizes.iter_mut().min()?;
         *size += 1;
         let changes = BTreeMap::from([(Key::label(STANDBY_LABEL), Some((*group).to_owned()))]);
-        Some(Action::PatchPod { pod: replica.pod.clone(), changes })
+        Some(Action::PatchPod {
+            pod: replica.pod.clone(),
+            changes,
+        })
     };
-    replicas.into_iter().filter_map(join_smaller_group).collect()
+    replicas
+        .into_iter()
+        .filter_map(join_smaller_group)
+        .collect()
 }
 
 #[cfg(test)]

@@ -15,10 +15,12 @@ use crate::handover::{HandoverRules, Situation, Workload, situation};
 use crate::node_removal::NodeRemoval;
 use crate::policy::{Mode, Protection, Settings, Source};
 use crate::view::handover::HandoverRecord;
-use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
+};
 use crate::view::{
-    DeploymentStatus, DeploymentView, HoldMark, IntOrPercent, PodPhase, PodView, ReplicaSetView, ScaleDownMark,
-    Strategy,
+    DeploymentStatus, DeploymentView, HoldMark, IntOrPercent, PodPhase, PodView, ReplicaSetView,
+    ScaleDownMark, Strategy,
 };
 
 /// The time at which every test starts: 2026-11-30 14:00:00Z.
@@ -57,7 +59,12 @@ pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
         },
         slot: None,
         revision: Some(1),
-        status: DeploymentStatus { observed_generation: 1, replicas: 1, updated: 1, available: 1 },
+        status: DeploymentStatus {
+            observed_generation: 1,
+            replicas: 1,
+            updated: 1,
+            available: 1,
+        },
         has_failed_rollout: false,
         manager: None,
     }
@@ -104,7 +111,10 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
 }
 
 pub(crate) fn protection() -> Protection {
-    Protection { source: Source::Policy("web".into()), settings: Settings::default() }
+    Protection {
+        source: Source::Policy("web".into()),
+        settings: Settings::default(),
+    }
 }
 
 /// Returns a hold for a pod on `node-1`, requested at [`START`], with the default deadline.
@@ -156,7 +166,11 @@ pub(crate) fn workload<'a>(
 /// cases: `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-decide`. A history that violates an invariant
 /// becomes a named test in `model/regressions.rs`, so no seed file is kept.
 pub(crate) fn runner(cases: u32) -> Config {
-    Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..Config::with_cases(cases) }
+    Config {
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(1),
+        ..Config::with_cases(cases)
+    }
 }
 
 /// The held pod in every scene.
@@ -198,7 +212,10 @@ impl Scene {
 
     /// The webhook has held and recorded the eviction. The controller has not reconciled it yet.
     pub(crate) fn requested() -> Self {
-        Self { holds: vec![hold(VICTIM, OLD)], ..Self::quiet() }
+        Self {
+            holds: vec![hold(VICTIM, OLD)],
+            ..Self::quiet()
+        }
     }
 
     /// The restart has been written, but the Deployment controller has not observed it yet.
@@ -221,8 +238,12 @@ impl Scene {
     pub(crate) fn rolling() -> Self {
         let mut scene = Self::restarted();
         scene.deployment.revision = Some(2);
-        scene.deployment.status =
-            DeploymentStatus { observed_generation: 2, replicas: 1, updated: 0, ..scene.deployment.status };
+        scene.deployment.status = DeploymentStatus {
+            observed_generation: 2,
+            replicas: 1,
+            updated: 0,
+            ..scene.deployment.status
+        };
         scene.sets.push(replica_set(NEW, 2, Some("a")));
         scene
     }
@@ -232,8 +253,11 @@ impl Scene {
         let mut scene = Self::rolling();
         scene.deployment.status.replicas = 2;
         scene.deployment.status.updated = 1;
-        let replacement_pod =
-            PodView { phase: PodPhase::Pending, ready_since: None, ..pod(REPLACEMENT, NEW, "node-2") };
+        let replacement_pod = PodView {
+            phase: PodPhase::Pending,
+            ready_since: None,
+            ..pod(REPLACEMENT, NEW, "node-2")
+        };
         scene.pods.push(replacement_pod);
         scene
     }
@@ -253,8 +277,12 @@ impl Scene {
         scene.deployment.slot = None;
         scene.deployment.generation = 3;
         scene.deployment.revision = Some(3);
-        scene.deployment.status =
-            DeploymentStatus { observed_generation: 3, replicas: 1, updated: 1, ..scene.deployment.status };
+        scene.deployment.status = DeploymentStatus {
+            observed_generation: 3,
+            replicas: 1,
+            updated: 1,
+            ..scene.deployment.status
+        };
         scene.sets[0].revision = Some(3);
         scene
     }
@@ -272,7 +300,10 @@ impl Scene {
     }
 
     pub(crate) fn replacement(&mut self) -> &mut PodView {
-        self.pods.iter_mut().find(|pod| &*pod.name == REPLACEMENT).expect("the scene has a replacement")
+        self.pods
+            .iter_mut()
+            .find(|pod| &*pod.name == REPLACEMENT)
+            .expect("the scene has a replacement")
     }
 
     pub(crate) fn workload(&self) -> Workload<'_> {
@@ -298,11 +329,19 @@ impl Scene {
     /// Like [`Self::plan`], with the API server's last rejection and the result of a live read.
     pub(crate) fn plan_with(&self, refused: Option<&str>, outlook: Option<Outlook>) -> Plan {
         let workload = self.workload();
-        let held_pod = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let held_pod = |hold: &HoldView| {
+            self.pods
+                .iter()
+                .find(|pod| *pod.uid == *hold.spec.victim_uid)
+        };
         reconcile(&Input {
             workload: Some(&workload),
             protection: self.protection.as_ref(),
-            holds: self.holds.iter().map(|hold| (hold, held_pod(hold))).collect(),
+            holds: self
+                .holds
+                .iter()
+                .map(|hold| (hold, held_pod(hold)))
+                .collect(),
             live: None,
             refused,
             rules: &HandoverRules::default(),
@@ -313,33 +352,57 @@ impl Scene {
 
     /// `replicas` pods `a`, `b`, … run on `node-1`, and each has a new hold.
     pub(crate) fn crowded(mode: Mode, replicas: i32) -> Self {
-        let names: Vec<String> = ('a'..='z').take(replicas.unsigned_abs() as usize).map(String::from).collect();
+        let names: Vec<String> = ('a'..='z')
+            .take(replicas.unsigned_abs() as usize)
+            .map(String::from)
+            .collect();
         let mut scene = Self::quiet();
         scene.pods = names.iter().map(|name| pod(name, OLD, "node-1")).collect();
-        scene.holds =
-            names.iter().map(|name| HoldView { name: name.clone(), created_at: START, ..hold(name, OLD) }).collect();
+        scene.holds = names
+            .iter()
+            .map(|name| HoldView {
+                name: name.clone(),
+                created_at: START,
+                ..hold(name, OLD)
+            })
+            .collect();
         scene.settings().mode = mode;
         scene.scale_to(replicas);
         scene
     }
 
     pub(crate) fn settings(&mut self) -> &mut Settings {
-        &mut self.protection.as_mut().expect("the scene is protected").settings
+        &mut self
+            .protection
+            .as_mut()
+            .expect("the scene is protected")
+            .settings
     }
 
     pub(crate) fn scale_to(&mut self, replicas: i32) {
         (self.deployment.replicas, self.sets[0].replicas) = (replicas, replicas);
-        self.deployment.status =
-            DeploymentStatus { replicas, updated: replicas, available: replicas, ..self.deployment.status };
+        self.deployment.status = DeploymentStatus {
+            replicas,
+            updated: replicas,
+            available: replicas,
+            ..self.deployment.status
+        };
     }
 
     pub(crate) fn named(&mut self, name: &str) -> &mut PodView {
-        self.pods.iter_mut().find(|pod| &*pod.name == name).expect("the scene has the pod")
+        self.pods
+            .iter_mut()
+            .find(|pod| &*pod.name == name)
+            .expect("the scene has the pod")
     }
 
     /// Adds a pod of the held pod's ReplicaSet that was just created, and is starting on `node-2`.
     pub(crate) fn add_pod(&mut self, name: &str) -> &mut PodView {
-        self.pods.push(PodView { created_at: self.now, ready_since: None, ..pod(name, OLD, "node-2") });
+        self.pods.push(PodView {
+            created_at: self.now,
+            ready_since: None,
+            ..pod(name, OLD, "node-2")
+        });
         self.named(name)
     }
 
@@ -349,13 +412,21 @@ impl Scene {
         for action in plan.sequences.into_iter().flatten() {
             match action {
                 Action::UpdateHold { hold, status } => {
-                    self.holds.iter_mut().find(|it| it.uid == hold.uid).expect("the hold exists").status = status;
+                    self.holds
+                        .iter_mut()
+                        .find(|it| it.uid == hold.uid)
+                        .expect("the hold exists")
+                        .status = status;
                 }
                 Action::MarkPod { pod, detach } => {
-                    let detached = detach.map(|detach| HoldMark::Detached { since: detach.since.as_second() });
+                    let detached = detach.map(|detach| HoldMark::Detached {
+                        since: detach.since.as_second(),
+                    });
                     self.named(&pod.name).hold_mark = detached.or(Some(HoldMark::Labeled));
                 }
-                Action::SetDoNotDisrupt { pod, seconds } => self.set_do_not_disrupt(&pod.name, seconds),
+                Action::SetDoNotDisrupt { pod, seconds } => {
+                    self.set_do_not_disrupt(&pod.name, seconds)
+                }
                 Action::UnmarkPod { pod } => {
                     self.set_do_not_disrupt(&pod.name, None);
                     self.named(&pod.name).hold_mark = None;
@@ -379,7 +450,11 @@ impl Scene {
         self.settle_with(None, self.usual_outlook())
     }
 
-    pub(crate) fn settle_with(&mut self, refused: Option<&str>, outlook: Option<Outlook>) -> Vec<Action> {
+    pub(crate) fn settle_with(
+        &mut self,
+        refused: Option<&str>,
+        outlook: Option<Outlook>,
+    ) -> Vec<Action> {
         for _ in 0..20 {
             let before = (self.holds.clone(), self.pods.clone());
             let others = self.apply(self.plan_with(refused, outlook));
@@ -393,7 +468,11 @@ impl Scene {
     /// Describes each held pod by its hold's reason and its own state, such as `HandedOver evicted`.
     pub(crate) fn summary(&self) -> Vec<String> {
         let describe = |hold: &HoldView| {
-            let state = match self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid) {
+            let state = match self
+                .pods
+                .iter()
+                .find(|pod| *pod.uid == *hold.spec.victim_uid)
+            {
                 Some(pod) if pod.terminating => " evicted",
                 Some(pod) if pod.is_detached() => " detached",
                 Some(pod) if pod.hold_mark.is_some() => " labeled",
@@ -430,46 +509,108 @@ pub(crate) fn record() -> HandoverRecord {
 /// workload's.
 pub(crate) fn describe_plan(plan: &Plan) -> Vec<Vec<String>> {
     let describe_action = |action: &Action| match action {
-        Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
+        Action::UpdateHold { hold, status } => {
+            format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason)
+        }
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
         Action::PatchTemplate { slot, records, .. } => {
             let describe_record = |restart: &HandoverRecord| {
-                format!("{}{}", restart.victim, if restart.rolled_back { " undone" } else { "" })
+                format!(
+                    "{}{}",
+                    restart.victim,
+                    if restart.rolled_back { " undone" } else { "" }
+                )
             };
             let records: Vec<_> = records.iter().map(describe_record).collect();
-            format!("template: slot {}, records {}", slot.as_deref().unwrap_or("none"), records.join(" "))
+            format!(
+                "template: slot {}, records {}",
+                slot.as_deref().unwrap_or("none"),
+                records.join(" ")
+            )
         }
-        Action::CreateHold { spec, .. } => format!("{}: hold, {}", spec.victim_name, spec.trigger.as_str()),
-        Action::Surge { scaler_kind, number, record, .. } => format!(
+        Action::CreateHold { spec, .. } => {
+            format!("{}: hold, {}", spec.victim_name, spec.trigger.as_str())
+        }
+        Action::Surge {
+            scaler_kind,
+            number,
+            record,
+            ..
+        } => format!(
             "{}: {}, {}",
             scaler_kind.kind(),
             number.map_or_else(|| "default".to_owned(), |number| number.to_string()),
-            if record.is_some() { "record" } else { "no record" }
+            if record.is_some() {
+                "record"
+            } else {
+                "no record"
+            }
         ),
-        Action::UpdateSurgeRecord { scaler_kind, record, .. } => {
-            format!("{}: {}", scaler_kind.kind(), if record.is_some() { "record" } else { "no record" })
+        Action::UpdateSurgeRecord {
+            scaler_kind,
+            record,
+            ..
+        } => {
+            format!(
+                "{}: {}",
+                scaler_kind.kind(),
+                if record.is_some() {
+                    "record"
+                } else {
+                    "no record"
+                }
+            )
         }
-        Action::Scale { deployment, replicas, .. } => format!("{}: scale to {replicas}", deployment.name),
+        Action::Scale {
+            deployment,
+            replicas,
+            ..
+        } => format!("{}: scale to {replicas}", deployment.name),
         Action::RestoreMinReady { seconds, .. } => format!("minReadySeconds: {seconds}"),
         Action::DeleteReplicaSet { set } => format!("{}: delete", set.name),
-        Action::CopySurge { record, .. } => if record.is_some() { "copy" } else { "no copy" }.to_owned(),
+        Action::CopySurge { record, .. } => {
+            if record.is_some() { "copy" } else { "no copy" }.to_owned()
+        }
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
         Action::MarkPod { pod, detach } => {
-            format!("{}: {}", pod.name, if detach.is_some() { "detach" } else { "mark" })
+            format!(
+                "{}: {}",
+                pod.name,
+                if detach.is_some() { "detach" } else { "mark" }
+            )
         }
-        Action::SetDoNotDisrupt { pod, seconds } => format!("{}: do-not-disrupt {seconds:?}", pod.name),
+        Action::SetDoNotDisrupt { pod, seconds } => {
+            format!("{}: do-not-disrupt {seconds:?}", pod.name)
+        }
         Action::UnmarkPod { pod } => format!("{}: unmark", pod.name),
         Action::EvictPod { pod, .. } => format!("{}: evict", pod.name),
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
         Action::RecordRequest { hold, .. } => format!("{}: asked for", hold.name),
         Action::Respond { eviction, report } => {
-            let state = if report.completed.is_some() { "completed" } else { "heartbeat" };
+            let state = if report.completed.is_some() {
+                "completed"
+            } else {
+                "heartbeat"
+            };
             format!("{}: {state}: {}", eviction.name, report.message)
         }
-        Action::Event(event) => format!("{}: {}", if event.warning { "warning" } else { "event" }, event.reason),
+        Action::Event(event) => format!(
+            "{}: {}",
+            if event.warning { "warning" } else { "event" },
+            event.reason
+        ),
     };
     let is_listed = |action: &&Action| !matches!(action, Action::Event(event) if event.regarding.kind == "Node");
-    plan.sequences.iter().map(|sequence| sequence.iter().filter(is_listed).map(describe_action).collect()).collect()
+    plan.sequences
+        .iter()
+        .map(|sequence| {
+            sequence
+                .iter()
+                .filter(is_listed)
+                .map(describe_action)
+                .collect()
+        })
+        .collect()
 }
 
 /// Returns the state of a node that has been cordoned long enough to start a handover immediately.
@@ -495,6 +636,13 @@ pub(crate) fn decide_eviction(
     now: crate::drain::Moment,
 ) -> crate::hold::Decision {
     let decision = crate::hold::decide(request, rules, facts, memory, now);
-    let outcome = crate::eviction::decide(crate::eviction::BusyRuleResult::NoRule, || Some(decision.clone()));
-    crate::hold::Decision { answer: outcome.answer_to(request, None).expect("a policy was evaluated"), ..decision }
+    let outcome = crate::eviction::decide(crate::eviction::BusyRuleResult::NoRule, || {
+        Some(decision.clone())
+    });
+    crate::hold::Decision {
+        answer: outcome
+            .answer_to(request, None)
+            .expect("a policy was evaluated"),
+        ..decision
+    }
 }

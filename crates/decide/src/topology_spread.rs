@@ -22,16 +22,25 @@ pub fn ignore_held_pods(constraints: &[Value]) -> Vec<AddOperation> {
     let not_held = json!({ "key": HELD_LABEL, "operator": "DoesNotExist" });
     let operation = |(index, constraint): (usize, &Value)| {
         let selector = &constraint["labelSelector"];
-        let has_labels = selector["matchLabels"].as_object().is_some_and(|labels| !labels.is_empty());
+        let has_labels = selector["matchLabels"]
+            .as_object()
+            .is_some_and(|labels| !labels.is_empty());
         let index = index.to_string();
-        let mut path =
-            PointerBuf::from_tokens(["spec", "topologySpreadConstraints", &index, "labelSelector", "matchExpressions"]);
+        let mut path = PointerBuf::from_tokens([
+            "spec",
+            "topologySpreadConstraints",
+            &index,
+            "labelSelector",
+            "matchExpressions",
+        ]);
         // An empty selector counts no pods, but would count nearly all of them with the expression
         // (`pkg/scheduler/framework/plugins/podtopologyspread/common.go`, `countPodsMatchSelector`).
         let value = match &selector["matchExpressions"] {
             Value::Null if has_labels => json!([not_held]),
             // The API server reinvokes the webhook if a later webhook changed the pod.
-            Value::Array(terms) if (has_labels || !terms.is_empty()) && !terms.contains(&not_held) => {
+            Value::Array(terms)
+                if (has_labels || !terms.is_empty()) && !terms.contains(&not_held) =>
+            {
                 path.push_back("-");
                 not_held.clone()
             }
@@ -39,5 +48,9 @@ pub fn ignore_held_pods(constraints: &[Value]) -> Vec<AddOperation> {
         };
         Some(AddOperation { path, value })
     };
-    constraints.iter().enumerate().filter_map(operation).collect()
+    constraints
+        .iter()
+        .enumerate()
+        .filter_map(operation)
+        .collect()
 }

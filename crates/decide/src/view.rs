@@ -98,12 +98,14 @@ impl PodView {
     /// As in Kubernetes, the pod must be continuously ready for `min_ready_seconds` (`pkg/api/v1/pod`, `IsPodAvailable`).
     pub fn available_at(&self, min_ready_seconds: i32) -> Option<Timestamp> {
         let wait = SignedDuration::from_secs(i64::from(min_ready_seconds.max(0)));
-        self.ready_since.map(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX))
+        self.ready_since
+            .map(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX))
     }
 
     /// Returns whether the pod has been ready for `min_ready_seconds`.
     pub fn is_available(&self, min_ready_seconds: i32, now: Timestamp) -> bool {
-        self.available_at(min_ready_seconds).is_some_and(|at| at <= now)
+        self.available_at(min_ready_seconds)
+            .is_some_and(|at| at <= now)
     }
 
     /// Returns whether the pod has succeeded or failed.
@@ -118,7 +120,10 @@ impl PodView {
 
     /// Returns whether Belay detached the pod from its ReplicaSet.
     pub fn is_detached(&self) -> bool {
-        matches!(self.hold_mark, Some(HoldMark::Detached { .. } | HoldMark::Drained { .. }))
+        matches!(
+            self.hold_mark,
+            Some(HoldMark::Detached { .. } | HoldMark::Drained { .. })
+        )
     }
 
     /// Returns a reference to the pod for use in a write. Only the UID is a precondition.
@@ -168,7 +173,11 @@ pub enum WorkloadKind {
 impl WorkloadKind {
     /// Converts a `kind`. Anything other than `Rollout` is treated as a Deployment.
     pub fn from_kind(kind: &str) -> Self {
-        if kind == Self::Rollout.as_str() { Self::Rollout } else { Self::Deployment }
+        if kind == Self::Rollout.as_str() {
+            Self::Rollout
+        } else {
+            Self::Deployment
+        }
     }
 
     /// Returns the `kind`.
@@ -350,11 +359,19 @@ impl Strategy {
     pub fn max_unavailable_pods(self, replicas: i32) -> Option<i32> {
         match self {
             Self::Recreate => None,
-            Self::RollingUpdate { max_surge, max_unavailable } => {
+            Self::RollingUpdate {
+                max_surge,
+                max_unavailable,
+            } => {
                 let replicas = u32::try_from(replicas).unwrap_or(0);
                 let surge = max_surge.round_up(replicas);
-                let unavailable = i32::try_from(max_unavailable.round_down(replicas)).unwrap_or(i32::MAX);
-                Some(if surge == 0 && unavailable == 0 { 1 } else { unavailable })
+                let unavailable =
+                    i32::try_from(max_unavailable.round_down(replicas)).unwrap_or(i32::MAX);
+                Some(if surge == 0 && unavailable == 0 {
+                    1
+                } else {
+                    unavailable
+                })
             }
         }
     }
@@ -389,7 +406,9 @@ impl DeploymentView {
 
     /// Returns the record of the last restart for this pod, in any drain.
     pub fn record_of(&self, victim_uid: &str) -> Option<&HandoverRecord> {
-        self.records.iter().find(|record| record.victim == victim_uid)
+        self.records
+            .iter()
+            .find(|record| record.victim == victim_uid)
     }
 }
 

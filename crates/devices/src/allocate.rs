@@ -13,7 +13,13 @@ impl Inventory {
         node: u32,
         claims: &[ClaimSpecId],
     ) -> Result<Vec<Allocation>, AllocationError> {
-        let query = AllocationQuery { inventory: self, catalog, usage, node, claims };
+        let query = AllocationQuery {
+            inventory: self,
+            catalog,
+            usage,
+            node,
+            claims,
+        };
         query.check()?;
         query.check_device_counts()?;
         Search::new(query, None).run()

@@ -59,9 +59,17 @@ impl Inventory {
     pub fn allocation(&self, live: &AllocationResult) -> Allocation {
         let entries = live.devices.results.iter().filter_map(|result| {
             let device = self.find(&result.driver, &result.pool, &result.device)?;
-            let amounts = self.get(device).capacity.iter().map(|(name, _)| result.consumed_capacity.get(name));
+            let amounts = self
+                .get(device)
+                .capacity
+                .iter()
+                .map(|(name, _)| result.consumed_capacity.get(name));
             let is_share = result.share_id.is_some() && self.has_shares;
-            let share = is_share.then(|| amounts.map(|amount| amount.copied().unwrap_or_default()).collect());
+            let share = is_share.then(|| {
+                amounts
+                    .map(|amount| amount.copied().unwrap_or_default())
+                    .collect()
+            });
             Some(AllocationEntry {
                 request: result.request.as_str().into(),
                 device,
@@ -69,19 +77,30 @@ impl Inventory {
                 share,
             })
         });
-        Allocation { entries: entries.collect(), node: None }
+        Allocation {
+            entries: entries.collect(),
+            node: None,
+        }
     }
 
     /// Returns the `nodeSelector` of an allocation from [`Self::allocate`].
     pub fn reach(&self, allocation: &Allocation) -> Reach {
         let mut combined = NodeTerm::default();
-        for device in allocation.entries.iter().map(|entry| self.get(entry.device)) {
+        for device in allocation
+            .entries
+            .iter()
+            .map(|entry| self.get(entry.device))
+        {
             let terms = match device.place {
-                NodeAccess::Selected(index) => &*self.selections[index as usize].selector.node_selector_terms,
+                NodeAccess::Selected(index) => {
+                    &*self.selections[index as usize].selector.node_selector_terms
+                }
                 _ => &[],
             };
             // The API allows one term per slice. With several, the matching term is unknown, so bind to the node.
-            let is_bound = device.binds_to_node || matches!(device.place, NodeAccess::Local(_)) || terms.len() > 1;
+            let is_bound = device.binds_to_node
+                || matches!(device.place, NodeAccess::Local(_))
+                || terms.len() > 1;
             if let Some(node) = allocation.node.filter(|_| is_bound) {
                 return Reach::Node(node);
             }
@@ -93,7 +112,9 @@ impl Inventory {
         if combined == NodeTerm::default() {
             return Reach::Everywhere;
         }
-        Reach::Selector(NodeSelector { node_selector_terms: vec![combined] })
+        Reach::Selector(NodeSelector {
+            node_selector_terms: vec![combined],
+        })
     }
 }
 

@@ -17,23 +17,43 @@ pub(super) fn consumed(
             let (amount, max) = match &policy.valid_range {
                 Some(range) => (next_step(range, wanted, is_fractional)?, range.max),
                 None if policy.valid_values.is_empty() => (wanted, None),
-                None => (*policy.valid_values.iter().find(|valid| **valid >= wanted)?, None),
+                None => (
+                    *policy.valid_values.iter().find(|valid| **valid >= wanted)?,
+                    None,
+                ),
             };
-            let is_valid = max.is_none_or(|limit| amount <= limit) && (requested.is_some() || amount == wanted);
+            let is_valid = max.is_none_or(|limit| amount <= limit)
+                && (requested.is_some() || amount == wanted);
             is_valid.then_some(amount)?
         }
     };
     (amount >= Quantity::ZERO).then_some(amount)
 }
 
-fn next_step(range: &CapacityRequestPolicyRange, wanted: Quantity, is_fractional: bool) -> Option<Quantity> {
+fn next_step(
+    range: &CapacityRequestPolicyRange,
+    wanted: Quantity,
+    is_fractional: bool,
+) -> Option<Quantity> {
     let min = range.min.unwrap_or_default();
-    let Some(step) = range.step.filter(|step| *step > Quantity::ZERO && wanted >= min) else {
+    let Some(step) = range
+        .step
+        .filter(|step| *step > Quantity::ZERO && wanted >= min)
+    else {
         return Some(wanted.max(min));
     };
     // Without DRAFractionalCapacityRange, all three values are first rounded up to integers.
-    let milli = |amount: Quantity| if is_fractional { amount } else { Quantity::from_units(amount.units()) }.milli();
+    let milli = |amount: Quantity| {
+        if is_fractional {
+            amount
+        } else {
+            Quantity::from_units(amount.units())
+        }
+        .milli()
+    };
     let (min, step) = (milli(min), milli(step));
-    let above = milli(wanted).abs_diff(min).checked_next_multiple_of(step.unsigned_abs())?;
+    let above = milli(wanted)
+        .abs_diff(min)
+        .checked_next_multiple_of(step.unsigned_abs())?;
     min.checked_add_unsigned(above).map(Quantity::from_milli)
 }

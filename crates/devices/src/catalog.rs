@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
 
-use belay_objects::{DeviceClass, DeviceSelector, DeviceTaintRule, DeviceTaintRuleSpec, ResourceClaimSpec};
+use belay_objects::{
+    DeviceClass, DeviceSelector, DeviceTaintRule, DeviceTaintRuleSpec, ResourceClaimSpec,
+};
 
 use super::Features;
 use super::claim::{Claim, ClaimError};
@@ -33,16 +35,34 @@ pub struct Catalog {
 impl Catalog {
     /// Creates a catalog without claims.
     pub fn new(features: Features, classes: &[DeviceClass], rules: &[DeviceTaintRule]) -> Self {
-        let mut backing: Vec<_> =
-            classes.iter().filter(|class| !class.spec.extended_resource_name.is_empty()).collect();
+        let mut backing: Vec<_> = classes
+            .iter()
+            .filter(|class| !class.spec.extended_resource_name.is_empty())
+            .collect();
         // The last entry wins: the newest class, then the first by name (`deviceclass/extendedresourcecache`).
-        backing.sort_by_key(|class| (class.metadata.creation_timestamp, Reverse(&class.metadata.name)));
-        let backing =
-            backing.iter().map(|class| (class.spec.extended_resource_name.clone(), class.metadata.name.clone()));
+        backing.sort_by_key(|class| {
+            (
+                class.metadata.creation_timestamp,
+                Reverse(&class.metadata.name),
+            )
+        });
+        let backing = backing.iter().map(|class| {
+            (
+                class.spec.extended_resource_name.clone(),
+                class.metadata.name.clone(),
+            )
+        });
         Self {
             features,
-            rules: rules.iter().filter(|_| features.device_taint_rules).map(|rule| rule.spec.clone()).collect(),
-            classes: classes.iter().map(|class| (class.metadata.name.clone(), class.spec.selectors.clone())).collect(),
+            rules: rules
+                .iter()
+                .filter(|_| features.device_taint_rules)
+                .map(|rule| rule.spec.clone())
+                .collect(),
+            classes: classes
+                .iter()
+                .map(|class| (class.metadata.name.clone(), class.spec.selectors.clone()))
+                .collect(),
             extended_resources: backing.collect(),
             ..Self::default()
         }
@@ -58,7 +78,12 @@ impl Catalog {
             return *known;
         }
         let id = ClaimSpecId(self.claims.len() as u32);
-        self.claims.push(Claim::new(spec, self.features, &self.classes, &mut self.selectors));
+        self.claims.push(Claim::new(
+            spec,
+            self.features,
+            &self.classes,
+            &mut self.selectors,
+        ));
         self.specs.insert(spec.clone(), id);
         id
     }
@@ -74,19 +99,29 @@ impl Catalog {
             Some(class) => self.classes.get_key_value(class).map(|(name, _)| name),
             None => self.extended_resources.get(name),
         };
-        class.filter(|_| self.features.extended_resources).map(String::as_str)
+        class
+            .filter(|_| self.features.extended_resources)
+            .map(String::as_str)
     }
 
     /// Returns the distinct selector expressions of a claim's requests and their DeviceClasses.
     pub fn expressions(&self, spec: ClaimSpecId) -> impl Iterator<Item = &str> {
-        let all = self.get(spec).alternatives().flat_map(|alternative| self.selectors.expressions(alternative.filter));
+        let all = self
+            .get(spec)
+            .alternatives()
+            .flat_map(|alternative| self.selectors.expressions(alternative.filter));
         all.collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Returns the selector expressions of one request and its DeviceClass. Name a subrequest as `main/medium`.
     pub fn expressions_of(&self, spec: ClaimSpecId, request: &str) -> impl Iterator<Item = &str> {
-        let named = self.get(spec).alternatives().find(|alternative| *alternative.name == *request);
-        named.into_iter().flat_map(|alternative| self.selectors.expressions(alternative.filter))
+        let named = self
+            .get(spec)
+            .alternatives()
+            .find(|alternative| *alternative.name == *request);
+        named
+            .into_iter()
+            .flat_map(|alternative| self.selectors.expressions(alternative.filter))
     }
 
     /// Returns the total number of selector evaluations.

@@ -67,7 +67,10 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoSuchKey(Value::Text(key)) => {
-                write!(f, "no such key: {key:.64}; if only some devices have this key, check it with has() first")
+                write!(
+                    f,
+                    "no such key: {key:.64}; if only some devices have this key, check it with has() first"
+                )
             }
             Self::NoSuchKey(_) => f.write_str("no such key"),
             Self::TypeMismatch(function) => write!(f, "invalid argument types for {function}"),
@@ -81,27 +84,46 @@ impl Program {
     /// Compiles an expression. The syntax tree is built and dropped on a thread whose stack is sized for the input.
     pub(super) fn compile(text: &str) -> Result<Self, String> {
         if text.len() > MAX_LENGTH {
-            return Err(format!("expression length of {} bytes exceeds the limit of {MAX_LENGTH}", text.len()));
+            return Err(format!(
+                "expression length of {} bytes exceeds the limit of {MAX_LENGTH}",
+                text.len()
+            ));
         }
         let parse = || {
-            let parser = Parser::new().enable_optional_syntax(true).max_recursion_depth(MAX_DEPTH);
+            let parser = Parser::new()
+                .enable_optional_syntax(true)
+                .max_recursion_depth(MAX_DEPTH);
             let root = parser.parse(text).map_err(|errors| {
-                if errors.errors.iter().any(|error| error.msg.contains("Recursion limit")) {
+                if errors
+                    .errors
+                    .iter()
+                    .any(|error| error.msg.contains("Recursion limit"))
+                {
                     return tree::too_deep();
                 }
                 let first = errors.errors.iter().min_by_key(|error| error.pos);
                 first.map_or_else(parse_failed, |error| {
                     // Drop the long list of expected tokens.
-                    let (problem, _) = error.msg.split_once(" expecting {").unwrap_or((&error.msg, ""));
+                    let (problem, _) = error
+                        .msg
+                        .split_once(" expecting {")
+                        .unwrap_or((&error.msg, ""));
                     let problem = problem.trim_start_matches("Syntax error: ");
-                    format!("line {}, column {}: {problem:.120}", error.pos.0, error.pos.1)
+                    format!(
+                        "line {}, column {}: {problem:.120}",
+                        error.pos.0, error.pos.1
+                    )
                 })
             })?;
             Node::from_ast(&root).map(Self)
         };
         std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().stack_size(PARSER_STACK + PARSER_STACK_PER_BYTE * text.len());
-            let parsed = thread.spawn_scoped(scope, parse).ok().and_then(|thread| thread.join().ok());
+            let thread = std::thread::Builder::new()
+                .stack_size(PARSER_STACK + PARSER_STACK_PER_BYTE * text.len());
+            let parsed = thread
+                .spawn_scoped(scope, parse)
+                .ok()
+                .and_then(|thread| thread.join().ok());
             parsed.unwrap_or_else(|| Err(parse_failed()))
         })
     }

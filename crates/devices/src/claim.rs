@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use belay_objects::{
-    DeviceConstraint, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceToleration,
-    ExactDeviceRequest, Quantity, ResourceClaimSpec,
+    DeviceConstraint, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint,
+    DeviceToleration, ExactDeviceRequest, Quantity, ResourceClaimSpec,
 };
 
 use super::Features;
@@ -30,7 +30,11 @@ pub enum ClaimError {
         problem: String,
     },
     /// A request requires a feature gate that is disabled.
-    FeatureOff { request: String, gate: &'static str, features: Features },
+    FeatureOff {
+        request: String,
+        gate: &'static str,
+        features: Features,
+    },
     /// Any other error, with its message.
     Other(String),
 }
@@ -39,11 +43,22 @@ impl fmt::Display for ClaimError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ClassNotFound { class } => write!(f, "DeviceClass {class} not found"),
-            Self::InvalidSelector { owner: source, problem } => {
+            Self::InvalidSelector {
+                owner: source,
+                problem,
+            } => {
                 write!(f, "cannot compile a selector in {source}: {problem}")
             }
-            Self::FeatureOff { request, gate, features } => {
-                write!(f, "request {request} requires {}", features.describe_disabled(gate))
+            Self::FeatureOff {
+                request,
+                gate,
+                features,
+            } => {
+                write!(
+                    f,
+                    "request {request} requires {}",
+                    features.describe_disabled(gate)
+                )
             }
             Self::Other(what) => f.write_str(what),
         }
@@ -98,7 +113,8 @@ impl Alternative {
 
     /// Returns whether the request tolerates a taint, as `resourceclaim.ToleratesTaint` does.
     pub(super) fn tolerates(&self, taint: &DeviceTaint) -> bool {
-        let field_matches = |tolerated: &str, actual: &str| tolerated.is_empty() || tolerated == actual;
+        let field_matches =
+            |tolerated: &str, actual: &str| tolerated.is_empty() || tolerated == actual;
         self.tolerations.iter().any(|toleration| {
             let value_matches = match &*toleration.operator {
                 "" | "Equal" => toleration.value == taint.value,
@@ -120,12 +136,34 @@ impl Claim {
     ) -> Self {
         let declared = &spec.devices.constraints;
         let constraints = &declared[..declared.len().min(MAX_CONSTRAINTS)];
-        let mut compiler = ClaimCompiler { features, classes, selectors, constraints, fault: None };
-        let requests: Vec<_> = spec.devices.requests.iter().map(|request| compiler.request(request)).collect();
-        let least = |request: &Request| request.alternatives.iter().map(|one| one.count.unwrap_or(0)).min();
-        let least = requests.iter().filter_map(least).fold(0, usize::saturating_add);
+        let mut compiler = ClaimCompiler {
+            features,
+            classes,
+            selectors,
+            constraints,
+            fault: None,
+        };
+        let requests: Vec<_> = spec
+            .devices
+            .requests
+            .iter()
+            .map(|request| compiler.request(request))
+            .collect();
+        let least = |request: &Request| {
+            request
+                .alternatives
+                .iter()
+                .map(|one| one.count.unwrap_or(0))
+                .min()
+        };
+        let least = requests
+            .iter()
+            .filter_map(least)
+            .fold(0, usize::saturating_add);
         if least > MAX_RESULTS {
-            compiler.record_error(format!("requests {least} devices, but the limit is {MAX_RESULTS} per claim"));
+            compiler.record_error(format!(
+                "requests {least} devices, but the limit is {MAX_RESULTS} per claim"
+            ));
         }
         if declared.len() > MAX_CONSTRAINTS {
             compiler.record_error(format!(
@@ -133,13 +171,26 @@ impl Claim {
                 declared.len()
             ));
         }
-        let constraints = constraints.iter().map(|constraint| compiler.constraint(constraint)).collect();
-        let asks_for_all = requests.iter().flat_map(|request| &request.alternatives).any(|one| one.count.is_none());
-        Self { requests, constraints, fault: compiler.fault, asks_for_all }
+        let constraints = constraints
+            .iter()
+            .map(|constraint| compiler.constraint(constraint))
+            .collect();
+        let asks_for_all = requests
+            .iter()
+            .flat_map(|request| &request.alternatives)
+            .any(|one| one.count.is_none());
+        Self {
+            requests,
+            constraints,
+            fault: compiler.fault,
+            asks_for_all,
+        }
     }
 
     pub(super) fn alternatives(&self) -> impl Iterator<Item = &Alternative> {
-        self.requests.iter().flat_map(|request| &request.alternatives)
+        self.requests
+            .iter()
+            .flat_map(|request| &request.alternatives)
     }
 }
 
@@ -172,31 +223,51 @@ impl ClaimCompiler<'_> {
         let alternatives = match (&request.exactly, &*request.first_available) {
             (Some(exactly), []) => self.alternative(name, name, exactly).into_iter().collect(),
             (None, []) => {
-                self.record_error(format!("request {name} must set either exactly or firstAvailable"));
+                self.record_error(format!(
+                    "request {name} must set either exactly or firstAvailable"
+                ));
                 Vec::new()
             }
             (_, subrequests) => {
                 self.require_gate(name, "DRAPrioritizedList", self.features.prioritized_list);
                 let compile_subrequest = |subrequest: &DeviceSubRequest| {
-                    self.alternative(name, &format!("{name}/{}", subrequest.name), &exactly(subrequest))
+                    self.alternative(
+                        name,
+                        &format!("{name}/{}", subrequest.name),
+                        &exactly(subrequest),
+                    )
                 };
                 subrequests.iter().filter_map(compile_subrequest).collect()
             }
         };
-        Request { name: name.clone(), alternatives }
+        Request {
+            name: name.clone(),
+            alternatives,
+        }
     }
 
     /// Compiles one alternative. Returns `None` if its DeviceClass is missing or a selector is invalid.
-    fn alternative(&mut self, request_name: &str, name: &str, request: &ExactDeviceRequest) -> Option<Alternative> {
+    fn alternative(
+        &mut self,
+        request_name: &str,
+        name: &str,
+        request: &ExactDeviceRequest,
+    ) -> Option<Alternative> {
         // Without the feature gate, even `adminAccess: false` is rejected.
         if request.admin_access.is_some() {
             self.require_gate(name, "DRAAdminAccess", self.features.admin_access);
         }
         if request.capacity.is_some() {
-            self.require_gate(name, "DRAConsumableCapacity", self.features.consumable_capacity);
+            self.require_gate(
+                name,
+                "DRAConsumableCapacity",
+                self.features.consumable_capacity,
+            );
         }
         if !request.derived_attributes.is_empty() {
-            self.record_error(format!("request {name} uses derivedAttributes, which Belay does not simulate"));
+            self.record_error(format!(
+                "request {name} uses derivedAttributes, which Belay does not simulate"
+            ));
         }
         let count = match (&*request.allocation_mode, usize::try_from(request.count)) {
             ("All", _) => None,
@@ -210,14 +281,19 @@ impl ClaimCompiler<'_> {
         };
         let class = &request.device_class_name;
         let Some(class_selectors) = self.classes.get(class) else {
-            self.fault.get_or_insert(ClaimError::ClassNotFound { class: class.clone() });
+            self.fault.get_or_insert(ClaimError::ClassNotFound {
+                class: class.clone(),
+            });
             return None;
         };
         let mut selectors = self.compile(class_selectors, "DeviceClass", class)?;
         selectors.append(&mut self.compile(&request.selectors, "request", name)?);
         let applies = |index: &usize| {
             let named = &self.constraints[*index].requests;
-            named.is_empty() || named.iter().any(|named| named == request_name || named == name)
+            named.is_empty()
+                || named
+                    .iter()
+                    .any(|named| named == request_name || named == name)
         };
         Some(Alternative {
             name: name.into(),
@@ -231,29 +307,47 @@ impl ClaimCompiler<'_> {
         })
     }
 
-    fn compile(&mut self, selectors: &[DeviceSelector], owner_kind: &str, name: &str) -> Option<Vec<u32>> {
+    fn compile(
+        &mut self,
+        selectors: &[DeviceSelector],
+        owner_kind: &str,
+        name: &str,
+    ) -> Option<Vec<u32>> {
         let ids = selectors.iter().map(|selector| {
-            let compiled = selector.cel.as_ref().map(|cel| self.selectors.intern(&cel.expression));
+            let compiled = selector
+                .cel
+                .as_ref()
+                .map(|cel| self.selectors.intern(&cel.expression));
             let problem = match compiled {
                 Some((id, None)) => return Some(id),
                 Some((_, Some(problem))) => problem.to_owned(),
                 None => "the cel field is missing".to_owned(),
             };
-            self.fault.get_or_insert(ClaimError::InvalidSelector { owner: format!("{owner_kind} {name}"), problem });
+            self.fault.get_or_insert(ClaimError::InvalidSelector {
+                owner: format!("{owner_kind} {name}"),
+                problem,
+            });
             None
         });
         ids.collect()
     }
 
     fn constraint(&mut self, constraint: &DeviceConstraint) -> Constraint {
-        let name = constraint.match_attribute.as_ref().or(constraint.distinct_attribute.as_ref());
+        let name = constraint
+            .match_attribute
+            .as_ref()
+            .or(constraint.distinct_attribute.as_ref());
         let (domain, id) = name.and_then(|name| name.split_once('/')).unwrap_or_else(|| {
             self.record_error(
                 "a constraint must specify an attribute with a domain, such as gpu.example.com/model".to_owned(),
             );
             ("", "")
         });
-        Constraint { is_distinct: constraint.match_attribute.is_none(), domain: domain.to_owned(), id: id.to_owned() }
+        Constraint {
+            is_distinct: constraint.match_attribute.is_none(),
+            domain: domain.to_owned(),
+            id: id.to_owned(),
+        }
     }
 }
 

@@ -30,7 +30,9 @@ impl Consumption {
     #[inline]
     pub(super) fn iter(&self) -> impl Iterator<Item = (u32, Quantity)> {
         let first = self.first;
-        self.amounts.iter().map(move |(offset, amount)| (first + offset, *amount))
+        self.amounts
+            .iter()
+            .map(move |(offset, amount)| (first + offset, *amount))
     }
 }
 
@@ -58,7 +60,9 @@ impl ConsumptionBuilder {
             }
             is_same_counter
         });
-        let Some(&(first, _)) = current.first() else { return Consumption::default() };
+        let Some(&(first, _)) = current.first() else {
+            return Consumption::default();
+        };
         for (counter, _) in &mut *current {
             *counter -= first;
         }

@@ -4,7 +4,10 @@ use belay_objects::{KubernetesVersion, Options};
 
 /// The enabled DRA feature gates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each field is an independent feature gate")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each field is an independent feature gate"
+)]
 pub struct Features {
     /// `DRAAdminAccess`.
     pub admin_access: bool,
@@ -35,20 +38,42 @@ pub struct Features {
 const GATE_COUNT: usize = 10;
 
 /// A gate's name, the first Kubernetes version that enables it by default, and its field.
-type Gate = (&'static str, Option<&'static str>, fn(&mut Features) -> &mut bool);
+type Gate = (
+    &'static str,
+    Option<&'static str>,
+    fn(&mut Features) -> &mut bool,
+);
 
 /// The defaults from `k8s.io/kubernetes/pkg/features/kube_features.go`.
 const GATES: [Gate; GATE_COUNT] = [
     ("DRAAdminAccess", Some("1.34"), |all| &mut all.admin_access),
-    ("DRAConsumableCapacity", Some("1.36"), |all| &mut all.consumable_capacity),
-    ("DRADeviceBindingConditions", Some("1.36"), |all| &mut all.binding_conditions),
-    ("DRADeviceTaintRules", Some("1.37"), |all| &mut all.device_taint_rules),
-    ("DRADeviceTaints", Some("1.36"), |all| &mut all.device_taints),
-    ("DRAExtendedResource", Some("1.36"), |all| &mut all.extended_resources),
-    ("DRAFractionalCapacityRange", Some("1.37"), |all| &mut all.fractional_capacity_range),
-    ("DRAListTypeAttributes", None, |all| &mut all.list_type_attributes),
-    ("DRAPartitionableDevices", Some("1.36"), |all| &mut all.partitionable_devices),
-    ("DRAPrioritizedList", Some("1.34"), |all| &mut all.prioritized_list),
+    ("DRAConsumableCapacity", Some("1.36"), |all| {
+        &mut all.consumable_capacity
+    }),
+    ("DRADeviceBindingConditions", Some("1.36"), |all| {
+        &mut all.binding_conditions
+    }),
+    ("DRADeviceTaintRules", Some("1.37"), |all| {
+        &mut all.device_taint_rules
+    }),
+    ("DRADeviceTaints", Some("1.36"), |all| {
+        &mut all.device_taints
+    }),
+    ("DRAExtendedResource", Some("1.36"), |all| {
+        &mut all.extended_resources
+    }),
+    ("DRAFractionalCapacityRange", Some("1.37"), |all| {
+        &mut all.fractional_capacity_range
+    }),
+    ("DRAListTypeAttributes", None, |all| {
+        &mut all.list_type_attributes
+    }),
+    ("DRAPartitionableDevices", Some("1.36"), |all| {
+        &mut all.partitionable_devices
+    }),
+    ("DRAPrioritizedList", Some("1.34"), |all| {
+        &mut all.prioritized_list
+    }),
 ];
 
 impl Features {
@@ -65,7 +90,11 @@ impl Features {
 
     /// Returns the feature gates of a cluster: the defaults of its version, and the overrides.
     pub fn from_options(options: &Options) -> Self {
-        let mut features = Self::for_version(options.kubernetes_version.unwrap_or(KubernetesVersion::NEWEST_KNOWN));
+        let mut features = Self::for_version(
+            options
+                .kubernetes_version
+                .unwrap_or(KubernetesVersion::NEWEST_KNOWN),
+        );
         for (gate, is_on) in &options.feature_gates {
             features.set(gate, *is_on);
         }
@@ -74,16 +103,22 @@ impl Features {
 
     /// Returns the default feature gates of a Kubernetes version.
     pub fn for_version(version: KubernetesVersion) -> Self {
-        let mut features = Self { version: Some(version), ..Self::default() };
+        let mut features = Self {
+            version: Some(version),
+            ..Self::default()
+        };
         for (_, since, field) in GATES {
-            *field(&mut features) = since.is_some_and(|since| since.parse().is_ok_and(|since| version >= since));
+            *field(&mut features) =
+                since.is_some_and(|since| since.parse().is_ok_and(|since| version >= since));
         }
         features
     }
 
     /// Enables or disables a feature gate. Returns false if the name is unknown.
     pub fn set(&mut self, gate: &str, on: bool) -> bool {
-        let Some(index) = position(gate) else { return false };
+        let Some(index) = position(gate) else {
+            return false;
+        };
         *(GATES[index].2)(self) = on;
         self.is_set[index] = true;
         true
@@ -98,7 +133,9 @@ impl Features {
     pub fn describe_disabled(self, gate: &str) -> String {
         match self.version.filter(|_| self.is_assumed_off(gate)) {
             Some(version) => {
-                format!("feature gate {gate} (assumed off for {version}; pass --feature-gates {gate}=true if it is on)")
+                format!(
+                    "feature gate {gate} (assumed off for {version}; pass --feature-gates {gate}=true if it is on)"
+                )
             }
             None => format!("feature gate {gate} (disabled by --feature-gates)"),
         }

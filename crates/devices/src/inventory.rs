@@ -124,23 +124,43 @@ impl Inventory {
     pub fn device(&self, id: DeviceId) -> DeviceInfo<'_> {
         let device = self.get(id);
         let pool = &self.pools[device.pool as usize];
-        let (is_local, node) = if let NodeAccess::Local(node) = device.place { (true, node) } else { (false, None) };
-        DeviceInfo { driver: &pool.driver, pool: &pool.name, name: &device.name, is_local, node }
+        let (is_local, node) = if let NodeAccess::Local(node) = device.place {
+            (true, node)
+        } else {
+            (false, None)
+        };
+        DeviceInfo {
+            driver: &pool.driver,
+            pool: &pool.name,
+            name: &device.name,
+            is_local,
+            node,
+        }
     }
 
     /// Looks up a device by driver, pool and name.
     pub fn find(&self, driver: &str, pool: &str, name: &str) -> Option<DeviceId> {
-        let pool = self.pools.binary_search_by(|one| (&*one.driver, &*one.name).cmp(&(driver, pool))).ok()?;
+        let pool = self
+            .pools
+            .binary_search_by(|one| (&*one.driver, &*one.name).cmp(&(driver, pool)))
+            .ok()?;
         let Range { start, end } = self.pools[pool].devices;
         let devices = &self.by_name[start as usize..end as usize];
-        Some(devices[devices.binary_search_by(|id| (*self.get(*id).name).cmp(name)).ok()?])
+        Some(
+            devices[devices
+                .binary_search_by(|id| (*self.get(*id).name).cmp(name))
+                .ok()?],
+        )
     }
 
     /// Returns whether the node can access the device.
     pub fn is_on(&self, device: DeviceId, node: u32) -> bool {
         match self.get(device).place {
             NodeAccess::Local(local_node) => local_node == Some(node),
-            NodeAccess::Selected(index) => self.selections[index as usize].nodes.binary_search(&node).is_ok(),
+            NodeAccess::Selected(index) => self.selections[index as usize]
+                .nodes
+                .binary_search(&node)
+                .is_ok(),
             NodeAccess::Everywhere => true,
             NodeAccess::Nowhere => false,
         }
@@ -151,11 +171,16 @@ impl Inventory {
     pub fn selected<'a>(&self, catalog: &'a Catalog, spec: ClaimSpecId) -> Vec<Selected<'a>> {
         let requests = catalog.get(spec).requests.iter().map(|request| {
             let is_selected = |id: &DeviceId| {
-                let mut verdicts =
-                    request.alternatives.iter().map(|one| catalog.selectors.verdict(one.filter, self.get(*id).kind));
+                let mut verdicts = request
+                    .alternatives
+                    .iter()
+                    .map(|one| catalog.selectors.verdict(one.filter, self.get(*id).kind));
                 verdicts.any(|verdict| verdict == Verdict::Matches)
             };
-            Selected { request: &request.name, devices: self.devices().filter(is_selected).collect() }
+            Selected {
+                request: &request.name,
+                devices: self.devices().filter(is_selected).collect(),
+            }
         });
         requests.collect()
     }
@@ -164,7 +189,11 @@ impl Inventory {
     pub fn unusable_pools(&self) -> impl Iterator<Item = UnusablePool<'_>> {
         let pools = self.pools.iter();
         pools.filter_map(|pool| {
-            Some(UnusablePool { driver: &pool.driver, pool: &pool.name, why: pool.unusable.as_ref()? })
+            Some(UnusablePool {
+                driver: &pool.driver,
+                pool: &pool.name,
+                why: pool.unusable.as_ref()?,
+            })
         })
     }
 
@@ -174,13 +203,24 @@ impl Inventory {
 
     /// Returns the devices that the search considers for a node.
     pub(super) fn visible_devices(&self, node: u32) -> impl Iterator<Item = DeviceId> {
-        self.nodes[node as usize].runs.iter().cloned().flatten().map(DeviceId)
+        self.nodes[node as usize]
+            .runs
+            .iter()
+            .cloned()
+            .flatten()
+            .map(DeviceId)
     }
 
     /// Returns whether a request selects a device for a node. As in kube-scheduler, selectors are evaluated first, so
     /// they can also fail on another node's device.
     #[inline]
-    pub(super) fn verdict(&self, catalog: &Catalog, alternative: &Alternative, id: DeviceId, node: u32) -> Verdict {
+    pub(super) fn verdict(
+        &self,
+        catalog: &Catalog,
+        alternative: &Alternative,
+        id: DeviceId,
+        node: u32,
+    ) -> Verdict {
         let device = self.get(id);
         if device.is_hidden {
             return Verdict::NoMatch;

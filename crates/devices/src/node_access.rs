@@ -40,10 +40,21 @@ pub(super) struct NodeAccessResolver<'a> {
 impl<'a> NodeAccessResolver<'a> {
     pub(super) fn new(nodes: &'a [Node<'a>]) -> Self {
         let by_name = nodes.iter().map(|(name, _)| *name).zip(0..).collect();
-        Self { nodes, by_name, by_label: HashMap::new(), selection_ids: HashMap::new(), selections: Vec::new() }
+        Self {
+            nodes,
+            by_name,
+            by_label: HashMap::new(),
+            selection_ids: HashMap::new(),
+            selections: Vec::new(),
+        }
     }
 
-    pub(super) fn find(&mut self, node_name: &str, all_nodes: bool, selector: Option<&'a NodeSelector>) -> NodeAccess {
+    pub(super) fn find(
+        &mut self,
+        node_name: &str,
+        all_nodes: bool,
+        selector: Option<&'a NodeSelector>,
+    ) -> NodeAccess {
         match selector {
             _ if !node_name.is_empty() => NodeAccess::Local(self.by_name.get(node_name).copied()),
             _ if all_nodes => NodeAccess::Everywhere,
@@ -69,12 +80,19 @@ impl<'a> NodeAccessResolver<'a> {
         let mut nodes = Vec::new();
         for term in &selector.node_selector_terms {
             let candidates = self.candidates(term);
-            nodes.extend(candidates.into_iter().filter(|node| matches(term, self.nodes[*node as usize])));
+            nodes.extend(
+                candidates
+                    .into_iter()
+                    .filter(|node| matches(term, self.nodes[*node as usize])),
+            );
         }
         nodes.sort_unstable();
         nodes.dedup();
         let id = self.selections.len() as u32;
-        self.selections.push(Selection { selector: selector.clone(), nodes });
+        self.selections.push(Selection {
+            selector: selector.clone(),
+            nodes,
+        });
         self.selection_ids.insert(selector, id);
         id
     }
@@ -83,7 +101,11 @@ impl<'a> NodeAccessResolver<'a> {
     fn candidates(&mut self, term: &'a NodeTerm) -> Vec<u32> {
         let is_in = |expression: &&Expression| expression.operator == "In";
         if let Some(named) = term.match_fields.iter().find(is_in) {
-            return named.values.iter().filter_map(|name| self.by_name.get(&**name).copied()).collect();
+            return named
+                .values
+                .iter()
+                .filter_map(|name| self.by_name.get(&**name).copied())
+                .collect();
         }
         let Some(labelled) = term.match_expressions.iter().find(is_in) else {
             return (0..self.nodes.len() as u32).collect();
@@ -97,7 +119,13 @@ impl<'a> NodeAccessResolver<'a> {
             }
             by_value
         });
-        labelled.values.iter().filter_map(|value| by_value.get(&**value)).flatten().copied().collect()
+        labelled
+            .values
+            .iter()
+            .filter_map(|value| by_value.get(&**value))
+            .flatten()
+            .copied()
+            .collect()
     }
 }
 
@@ -115,8 +143,18 @@ fn matches(term: &NodeTerm, (name, labels): Node<'_>) -> bool {
 }
 
 fn matches_expression(expression: &Expression, value: Option<&str>) -> bool {
-    let is_listed = || expression.values.iter().any(|listed| Some(&**listed) == value);
-    let numbers = || value?.parse::<i64>().ok().zip(expression.values.first()?.parse::<i64>().ok());
+    let is_listed = || {
+        expression
+            .values
+            .iter()
+            .any(|listed| Some(&**listed) == value)
+    };
+    let numbers = || {
+        value?
+            .parse::<i64>()
+            .ok()
+            .zip(expression.values.first()?.parse::<i64>().ok())
+    };
     match &*expression.operator {
         "In" => is_listed(),
         "NotIn" => !is_listed(),

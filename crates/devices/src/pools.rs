@@ -6,7 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use belay_objects as objects;
-use belay_objects::{DeviceCapacity, DeviceTaint, DeviceTaintSelector, Quantity, ResourceSliceSpec, SharedMap};
+use belay_objects::{
+    DeviceCapacity, DeviceTaint, DeviceTaintSelector, Quantity, ResourceSliceSpec, SharedMap,
+};
 
 use super::consumption::{Consumption, ConsumptionBuilder};
 use super::inventory::{Capacities, Counter, Device, NodeDevices, Pool};
@@ -28,11 +30,21 @@ impl Inventory {
         nodes: &[(&str, &BTreeMap<String, String>)],
     ) -> Self {
         let mut slices = slices.to_vec();
-        slices.sort_by_key(|slice| (&slice.driver, &slice.pool.name, std::cmp::Reverse(slice.pool.generation)));
+        slices.sort_by_key(|slice| {
+            (
+                &slice.driver,
+                &slice.pool.name,
+                std::cmp::Reverse(slice.pool.generation),
+            )
+        });
         let has_shares = catalog.features.consumable_capacity;
         let mut builder = Builder {
             catalog,
-            inventory: Self { nodes: vec![NodeDevices::default(); nodes.len()], has_shares, ..Self::default() },
+            inventory: Self {
+                nodes: vec![NodeDevices::default(); nodes.len()],
+                has_shares,
+                ..Self::default()
+            },
             resolver: NodeAccessResolver::new(nodes),
             last_runs: vec![Vec::new(); nodes.len()],
             deferred_pool: vec![None; nodes.len()],
@@ -41,12 +53,23 @@ impl Inventory {
             unshared_capacities: 0,
             consumption: ConsumptionBuilder::default(),
         };
-        builder.inventory.devices.reserve(slices.iter().map(|slice| slice.devices.len()).sum());
-        for pool in slices.chunk_by(|one, other| one.driver == other.driver && one.pool.name == other.pool.name) {
-            let newest = pool.partition_point(|slice| slice.pool.generation == pool[0].pool.generation);
+        builder
+            .inventory
+            .devices
+            .reserve(slices.iter().map(|slice| slice.devices.len()).sum());
+        for pool in slices
+            .chunk_by(|one, other| one.driver == other.driver && one.pool.name == other.pool.name)
+        {
+            let newest =
+                pool.partition_point(|slice| slice.pool.generation == pool[0].pool.generation);
             builder.add_pool(&pool[..newest]);
         }
-        let Builder { mut inventory, resolver: places, last_runs, .. } = builder;
+        let Builder {
+            mut inventory,
+            resolver: places,
+            last_runs,
+            ..
+        } = builder;
         for (node_devices, last) in inventory.nodes.iter_mut().zip(last_runs) {
             node_devices.runs.extend(last);
         }
@@ -88,8 +111,12 @@ impl<'a> Builder<'a> {
     /// Adds a pool from the slices of its newest generation.
     fn add_pool(&mut self, slices: &[&'a ResourceSliceSpec]) {
         let Some(first) = slices.first() else { return };
-        let previous_driver =
-            self.inventory.pools.last().map(|pool| &pool.driver).filter(|driver| ***driver == *first.driver);
+        let previous_driver = self
+            .inventory
+            .pools
+            .last()
+            .map(|pool| &pool.driver)
+            .filter(|driver| ***driver == *first.driver);
         let mut pool = PoolState {
             index: self.inventory.pools.len() as u32,
             driver: previous_driver.map_or_else(|| first.driver.as_str().into(), Arc::clone),
@@ -99,24 +126,40 @@ impl<'a> Builder<'a> {
         };
         self.add_counters(&mut pool, slices);
         let start = self.inventory.devices.len() as u32;
-        let runs: Vec<_> = slices.iter().map(|slice| self.add_slice(&mut pool, slice)).collect();
+        let runs: Vec<_> = slices
+            .iter()
+            .map(|slice| self.add_slice(&mut pool, slice))
+            .collect();
         let devices = start..self.inventory.devices.len() as u32;
         self.index(&mut pool, devices.clone());
         let expected = first.pool.resource_slice_count;
         let unusable = if expected == Some(slices.len() as i64) {
             pool.invalid.map(PoolError::Invalid)
         } else {
-            Some(PoolError::Incomplete { slices: slices.len(), expected })
+            Some(PoolError::Incomplete {
+                slices: slices.len(),
+                expected,
+            })
         };
         self.attach_to_nodes(pool.index, slices, &runs, unusable.is_none());
-        self.inventory.pools.push(Pool { driver: pool.driver, name: first.pool.name.clone(), devices, unusable });
+        self.inventory.pools.push(Pool {
+            driver: pool.driver,
+            name: first.pool.name.clone(),
+            devices,
+            unusable,
+        });
     }
 
     fn rules(&self, slice: &ResourceSliceSpec) -> Vec<(Option<String>, DeviceTaint)> {
-        let field_matches =
-            |selector: &Option<String>, actual: &str| selector.as_ref().is_none_or(|asked| asked == actual);
+        let field_matches = |selector: &Option<String>, actual: &str| {
+            selector.as_ref().is_none_or(|asked| asked == actual)
+        };
         let rules = self.catalog.rules.iter().filter_map(|rule| {
-            let DeviceTaintSelector { driver, pool, device } = rule.device_selector.as_ref()?;
+            let DeviceTaintSelector {
+                driver,
+                pool,
+                device,
+            } = rule.device_selector.as_ref()?;
             (field_matches(driver, &slice.driver) && field_matches(pool, &slice.pool.name))
                 .then(|| (device.clone(), rule.taint.clone()))
         });
@@ -125,34 +168,64 @@ impl<'a> Builder<'a> {
 
     fn add_counters(&mut self, pool: &mut PoolState<'a>, slices: &[&'a ResourceSliceSpec]) {
         let is_enabled = self.catalog.features.partitionable_devices;
-        for set in slices.iter().filter(|_| is_enabled).flat_map(|slice| &slice.shared_counters) {
+        for set in slices
+            .iter()
+            .filter(|_| is_enabled)
+            .flat_map(|slice| &slice.shared_counters)
+        {
             let counters = &mut self.inventory.counters;
-            let indices = set.counters.keys().map(String::as_str).zip(counters.len() as u32..).collect();
+            let indices = set
+                .counters
+                .keys()
+                .map(String::as_str)
+                .zip(counters.len() as u32..)
+                .collect();
             let set_name: Arc<str> = set.name.as_str().into();
             for (name, counter) in &set.counters {
-                counters.push(Counter { set: Arc::clone(&set_name), name: name.clone(), value: counter.value });
+                counters.push(Counter {
+                    set: Arc::clone(&set_name),
+                    name: name.clone(),
+                    value: counter.value,
+                });
             }
             if pool.counters.insert(&set.name, indices).is_some() {
-                pool.invalid.get_or_insert_with(|| format!("duplicate counter set name {}", set.name));
+                pool.invalid
+                    .get_or_insert_with(|| format!("duplicate counter set name {}", set.name));
             }
         }
     }
 
     /// Adds a slice's devices. Returns their index range and the node selections that make the slice visible.
-    fn add_slice(&mut self, pool: &mut PoolState<'a>, slice: &'a ResourceSliceSpec) -> (Range<u32>, Vec<NodeAccess>) {
+    fn add_slice(
+        &mut self,
+        pool: &mut PoolState<'a>,
+        slice: &'a ResourceSliceSpec,
+    ) -> (Range<u32>, Vec<NodeAccess>) {
         let start = self.inventory.devices.len() as u32;
-        let slice_access = self.resolver.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
+        let slice_access = self.resolver.find(
+            &slice.node_name,
+            slice.all_nodes,
+            slice.node_selector.as_ref(),
+        );
         let mut accesses = vec![slice_access];
         for (index, device) in slice.devices.iter().enumerate() {
             let access = if slice.per_device_node_selection {
-                self.resolver.find(&device.node_name, device.all_nodes, device.node_selector.as_ref())
+                self.resolver.find(
+                    &device.node_name,
+                    device.all_nodes,
+                    device.node_selector.as_ref(),
+                )
             } else {
                 slice_access
             };
             if !accesses.contains(&access) {
                 accesses.push(access);
             }
-            let similar = self.previous_devices.0.get(index).map(|like| (like, self.previous_devices.1 + index));
+            let similar = self
+                .previous_devices
+                .0
+                .get(index)
+                .map(|like| (like, self.previous_devices.1 + index));
             self.add_device(pool, device, access, &slice.devices[..index], similar);
         }
         if !slice.devices.is_empty() {
@@ -175,29 +248,51 @@ impl<'a> Builder<'a> {
         similar: Option<(&objects::Device, usize)>,
     ) {
         let features = self.catalog.features;
-        let matching_rules =
-            pool.rules.iter().filter(|(name, _)| name.as_ref().is_none_or(|name| *name == device.name));
-        let taints = device.taints.iter().chain(matching_rules.map(|(_, taint)| taint));
-        let taints =
-            taints.filter(|taint| features.device_taints && matches!(&*taint.effect, "NoSchedule" | "NoExecute"));
+        let matching_rules = pool
+            .rules
+            .iter()
+            .filter(|(name, _)| name.as_ref().is_none_or(|name| *name == device.name));
+        let taints = device
+            .taints
+            .iter()
+            .chain(matching_rules.map(|(_, taint)| taint));
+        let taints = taints.filter(|taint| {
+            features.device_taints && matches!(&*taint.effect, "NoSchedule" | "NoExecute")
+        });
         let taints = taints.cloned().collect();
         let similar_pair = similar.map(|(like, number)| (like, &self.inventory.devices[number]));
-        let mut recent = preceding.iter().rev().zip(self.inventory.devices.iter().rev()).take(MAX_COMPARED_DEVICES);
+        let mut recent = preceding
+            .iter()
+            .rev()
+            .zip(self.inventory.devices.iter().rev())
+            .take(MAX_COMPARED_DEVICES);
         let kinds = &mut self.catalog.selectors.kinds;
         let kind = match recent.find(|(other, _)| other.shares_properties_with(device)) {
             Some((_, existing)) => existing.kind,
-            None => kinds.add(&pool.driver, device, similar_pair.map(|(like, known)| (like, known.kind))),
+            None => kinds.add(
+                &pool.driver,
+                device,
+                similar_pair.map(|(like, known)| (like, known.kind)),
+            ),
         };
         let capacity = match similar_pair.filter(|(like, _)| like.capacity == device.capacity) {
             Some((_, existing)) => Arc::clone(&existing.capacity),
             None => Arc::clone(self.capacities.entry(&device.capacity).or_insert_with(|| {
-                let consumable = device.capacity.iter().filter(|_| features.consumable_capacity);
-                consumable.map(|(name, capacity)| (name.clone(), capacity.clone())).collect()
+                let consumable = device
+                    .capacity
+                    .iter()
+                    .filter(|_| features.consumable_capacity);
+                consumable
+                    .map(|(name, capacity)| (name.clone(), capacity.clone()))
+                    .collect()
             })),
         };
         let is_shared = device.allow_multiple_allocations && features.consumable_capacity;
-        let capacity_count =
-            if is_shared { &mut self.inventory.shared_capacities } else { &mut self.unshared_capacities };
+        let capacity_count = if is_shared {
+            &mut self.inventory.shared_capacities
+        } else {
+            &mut self.unshared_capacities
+        };
         let first_capacity = *capacity_count;
         *capacity_count += capacity.len();
         let counters = if features.partitionable_devices {
@@ -213,7 +308,8 @@ impl<'a> Builder<'a> {
             binds_to_node: device.binds_to_node,
             is_shared,
             is_hidden: !device.binding_conditions.is_empty() && !features.binding_conditions,
-            needs_counters_gate: !device.consumes_counters.is_empty() && !features.partitionable_devices,
+            needs_counters_gate: !device.consumes_counters.is_empty()
+                && !features.partitionable_devices,
             taints,
             counters,
             capacity,
@@ -226,8 +322,12 @@ impl<'a> Builder<'a> {
         let name = |id: &DeviceId| &self.inventory.get(*id).name;
         let mut by_name: Vec<_> = devices.map(DeviceId).collect();
         by_name.sort_by_key(name);
-        if let Some([duplicate, _]) = by_name.windows(2).find(|pair| name(&pair[0]) == name(&pair[1])) {
-            pool.invalid.get_or_insert_with(|| format!("duplicate device name {}", name(duplicate)));
+        if let Some([duplicate, _]) = by_name
+            .windows(2)
+            .find(|pair| name(&pair[0]) == name(&pair[1]))
+        {
+            pool.invalid
+                .get_or_insert_with(|| format!("duplicate device name {}", name(duplicate)));
         }
         self.inventory.by_name.append(&mut by_name);
     }
@@ -250,7 +350,11 @@ impl<'a> Builder<'a> {
             nodes.into_iter().map(|node| node as usize)
         };
         for (slice, (_, places)) in slices.iter().zip(runs) {
-            if slice.devices.iter().any(|device| !device.binding_conditions.is_empty()) {
+            if slice
+                .devices
+                .iter()
+                .any(|device| !device.binding_conditions.is_empty())
+            {
                 nodes_of(places).for_each(|node| self.deferred_pool[node] = Some(pool));
             }
         }
@@ -278,9 +382,14 @@ impl<'a> Builder<'a> {
 
 impl PoolState<'_> {
     /// Returns the amount that a device consumes of each counter.
-    fn consumption(&mut self, device: &objects::Device, consumed: &mut ConsumptionBuilder) -> Consumption {
+    fn consumption(
+        &mut self,
+        device: &objects::Device,
+        consumed: &mut ConsumptionBuilder,
+    ) -> Consumption {
         let mut mark_invalid = |problem: String| {
-            self.invalid.get_or_insert_with(|| format!("device {} {problem}", device.name));
+            self.invalid
+                .get_or_insert_with(|| format!("device {} {problem}", device.name));
         };
         for consumption in &device.consumes_counters {
             let set = &consumption.counter_set;
@@ -288,13 +397,17 @@ impl PoolState<'_> {
                 mark_invalid("has compatibilityGroups, which Belay does not simulate".to_owned());
             }
             let Some(indices) = self.counters.get(&**set) else {
-                mark_invalid(format!("references counter set {set}, which is not in the pool"));
+                mark_invalid(format!(
+                    "references counter set {set}, which is not in the pool"
+                ));
                 continue;
             };
             for (name, counter) in &consumption.counters {
                 match indices.get(&**name) {
                     Some(index) => consumed.add(*index, counter.value.max(Quantity::ZERO)),
-                    None => mark_invalid(format!("references counter {name}, which is not in counter set {set}")),
+                    None => mark_invalid(format!(
+                        "references counter {name}, which is not in counter set {set}"
+                    )),
                 }
             }
         }

@@ -94,12 +94,16 @@ pub(super) struct Search<'a> {
 impl<'a> Search<'a> {
     /// Creates a search. `waived` lists constraints of one claim to ignore, to test whether they block the allocation.
     pub(super) fn new(query: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
-        let (mut demands, mut choices, mut candidates) = (Vec::new(), Vec::new(), Vec::with_capacity(16));
+        let (mut demands, mut choices, mut candidates) =
+            (Vec::new(), Vec::new(), Vec::with_capacity(16));
         for (claim, spec) in query.claims.iter().enumerate() {
             let compiled_claim = query.catalog.get(*spec);
             // One request more than the device limit is enough to reach that limit.
-            for (request, compiled_request) in
-                compiled_claim.requests.iter().enumerate().take(MAX_DEVICES + 1 - demands.len())
+            for (request, compiled_request) in compiled_claim
+                .requests
+                .iter()
+                .enumerate()
+                .take(MAX_DEVICES + 1 - demands.len())
             {
                 let first_choice = choices.len();
                 for alternative in &compiled_request.alternatives {
@@ -115,7 +119,11 @@ impl<'a> Search<'a> {
                         candidates: first..candidates.len(),
                     });
                 }
-                demands.push(Demand { claim, request, choices: first_choice..choices.len() });
+                demands.push(Demand {
+                    claim,
+                    request,
+                    choices: first_choice..choices.len(),
+                });
                 if candidates.len() > MAX_STEPS {
                     break;
                 }
@@ -125,7 +133,17 @@ impl<'a> Search<'a> {
             }
         }
         let (picks, steps) = (Picks::new(query, waived), candidates.len());
-        Self { query, demands, choices, candidates, picks, is_first_attempt: true, pruning: None, furthest: 0, steps }
+        Self {
+            query,
+            demands,
+            choices,
+            candidates,
+            picks,
+            is_first_attempt: true,
+            pruning: None,
+            furthest: 0,
+            steps,
+        }
     }
 
     pub(super) fn run(mut self) -> Result<Vec<Allocation>, AllocationError> {
@@ -145,12 +163,20 @@ impl<'a> Search<'a> {
     }
 
     fn may_meet_error(&self) -> bool {
-        self.candidates.iter().any(|candidate| candidate.availability == Availability::Fails)
-            || self.choices.iter().any(|choice| choice.alternative.is_for_all_under_constraint())
+        self.candidates
+            .iter()
+            .any(|candidate| candidate.availability == Availability::Fails)
+            || self
+                .choices
+                .iter()
+                .any(|choice| choice.alternative.is_for_all_under_constraint())
     }
 
     fn refusal(&self, demand: usize, cause: Cause) -> AllocationError {
-        let (claim, request) = self.demands.get(demand).map_or((0, 0), |demand| (demand.claim, demand.request));
+        let (claim, request) = self
+            .demands
+            .get(demand)
+            .map_or((0, 0), |demand| (demand.claim, demand.request));
         AllocationError::new(claim, request, cause)
     }
 
@@ -163,7 +189,9 @@ impl<'a> Search<'a> {
         if self.steps > MAX_STEPS {
             return self.refuse(self.furthest, Cause::TooManySteps);
         }
-        let Some(Demand { claim, choices, .. }) = self.demands.get(demand) else { return Ok(()) };
+        let Some(Demand { claim, choices, .. }) = self.demands.get(demand) else {
+            return Ok(());
+        };
         let (claim, choices) = (*claim, choices.clone());
         self.furthest = self.furthest.max(demand);
         let state = self.state_key(demand);
@@ -172,12 +200,21 @@ impl<'a> Search<'a> {
         }
         let mut stop = Stop::TooManyResults;
         for choice in choices {
-            let Choice { count, ref candidates, .. } = self.choices[choice];
+            let Choice {
+                count,
+                ref candidates,
+                ..
+            } = self.choices[choice];
             let outcome = match count {
                 // An `All` request that matches no device fails.
                 0 => Err(Stop::DeadEnd),
                 _ if count > MAX_RESULTS - self.picks.of_claim(claim).count() => continue,
-                _ => self.pick(Position { demand, choice, picked: 0, from: candidates.start }),
+                _ => self.pick(Position {
+                    demand,
+                    choice,
+                    picked: 0,
+                    from: candidates.start,
+                }),
             };
             match outcome {
                 Err(Stop::DeadEnd) => stop = Stop::DeadEnd,
@@ -192,7 +229,12 @@ impl<'a> Search<'a> {
 
     /// Picks the remaining devices of a choice, then satisfies the following requests.
     fn pick(&mut self, position: Position) -> Result<(), Stop> {
-        let Choice { alternative, count, ref candidates, .. } = self.choices[position.choice];
+        let Choice {
+            alternative,
+            count,
+            ref candidates,
+            ..
+        } = self.choices[position.choice];
         if position.picked == count {
             return self.satisfy(position.demand + 1);
         }
@@ -200,7 +242,11 @@ impl<'a> Search<'a> {
             return self.refuse(position.demand, Cause::TooManyDevices);
         }
         let is_for_all = alternative.count.is_none();
-        let end = if is_for_all { position.from + 1 } else { candidates.end };
+        let end = if is_for_all {
+            position.from + 1
+        } else {
+            candidates.end
+        };
         if !self.is_promising(position) {
             return Err(Stop::DeadEnd);
         }
@@ -210,17 +256,28 @@ impl<'a> Search<'a> {
             if self.steps > MAX_STEPS {
                 return self.refuse(self.furthest, Cause::TooManySteps);
             }
-            let Candidate { device, availability } = self.candidates[index];
+            let Candidate {
+                device,
+                availability,
+            } = self.candidates[index];
             let choice = &self.choices[position.choice];
             match (availability, self.picks.fit(choice, device)) {
                 (Availability::Unavailable, _) | (_, Fit::InUse) => continue,
                 (Availability::Fails, _) => {
-                    return self.refuse(position.demand, Cause::SelectorFails { filter: alternative.filter, device });
+                    return self.refuse(
+                        position.demand,
+                        Cause::SelectorFails {
+                            filter: alternative.filter,
+                            device,
+                        },
+                    );
                 }
                 (_, Fit::BreaksConstraint) if is_for_all => {
                     return self.refuse(position.demand, Cause::AllBreakConstraint(device));
                 }
-                (Availability::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
+                (Availability::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => {
+                    continue;
+                }
                 (_, Fit::Fits) => {}
             }
             let class = self.equivalence_class(device);
@@ -228,7 +285,11 @@ impl<'a> Search<'a> {
                 continue;
             }
             self.picks.push(choice, position.choice, device);
-            match self.pick(Position { picked: position.picked + 1, from: index + 1, ..position }) {
+            match self.pick(Position {
+                picked: position.picked + 1,
+                from: index + 1,
+                ..position
+            }) {
                 Err(Stop::DeadEnd) if self.is_first_attempt => return Err(Stop::FirstAttempt),
                 Err(Stop::DeadEnd) => self.picks.pop(),
                 Err(Stop::TooManyResults) => {
@@ -244,20 +305,38 @@ impl<'a> Search<'a> {
 }
 
 /// Appends the candidates of a choice.
-fn collect_candidates(query: &AllocationQuery<'_>, alternative: &Alternative, candidates: &mut Vec<Candidate>) {
+fn collect_candidates(
+    query: &AllocationQuery<'_>,
+    alternative: &Alternative,
+    candidates: &mut Vec<Candidate>,
+) {
     if alternative.count.is_some() {
         query.candidates(alternative, |device, verdict| {
-            let availability = if verdict == Verdict::Fails { Availability::Fails } else { Availability::Available };
-            candidates.push(Candidate { device, availability });
+            let availability = if verdict == Verdict::Fails {
+                Availability::Fails
+            } else {
+                Availability::Available
+            };
+            candidates.push(Candidate {
+                device,
+                availability,
+            });
         });
     } else {
         candidates.extend(query.all_matching(alternative).map(|device| {
-            let availability = match query.usage.obstacle(query.inventory, query.catalog, alternative, device) {
-                None => Availability::Available,
-                Some(Obstacle::Capacity(_)) => Availability::Full,
-                Some(_) => Availability::Unavailable,
-            };
-            Candidate { device, availability }
+            let availability =
+                match query
+                    .usage
+                    .obstacle(query.inventory, query.catalog, alternative, device)
+                {
+                    None => Availability::Available,
+                    Some(Obstacle::Capacity(_)) => Availability::Full,
+                    Some(_) => Availability::Unavailable,
+                };
+            Candidate {
+                device,
+                availability,
+            }
         }));
     }
 }

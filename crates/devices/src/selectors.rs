@@ -59,16 +59,29 @@ impl Memo {
                 && kind.allow_multiple_allocations == other.allow_multiple_allocations
                 && self.reads.iter().all(is_same)
         };
-        if !self.last.is_some_and(|(last, _)| is_alike(&kinds[last as usize])) {
-            self.last = self.verdicts.get(&self.cache_key(kind)).map(|verdict| (kind_index, *verdict));
+        if !self
+            .last
+            .is_some_and(|(last, _)| is_alike(&kinds[last as usize]))
+        {
+            self.last = self
+                .verdicts
+                .get(&self.cache_key(kind))
+                .map(|verdict| (kind_index, *verdict));
         }
         self.last.map(|(_, verdict)| verdict)
     }
 
     fn cache_key(&self, kind: &Kind) -> CacheKey {
-        let fields = self.reads.iter().map(|read| kind.field(read.table, &read.domain, &read.id));
+        let fields = self
+            .reads
+            .iter()
+            .map(|read| kind.field(read.table, &read.domain, &read.id));
         let field_ids = fields.map(|field| field.map_or(0, |field| field.number));
-        (Arc::clone(&kind.driver), kind.allow_multiple_allocations, field_ids.collect())
+        (
+            Arc::clone(&kind.driver),
+            kind.allow_multiple_allocations,
+            field_ids.collect(),
+        )
     }
 
     fn remember(&mut self, kind: &Kind, mut reads: Reads, verdict: Verdict) {
@@ -109,25 +122,49 @@ pub(super) struct Selectors {
 impl Selectors {
     /// Compiles an expression once. Returns its ID and the compile error, if any.
     pub(super) fn intern(&mut self, expression: &str) -> (u32, Option<&str>) {
-        let id = *self.selector_ids.entry(expression.to_owned()).or_insert_with(|| {
-            let program = Program::compile(expression);
-            self.compiled.push(Selector { expression: expression.to_owned(), program, memo: Mutex::default() });
-            self.compiled.len() as u32 - 1
-        });
-        (id, self.compiled[id as usize].program.as_ref().err().map(String::as_str))
+        let id = *self
+            .selector_ids
+            .entry(expression.to_owned())
+            .or_insert_with(|| {
+                let program = Program::compile(expression);
+                self.compiled.push(Selector {
+                    expression: expression.to_owned(),
+                    program,
+                    memo: Mutex::default(),
+                });
+                self.compiled.len() as u32 - 1
+            });
+        (
+            id,
+            self.compiled[id as usize]
+                .program
+                .as_ref()
+                .err()
+                .map(String::as_str),
+        )
     }
 
     /// Returns the ID of the filter that combines these selectors.
     pub(super) fn filter(&mut self, selectors: Vec<u32>) -> u32 {
-        *self.filter_ids.entry(selectors).or_insert_with_key(|selectors| {
-            self.filters.push(Filter { selectors: selectors.clone(), verdicts: OnceLock::new() });
-            self.filters.len() as u32 - 1
-        })
+        *self
+            .filter_ids
+            .entry(selectors)
+            .or_insert_with_key(|selectors| {
+                self.filters.push(Filter {
+                    selectors: selectors.clone(),
+                    verdicts: OnceLock::new(),
+                });
+                self.filters.len() as u32 - 1
+            })
     }
 
     /// Resizes the verdict caches. Must be called after kinds are added.
     pub(super) fn grow(&mut self) {
-        for verdicts in self.filters.iter_mut().filter_map(|filter| filter.verdicts.get_mut()) {
+        for verdicts in self
+            .filters
+            .iter_mut()
+            .filter_map(|filter| filter.verdicts.get_mut())
+        {
             verdicts.resize_with(self.kinds.all.len(), AtomicU8::default);
         }
     }
@@ -137,7 +174,10 @@ impl Selectors {
     }
 
     fn in_filter(&self, filter: u32) -> impl Iterator<Item = &Selector> {
-        self.filters[filter as usize].selectors.iter().map(|id| &self.compiled[*id as usize])
+        self.filters[filter as usize]
+            .selectors
+            .iter()
+            .map(|id| &self.compiled[*id as usize])
     }
 
     /// Returns the verdict of the first selector that does not match, or `Matches` if all match.
@@ -154,10 +194,17 @@ impl Selectors {
 
     #[cold]
     fn first_verdict(&self, filter: u32, kind: u32) -> Verdict {
-        let mut verdicts = self.in_filter(filter).map(|selector| self.selector_verdict(selector, kind));
-        let verdict = verdicts.find(|verdict| *verdict != Verdict::Matches).unwrap_or(Verdict::Matches);
+        let mut verdicts = self
+            .in_filter(filter)
+            .map(|selector| self.selector_verdict(selector, kind));
+        let verdict = verdicts
+            .find(|verdict| *verdict != Verdict::Matches)
+            .unwrap_or(Verdict::Matches);
         let empty_cache = || self.kinds.all.iter().map(|_| AtomicU8::default()).collect();
-        self.filters[filter as usize].verdicts.get_or_init(empty_cache)[kind as usize].store(verdict as u8, Relaxed);
+        self.filters[filter as usize]
+            .verdicts
+            .get_or_init(empty_cache)[kind as usize]
+            .store(verdict as u8, Relaxed);
         verdict
     }
 
@@ -171,7 +218,9 @@ impl Selectors {
     }
 
     fn evaluate(&self, selector: &Selector, kind: u32) -> Verdict {
-        let Ok(program) = &selector.program else { return Verdict::Fails };
+        let Ok(program) = &selector.program else {
+            return Verdict::Fails;
+        };
         let mut memo = selector.memo.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(cached) = memo.recall(&self.kinds.all, kind) {
             return cached;
@@ -179,17 +228,29 @@ impl Selectors {
         let kind = &self.kinds.all[kind as usize];
         self.evaluations.fetch_add(1, Relaxed);
         let (result, reads) = program.evaluate(kind);
-        let verdict =
-            result.map_or(Verdict::Fails, |is_match| if is_match { Verdict::Matches } else { Verdict::NoMatch });
+        let verdict = result.map_or(Verdict::Fails, |is_match| {
+            if is_match {
+                Verdict::Matches
+            } else {
+                Verdict::NoMatch
+            }
+        });
         memo.remember(kind, reads, verdict);
         verdict
     }
 
     /// Returns the expression that fails for a device kind, and its error message.
     pub(super) fn failure(&self, filter: u32, kind: u32) -> Option<(&str, String)> {
-        let selector =
-            self.in_filter(filter).find(|selector| self.selector_verdict(selector, kind) != Verdict::Matches)?;
-        let failure = selector.program.as_ref().ok()?.evaluate(&self.kinds.all[kind as usize]).0.err()?;
+        let selector = self
+            .in_filter(filter)
+            .find(|selector| self.selector_verdict(selector, kind) != Verdict::Matches)?;
+        let failure = selector
+            .program
+            .as_ref()
+            .ok()?
+            .evaluate(&self.kinds.all[kind as usize])
+            .0
+            .err()?;
         Some((&selector.expression, failure.to_string()))
     }
 }

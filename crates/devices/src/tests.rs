@@ -19,14 +19,19 @@ fn read<T: DeserializeOwned>(json: Value) -> T {
 
 /// Adds fields to a JSON object.
 fn with(mut object: Value, extra_fields: Value) -> Value {
-    object.as_object_mut().unwrap().extend(read::<serde_json::Map<_, _>>(extra_fields));
+    object
+        .as_object_mut()
+        .unwrap()
+        .extend(read::<serde_json::Map<_, _>>(extra_fields));
     object
 }
 
 /// Returns devices `gpu-0`, `gpu-1` and so on, each with an `index` and one of two `numa` values.
 fn gpus(count: usize, more: impl Fn(usize) -> Value) -> Value {
     let gpu = |index| json!({"name": format!("gpu-{index}"), "attributes": {"index": {"int": index}, "numa": {"int": index % 2}}});
-    (0..count).map(|index| with(gpu(index), more(index))).collect()
+    (0..count)
+        .map(|index| with(gpu(index), more(index)))
+        .collect()
 }
 
 fn plain(count: usize) -> Value {
@@ -55,7 +60,10 @@ fn selecting(expression: &str) -> Value {
 }
 
 fn constrained(claim: Value, constraint_type: &str, attribute: &str) -> Value {
-    with(claim, json!({"constraints": [{constraint_type: format!("gpu.io/{attribute}")}]}))
+    with(
+        claim,
+        json!({"constraints": [{constraint_type: format!("gpu.io/{attribute}")}]}),
+    )
 }
 
 struct World {
@@ -72,12 +80,22 @@ impl World {
 
     fn new(nodes: usize, slices: &[ResourceSliceSpec]) -> Self {
         let features = Features::for_version(KubernetesVersion::NEWEST_KNOWN);
-        let mut catalog = Catalog::new(features, &[read(json!({"metadata": {"name": "any"}}))], &[]);
+        let mut catalog =
+            Catalog::new(features, &[read(json!({"metadata": {"name": "any"}}))], &[]);
         let names = (0..nodes).map(|node| format!("node-{node}"));
-        let nodes: Vec<_> = names.map(|name| (name.clone(), BTreeMap::from([("host".to_owned(), name)]))).collect();
-        let nodes: Vec<_> = nodes.iter().map(|(name, labels)| (&**name, labels)).collect();
+        let nodes: Vec<_> = names
+            .map(|name| (name.clone(), BTreeMap::from([("host".to_owned(), name)])))
+            .collect();
+        let nodes: Vec<_> = nodes
+            .iter()
+            .map(|(name, labels)| (&**name, labels))
+            .collect();
         let inventory = Inventory::new(&mut catalog, &slices.iter().collect::<Vec<_>>(), &nodes);
-        Self { catalog, usage: Usage::new(&inventory), inventory }
+        Self {
+            catalog,
+            usage: Usage::new(&inventory),
+            inventory,
+        }
     }
 
     fn spec(&mut self, claim: &Value) -> ClaimSpecId {
@@ -86,9 +104,18 @@ impl World {
 
     fn allocate(&mut self, claims: &[Value]) -> Result<Vec<Allocation>, (AllocationError, String)> {
         let specs: Vec<_> = claims.iter().map(|claim| self.spec(claim)).collect();
-        let Self { catalog, inventory, usage } = self;
+        let Self {
+            catalog,
+            inventory,
+            usage,
+        } = self;
         let outcome = inventory.allocate(catalog, usage, 0, &specs);
-        outcome.map_err(|refusal| (refusal, inventory.explain(catalog, usage, 0, &specs, refusal)))
+        outcome.map_err(|refusal| {
+            (
+                refusal,
+                inventory.explain(catalog, usage, 0, &specs, refusal),
+            )
+        })
     }
 
     /// Returns the names of the devices that a pod gets on the first node, or the error message.
@@ -96,7 +123,10 @@ impl World {
         match self.allocate(claims) {
             Ok(allocations) => {
                 let results = allocations.iter().flat_map(Allocation::results);
-                results.map(|result| self.inventory.device(result.device).name).collect::<Vec<_>>().join(" ")
+                results
+                    .map(|result| self.inventory.device(result.device).name)
+                    .collect::<Vec<_>>()
+                    .join(" ")
             }
             Err((_, why)) => why,
         }
@@ -104,9 +134,16 @@ impl World {
 
     /// Marks devices on the first node as allocated to an existing claim.
     fn mark_allocated(&mut self, devices: &[&str], more: &Value) -> Allocation {
-        let result = |device| with(json!({"driver": "gpu.io", "pool": "node-0", "device": device}), more.clone());
+        let result = |device| {
+            with(
+                json!({"driver": "gpu.io", "pool": "node-0", "device": device}),
+                more.clone(),
+            )
+        };
         let results: Vec<_> = devices.iter().map(result).collect();
-        let allocation = self.inventory.allocation(&read(json!({"devices": {"results": results}})));
+        let allocation = self
+            .inventory
+            .allocation(&read(json!({"devices": {"results": results}})));
         self.usage.take(&self.inventory, &allocation);
         allocation
     }
@@ -115,12 +152,22 @@ impl World {
 /// Returns a slice with `each` partitions per counter set. Every partition consumes one unit of the counter.
 fn partitioned(sets: usize, each: usize, value: usize) -> Value {
     let consumes = |index| json!({"consumesCounters": [{"counterSet": format!("set-{}", index / each), "counters": {"cores": {"value": 1}}}]});
-    let all = (0..sets).map(|set| json!({"name": format!("set-{set}"), "counters": {"cores": {"value": value}}}));
-    with(slice(0, gpus(sets * each, consumes)), json!({"sharedCounters": all.collect::<Vec<_>>()}))
+    let all = (0..sets)
+        .map(|set| json!({"name": format!("set-{set}"), "counters": {"cores": {"value": value}}}));
+    with(
+        slice(0, gpus(sets * each, consumes)),
+        json!({"sharedCounters": all.collect::<Vec<_>>()}),
+    )
 }
 
 fn shared(count: usize) -> Value {
-    slice(0, gpus(count, |_| json!({"allowMultipleAllocations": true, "capacity": {"memory": {"value": 10}}})))
+    slice(
+        0,
+        gpus(
+            count,
+            |_| json!({"allowMultipleAllocations": true, "capacity": {"memory": {"value": 10}}}),
+        ),
+    )
 }
 
 fn share(memory: usize) -> Value {

@@ -61,7 +61,11 @@ impl Usage {
             taken: vec![0; inventory.devices.len().div_ceil(64)],
             consumed: vec![0; inventory.shared_capacities],
             consumed_of_unshared: BTreeMap::new(),
-            counters: inventory.counters.iter().map(|counter| to_milli_i128(counter.value).max(0)).collect(),
+            counters: inventory
+                .counters
+                .iter()
+                .map(|counter| to_milli_i128(counter.value).max(0))
+                .collect(),
             overdrawn: vec![0; inventory.pools.len()],
         }
     }
@@ -82,12 +86,28 @@ impl Usage {
     }
 
     /// Returns the remaining capacities of a device that allows multiple allocations. Empty for other devices.
-    pub fn remaining_capacity(&self, inventory: &Inventory, id: DeviceId) -> BTreeMap<String, Quantity> {
+    pub fn remaining_capacity(
+        &self,
+        inventory: &Inventory,
+        id: DeviceId,
+    ) -> BTreeMap<String, Quantity> {
         let device = inventory.get(id);
-        let left = device.capacity.iter().enumerate().filter(|_| device.is_shared).map(|(index, (name, _))| {
-            let left = if self.is_taken(id) { 0 } else { self.capacity_left(device, index) };
-            (name.clone(), Quantity::from_milli(left.clamp(0, i64::MAX.into()) as i64))
-        });
+        let left = device
+            .capacity
+            .iter()
+            .enumerate()
+            .filter(|_| device.is_shared)
+            .map(|(index, (name, _))| {
+                let left = if self.is_taken(id) {
+                    0
+                } else {
+                    self.capacity_left(device, index)
+                };
+                (
+                    name.clone(),
+                    Quantity::from_milli(left.clamp(0, i64::MAX.into()) as i64),
+                )
+            });
         left.collect()
     }
 
@@ -99,13 +119,18 @@ impl Usage {
                 Some(share) => {
                     self.holders[index].shares += delta;
                     for (capacity_index, amount) in share.iter().enumerate() {
-                        self.consume(device, capacity_index, i128::from(delta) * to_milli_i128(*amount));
+                        self.consume(
+                            device,
+                            capacity_index,
+                            i128::from(delta) * to_milli_i128(*amount),
+                        );
                     }
                 }
                 None => {
                     self.holders[index].exclusive += delta;
                     let word = &mut self.taken[index / 64];
-                    *word = *word & !(1 << (index % 64)) | u64::from(self.holders[index].exclusive > 0) << (index % 64);
+                    *word = *word & !(1 << (index % 64))
+                        | u64::from(self.holders[index].exclusive > 0) << (index % 64);
                 }
             }
             // A device consumes its counters once, regardless of how many claims use it.
@@ -114,7 +139,8 @@ impl Usage {
                 let left = &mut self.counters[counter as usize];
                 let was_overdrawn = *left < 0;
                 *left -= usage_change * to_milli_i128(amount);
-                self.overdrawn[device.pool as usize] += i32::from(*left < 0) - i32::from(was_overdrawn);
+                self.overdrawn[device.pool as usize] +=
+                    i32::from(*left < 0) - i32::from(was_overdrawn);
             }
         }
     }
@@ -181,14 +207,23 @@ impl Usage {
         if !alternative.admin_access && self.is_taken(id) {
             return Some(Obstacle::Taken);
         }
-        if let Some(taint) = device.taints.iter().position(|taint| !alternative.tolerates(taint)) {
+        if let Some(taint) = device
+            .taints
+            .iter()
+            .position(|taint| !alternative.tolerates(taint))
+        {
             return Some(Obstacle::Taint(taint));
         }
         if device.needs_counters_gate {
             return Some(Obstacle::CountersGateDisabled);
         }
-        if !device.counters.is_empty() && !alternative.admin_access && !self.has_consumed_counters(device, id) {
-            let is_short = |(counter, amount): &(u32, Quantity)| self.counter_left(*counter) < to_milli_i128(*amount);
+        if !device.counters.is_empty()
+            && !alternative.admin_access
+            && !self.has_consumed_counters(device, id)
+        {
+            let is_short = |(counter, amount): &(u32, Quantity)| {
+                self.counter_left(*counter) < to_milli_i128(*amount)
+            };
             if let Some((counter, _)) = device.counters.iter().find(is_short) {
                 return Some(Obstacle::Counter(counter));
             }
@@ -199,7 +234,9 @@ impl Usage {
         if !device.is_shared && alternative.capacity.is_empty() && self.is_free(id) {
             return None;
         }
-        capacity_obstacle(catalog, alternative, device, |index| self.capacity_left(device, index))
+        capacity_obstacle(catalog, alternative, device, |index| {
+            self.capacity_left(device, index)
+        })
     }
 }
 
@@ -216,7 +253,11 @@ pub(super) fn amounts(
     let is_fractional = catalog.features.fractional_capacity_range;
     let capacities = device.capacity.iter();
     capacities.map(move |(name, device_capacity)| {
-        capacity::consumed(device_capacity, alternative.capacity.get(name).copied(), is_fractional)
+        capacity::consumed(
+            device_capacity,
+            alternative.capacity.get(name).copied(),
+            is_fractional,
+        )
     })
 }
 
@@ -229,11 +270,19 @@ pub(super) fn capacity_obstacle(
     remaining: impl Fn(usize) -> i128,
 ) -> Option<Obstacle> {
     // Compare names literally. Upstream does not qualify a short name with the driver's domain here.
-    if !alternative.capacity.keys().all(|name| device.capacity.iter().any(|(present, _)| present == name)) {
+    if !alternative
+        .capacity
+        .keys()
+        .all(|name| device.capacity.iter().any(|(present, _)| present == name))
+    {
         return Some(Obstacle::NoCapacity);
     }
-    amounts(catalog, alternative, device).enumerate().find_map(|(index, amount)| match amount {
-        Some(amount) => (to_milli_i128(amount) > remaining(index)).then_some(Obstacle::Capacity(index)),
-        None => Some(Obstacle::Policy(index)),
-    })
+    amounts(catalog, alternative, device)
+        .enumerate()
+        .find_map(|(index, amount)| match amount {
+            Some(amount) => {
+                (to_milli_i128(amount) > remaining(index)).then_some(Obstacle::Capacity(index))
+            }
+            None => Some(Obstacle::Policy(index)),
+        })
 }

@@ -21,9 +21,18 @@ pub(crate) struct Attachments(Mutex<Option<(Instant, Arc<[VolumeAttachment]>)>>)
 
 impl Attachments {
     /// Returns the VolumeAttachments of a node that none of its pods uses.
-    pub(crate) async fn unused(&self, client: &Client, name: &str) -> Result<Vec<VolumeAttachment>, ApplyError> {
-        let mut attachments: Vec<VolumeAttachment> =
-            self.list(client).await?.iter().filter(|one| one.spec.node_name == name).cloned().collect();
+    pub(crate) async fn unused(
+        &self,
+        client: &Client,
+        name: &str,
+    ) -> Result<Vec<VolumeAttachment>, ApplyError> {
+        let mut attachments: Vec<VolumeAttachment> = self
+            .list(client)
+            .await?
+            .iter()
+            .filter(|one| one.spec.node_name == name)
+            .cloned()
+            .collect();
         if !attachments.is_empty() {
             let used = volumes(client, &node::pods(client, name).await?).await?;
             attachments.retain(|one| !used.contains(&one.spec.source.persistent_volume_name));
@@ -37,7 +46,9 @@ impl Attachments {
             return Ok(Arc::clone(listed));
         }
         let at = Instant::now();
-        let listed = node::select::<storage::v1::VolumeAttachment, _>(client, "").await?.into();
+        let listed = node::select::<storage::v1::VolumeAttachment, _>(client, "")
+            .await?
+            .into();
         Ok(Arc::clone(&latest.insert((at, listed)).1))
     }
 }
@@ -46,11 +57,25 @@ impl Attachments {
 pub(crate) async fn volumes(client: &Client, pods: &[Pod]) -> Result<BTreeSet<String>, ApplyError> {
     let mut names = BTreeSet::new();
     for Pod { metadata, spec, .. } in pods {
-        for claim in spec.volumes.iter().filter_map(|volume| volume.claim_name(metadata)) {
-            let fields = format!("metadata.namespace={},metadata.name={claim}", metadata.namespace);
-            let claims =
-                node::select::<core::v1::PersistentVolumeClaim, PersistentVolumeClaim>(client, &fields).await?;
-            names.extend(claims.into_iter().map(|claim| claim.spec.volume_name).filter(|name| !name.is_empty()));
+        for claim in spec
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.claim_name(metadata))
+        {
+            let fields = format!(
+                "metadata.namespace={},metadata.name={claim}",
+                metadata.namespace
+            );
+            let claims = node::select::<core::v1::PersistentVolumeClaim, PersistentVolumeClaim>(
+                client, &fields,
+            )
+            .await?;
+            names.extend(
+                claims
+                    .into_iter()
+                    .map(|claim| claim.spec.volume_name)
+                    .filter(|name| !name.is_empty()),
+            );
         }
     }
     Ok(names)

@@ -15,7 +15,9 @@ use tokio::time::Instant;
 
 /// Returns a pod's workload as a finding names it.
 pub(crate) fn workload_of(pod: &Meta) -> WorkloadId {
-    let (kind, name) = pod.workload().map_or(("Pod", &*pod.name), |workload| (workload.kind, workload.name));
+    let (kind, name) = pod.workload().map_or(("Pod", &*pod.name), |workload| {
+        (workload.kind, workload.name)
+    });
     WorkloadId::new(kind, &pod.namespace, name)
 }
 
@@ -30,7 +32,11 @@ pub(crate) struct Scale {
 impl Scale {
     /// Returns the replica count of a StatefulSet, and 0 for a Deployment.
     pub(crate) fn members(self) -> usize {
-        if self.is_stateful_set { self.replicas } else { 0 }
+        if self.is_stateful_set {
+            self.replicas
+        } else {
+            0
+        }
     }
 }
 
@@ -70,7 +76,10 @@ impl Outage {
     }
 
     fn update(&mut self, is_down: bool) {
-        *self = Self { ended: self.total(), since: is_down.then(Instant::now) };
+        *self = Self {
+            ended: self.total(),
+            since: is_down.then(Instant::now),
+        };
     }
 }
 
@@ -85,8 +94,14 @@ impl State {
     }
 
     fn measure(&mut self, workload: &WorkloadId) {
-        let Some(outages) = self.outages.get_mut(workload) else { return };
-        let pods = self.pods.get(workload).into_iter().flat_map(BTreeMap::values);
+        let Some(outages) = self.outages.get_mut(workload) else {
+            return;
+        };
+        let pods = self
+            .pods
+            .get(workload)
+            .into_iter()
+            .flat_map(BTreeMap::values);
         let ready = pods.filter(|pod| pod.ready_since.is_some()).count();
         outages.without_pod.update(ready == 0);
         outages.below_majority.update(ready < outages.majority);
@@ -96,8 +111,15 @@ impl State {
 impl Availability {
     /// Starts to measure a workload's outages.
     pub(crate) fn track(&self, workload: &WorkloadId, scale: Option<Scale>) {
-        let majority = scale.and_then(|scale| quorum::majority(scale.members())).unwrap_or(0);
-        self.0.lock().outages.entry(workload.clone()).or_default().majority = majority;
+        let majority = scale
+            .and_then(|scale| quorum::majority(scale.members()))
+            .unwrap_or(0);
+        self.0
+            .lock()
+            .outages
+            .entry(workload.clone())
+            .or_default()
+            .majority = majority;
     }
 
     /// Omits a workload that is no longer meant to have pods.
@@ -110,16 +132,32 @@ impl Availability {
     }
 
     pub(crate) fn active_pods(&self, workload: &WorkloadId) -> Vec<PodView> {
-        self.0.lock().pods.get(workload).into_iter().flat_map(BTreeMap::values).cloned().collect()
+        self.0
+            .lock()
+            .pods
+            .get(workload)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .cloned()
+            .collect()
     }
 
     /// Returns how many pods of each workload have become unready since this time.
     pub(crate) fn unready_since(&self, time: Timestamp) -> BTreeMap<WorkloadId, u32> {
-        let count =
-            |pods: &BTreeMap<_, PodView>| pods.values().filter(|pod| pod.unready_since >= Some(time)).count() as u32;
+        let count = |pods: &BTreeMap<_, PodView>| {
+            pods.values()
+                .filter(|pod| pod.unready_since >= Some(time))
+                .count() as u32
+        };
         let state = self.0.lock();
-        let counts = state.pods.iter().map(|(workload, pods)| (workload, count(pods)));
-        counts.filter(|(_, count)| *count > 0).map(|(workload, count)| (workload.clone(), count)).collect()
+        let counts = state
+            .pods
+            .iter()
+            .map(|(workload, pods)| (workload, count(pods)));
+        counts
+            .filter(|(_, count)| *count > 0)
+            .map(|(workload, count)| (workload.clone(), count))
+            .collect()
     }
 
     fn update(&self, (workload, pod): (WorkloadId, PodView), exists: bool) {

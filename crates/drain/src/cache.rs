@@ -35,33 +35,81 @@ pub(crate) struct Cache {
 impl Cache {
     pub(crate) fn start(options: &Options) -> Self {
         let (client, stop) = (|| options.client.clone(), CancellationToken::new());
-        let watches =
-            Watches { client: client(), tasks: Tasks::new(stop.clone()), metrics: Arc::default(), stop: stop.clone() };
+        let watches = Watches {
+            client: client(),
+            tasks: Tasks::new(stop.clone()),
+            metrics: Arc::default(),
+            stop: stop.clone(),
+        };
         // A quiet watch must end before the client's timeout.
-        let seconds =
-            if options.request_timeout.is_zero() { 60 } else { (options.request_timeout.as_secs() / 2).clamp(1, 60) };
+        let seconds = if options.request_timeout.is_zero() {
+            60
+        } else {
+            (options.request_timeout.as_secs() / 2).clamp(1, 60)
+        };
         let config = || watcher::Config::default().timeout(seconds as u32);
-        let (index, availability, stateful_sets) =
-            (Index::new(Vec::new()), Availability::default(), StatefulSets::default());
+        let (index, availability, stateful_sets) = (
+            Index::new(Vec::new()),
+            Availability::default(),
+            StatefulSets::default(),
+        );
         let sink = || IndexSink(index.clone());
         let pod = |pod: &PodSubset| {
             let view = project::pod(pod, false);
-            Some((Some(view.clone()), Some((workload_of(&identity(&pod.metadata)), view))))
+            Some((
+                Some(view.clone()),
+                Some((workload_of(&identity(&pod.metadata)), view)),
+            ))
         };
         let sets = Api::all_with(client(), &ApiResource::erase::<StatefulSet>(&()));
         let health = [
-            watches.start("pods", Api::all(client()), config(), pod, TeeSink(sink(), availability.clone())),
-            watches.start("ReplicaSets", Api::all(client()), config(), |set| Some(project::replica_set(set)), sink()),
-            watches.start("Deployments", Api::all(client()), config(), |one| Some(project::deployment(one)), sink()),
-            watches.start("StatefulSets", sets, config(), stateful_set, stateful_sets.clone()),
+            watches.start(
+                "pods",
+                Api::all(client()),
+                config(),
+                pod,
+                TeeSink(sink(), availability.clone()),
+            ),
+            watches.start(
+                "ReplicaSets",
+                Api::all(client()),
+                config(),
+                |set| Some(project::replica_set(set)),
+                sink(),
+            ),
+            watches.start(
+                "Deployments",
+                Api::all(client()),
+                config(),
+                |one| Some(project::deployment(one)),
+                sink(),
+            ),
+            watches.start(
+                "StatefulSets",
+                sets,
+                config(),
+                stateful_set,
+                stateful_sets.clone(),
+            ),
         ];
-        Self { index, availability, stateful_sets, health, _stop: stop.drop_guard() }
+        Self {
+            index,
+            availability,
+            stateful_sets,
+            health,
+            _stop: stop.drop_guard(),
+        }
     }
 
     /// Returns why the cache can be out of date. No decision is made until it is current.
     pub(crate) fn problem(&self) -> Option<String> {
         let health = self.health.iter().find(|health| !health.is_current())?;
-        Some(health.stale_error().or(health.persistent_error()).unwrap_or_else(|| "reading the cluster".to_owned()))
+        Some(
+            health
+                .stale_error()
+                .or(health.persistent_error())
+                .unwrap_or_else(|| "reading the cluster".to_owned()),
+        )
     }
 
     /// Calls `query` with a workload, if it is an existing Deployment.
@@ -71,8 +119,11 @@ impl Cache {
         query: impl FnOnce(&Workload<'_>) -> R,
     ) -> Option<R> {
         let (namespace, name) = workload.as_deployment()?;
-        self.index
-            .with_deployment(&WorkloadKey::new(namespace, name), &<_>::default(), |_, workload, _| query(workload))
+        self.index.with_deployment(
+            &WorkloadKey::new(namespace, name),
+            &<_>::default(),
+            |_, workload, _| query(workload),
+        )
     }
 
     pub(crate) fn scale(&self, workload: &WorkloadId) -> Option<Scale> {
@@ -87,13 +138,18 @@ impl Cache {
 
 /// Returns the fields that identify a pod's workload.
 fn identity(pod: &ObjectMeta) -> Meta {
-    let owners = pod.owner_references.iter().flatten().cloned().map(|owner| Owner {
-        api_version: owner.api_version,
-        kind: owner.kind,
-        name: owner.name,
-        uid: owner.uid,
-        controller: owner.controller == Some(true),
-    });
+    let owners = pod
+        .owner_references
+        .iter()
+        .flatten()
+        .cloned()
+        .map(|owner| Owner {
+            api_version: owner.api_version,
+            kind: owner.kind,
+            name: owner.name,
+            uid: owner.uid,
+            controller: owner.controller == Some(true),
+        });
     Meta {
         name: pod.name.clone().unwrap_or_default(),
         namespace: pod.namespace.clone().unwrap_or_default(),
@@ -111,7 +167,10 @@ fn stateful_set(object: &DynamicObject) -> Option<(WorkloadId, Scale)> {
         min_ready_seconds: set.spec.min_ready_seconds.unwrap_or(0) as i32,
         is_stateful_set: true,
     };
-    Some((WorkloadId::new("StatefulSet", &set.metadata.namespace, &set.metadata.name), scale))
+    Some((
+        WorkloadId::new("StatefulSet", &set.metadata.namespace, &set.metadata.name),
+        scale,
+    ))
 }
 
 #[derive(Clone, Default)]

@@ -46,7 +46,10 @@ pub(crate) struct Claim {
 
 /// Returns the digest that version 0.4.0 computes.
 fn old_digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
-    format!("{:016x}", BuildHasherDefault::<DefaultHasher>::default().hash_one((format!("{nodes:?}"), exec)))
+    format!(
+        "{:016x}",
+        BuildHasherDefault::<DefaultHasher>::default().hash_one((format!("{nodes:?}"), exec))
+    )
 }
 
 /// Returns a random identifier.
@@ -67,25 +70,41 @@ pub(crate) fn finished_by_old_version(
         nodes.sort_unstable();
     }
     let command = old_digest(selection, Some(exec));
-    let is_current = |claim: &Claim| claim.command == command && now.duration_since(claim.renewed_at) < RESUMABLE_FOR;
-    nodes.truncate(nodes.iter().rposition(|node| claims.get(node).is_some_and(is_current)).unwrap_or(0));
+    let is_current = |claim: &Claim| {
+        claim.command == command && now.duration_since(claim.renewed_at) < RESUMABLE_FOR
+    };
+    nodes.truncate(
+        nodes
+            .iter()
+            .rposition(|node| claims.get(node).is_some_and(is_current))
+            .unwrap_or(0),
+    );
     nodes
 }
 
 impl Claim {
     /// An annotation that cannot be parsed is a claim that is never renewed.
     fn read(node: &ObjectMeta) -> Option<Self> {
-        Some(serde_json::from_str(node.annotations.as_ref()?.get(CLAIM_ANNOTATION)?).unwrap_or_default())
+        Some(
+            serde_json::from_str(node.annotations.as_ref()?.get(CLAIM_ANNOTATION)?)
+                .unwrap_or_default(),
+        )
     }
 }
 
 pub(crate) fn read_all(nodes: &[ObjectMeta]) -> Claims {
-    nodes.iter().filter_map(|node| Some((node.name.clone()?, Claim::read(node)?))).collect()
+    nodes
+        .iter()
+        .filter_map(|node| Some((node.name.clone()?, Claim::read(node)?)))
+        .collect()
 }
 
 /// Lists the nodes before a run, when no request is retried.
 pub(crate) async fn list_nodes(client: &Client) -> anyhow::Result<Vec<ObjectMeta>> {
-    node::list(client).await.map_err(|error| anyhow!(error.for_user())).context("cannot read the cluster")
+    node::list(client)
+        .await
+        .map_err(|error| anyhow!(error.for_user()))
+        .context("cannot read the cluster")
 }
 
 /// Returns the error for a node that another run has claimed.
@@ -128,12 +147,30 @@ pub(crate) struct Claimant {
 impl Claimant {
     pub(crate) fn new(options: &Options, abandoned: Claims) -> Self {
         let command = options.digest();
-        Self { client: options.client.clone(), own: Claim { run: new_id(), command, ..Claim::default() }, abandoned }
+        Self {
+            client: options.client.clone(),
+            own: Claim {
+                run: new_id(),
+                command,
+                ..Claim::default()
+            },
+            abandoned,
+        }
     }
 
     /// Creates or renews the claim on a node.
     pub(crate) async fn claim(&self, name: &str) -> Result<Written, ApplyError> {
-        self.write(name, Some(json!(Claim { renewed_at: Clock::wall(), ..self.own.clone() }).to_string())).await
+        self.write(
+            name,
+            Some(
+                json!(Claim {
+                    renewed_at: Clock::wall(),
+                    ..self.own.clone()
+                })
+                .to_string(),
+            ),
+        )
+        .await
     }
 
     pub(crate) async fn release(&self, name: &str) -> Result<Written, ApplyError> {
@@ -142,23 +179,37 @@ impl Claimant {
 
     /// Returns whether another run has claimed the node.
     pub(crate) fn is_taken(&self, name: &str, node: &ObjectMeta) -> bool {
-        Claim::read(node).is_some_and(|claim| claim.run != self.own.run && self.abandoned.get(name) != Some(&claim))
+        Claim::read(node).is_some_and(|claim| {
+            claim.run != self.own.run && self.abandoned.get(name) != Some(&claim)
+        })
     }
 
     async fn write(&self, name: &str, value: Option<String>) -> Result<Written, ApplyError> {
-        let Some(current) = node::metadata(&self.client, name).await? else { return Ok(Written::NodeDeleted) };
+        let Some(current) = node::metadata(&self.client, name).await? else {
+            return Ok(Written::NodeDeleted);
+        };
         if self.is_taken(name, &current) {
             return Ok(Written::Taken);
         }
         let metadata = json!({"resourceVersion": current.resource_version, "annotations": {CLAIM_ANNOTATION: value}});
-        let Some(written) = node::patch(&self.client, name, &json!({"metadata": metadata})).await? else {
+        let Some(written) = node::patch(&self.client, name, &json!({"metadata": metadata})).await?
+        else {
             return Ok(Written::NodeDeleted);
         };
-        let entries =
-            written.managed_fields.into_iter().flatten().filter(|one| one.manager.as_deref() == Some(FIELD_MANAGER));
-        let skew = entries.filter_map(|one| one.time).map(|time| time.0.duration_since(Clock::wall())).max();
+        let entries = written
+            .managed_fields
+            .into_iter()
+            .flatten()
+            .filter(|one| one.manager.as_deref() == Some(FIELD_MANAGER));
+        let skew = entries
+            .filter_map(|one| one.time)
+            .map(|time| time.0.duration_since(Clock::wall()))
+            .max();
         // The server's time is truncated to seconds.
-        Ok(Written::Done(skew.filter(|skew| skew.as_secs().abs() > 2).unwrap_or_default()))
+        Ok(Written::Done(
+            skew.filter(|skew| skew.as_secs().abs() > 2)
+                .unwrap_or_default(),
+        ))
     }
 
     /// Renews the claim until the handle is dropped. Cancels `lost` if another run has replaced the claim.
@@ -169,7 +220,9 @@ impl Claimant {
                 match self.claim(&name).await {
                     Ok(Written::Taken) => return lost.cancel(),
                     Ok(Written::Done(_) | Written::NodeDeleted) => {}
-                    Err(error) => tracing::debug!(%error, "failed to renew the claim on a node; retrying"),
+                    Err(error) => {
+                        tracing::debug!(%error, "failed to renew the claim on a node; retrying")
+                    }
                 }
             }
         }))

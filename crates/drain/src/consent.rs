@@ -3,7 +3,9 @@
 #[cfg(test)]
 mod tests;
 
-use belay_forecast::{Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, identity};
+use belay_forecast::{
+    Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, identity,
+};
 
 /// The subjects that `--accept` can always specify, although they exist only in findings.
 const CONTROL_PLANE: [&str; 2] = ["ControlPlane/etcd", "ControlPlane/kube-apiserver"];
@@ -23,16 +25,25 @@ pub struct Consent {
 /// Returns whether a value of `--accept` specifies the workload. One Job of a CronJob stands for all of them.
 fn specifies(text: &str, workload: &WorkloadId) -> bool {
     let kind = workload.kind();
-    let path = text.strip_prefix(kind).and_then(|rest| rest.strip_prefix('/')).unwrap_or(text);
+    let path = text
+        .strip_prefix(kind)
+        .and_then(|rest| rest.strip_prefix('/'))
+        .unwrap_or(text);
     match path.split_once('/') {
-        Some((namespace, name)) => identity(&WorkloadId::new(kind, namespace, name)) == identity(workload),
+        Some((namespace, name)) => {
+            identity(&WorkloadId::new(kind, namespace, name)) == identity(workload)
+        }
         None => text == &**workload,
     }
 }
 
 /// Returns the value of `--accept` for a workload.
 pub(crate) fn argument(workload: &WorkloadId) -> &str {
-    if workload.namespace().is_some() { workload.path() } else { workload }
+    if workload.namespace().is_some() {
+        workload.path()
+    } else {
+        workload
+    }
 }
 
 fn is_restart(finding: &Finding) -> bool {
@@ -42,7 +53,10 @@ fn is_restart(finding: &Finding) -> bool {
 /// Returns whether pods remain unavailable when the run ends.
 pub(crate) fn outlasts_run(finding: &Finding) -> bool {
     finding.impact.harm == Harm::Endless
-        || matches!(finding.reason, FindingReason::NoNodeForReplacement | FindingReason::ReplacementRejected)
+        || matches!(
+            finding.reason,
+            FindingReason::NoNodeForReplacement | FindingReason::ReplacementRejected
+        )
 }
 
 impl Consent {
@@ -67,14 +81,24 @@ impl Consent {
 
     /// Returns the findings that prevent a drain.
     pub(crate) fn obstacles<'a>(&self, forecast: &'a Forecast) -> Vec<&'a Finding> {
-        forecast.findings.iter().filter(|finding| !self.accepts(finding)).collect()
+        forecast
+            .findings
+            .iter()
+            .filter(|finding| !self.accepts(finding))
+            .collect()
     }
 
     /// Returns the values of `--accept` that specify none of these workloads.
     pub(crate) fn unknown<'a>(&self, known: impl Iterator<Item = &'a WorkloadId>) -> Vec<&str> {
         let known: Vec<&WorkloadId> = known.collect();
-        let is_known = |text: &str| CONTROL_PLANE.contains(&text) || known.iter().any(|id| specifies(text, id));
-        self.workloads.iter().map(String::as_str).filter(|text| !is_known(text)).collect()
+        let is_known = |text: &str| {
+            CONTROL_PLANE.contains(&text) || known.iter().any(|id| specifies(text, id))
+        };
+        self.workloads
+            .iter()
+            .map(String::as_str)
+            .filter(|text| !is_known(text))
+            .collect()
     }
 }
 
@@ -85,13 +109,26 @@ pub(crate) fn flags(findings: &[&Finding]) -> Vec<String> {
         FindingReason::PodNeverTerminates => Some("--skip-wait-for-delete-timeout 60"),
         _ => is_restart(finding).then_some("--accept restarts"),
     };
-    let named: Vec<&WorkloadId> =
-        findings.iter().filter(|one| general(one).is_none()).map(|one| &one.workload).collect();
+    let named: Vec<&WorkloadId> = findings
+        .iter()
+        .filter(|one| general(one).is_none())
+        .map(|one| &one.workload)
+        .collect();
     // Accepting a pod that never terminates would only wait for the timeout.
-    let is_needed = |one: &Finding| one.reason == FindingReason::PodNeverTerminates || !named.contains(&&one.workload);
-    let general = findings.iter().filter(|one| is_needed(one)).filter_map(|one| general(one)).map(str::to_owned);
+    let is_needed = |one: &Finding| {
+        one.reason == FindingReason::PodNeverTerminates || !named.contains(&&one.workload)
+    };
+    let general = findings
+        .iter()
+        .filter(|one| is_needed(one))
+        .filter_map(|one| general(one))
+        .map(str::to_owned);
     let mut flags: Vec<String> = Vec::new();
-    for flag in general.chain(named.iter().map(|workload| format!("--accept {}", argument(workload)))) {
+    for flag in general.chain(
+        named
+            .iter()
+            .map(|workload| format!("--accept {}", argument(workload))),
+    ) {
         if !flags.contains(&flag) {
             flags.push(flag);
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use belay_cluster::held_pod::is_held_by_drain;
 use belay_decide::drain::DEFAULT_ABANDON_AFTER;
-use belay_decide::order::{self, Consent, Handover, Observation, PodRules, Readiness, RecoveryWatch, State, Step};
+use belay_decide::order::{
+    self, Consent, Handover, Observation, PodRules, Readiness, RecoveryWatch, State, Step,
+};
 use belay_decide::view::{PodView, STALL_WAIT};
 use belay_forecast::{FindingReason, PlannedHandover, WorkloadId};
 use belay_inspect::drain_plan::DrainPlan;
@@ -63,14 +65,22 @@ pub(crate) fn is_serving(pod: &Pod) -> bool {
 
 /// Returns the worst harm that a plan shows for a workload on a node.
 fn forecast_harm(plan: &DrainPlan, workload: &WorkloadId, node: &String) -> Consent {
-    let findings = plan.forecast.findings.iter().filter(|one| one.workload == *workload && one.nodes.contains(node));
+    let findings = plan
+        .forecast
+        .findings
+        .iter()
+        .filter(|one| one.workload == *workload && one.nodes.contains(node));
     let harms = findings.map(|finding| match finding.reason {
         FindingReason::NoReplicaLeft | FindingReason::WebhookLosesBackends => Consent::Outage,
         FindingReason::QuorumLost => Consent::LostMajority,
         _ => Consent::None,
     });
-    let is_stranded = plan.nodes.first() == Some(node) && plan.forecast.handovers.stranded.contains(workload);
-    harms.chain(is_stranded.then_some(Consent::MissingMember)).max().unwrap_or_default()
+    let is_stranded =
+        plan.nodes.first() == Some(node) && plan.forecast.handovers.stranded.contains(workload);
+    harms
+        .chain(is_stranded.then_some(Consent::MissingMember))
+        .max()
+        .unwrap_or_default()
 }
 
 impl Departures {
@@ -87,28 +97,43 @@ impl Departures {
             let name = name_of(pod);
             let planned = plan.forecast.handovers.pods.get(&name);
             let cached_as = workload_of(&pod.metadata);
-            let id = planned.map_or(&cached_as, |planned| &planned.workload).clone();
+            let id = planned
+                .map_or(&cached_as, |planned| &planned.workload)
+                .clone();
             let announcement = announced.iter().find(|one| one.workload == id);
             let mut rules = planned.map_or_else(PodRules::default, |planned| planned.rules);
             let cached = session.cache.availability.active_pods(&cached_as);
-            let is_single = session.cache.scale(&id).map_or(cached.len(), |scale| scale.replicas) <= 1;
+            let is_single = session
+                .cache
+                .scale(&id)
+                .map_or(cached.len(), |scale| scale.replicas)
+                <= 1;
             // No forecast has checked such a handover, and the other pod may recover sooner.
             if announcement.is_none() && rules.handover == Handover::IfLast && !is_single {
                 rules.handover = Handover::Never;
             }
-            let unready_since = cached.iter().find(|it| *it.uid == pod.metadata.uid).and_then(|it| it.unready_since);
+            let unready_since = cached
+                .iter()
+                .find(|it| *it.uid == pod.metadata.uid)
+                .and_then(|it| it.unready_since);
             // The forecast does not know what the webhook does with a pod that is unready at that moment.
             if announcement.is_some_and(|one| one.by_webhook) && rules.handover != Handover::Never {
                 rules.handover = Handover::ByWebhook;
             }
-            let workload = all.workloads.iter().position(|known| known.id == id).unwrap_or(all.workloads.len());
+            let workload = all
+                .workloads
+                .iter()
+                .position(|known| known.id == id)
+                .unwrap_or(all.workloads.len());
             if workload == all.workloads.len() {
                 // The latest forecast omits the outage of a pod that is unready at that moment.
                 let flags = &session.options.consent;
                 let earlier_consent = match announcement {
                     Some(_) => Consent::None,
                     None if flags.covers(&id) => Consent::Outage,
-                    None if is_single && (flags.covers_all_downtime() || flags.restarts) => Consent::Outage,
+                    None if is_single && (flags.covers_all_downtime() || flags.restarts) => {
+                        Consent::Outage
+                    }
                     None => forecast_harm(first, &id, &session.node),
                 };
                 let scheduled = cached.into_iter().filter(|pod| pod.node.is_some());
@@ -121,12 +146,24 @@ impl Departures {
                     cached_as,
                 });
             }
-            let view = order::Pod { workload, rules, readiness: Readiness::Unready, state: State::Running };
-            let ready_at =
-                announcement.map(|_| now).or(unready_since.filter(|at| now.duration_since(*at) < STALL_WAIT));
+            let view = order::Pod {
+                workload,
+                rules,
+                readiness: Readiness::Unready,
+                state: State::Running,
+            };
+            let ready_at = announcement
+                .map(|_| now)
+                .or(unready_since.filter(|at| now.duration_since(*at) < STALL_WAIT));
             all.pods.insert(
                 pod.metadata.uid.clone(),
-                Departure { name, view, ready_at, is_handed_over: false, is_gone: false },
+                Departure {
+                    name,
+                    view,
+                    ready_at,
+                    is_handed_over: false,
+                    is_gone: false,
+                },
             );
         }
         all
@@ -158,42 +195,71 @@ impl Departures {
         handovers: &Handovers,
         denials: &Denials,
     ) -> Vec<Decision<'a>> {
-        let others: Vec<Vec<PodView>> =
-            self.workloads.iter().map(|workload| self.other_pods(session, workload)).collect();
-        let are_scheduled: Vec<bool> =
-            others.iter().enumerate().map(|(index, others)| self.has_scheduled_replacements(index, others)).collect();
+        let others: Vec<Vec<PodView>> = self
+            .workloads
+            .iter()
+            .map(|workload| self.other_pods(session, workload))
+            .collect();
+        let are_scheduled: Vec<bool> = others
+            .iter()
+            .enumerate()
+            .map(|(index, others)| self.has_scheduled_replacements(index, others))
+            .collect();
         let mut views = Vec::new();
         for pod in live {
-            let Some(departure) = self.pods.get_mut(&pod.metadata.uid) else { continue };
+            let Some(departure) = self.pods.get_mut(&pod.metadata.uid) else {
+                continue;
+            };
             let is_scheduled = are_scheduled[departure.view.workload];
             let state = match pod.metadata.deletion_timestamp {
                 Some(deadline) if deadline < session.now() => State::Overdue,
-                Some(_) => State::Terminating { was_handed_over: departure.is_handed_over },
+                Some(_) => State::Terminating {
+                    was_handed_over: departure.is_handed_over,
+                },
                 None if !pod.eviction_state().is_active() => State::Running,
                 None if handovers.is_replaced(pod) => State::Replaced,
                 None if handovers.contains(pod) || is_held_by_drain(&pod.metadata.labels) => {
                     State::HandingOver { is_scheduled }
                 }
-                None if departure.is_handed_over && denials.hold(pod).is_some() => State::Held { is_scheduled },
+                None if departure.is_handed_over && denials.hold(pod).is_some() => {
+                    State::Held { is_scheduled }
+                }
                 None => State::Running,
             };
             departure.observe(pod, state, session.now());
             views.push(departure.view);
         }
-        let workloads: Vec<_> =
-            others.iter().enumerate().map(|(index, others)| self.observe(session, index, others)).collect();
+        let workloads: Vec<_> = others
+            .iter()
+            .enumerate()
+            .map(|(index, others)| self.observe(session, index, others))
+            .collect();
         let steps = order::next_steps(&views, &workloads);
         let decide = |((pod, view), step): ((&'a Pod, order::Pod), Step)| {
-            self.pods.entry(pod.metadata.uid.clone()).and_modify(|it| it.is_handed_over |= step == Step::HandOver);
-            let by_webhook = view.rules.handover == Handover::ByWebhook && view.state == State::Running;
-            let Workload { id, is_announced, .. } = &self.workloads[view.workload];
+            self.pods
+                .entry(pod.metadata.uid.clone())
+                .and_modify(|it| it.is_handed_over |= step == Step::HandOver);
+            let by_webhook =
+                view.rules.handover == Handover::ByWebhook && view.state == State::Running;
+            let Workload {
+                id, is_announced, ..
+            } = &self.workloads[view.workload];
             let is_down = || {
                 workloads[view.workload].recovery.ready
                     + self.count(view.workload, |it| !it.is_gone && it.view.is_serving())
                     == 0
             };
-            let omits_handover = step == Step::Evict && *is_announced && pod.eviction_state().is_active() && is_down();
-            Decision { pod, workload: id.clone(), by_webhook, step, omits_handover }
+            let omits_handover = step == Step::Evict
+                && *is_announced
+                && pod.eviction_state().is_active()
+                && is_down();
+            Decision {
+                pod,
+                workload: id.clone(),
+                by_webhook,
+                step,
+                omits_handover,
+            }
         };
         live.iter().zip(views).zip(steps).map(decide).collect()
     }
@@ -206,19 +272,34 @@ impl Departures {
     }
 
     fn count(&self, workload: usize, is_counted: impl Fn(&Departure) -> bool) -> u32 {
-        self.pods.values().filter(|pod| pod.view.workload == workload && is_counted(pod)).count() as u32
+        self.pods
+            .values()
+            .filter(|pod| pod.view.workload == workload && is_counted(pod))
+            .count() as u32
     }
 
     fn has_scheduled_replacements(&self, index: usize, others: &[PodView]) -> bool {
-        let is_new = |pod: &&PodView| pod.node.is_some() && !self.workloads[index].scheduled_before.contains(&pod.uid);
-        others.iter().filter(is_new).count() as u32 >= self.count(index, |pod| pod.is_handed_over).max(1)
+        let is_new = |pod: &&PodView| {
+            pod.node.is_some() && !self.workloads[index].scheduled_before.contains(&pod.uid)
+        };
+        others.iter().filter(is_new).count() as u32
+            >= self.count(index, |pod| pod.is_handed_over).max(1)
     }
 
-    fn observe(&mut self, session: &Session<'_>, index: usize, others: &[PodView]) -> order::Workload {
+    fn observe(
+        &mut self,
+        session: &Session<'_>,
+        index: usize,
+        others: &[PodView],
+    ) -> order::Workload {
         let scale = session.cache.scale(&self.workloads[index].id);
-        let has = |is_wanted: fn(State) -> bool| self.count(index, |pod| !pod.is_gone && is_wanted(pod.view.state)) > 0;
+        let has = |is_wanted: fn(State) -> bool| {
+            self.count(index, |pod| !pod.is_gone && is_wanted(pod.view.state)) > 0
+        };
         let is_stranded = |pod: &Departure| {
-            pod.view.rules.is_pinned && pod.ready_at.is_some() && (pod.is_gone || pod.view.state != State::Running)
+            pod.view.rules.is_pinned
+                && pod.ready_at.is_some()
+                && (pod.is_gone || pod.view.state != State::Running)
         };
         let seen = Observation {
             others,
@@ -230,11 +311,18 @@ impl Departures {
             scale_up: session.options.query.scale_up,
         };
         // The controller continues a handover for that long without another eviction request.
-        let patience =
-            if has(|state| matches!(state, State::Held { .. })) { DEFAULT_ABANDON_AFTER } else { STALL_WAIT };
+        let patience = if has(|state| matches!(state, State::Held { .. })) {
+            DEFAULT_ABANDON_AFTER
+        } else {
+            STALL_WAIT
+        };
         let Workload { consent, watch, .. } = &mut self.workloads[index];
         let members = scale.map_or(0, |scale| scale.members() as u32);
-        order::Workload { members, consent: *consent, recovery: watch.observe(&seen, patience, session.now()) }
+        order::Workload {
+            members,
+            consent: *consent,
+            recovery: watch.observe(&seen, patience, session.now()),
+        }
     }
 }
 
@@ -248,7 +336,10 @@ impl Departure {
             Readiness::Unready
         } else if pod.status.is_ready() {
             Readiness::Working
-        } else if self.ready_at.is_some_and(|at| now.duration_since(at) < STALL_WAIT) {
+        } else if self
+            .ready_at
+            .is_some_and(|at| now.duration_since(at) < STALL_WAIT)
+        {
             Readiness::Interrupted
         } else {
             Readiness::Unready

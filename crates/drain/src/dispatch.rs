@@ -40,7 +40,11 @@ struct Delay {
 impl Delay {
     /// A forecast reads the whole cluster, so it is repeated early only after a change, and for at most half of the time.
     fn is_current(&self, progress: Option<&Progress>) -> bool {
-        let interval = if self.progress.as_ref() == progress { RETRY_INTERVAL.max(self.took * 4) } else { self.took };
+        let interval = if self.progress.as_ref() == progress {
+            RETRY_INTERVAL.max(self.took * 4)
+        } else {
+            self.took
+        };
         self.ended.elapsed() < interval
     }
 }
@@ -89,7 +93,9 @@ impl<'a> Dispatcher<'a> {
         let mut delay: Option<Delay> = None;
         self.session.set_timeout(options.query.timeout_seconds);
         loop {
-            let Some(first) = self.state.nodes().queued.first().cloned() else { return Ok(None) };
+            let Some(first) = self.state.nodes().queued.first().cloned() else {
+                return Ok(None);
+            };
             self.session.node = first;
             // The nodes in progress have their own time limits.
             if !self.state.nodes().in_progress.is_empty() {
@@ -105,12 +111,19 @@ impl<'a> Dispatcher<'a> {
                 self.session.idle().await?;
                 continue;
             }
-            let failing: Vec<Wait> = awaited.iter().filter(|one| one.is_failing).map(|one| one.wait.clone()).collect();
+            let failing: Vec<Wait> = awaited
+                .iter()
+                .filter(|one| one.is_failing)
+                .map(|one| one.wait.clone())
+                .collect();
             if !failing.is_empty() {
                 self.session.pause(failing).await?;
                 continue;
             }
-            if let Some(delay) = delay.as_ref().filter(|delay| delay.is_current(self.progress().as_ref())) {
+            if let Some(delay) = delay
+                .as_ref()
+                .filter(|delay| delay.is_current(self.progress().as_ref()))
+            {
                 self.session.pause(delay.waits.clone()).await?;
                 continue;
             }
@@ -122,7 +135,12 @@ impl<'a> Dispatcher<'a> {
             let progress = self.progress();
             let queued = self.state.nodes().queued.clone();
             let started = Instant::now();
-            let message = match self.state.recheck.run(&mut self.session, &queued, progress.clone()).await? {
+            let message = match self
+                .state
+                .recheck
+                .run(&mut self.session, &queued, progress.clone())
+                .await?
+            {
                 Verdict::Start(plan) => return self.start(Some(plan)).await.map(Some),
                 Verdict::Wait(message) => message,
                 Verdict::AwaitJobs(message) => {
@@ -138,21 +156,36 @@ impl<'a> Dispatcher<'a> {
                     continue;
                 }
             };
-            delay =
-                Some(Delay { progress, waits: Wait::only(message), ended: Instant::now(), took: started.elapsed() });
+            delay = Some(Delay {
+                progress,
+                waits: Wait::only(message),
+                ended: Instant::now(),
+                took: started.elapsed(),
+            });
         }
     }
 
     fn earlier_record(&self) -> Record {
-        self.state.proposal.unfinished().get(&self.session.node).cloned().unwrap_or_default()
+        self.state
+            .proposal
+            .unfinished()
+            .get(&self.session.node)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Stops the run for a replacement that has not become available within `--timeout`.
     fn check_replacements(&self, awaited: &[Awaited]) -> Result<(), Stop> {
         let limit = self.session.options.query.timeout_seconds;
         let overdue = awaited.iter().find_map(|one| {
-            let (node, _) = one.finished.as_ref().filter(|(_, waited)| limit > 0 && waited.as_secs() >= limit)?;
-            Some(self.session.timed_out(node, std::slice::from_ref(&one.wait)))
+            let (node, _) = one
+                .finished
+                .as_ref()
+                .filter(|(_, waited)| limit > 0 && waited.as_secs() >= limit)?;
+            Some(
+                self.session
+                    .timed_out(node, std::slice::from_ref(&one.wait)),
+            )
         });
         overdue.map_or(Ok(()), Err)
     }
@@ -167,7 +200,11 @@ impl<'a> Dispatcher<'a> {
             is_unproven: options.exec.is_some() && !nodes.has_proven_command,
         };
         window.is_open()
-            && (options.until.is_none() || nodes.in_progress.values().all(|phase| *phase != Phase::Draining))
+            && (options.until.is_none()
+                || nodes
+                    .in_progress
+                    .values()
+                    .all(|phase| *phase != Phase::Draining))
     }
 
     /// Returns what the run is still waiting for, or `None` if there is nothing.
@@ -179,8 +216,14 @@ impl<'a> Dispatcher<'a> {
         }
         // The clients of a workload that is down can be unready too.
         let has_outage = awaited.iter().any(|one| one.is_down);
-        let mut missing_pods =
-            if has_outage { self.session.cache.availability.unready_since(self.started_at) } else { BTreeMap::new() };
+        let mut missing_pods = if has_outage {
+            self.session
+                .cache
+                .availability
+                .unready_since(self.started_at)
+        } else {
+            BTreeMap::new()
+        };
         missing_pods.extend(awaited.into_iter().map(|one| (one.workload, one.missing)));
         let proposal = self.state.proposal;
         // `--until` has checked only the first node, and a node that is already cordoned must not wait behind others.
@@ -188,7 +231,11 @@ impl<'a> Dispatcher<'a> {
             && proposal.parallel > 1
             && proposal.options.until.is_none()
             && self.earlier_record() == Record::default();
-        Some(Progress { nodes, missing_pods, can_reorder })
+        Some(Progress {
+            nodes,
+            missing_pods,
+            can_reorder,
+        })
     }
 
     async fn start(&mut self, plan: Option<Box<DrainPlan>>) -> Result<Start<'a>, Stop> {
@@ -200,18 +247,34 @@ impl<'a> Dispatcher<'a> {
         let name = self.session.node.clone();
         if self.session.options.exec.is_none() {
             let queued = self.state.nodes().queued.clone();
-            for other in queued.iter().filter(|other| !self.cordoned.contains(*other)).cloned().collect::<Vec<_>>() {
+            for other in queued
+                .iter()
+                .filter(|other| !self.cordoned.contains(*other))
+                .cloned()
+                .collect::<Vec<_>>()
+            {
                 self.cordon(&other).await?;
             }
         }
         let mut nodes = self.state.nodes_mut();
         nodes.queued.retain(|queued| *queued != name);
-        nodes.in_progress.insert(name, if plan.is_some() { Phase::Draining } else { Phase::Maintenance });
+        nodes.in_progress.insert(
+            name,
+            if plan.is_some() {
+                Phase::Draining
+            } else {
+                Phase::Maintenance
+            },
+        );
         let mut session = self.session.clone();
         session.lost = lost;
         // A long wait before the node must not shorten the time of `--exec`.
         session.set_timeout(session.options.query.timeout_seconds);
-        Ok(Start { session, plan, record: self.earlier_record() })
+        Ok(Start {
+            session,
+            plan,
+            record: self.earlier_record(),
+        })
     }
 
     /// Claims and cordons the session's node. Returns the token that reports the loss of the claim.
@@ -220,20 +283,35 @@ impl<'a> Dispatcher<'a> {
         let claimant = &self.state.claimant;
         self.renewals.remove(&name);
         self.claimed.insert(name.clone());
-        match self.session.retry(async |_, name| claimant.claim(name).await).await? {
+        match self
+            .session
+            .retry(async |_, name| claimant.claim(name).await)
+            .await?
+        {
             Written::Done(skew) => self.session.shared.skew.set(skew),
             Written::NodeDeleted => {}
             Written::Taken => return Err(Stop::Failed(claim::taken(&name))),
         }
         self.has_written = true;
         let lost = CancellationToken::new();
-        self.renewals.insert(name.clone(), claimant.clone().keep(name.clone(), lost.clone()));
+        self.renewals.insert(
+            name.clone(),
+            claimant.clone().keep(name.clone(), lost.clone()),
+        );
         // A finished node keeps its claim until now, so that another run always sees this one.
-        let finished: Vec<String> =
-            self.state.nodes().finished.iter().filter(|it| self.claimed.contains(*it)).cloned().collect();
+        let finished: Vec<String> = self
+            .state
+            .nodes()
+            .finished
+            .iter()
+            .filter(|it| self.claimed.contains(*it))
+            .cloned()
+            .collect();
         for previous in finished {
             self.renewals.remove(&previous);
-            self.session.retry(async |_, _| claimant.release(&previous).await).await?;
+            self.session
+                .retry(async |_, _| claimant.release(&previous).await)
+                .await?;
             self.claimed.remove(&previous);
         }
         // Another client can have uncordoned the node.
@@ -243,11 +321,20 @@ impl<'a> Dispatcher<'a> {
 
     async fn cordon(&mut self, name: &str) -> Result<(), Stop> {
         let has_record = self.session.options.exec.is_some();
-        let changes = if has_record { self.state.record_patch(&self.earlier_record()) } else { json!({}) };
+        let changes = if has_record {
+            self.state.record_patch(&self.earlier_record())
+        } else {
+            json!({})
+        };
         let changes = node::with_cordon(changes, true);
-        let patched = self.session.retry(async |client, _| node::patch(client, name, &changes).await).await?;
+        let patched = self
+            .session
+            .retry(async |client, _| node::patch(client, name, &changes).await)
+            .await?;
         if patched.is_some() && self.cordoned.insert(name.to_owned()) {
-            self.session.reporter.emit(&Event::new(EventKind::Cordoned, Some(name)));
+            self.session
+                .reporter
+                .emit(&Event::new(EventKind::Cordoned, Some(name)));
         }
         Ok(())
     }
@@ -257,22 +344,28 @@ impl<'a> Dispatcher<'a> {
         for name in names {
             if self.cordoned.remove(name) && !self.state.proposal.cordoned.contains(name) {
                 let changes = node::with_cordon(progress::patch(None), false);
-                self.session.retry(async |client, _| node::patch(client, name, &changes).await).await?;
-                self.session.reporter.emit(&Event::new(EventKind::Uncordoned, Some(name)));
+                self.session
+                    .retry(async |client, _| node::patch(client, name, &changes).await)
+                    .await?;
+                self.session
+                    .reporter
+                    .emit(&Event::new(EventKind::Uncordoned, Some(name)));
             }
             let mut nodes = self.state.nodes_mut();
             nodes.queued.retain(|queued| queued != name);
             nodes.skipped.push(name.clone());
-            self.session
-                .reporter
-                .emit(&Event::new(EventKind::NodeSkipped, Some(name)).with("it is blocked or unreachable"));
+            self.session.reporter.emit(
+                &Event::new(EventKind::NodeSkipped, Some(name))
+                    .with("it is blocked or unreachable"),
+            );
         }
         Ok(())
     }
 
     fn drop_deleted(&self, names: &[String]) {
         for name in names {
-            let warning = Event::new(EventKind::Warning, Some(name)).with("the Node was deleted, so it is skipped");
+            let warning = Event::new(EventKind::Warning, Some(name))
+                .with("the Node was deleted, so it is skipped");
             self.session.reporter.emit(&warning);
             self.state.finish_node(&self.session, name);
         }

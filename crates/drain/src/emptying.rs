@@ -28,23 +28,32 @@ pub(crate) async fn empty(
     loop {
         session.await_cache().await?;
         // A replacement that ignores the cordon would return after each eviction.
-        let (returned, pods): (Vec<Pod>, Vec<Pod>) =
-            evictable_pods(session).await?.into_iter().partition(|pod| evicted.contains(&workload_of(&pod.metadata)));
+        let (returned, pods): (Vec<Pod>, Vec<Pod>) = evictable_pods(session)
+            .await?
+            .into_iter()
+            .partition(|pod| evicted.contains(&workload_of(&pod.metadata)));
         if pods.is_empty() && are_volumes_detached {
             return accept_returned_pods(session, &returned, &plan).await;
         }
         let known = &plan.forecast.handovers.pods;
-        if pods.iter().any(|pod| pod.eviction_state().is_active() && !known.contains_key(&name_of(pod))) {
+        if pods
+            .iter()
+            .any(|pod| pod.eviction_state().is_active() && !known.contains_key(&name_of(pod)))
+        {
             match forecast_again(session, state).await? {
                 Ok(current) => plan = current.unwrap_or(plan),
                 Err(message) => {
-                    session.pause_for(RETRY_INTERVAL, Wait::only(message)).await?;
+                    session
+                        .pause_for(RETRY_INTERVAL, Wait::only(message))
+                        .await?;
                     continue;
                 }
             }
         }
         record_volumes(session, state, &pods, record).await?;
-        session.recovery.expect(session.cache, &session.node, &pods, &plan.forecast);
+        session
+            .recovery
+            .expect(session.cache, &session.node, &pods, &plan.forecast);
         evicted.extend(pods.iter().map(|pod| workload_of(&pod.metadata)));
         let plans = [&plan, state.recheck.accepted];
         let departures = Departures::new(session, &pods, plans, &state.recheck.announced(&plan));
@@ -56,11 +65,17 @@ pub(crate) async fn empty(
 
 async fn evictable_pods(session: &mut Session<'_>) -> Result<Vec<Pod>, Stop> {
     let mut pods = session.retry(node::pods).await?;
-    pods.retain(|pod| !pod.metadata.pod_controller().is_skipped_by_drains() && !eviction::is_abandoned(session, pod));
+    pods.retain(|pod| {
+        !pod.metadata.pod_controller().is_skipped_by_drains()
+            && !eviction::is_abandoned(session, pod)
+    });
     if let Some(selector) = &session.options.query.pod_selector {
-        let mut matches = label_matcher(selector).map_err(|error| Stop::Failed(error.to_string()))?;
+        let mut matches =
+            label_matcher(selector).map_err(|error| Stop::Failed(error.to_string()))?;
         // A detached pod lacks a label of its template, but must not remain detached.
-        pods.retain(|pod| matches(&pod.metadata.labels) || pod.metadata.pod_controller() == Controller::Detached);
+        pods.retain(|pod| {
+            matches(&pod.metadata.labels) || pod.metadata.pod_controller() == Controller::Detached
+        });
     }
     Ok(pods)
 }
@@ -90,45 +105,79 @@ async fn record_volumes(
     pods: &[Pod],
     record: &mut Record,
 ) -> Result<(), Stop> {
-    let volumes = session.retry(async |client, _| attachments::volumes(client, pods).await).await?;
+    let volumes = session
+        .retry(async |client, _| attachments::volumes(client, pods).await)
+        .await?;
     let is_new = !volumes.is_subset(&record.volumes);
     record.volumes.extend(volumes);
     if is_new && session.options.exec.is_some() {
-        session.retry(async |client, name| node::patch(client, name, &state.record_patch(record)).await).await?;
+        session
+            .retry(async |client, name| {
+                node::patch(client, name, &state.record_patch(record)).await
+            })
+            .await?;
     }
     Ok(())
 }
 
-async fn await_volumes(session: &mut Session<'_>, state: &State<'_>, volumes: &BTreeSet<String>) -> Result<(), Stop> {
-    let names = |all: &[VolumeAttachment]| list_at_most(all.iter().map(|one| &one.metadata.name), 3);
+async fn await_volumes(
+    session: &mut Session<'_>,
+    state: &State<'_>,
+    volumes: &BTreeSet<String>,
+) -> Result<(), Stop> {
+    let names =
+        |all: &[VolumeAttachment]| list_at_most(all.iter().map(|one| &one.metadata.name), 3);
     loop {
-        let unused = session.retry(async |client, name| state.attachments.unused(client, name).await).await?;
-        let (awaited, others): (Vec<_>, Vec<_>) =
-            unused.into_iter().partition(|one| volumes.contains(&one.spec.source.persistent_volume_name));
+        let unused = session
+            .retry(async |client, name| state.attachments.unused(client, name).await)
+            .await?;
+        let (awaited, others): (Vec<_>, Vec<_>) = unused
+            .into_iter()
+            .partition(|one| volumes.contains(&one.spec.source.persistent_volume_name));
         if awaited.is_empty() {
             if !others.is_empty() {
-                session.warn(format!("volumes of no evicted pod remain attached: VolumeAttachment {}", names(&others)));
+                session.warn(format!(
+                    "volumes of no evicted pod remain attached: VolumeAttachment {}",
+                    names(&others)
+                ));
             }
             return Ok(());
         }
-        let message = format!("volumes are still attached: VolumeAttachment {}", names(&awaited));
-        session.pause_for(attachments::INTERVAL, Wait::only(message)).await?;
+        let message = format!(
+            "volumes are still attached: VolumeAttachment {}",
+            names(&awaited)
+        );
+        session
+            .pause_for(attachments::INTERVAL, Wait::only(message))
+            .await?;
     }
 }
 
 /// Checks that the node is still cordoned, so that only pods that ignore the cordon can have `returned`.
-async fn accept_returned_pods(session: &mut Session<'_>, returned: &[Pod], plan: &DrainPlan) -> Result<(), Stop> {
-    if session.retry(node::get).await?.is_some_and(|node| !node.spec.unschedulable) {
+async fn accept_returned_pods(
+    session: &mut Session<'_>,
+    returned: &[Pod],
+    plan: &DrainPlan,
+) -> Result<(), Stop> {
+    if session
+        .retry(node::get)
+        .await?
+        .is_some_and(|node| !node.spec.unschedulable)
+    {
         return Err(Stop::Failed(format!(
             "another client uncordoned node {} during its drain; stop that client, and drain the node again",
             session.node
         )));
     }
-    for pod in returned.iter().filter(|pod| session.options.exec.is_some() && is_serving(pod)) {
+    for pod in returned
+        .iter()
+        .filter(|pod| session.options.exec.is_some() && is_serving(pod))
+    {
         let workload = workload_of(&pod.metadata);
         let siblings = session.cache.availability.active_pods(&workload);
-        let has_sibling =
-            siblings.iter().any(|pod| pod.ready_since.is_some() && pod.node.as_deref() != Some(&session.node));
+        let has_sibling = siblings
+            .iter()
+            .any(|pod| pod.ready_since.is_some() && pod.node.as_deref() != Some(&session.node));
         if !has_sibling && !plan.downtime.contains_key(&workload) {
             return Err(Stop::Failed(format!(
                 "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready pod. {}",
@@ -139,7 +188,9 @@ async fn accept_returned_pods(session: &mut Session<'_>, returned: &[Pod], plan:
     }
     if !returned.is_empty() {
         let pods = list_at_most(returned.iter().map(name_of), 5);
-        session.warn(format!("replacement pods ignore the cordon, and remain on the node: {pods}"));
+        session.warn(format!(
+            "replacement pods ignore the cordon, and remain on the node: {pods}"
+        ));
     }
     Ok(())
 }

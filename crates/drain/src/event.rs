@@ -47,11 +47,19 @@ pub(crate) struct Event {
 
 impl Event {
     pub(crate) fn new(kind: EventKind, node: Option<&str>) -> Self {
-        Self { kind, node: node.map(str::to_owned), pod: None, message: None }
+        Self {
+            kind,
+            node: node.map(str::to_owned),
+            pod: None,
+            message: None,
+        }
     }
 
     pub(crate) fn with(self, message: impl Into<String>) -> Self {
-        Self { message: Some(message.into()), ..self }
+        Self {
+            message: Some(message.into()),
+            ..self
+        }
     }
 }
 
@@ -60,7 +68,9 @@ impl fmt::Display for Event {
         self.node.iter().try_for_each(|node| write!(f, "{node} "))?;
         write!(f, "{:?}", self.kind)?;
         self.pod.iter().try_for_each(|pod| write!(f, " {pod}"))?;
-        self.message.iter().try_for_each(|message| write!(f, ": {message}"))
+        self.message
+            .iter()
+            .try_for_each(|message| write!(f, ": {message}"))
     }
 }
 
@@ -75,7 +85,10 @@ pub(crate) struct Wait {
 impl Wait {
     /// Returns a single wait that is not about a pod.
     pub(crate) fn only(message: impl Into<String>) -> Vec<Self> {
-        vec![Self { pod: None, message: message.into() }]
+        vec![Self {
+            pod: None,
+            message: message.into(),
+        }]
     }
 }
 

@@ -13,17 +13,29 @@ use crate::session::{Session, Stop};
 
 /// Evicts the pods, and waits until they are gone.
 pub(crate) async fn remove(session: &mut Session<'_>, departures: Departures) -> Result<(), Stop> {
-    let mut removal = Removal { departures, handovers: Handovers::default(), denials: Denials::default() };
+    let mut removal = Removal {
+        departures,
+        handovers: Handovers::default(),
+        denials: Denials::default(),
+    };
     match (removal.run(session).await, removal.handovers.unfinished()) {
-        (Err(Stop::TimedOut(cause)), Some(workload)) => Err(Stop::TimedOut(format!("{cause}. {}", advice(workload)))),
+        (Err(Stop::TimedOut(cause)), Some(workload)) => {
+            Err(Stop::TimedOut(format!("{cause}. {}", advice(workload))))
+        }
         (result, _) => result,
     }
 }
 
 /// Returns whether `--skip-wait-for-delete-timeout` applies (kubernetes/kubectl `pkg/drain/filters.go`, `shouldSkipPod`).
 pub(crate) fn is_abandoned(session: &Session<'_>, pod: &Pod) -> bool {
-    let limit = session.options.query.skip_wait_seconds.zip(pod.metadata.deletion_timestamp);
-    limit.is_some_and(|(seconds, deleted_at)| session.now().duration_since(deleted_at).as_secs() > seconds.into())
+    let limit = session
+        .options
+        .query
+        .skip_wait_seconds
+        .zip(pod.metadata.deletion_timestamp);
+    limit.is_some_and(|(seconds, deleted_at)| {
+        session.now().duration_since(deleted_at).as_secs() > seconds.into()
+    })
 }
 
 struct Removal {
@@ -42,7 +54,10 @@ impl Removal {
             }
             for pod in live.extract_if(.., |pod| is_abandoned(session, pod)) {
                 self.departures.forget(&pod);
-                session.warn(format!("pod {} is still terminating, and is no longer awaited", name_of(&pod)));
+                session.warn(format!(
+                    "pod {} is still terminating, and is no longer awaited",
+                    name_of(&pod)
+                ));
             }
             if live.is_empty() {
                 return Ok(());
@@ -55,7 +70,9 @@ impl Removal {
 
     async fn step(&mut self, session: &mut Session<'_>, live: &[Pod]) -> Result<(), Stop> {
         self.handovers.step(session, live).await?;
-        let decisions = self.departures.decide(session, live, &self.handovers, &self.denials);
+        let decisions = self
+            .departures
+            .decide(session, live, &self.handovers, &self.denials);
         let mut due = Vec::new();
         let mut waits = Vec::new();
         let mut queued = Vec::new();
@@ -63,9 +80,15 @@ impl Removal {
         for decision in decisions {
             let pod = decision.pod;
             if decision.omits_handover && self.denials.denied_at(pod).is_none() {
-                session.warn(format!("pod {} is not ready, so it is evicted without its handover", name_of(pod)));
+                session.warn(format!(
+                    "pod {} is not ready, so it is evicted without its handover",
+                    name_of(pod)
+                ));
             }
-            let wait = |message: &str| Wait { pod: Some(name_of(pod)), message: message.to_owned() };
+            let wait = |message: &str| Wait {
+                pod: Some(name_of(pod)),
+                message: message.to_owned(),
+            };
             let describe = |harm| describe_harm(session, &decision.workload, harm);
             match decision.step {
                 Step::HandOver if !decision.by_webhook => {
@@ -84,9 +107,13 @@ impl Removal {
                     waits.push(wait(self.denials.hold(pod).unwrap_or(&describe(harm))));
                 }
                 Step::Wait(order::Wait::Scheduling) => {
-                    queued.push(wait("it is evicted when the replacements of the handovers have nodes"));
+                    queued.push(wait(
+                        "it is evicted when the replacements of the handovers have nodes",
+                    ));
                 }
-                Step::Wait(order::Wait::Handovers) => queued.push(wait("it is evicted after the handovers")),
+                Step::Wait(order::Wait::Handovers) => {
+                    queued.push(wait("it is evicted after the handovers"))
+                }
                 Step::Wait(order::Wait::Neighbor(other)) => {
                     queued.push(wait(&format!(
                         "it has no other node, so it is evicted last, after {}",
@@ -104,7 +131,11 @@ impl Removal {
         }
         waits.extend(self.denials.evict(session, &due).await?);
         waits.append(&mut queued);
-        if has_new_handover { Ok(()) } else { session.pause(waits).await }
+        if has_new_handover {
+            Ok(())
+        } else {
+            session.pause(waits).await
+        }
     }
 }
 
@@ -115,7 +146,9 @@ fn describe_harm(session: &Session<'_>, workload: &WorkloadId, harm: Harm) -> St
         Harm::SecondMember => "has another member that is not available",
     };
     let pods = session.cache.availability.active_pods(workload);
-    let problem = pods.iter().find_map(|pod| Some(format!(" ({}: {})", pod.name, pod.problem.as_ref()?)));
+    let problem = pods
+        .iter()
+        .find_map(|pod| Some(format!(" ({}: {})", pod.name, pod.problem.as_ref()?)));
     format!("{workload} {state}{}", problem.unwrap_or_default())
 }
 

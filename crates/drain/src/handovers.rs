@@ -57,38 +57,68 @@ pub(crate) fn advice(workload: &WorkloadId) -> String {
 
 /// The API server appends a diff of the pod to some rejections.
 fn cause(error: ApplyError) -> String {
-    error.for_user().lines().next().unwrap_or_default().to_owned()
+    error
+        .for_user()
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 fn stop(workload: &WorkloadId, cause: &str) -> Stop {
-    Stop::Failed(format!("the handover of {workload} cannot continue: {cause}. {}", advice(workload)))
+    Stop::Failed(format!(
+        "the handover of {workload} cannot continue: {cause}. {}",
+        advice(workload)
+    ))
 }
 
 impl Handovers {
     /// Starts a pod's handover with the next step. Returns whether it is new.
     pub(crate) fn add(&mut self, pod: &Pod, workload: WorkloadId) -> bool {
-        self.0.entry(workload).or_default().pods.insert(pod.metadata.uid.clone())
+        self.0
+            .entry(workload)
+            .or_default()
+            .pods
+            .insert(pod.metadata.uid.clone())
     }
 
     pub(crate) fn contains(&self, pod: &Pod) -> bool {
-        self.0.values().any(|handover| handover.pods.contains(&pod.metadata.uid))
+        self.0
+            .values()
+            .any(|handover| handover.pods.contains(&pod.metadata.uid))
     }
 
     pub(crate) fn is_replaced(&self, pod: &Pod) -> bool {
-        self.0.values().any(|handover| handover.replaced.contains(&pod.metadata.uid))
+        self.0
+            .values()
+            .any(|handover| handover.replaced.contains(&pod.metadata.uid))
     }
 
     /// Returns what a pod's handover is waiting for, unless its next step follows at once.
     pub(crate) fn describe(&self, pod: &Pod) -> Option<&str> {
         let uid = &pod.metadata.uid;
-        let handover = self.0.values().find(|handover| handover.pods.contains(uid))?;
-        match handover.holds.iter().find(|hold| hold.spec.victim_uid == *uid) {
+        let handover = self
+            .0
+            .values()
+            .find(|handover| handover.pods.contains(uid))?;
+        match handover
+            .holds
+            .iter()
+            .find(|hold| hold.spec.victim_uid == *uid)
+        {
             None => Some("its Deployment is not known yet"),
             Some(hold) if hold.status.phase.is_released() => {
-                let is_idle = handover.idle_since.is_some_and(|since| since.elapsed() > Duration::from_secs(2));
+                let is_idle = handover
+                    .idle_since
+                    .is_some_and(|since| since.elapsed() > Duration::from_secs(2));
                 is_idle.then_some("its replacement is no longer available")
             }
-            Some(_) if handover.detached.contains(uid) && !held_pod::is_held_by_drain(&pod.metadata.labels) => None,
+            Some(_)
+                if handover.detached.contains(uid)
+                    && !held_pod::is_held_by_drain(&pod.metadata.labels) =>
+            {
+                None
+            }
             Some(hold) => Some(&hold.status.message),
         }
     }
@@ -96,24 +126,48 @@ impl Handovers {
     /// Returns a workload that still waits for a replacement.
     pub(crate) fn unfinished(&self) -> Option<&WorkloadId> {
         let is_open = |hold: &HoldView| !hold.status.phase.is_released();
-        self.0.iter().find(|(_, handover)| handover.holds.iter().any(is_open)).map(|(workload, _)| workload)
+        self.0
+            .iter()
+            .find(|(_, handover)| handover.holds.iter().any(is_open))
+            .map(|(workload, _)| workload)
     }
 
     /// Takes the next step for the workloads of the `remaining` pods.
-    pub(crate) async fn step(&mut self, session: &mut Session<'_>, remaining: &[Pod]) -> Result<(), Stop> {
-        let has_outage = !self.0.is_empty() && session.awaited().iter().any(|awaited| awaited.is_down);
+    pub(crate) async fn step(
+        &mut self,
+        session: &mut Session<'_>,
+        remaining: &[Pod],
+    ) -> Result<(), Stop> {
+        let has_outage =
+            !self.0.is_empty() && session.awaited().iter().any(|awaited| awaited.is_down);
         for (workload, handover) in &mut self.0 {
             handover.has_overlapped_outage |= has_outage;
-            let active = remaining.iter().filter(|pod| pod.eviction_state().is_active()).map(|pod| &pod.metadata.uid);
+            let active = remaining
+                .iter()
+                .filter(|pod| pod.eviction_state().is_active())
+                .map(|pod| &pod.metadata.uid);
             let active: Vec<&String> = active.filter(|uid| handover.pods.contains(*uid)).collect();
             if active.is_empty() {
                 continue;
             }
             handover.replaced = handover.step(session, workload).await?;
-            let is_open = |uid| handover.holds.iter().any(|hold| hold.uid == uid && !hold.status.phase.is_released());
-            if active.iter().any(|uid| handover.replaced.contains(*uid) || is_open(uid.as_str())) {
+            let is_open = |uid| {
+                handover
+                    .holds
+                    .iter()
+                    .any(|hold| hold.uid == uid && !hold.status.phase.is_released())
+            };
+            if active
+                .iter()
+                .any(|uid| handover.replaced.contains(*uid) || is_open(uid.as_str()))
+            {
                 handover.idle_since = None;
-            } else if handover.idle_since.get_or_insert_with(Instant::now).elapsed() > STALL_WAIT.unsigned_abs() {
+            } else if handover
+                .idle_since
+                .get_or_insert_with(Instant::now)
+                .elapsed()
+                > STALL_WAIT.unsigned_abs()
+            {
                 return Err(stop(
                     workload,
                     "its replacement is no longer available, or another client changed its pod",
@@ -125,25 +179,49 @@ impl Handovers {
 }
 
 impl Handover {
-    async fn step(&mut self, session: &mut Session<'_>, name: &WorkloadId) -> Result<Vec<String>, Stop> {
+    async fn step(
+        &mut self,
+        session: &mut Session<'_>,
+        name: &WorkloadId,
+    ) -> Result<Vec<String>, Stop> {
         let now = session.now();
-        let outlook = self.outlook.filter(|(read_at, _)| read_at.elapsed() < OUTLOOK_TTL).map(|(_, outlook)| outlook);
+        let outlook = self
+            .outlook
+            .filter(|(read_at, _)| read_at.elapsed() < OUTLOOK_TTL)
+            .map(|(_, outlook)| outlook);
         let plan = session.cache.with_deployment(name, |workload| {
-            for pod in workload.pods.iter().filter(|pod| self.pods.contains(&*pod.uid)) {
-                if self.holds.iter().all(|hold| hold.spec.victim_uid != *pod.uid) {
-                    self.holds.push(standalone::hold(workload.deployment, pod, now));
+            for pod in workload
+                .pods
+                .iter()
+                .filter(|pod| self.pods.contains(&*pod.uid))
+            {
+                if self
+                    .holds
+                    .iter()
+                    .all(|hold| hold.spec.victim_uid != *pod.uid)
+                {
+                    self.holds
+                        .push(standalone::hold(workload.deployment, pod, now));
                 }
             }
             match standalone::check(workload) {
                 // The ReplicaSet deletes the pod once it is returned.
                 Ok(()) | Err(standalone::Skip::Unsupported(Unsupported::ZeroReplicas)) => {
-                    Ok(standalone::reconcile(workload, &mut self.holds, outlook, self.refused.take().as_deref(), now))
+                    Ok(standalone::reconcile(
+                        workload,
+                        &mut self.holds,
+                        outlook,
+                        self.refused.take().as_deref(),
+                        now,
+                    ))
                 }
                 Err(why) => Err(stop(name, &why.to_string())),
             }
         });
         // The garbage collector deletes the pods of a deleted Deployment.
-        let Some(plan) = plan.transpose()? else { return Ok(Vec::new()) };
+        let Some(plan) = plan.transpose()? else {
+            return Ok(Vec::new());
+        };
         if let Some((query, hold)) = plan.needs_outlook.zip(self.holds.first()) {
             let read = session.retry(async |client, _| {
                 let is_launching = live::capacity::is_node_launching(client, &query, now).await?;
@@ -155,31 +233,50 @@ impl Handover {
         for action in plan.sequences.into_iter().flatten() {
             match action {
                 Action::UpdateHold { status, .. } if !standalone::is_on_track(&status) => {
-                    return if self.has_overlapped_outage { Ok(Vec::new()) } else { Err(stop(name, &status.message)) };
+                    return if self.has_overlapped_outage {
+                        Ok(Vec::new())
+                    } else {
+                        Err(stop(name, &status.message))
+                    };
                 }
                 Action::UpdateHold { hold, status } => {
                     if let Some(own) = self.holds.iter_mut().find(|own| own.uid == hold.uid) {
                         own.status = status;
                     }
                 }
-                Action::MarkPod { pod, detach: Some(detachment) } => {
+                Action::MarkPod {
+                    pod,
+                    detach: Some(detachment),
+                } => {
                     session.check().await?;
-                    let update =
-                        update_held_pod(session.client, &pod, |meta| held_pod::mark_for_drain(meta, &detachment));
+                    let update = update_held_pod(session.client, &pod, |meta| {
+                        held_pod::mark_for_drain(meta, &detachment)
+                    });
                     match with_timeout(describe_pod(&pod), update).await {
                         Ok(()) if !self.detached.insert(pod.uid.clone()) => {}
-                        Ok(()) => session.emit(EventKind::Detached, Some(format!("{}/{}", pod.namespace, pod.name))),
+                        Ok(()) => session.emit(
+                            EventKind::Detached,
+                            Some(format!("{}/{}", pod.namespace, pod.name)),
+                        ),
                         Err(error) if error.is_benign() => {}
                         // A restarting API server is no reason to give up.
-                        Err(error) if error.is_missing_permission() && session.is_transient(&error) => {}
-                        Err(error) if session.is_transient(&error) => self.refused = Some(cause(error)),
+                        Err(error)
+                            if error.is_missing_permission() && session.is_transient(&error) => {}
+                        Err(error) if session.is_transient(&error) => {
+                            self.refused = Some(cause(error))
+                        }
                         Err(error) => return Err(stop(name, &cause(error))),
                     }
                 }
                 Action::UnmarkPod { pod } => return_pods(session, vec![pod]).await?,
                 Action::EvictPod { pod, .. } => replaced.push(pod.uid),
                 Action::Event(_) => {}
-                other => return Err(stop(name, &format!("Belay has a bug: a drain cannot perform {other:?}"))),
+                other => {
+                    return Err(stop(
+                        name,
+                        &format!("Belay has a bug: a drain cannot perform {other:?}"),
+                    ));
+                }
             }
         }
         Ok(replaced)
@@ -187,14 +284,30 @@ impl Handover {
 }
 
 /// Detaches one pod of a Deployment as a dry run. Returns the cause if admission rejects that.
-pub(crate) async fn rejection(session: &mut Session<'_>, workload: &WorkloadId) -> Result<Option<String>, Stop> {
+pub(crate) async fn rejection(
+    session: &mut Session<'_>,
+    workload: &WorkloadId,
+) -> Result<Option<String>, Stop> {
     session.await_cache().await?;
     let trial = session.cache.with_deployment(workload, |workload| {
-        first_write(workload, &standalone::settings(), Mode::Detach, session.now())
+        first_write(
+            workload,
+            &standalone::settings(),
+            Mode::Detach,
+            session.now(),
+        )
     });
-    let Some(Action::MarkPod { pod, detach: Some(detachment) }) = trial.flatten() else { return Ok(None) };
+    let Some(Action::MarkPod {
+        pod,
+        detach: Some(detachment),
+    }) = trial.flatten()
+    else {
+        return Ok(None);
+    };
     let request = async |client: &Client, _: &str| {
-        let trial = try_held_pod(client, &pod, |meta| held_pod::mark_for_drain(meta, &detachment));
+        let trial = try_held_pod(client, &pod, |meta| {
+            held_pod::mark_for_drain(meta, &detachment)
+        });
         match with_timeout(describe_pod(&pod), trial).await {
             Err(error @ ApplyError::Conflict { .. }) => Err(error),
             Err(error) if error.is_missing_permission() => Err(error),
@@ -207,15 +320,25 @@ pub(crate) async fn rejection(session: &mut Session<'_>, workload: &WorkloadId) 
 }
 
 /// Returns detached pods to their ReplicaSets. The failure of one does not delay the others.
-pub(crate) async fn return_pods(session: &mut Session<'_>, mut pods: Vec<ObjectRef>) -> Result<(), Stop> {
+pub(crate) async fn return_pods(
+    session: &mut Session<'_>,
+    mut pods: Vec<ObjectRef>,
+) -> Result<(), Stop> {
     let (client, mut result) = (session.client, Ok(()));
     loop {
-        let writes =
-            pods.iter().map(|pod| with_timeout(describe_pod(pod), update_held_pod(client, pod, held_pod::unmark)));
+        let writes = pods.iter().map(|pod| {
+            with_timeout(
+                describe_pod(pod),
+                update_held_pod(client, pod, held_pod::unmark),
+            )
+        });
         let (written, mut waits) = (join_all(writes).await, Vec::new());
         for (pod, written) in std::mem::take(&mut pods).into_iter().zip(written) {
             match written {
-                Ok(()) => session.emit(EventKind::Returned, Some(format!("{}/{}", pod.namespace, pod.name))),
+                Ok(()) => session.emit(
+                    EventKind::Returned,
+                    Some(format!("{}/{}", pod.namespace, pod.name)),
+                ),
                 Err(error) if error.is_missing_permission() || session.is_transient(&error) => {
                     waits.extend(Wait::only(error.for_user()));
                     pods.push(pod);

@@ -37,13 +37,19 @@ struct Activity {
 
 impl LiveView {
     pub(crate) fn new(nodes: Vec<String>) -> Self {
-        Self { total: nodes.len(), nodes, ..Self::default() }
+        Self {
+            total: nodes.len(),
+            nodes,
+            ..Self::default()
+        }
     }
 
     /// Updates the counts. Returns whether the event also gets a permanent line.
     pub(crate) fn observe(&mut self, event: &Event) -> bool {
         match (event.kind, &event.node) {
-            (EventKind::Deleted, Some(node)) => self.active.entry(node.clone()).or_default().removed += 1,
+            (EventKind::Deleted, Some(node)) => {
+                self.active.entry(node.clone()).or_default().removed += 1
+            }
             (EventKind::NodeFinished | EventKind::NodeSkipped, Some(node)) => {
                 self.finished += usize::from(event.kind == EventKind::NodeFinished);
                 self.nodes.retain(|name| name != node);
@@ -56,7 +62,8 @@ impl LiveView {
 
     pub(crate) fn set_waits(&mut self, node: &str, waits: &[Wait]) {
         self.active.entry(node.to_owned()).or_default().waits = waits.to_vec();
-        self.active.retain(|_, activity| activity.removed > 0 || !activity.waits.is_empty());
+        self.active
+            .retain(|_, activity| activity.removed > 0 || !activity.waits.is_empty());
     }
 
     pub(crate) fn hide(&mut self) {
@@ -77,24 +84,54 @@ impl LiveView {
     }
 
     fn lines(&self) -> Vec<String> {
-        let mut lines = vec![format!("{} of {} finished", self.finished, counted(self.total, "node"))];
-        let active: Vec<_> = self.nodes.iter().filter_map(|node| self.active.get_key_value(node)).collect();
+        let mut lines = vec![format!(
+            "{} of {} finished",
+            self.finished,
+            counted(self.total, "node")
+        )];
+        let active: Vec<_> = self
+            .nodes
+            .iter()
+            .filter_map(|node| self.active.get_key_value(node))
+            .collect();
         let shown = MAX_WAITS / active.len().max(1);
         for (node, Activity { removed, waits }) in &active {
             let describe = |wait: &Wait| escape_invisible(&wait.to_string());
             let title = format!("  {node}: {} removed", counted(*removed, "pod"));
             if shown < 2 {
-                lines.push(waits.first().map(|wait| format!("{title}; {}", describe(wait))).unwrap_or(title));
+                lines.push(
+                    waits
+                        .first()
+                        .map(|wait| format!("{title}; {}", describe(wait)))
+                        .unwrap_or(title),
+                );
                 continue;
             }
             lines.push(title);
-            lines.extend(waits.iter().take(shown).map(|wait| format!("    {}", describe(wait))));
-            lines.extend((waits.len() > shown).then(|| format!("    {}", and_more(waits.len() - shown))));
+            lines.extend(
+                waits
+                    .iter()
+                    .take(shown)
+                    .map(|wait| format!("    {}", describe(wait))),
+            );
+            lines.extend(
+                (waits.len() > shown).then(|| format!("    {}", and_more(waits.len() - shown))),
+            );
         }
-        let queued: Vec<&String> = self.nodes.iter().filter(|node| !self.active.contains_key(*node)).collect();
-        lines.extend(queued.iter().take(MAX_QUEUED_NODES).map(|node| format!("  {node}: queued")));
+        let queued: Vec<&String> = self
+            .nodes
+            .iter()
+            .filter(|node| !self.active.contains_key(*node))
+            .collect();
         lines.extend(
-            (queued.len() > MAX_QUEUED_NODES).then(|| format!("  {}", and_more(queued.len() - MAX_QUEUED_NODES))),
+            queued
+                .iter()
+                .take(MAX_QUEUED_NODES)
+                .map(|node| format!("  {node}: queued")),
+        );
+        lines.extend(
+            (queued.len() > MAX_QUEUED_NODES)
+                .then(|| format!("  {}", and_more(queued.len() - MAX_QUEUED_NODES))),
         );
         lines
     }

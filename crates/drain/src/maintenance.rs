@@ -39,7 +39,12 @@ struct Return {
 }
 
 /// Runs a command. Only one that runs alone gets the terminal.
-async fn run(session: &mut Session<'_>, flag: &str, text: &str, is_alone: bool) -> Result<ExitStatus, Stop> {
+async fn run(
+    session: &mut Session<'_>,
+    flag: &str,
+    text: &str,
+    is_alone: bool,
+) -> Result<ExitStatus, Stop> {
     let node = session.node.clone();
     let reporter = session.reporter;
     let work = async {
@@ -56,21 +61,34 @@ async fn run(session: &mut Session<'_>, flag: &str, text: &str, is_alone: bool) 
             }
         }
     };
-    let state = format!("the command of {flag} did not return and was sent SIGTERM, so check what it has done");
+    let state = format!(
+        "the command of {flag} did not return and was sent SIGTERM, so check what it has done"
+    );
     let status = session.attend(&state, work).await?;
     status.map_err(|error| Stop::Failed(format!("cannot run the command of {flag}: {error}")))
 }
 
 /// Runs the command of `--until` once, and returns whether it succeeds. Pauses after a failure.
-pub(crate) async fn passes(session: &mut Session<'_>, state: &State<'_>, text: &str) -> Result<bool, Stop> {
+pub(crate) async fn passes(
+    session: &mut Session<'_>,
+    state: &State<'_>,
+    text: &str,
+) -> Result<bool, Stop> {
     let is_alone = state.nodes().in_progress.is_empty();
     let status = run(session, "--until", text, is_alone).await?;
     match status.code() {
         Some(0) => Ok(true),
         // POSIX reserves these codes for a command that the shell cannot execute or find.
-        Some(126 | 127) => Err(Stop::Failed(format!("the shell cannot run the command of --until ({status})"))),
+        Some(126 | 127) => Err(Stop::Failed(format!(
+            "the shell cannot run the command of --until ({status})"
+        ))),
         _ => {
-            session.pause_for(UNTIL_INTERVAL, Wait::only(format!("the command of --until failed ({status})"))).await?;
+            session
+                .pause_for(
+                    UNTIL_INTERVAL,
+                    Wait::only(format!("the command of --until failed ({status})")),
+                )
+                .await?;
             Ok(false)
         }
     }
@@ -88,7 +106,11 @@ pub(crate) async fn perform(
         return Ok(());
     }
     session.interrupted = session.shared.signals.interrupted.clone();
-    let mut wait = Return { residents: record.residents.unwrap_or_default(), is_uncordoned: false, flags: Vec::new() };
+    let mut wait = Return {
+        residents: record.residents.unwrap_or_default(),
+        is_uncordoned: false,
+        flags: Vec::new(),
+    };
     let result = await_return(session, &mut wait).await.map_err(|stop| match stop {
         Stop::TimedOut(cause) if !wait.flags.is_empty() => Stop::TimedOut(format!(
             "{cause}. Repair the pods, and run the same command. To continue without them, add {}",
@@ -107,8 +129,17 @@ pub(crate) async fn perform(
         }
     }
     result?;
-    let changes = node::with_cordon(state.record_patch(&Record { step: Step::Finished, ..Record::default() }), false);
-    match session.retry(async |client, name| node::set_exclusion(client, name, false, changes.clone()).await).await? {
+    let changes = node::with_cordon(
+        state.record_patch(&Record {
+            step: Step::Finished,
+            ..Record::default()
+        }),
+        false,
+    );
+    match session
+        .retry(async |client, name| node::set_exclusion(client, name, false, changes.clone()).await)
+        .await?
+    {
         None => record_deletion(session, state).await?,
         Some(_) if wait.is_uncordoned => {}
         Some(_) => session.emit(EventKind::Uncordoned, None),
@@ -122,28 +153,53 @@ pub(crate) async fn perform(
 async fn await_untainted(session: &mut Session<'_>) -> Result<(), Stop> {
     let started = Instant::now();
     let is_tainted = |node: Node| {
-        node.spec.taints.iter().any(|taint| [UNSCHEDULABLE, NOT_READY, UNREACHABLE].contains(&&*taint.key))
+        node.spec
+            .taints
+            .iter()
+            .any(|taint| [UNSCHEDULABLE, NOT_READY, UNREACHABLE].contains(&&*taint.key))
     };
-    while session.retry(node::get).await?.is_some_and(is_tainted) && started.elapsed() < STALL_WAIT.unsigned_abs() {
+    while session.retry(node::get).await?.is_some_and(is_tainted)
+        && started.elapsed() < STALL_WAIT.unsigned_abs()
+    {
         session.idle().await?;
     }
     Ok(())
 }
 
 /// Takes the node out of its load balancers, and runs the command. Returns false if the node was deleted before.
-async fn exec(session: &mut Session<'_>, state: &State<'_>, text: &str, record: &mut Record) -> Result<bool, Stop> {
-    let Some((_, boot_id)) = session.retry(node::with_boot_id).await? else { return Ok(false) };
+async fn exec(
+    session: &mut Session<'_>,
+    state: &State<'_>,
+    text: &str,
+    record: &mut Record,
+) -> Result<bool, Stop> {
+    let Some((_, boot_id)) = session.retry(node::with_boot_id).await? else {
+        return Ok(false);
+    };
     let mut residents = record.residents.take().unwrap_or_default();
     residents.add(boot_id, &session.retry(node::pods).await?);
     record.residents = Some(residents.clone());
     let changes = state.record_patch(record);
-    let is_own =
-        session.retry(async |client, name| node::set_exclusion(client, name, true, changes.clone()).await).await?;
-    if is_own == Some(true) && session.retry(async |client, _| node::has_load_balancer(client).await).await? {
-        session.pause_for(LOAD_BALANCER_DELAY, Wait::only("external load balancers are removing the node")).await?;
+    let is_own = session
+        .retry(async |client, name| node::set_exclusion(client, name, true, changes.clone()).await)
+        .await?;
+    if is_own == Some(true)
+        && session
+            .retry(async |client, _| node::has_load_balancer(client).await)
+            .await?
+    {
+        session
+            .pause_for(
+                LOAD_BALANCER_DELAY,
+                Wait::only("external load balancers are removing the node"),
+            )
+            .await?;
     }
     // This process can have been suspended, and another run can have continued.
-    match session.retry(async |_, name| state.claimant.claim(name).await).await? {
+    match session
+        .retry(async |_, name| state.claimant.claim(name).await)
+        .await?
+    {
         Written::Done(_) => session.check().await?,
         Written::NodeDeleted => return Ok(false),
         Written::Taken => return Err(Stop::Failed(claim::taken(&session.node))),
@@ -162,7 +218,11 @@ async fn exec(session: &mut Session<'_>, state: &State<'_>, text: &str, record: 
             session.node
         )));
     }
-    *record = Record { step: Step::Maintained, residents: Some(residents), ..Record::default() };
+    *record = Record {
+        step: Step::Maintained,
+        residents: Some(residents),
+        ..Record::default()
+    };
     // A signal must not lose this write, or the next run would repeat the maintenance.
     let mut protected = session.protected(session.options.query.timeout_seconds);
     if protected
@@ -181,7 +241,10 @@ async fn record_deletion(session: &Session<'_>, state: &State<'_>) -> Result<(),
     state.note_deleted_node();
     let last = state.nodes().queued.last().cloned();
     if let Some(name) = last.filter(|name| !state.proposal.unfinished().contains_key(name)) {
-        let changes = state.record_patch(&Record { step: Step::Queued, ..Record::default() });
+        let changes = state.record_patch(&Record {
+            step: Step::Queued,
+            ..Record::default()
+        });
         session
             .protected(LAST_WRITE_SECONDS)
             .retry(async |client, _| node::patch(client, &name, &changes).await)
@@ -193,7 +256,10 @@ async fn record_deletion(session: &Session<'_>, state: &State<'_>) -> Result<(),
 /// Records the pod statuses that precede the reboot, because the command can restart pods first.
 ///
 /// A kubelet can report its pods shortly before its boot ID, so a status counts only if the next read has the old ID too.
-async fn follow_statuses(session: &Session<'_>, residents: &mut Residents) -> std::convert::Infallible {
+async fn follow_statuses(
+    session: &Session<'_>,
+    residents: &mut Residents,
+) -> std::convert::Infallible {
     let mut previous: Vec<Pod> = Vec::new();
     loop {
         tokio::time::sleep(STATUS_INTERVAL).await;
@@ -216,13 +282,23 @@ async fn follow_statuses(session: &Session<'_>, residents: &mut Residents) -> st
 
 /// Waits until the node is back or deleted. Uncordons it early if a DaemonSet's pod may need that.
 async fn await_return(session: &mut Session<'_>, wait: &mut Return) -> Result<(), Stop> {
-    let Return { residents, is_uncordoned, flags } = wait;
+    let Return {
+        residents,
+        is_uncordoned,
+        flags,
+    } = wait;
     let before = session.retry(node::heartbeat).await?;
     let mut has_renewed = false;
     let mut ready_since: Option<Instant> = None;
     loop {
-        has_renewed = has_renewed || session.retry(node::heartbeat).await?.is_some_and(|now| Some(now) != before);
-        let Some((node, boot_id)) = session.retry(node::with_boot_id).await? else { return Ok(()) };
+        has_renewed = has_renewed
+            || session
+                .retry(node::heartbeat)
+                .await?
+                .is_some_and(|now| Some(now) != before);
+        let Some((node, boot_id)) = session.retry(node::with_boot_id).await? else {
+            return Ok(());
+        };
         let pods = session.retry(node::pods).await?;
         let missing = match residents.absence(&node, boot_id.as_deref(), has_renewed, &pods) {
             None => return Ok(()),
@@ -244,13 +320,22 @@ async fn await_return(session: &mut Session<'_>, wait: &mut Return) -> Result<()
             }
             has_daemon |= workload.kind() == "DaemonSet";
             flags.push(format!("--accept {}", consent::argument(&workload)));
-            waits.push(Wait { pod, message: format!("{workload} is not ready again on the node") });
+            waits.push(Wait {
+                pod,
+                message: format!("{workload} is not ready again on the node"),
+            });
         }
-        let has_waited = ready_since.get_or_insert_with(Instant::now).elapsed() > STALL_WAIT.unsigned_abs();
+        let has_waited =
+            ready_since.get_or_insert_with(Instant::now).elapsed() > STALL_WAIT.unsigned_abs();
         if has_daemon && has_waited && !*is_uncordoned {
-            session.warn("a DaemonSet's pod may need a schedulable node, so the node is uncordoned early".to_owned());
+            session.warn(
+                "a DaemonSet's pod may need a schedulable node, so the node is uncordoned early"
+                    .to_owned(),
+            );
             *is_uncordoned = true;
-            session.retry(async |client, name| node::set_cordon(client, name, false).await).await?;
+            session
+                .retry(async |client, name| node::set_cordon(client, name, false).await)
+                .await?;
             session.emit(EventKind::Uncordoned, None);
         }
         session.pause(waits).await?;
@@ -258,16 +343,24 @@ async fn await_return(session: &mut Session<'_>, wait: &mut Return) -> Result<()
 }
 
 /// Returns why a workload need not be ready on the node.
-async fn waiver(session: &mut Session<'_>, workload: &WorkloadId, has_pod: bool) -> Result<Option<&'static str>, Stop> {
+async fn waiver(
+    session: &mut Session<'_>,
+    workload: &WorkloadId,
+    has_pod: bool,
+) -> Result<Option<&'static str>, Stop> {
     if session.options.consent.covers(workload) {
         return Ok(Some("--accept specifies it"));
     }
-    let Some((namespace, name)) =
-        workload.path().split_once('/').filter(|_| workload.kind() == "DaemonSet" && !has_pod)
+    let Some((namespace, name)) = workload
+        .path()
+        .split_once('/')
+        .filter(|_| workload.kind() == "DaemonSet" && !has_pod)
     else {
         return Ok(None);
     };
     let fields = format!("metadata.namespace={namespace},metadata.name={name}");
-    let exists = session.retry(async |client, _| node::exists::<DaemonSet>(client, &fields).await).await?;
+    let exists = session
+        .retry(async |client, _| node::exists::<DaemonSet>(client, &fields).await)
+        .await?;
     Ok((!exists).then_some("it was deleted"))
 }

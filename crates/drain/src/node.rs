@@ -42,8 +42,15 @@ pub(crate) async fn list(client: &Client) -> Result<Vec<ObjectMeta>, ApplyError>
         .collect())
 }
 
-pub(crate) async fn metadata(client: &Client, name: &str) -> Result<Option<ObjectMeta>, ApplyError> {
-    Ok(with_timeout(format!("Node {name}"), nodes(client).get_metadata_opt(name)).await?.map(|node| node.metadata))
+pub(crate) async fn metadata(
+    client: &Client,
+    name: &str,
+) -> Result<Option<ObjectMeta>, ApplyError> {
+    Ok(
+        with_timeout(format!("Node {name}"), nodes(client).get_metadata_opt(name))
+            .await?
+            .map(|node| node.metadata),
+    )
 }
 
 pub(crate) async fn get(client: &Client, name: &str) -> Result<Option<Node>, ApplyError> {
@@ -51,24 +58,41 @@ pub(crate) async fn get(client: &Client, name: &str) -> Result<Option<Node>, App
 }
 
 /// Returns a node with `status.nodeInfo.bootID`, if the kubelet reports one.
-pub(crate) async fn with_boot_id(client: &Client, name: &str) -> Result<Option<(Node, Option<String>)>, ApplyError> {
+pub(crate) async fn with_boot_id(
+    client: &Client,
+    name: &str,
+) -> Result<Option<(Node, Option<String>)>, ApplyError> {
     #[derive(Deserialize)]
     struct NodeInfo {
         #[serde(rename = "bootID")]
         boot_id: String,
     }
     let request = async {
-        let Some(object) = nodes(client).get_opt(name).await? else { return Ok(None) };
+        let Some(object) = nodes(client).get_opt(name).await? else {
+            return Ok(None);
+        };
         let info = NodeInfo::deserialize(&object.data["status"]["nodeInfo"]).ok();
-        Ok(Some((read(&object)?, info.map(|info| info.boot_id).filter(|id| !id.is_empty()))))
+        Ok(Some((
+            read(&object)?,
+            info.map(|info| info.boot_id).filter(|id| !id.is_empty()),
+        )))
     };
     with_timeout(format!("Node {name}"), request).await
 }
 
 /// Applies a merge patch. Returns `None` if the node was deleted.
-pub(crate) async fn patch(client: &Client, name: &str, patch: &Value) -> Result<Option<ObjectMeta>, ApplyError> {
+pub(crate) async fn patch(
+    client: &Client,
+    name: &str,
+    patch: &Value,
+) -> Result<Option<ObjectMeta>, ApplyError> {
     let (api, params) = (nodes(client), belay_patch_params());
-    match with_timeout(format!("Node {name}"), api.patch_metadata(name, &params, &Patch::Merge(patch))).await {
+    match with_timeout(
+        format!("Node {name}"),
+        api.patch_metadata(name, &params, &Patch::Merge(patch)),
+    )
+    .await
+    {
         Err(ApplyError::Gone { .. }) => Ok(None),
         result => result.map(|node| Some(node.metadata)),
     }
@@ -81,15 +105,26 @@ pub(crate) fn with_cordon(mut changes: Value, is_cordoned: bool) -> Value {
 }
 
 /// Cordons or uncordons a node. Returns whether it exists.
-pub(crate) async fn set_cordon(client: &Client, name: &str, is_cordoned: bool) -> Result<bool, ApplyError> {
-    Ok(patch(client, name, &with_cordon(json!({}), is_cordoned)).await?.is_some())
+pub(crate) async fn set_cordon(
+    client: &Client,
+    name: &str,
+    is_cordoned: bool,
+) -> Result<bool, ApplyError> {
+    Ok(patch(client, name, &with_cordon(json!({}), is_cordoned))
+        .await?
+        .is_some())
 }
 
 /// Returns when the node's kubelet last renewed its Lease, by the kubelet's clock.
-pub(crate) async fn heartbeat(client: &Client, name: &str) -> Result<Option<Timestamp>, ApplyError> {
+pub(crate) async fn heartbeat(
+    client: &Client,
+    name: &str,
+) -> Result<Option<Timestamp>, ApplyError> {
     let api = Api::<Lease>::namespaced(client.clone(), LEASE_NAMESPACE);
     let lease = with_timeout(format!("Lease {LEASE_NAMESPACE}/{name}"), api.get_opt(name)).await?;
-    Ok(lease.and_then(|lease| lease.spec?.renew_time).map(|time| time.0))
+    Ok(lease
+        .and_then(|lease| lease.spec?.renew_time)
+        .map(|time| time.0))
 }
 
 /// Lists the objects of kind `K` that match a field selector, in all namespaces.
@@ -98,7 +133,13 @@ pub(crate) async fn select<K: Resource<DynamicType = ()>, T: DeserializeOwned>(
     fields: &str,
 ) -> Result<Vec<T>, ApplyError> {
     let api = Api::<DynamicObject>::all_with(client.clone(), &ApiResource::erase::<K>(&()));
-    let list = async { api.list(&ListParams::default().fields(fields)).await?.iter().map(read).collect() };
+    let list = async {
+        api.list(&ListParams::default().fields(fields))
+            .await?
+            .iter()
+            .map(read)
+            .collect()
+    };
     with_custom_timeout(LIST_TIMEOUT, format!("the {}", K::plural(&())), list).await
 }
 
@@ -112,7 +153,10 @@ pub(crate) async fn cordoned(client: &Client) -> Result<BTreeSet<String>, ApplyE
 }
 
 /// Returns whether an object of kind `K` matches a field selector.
-pub(crate) async fn exists<K: Resource<DynamicType = ()>>(client: &Client, fields: &str) -> Result<bool, ApplyError> {
+pub(crate) async fn exists<K: Resource<DynamicType = ()>>(
+    client: &Client,
+    fields: &str,
+) -> Result<bool, ApplyError> {
     Ok(!select::<K, IgnoredAny>(client, fields).await?.is_empty())
 }
 
@@ -146,11 +190,14 @@ pub(crate) async fn set_exclusion(
     is_excluded: bool,
     mut changes: Value,
 ) -> Result<Option<bool>, ApplyError> {
-    let Some(node) = metadata(client, name).await? else { return Ok(None) };
+    let Some(node) = metadata(client, name).await? else {
+        return Ok(None);
+    };
     let is_own = is_excluded_by_drain(&node) || (is_excluded && exclusion(&node).is_none());
     if is_own {
         changes["metadata"]["resourceVersion"] = json!(node.resource_version);
-        changes["metadata"]["labels"] = json!({EXCLUDE_FROM_LOAD_BALANCERS: is_excluded.then_some(EXCLUDED_BY_DRAIN)});
+        changes["metadata"]["labels"] =
+            json!({EXCLUDE_FROM_LOAD_BALANCERS: is_excluded.then_some(EXCLUDED_BY_DRAIN)});
     }
     Ok(patch(client, name, &changes).await?.map(|_| is_own))
 }
@@ -162,7 +209,11 @@ pub(crate) fn is_excluded_by_drain(node: &ObjectMeta) -> bool {
 /// Returns the keys that `belay drain` has left on a node, and the merge patch that removes them.
 pub fn leftovers(node: &ObjectMeta) -> (Vec<&'static str>, Value) {
     let mut keys = vec![CLAIM_ANNOTATION, PROGRESS_ANNOTATION];
-    keys.retain(|key| node.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(*key)));
+    keys.retain(|key| {
+        node.annotations
+            .as_ref()
+            .is_some_and(|annotations| annotations.contains_key(*key))
+    });
     let mut metadata = json!({"annotations": {CLAIM_ANNOTATION: null, PROGRESS_ANNOTATION: null}});
     if is_excluded_by_drain(node) {
         keys.push(EXCLUDE_FROM_LOAD_BALANCERS);
@@ -173,5 +224,6 @@ pub fn leftovers(node: &ObjectMeta) -> (Vec<&'static str>, Value) {
 
 /// Returns whether these keys of a node are its [`leftovers`]. The label is never set without an annotation.
 pub fn has_left(keys: &[impl AsRef<str>]) -> bool {
-    keys.iter().any(|key| [CLAIM_ANNOTATION, PROGRESS_ANNOTATION].contains(&key.as_ref()))
+    keys.iter()
+        .any(|key| [CLAIM_ANNOTATION, PROGRESS_ANNOTATION].contains(&key.as_ref()))
 }

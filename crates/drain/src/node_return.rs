@@ -40,8 +40,15 @@ fn identity(pod: &Pod) -> WorkloadId {
 
 /// Returns a value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
 fn stamp(pod: &Pod) -> String {
-    let ready = pod.status.conditions.iter().find(|condition| condition.type_ == "Ready");
-    let times = [pod.status.last_start_time(), ready.and_then(|condition| condition.last_transition_time)];
+    let ready = pod
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == "Ready");
+    let times = [
+        pod.status.last_start_time(),
+        ready.and_then(|condition| condition.last_transition_time),
+    ];
     let [started, ready] = times.map(|time| time.map_or(0, jiff::Timestamp::as_second));
     format!("{}.{started}.{ready}", pod.metadata.uid)
 }
@@ -54,21 +61,31 @@ impl Residents {
     /// Adds the ready pods that are expected to run again. An earlier attempt's pods remain expected.
     pub(crate) fn add(&mut self, boot_id: Option<String>, pods: &[Pod]) {
         self.boot_id = boot_id;
-        let returns = |pod: &&Pod| pod.metadata.pod_controller() != Controller::None && !pod.spec.runs_to_completion();
-        self.pods
-            .extend(pods.iter().filter(|pod| is_ready(pod)).filter(returns).map(|pod| (identity(pod), stamp(pod))));
+        let returns = |pod: &&Pod| {
+            pod.metadata.pod_controller() != Controller::None && !pod.spec.runs_to_completion()
+        };
+        self.pods.extend(
+            pods.iter()
+                .filter(|pod| is_ready(pod))
+                .filter(returns)
+                .map(|pod| (identity(pod), stamp(pod))),
+        );
     }
 
     /// Records that these statuses also precede the reboot.
     pub(crate) fn update_stamps(&mut self, pods: &[Pod]) {
         for pod in pods {
-            self.pods.entry(identity(pod)).and_modify(|known| *known = stamp(pod));
+            self.pods
+                .entry(identity(pod))
+                .and_modify(|known| *known = stamp(pod));
         }
     }
 
     /// The kubelet reports its boot ID together with the node's conditions, so those are then current too.
     pub(crate) fn has_rebooted(&self, boot_id: Option<&str>) -> bool {
-        boot_id.zip(self.boot_id.as_deref()).is_some_and(|(new, old)| new != old)
+        boot_id
+            .zip(self.boot_id.as_deref())
+            .is_some_and(|(new, old)| new != old)
     }
 
     /// Stops expecting a workload.
@@ -90,19 +107,27 @@ impl Residents {
         }
         // A node remains Ready for about 50 seconds after its kubelet has stopped.
         if !has_rebooted && !has_renewed {
-            return Some(Absence::Node("the kubelet has not renewed the node's Lease yet"));
+            return Some(Absence::Node(
+                "the kubelet has not renewed the node's Lease yet",
+            ));
         }
         if Condition::find_true(&node.status.conditions, "Ready").is_none() {
             return Some(Absence::Node("the node is not Ready"));
         }
         let missing = self.pods.iter().filter_map(|(workload, old)| {
-            let mut own = pods.iter().filter(|pod| identity(pod) == *workload && pod.eviction_state().is_active());
-            let is_back = own.clone().any(|pod| is_ready(pod) && !(has_rebooted && stamp(pod) == *old));
+            let mut own = pods
+                .iter()
+                .filter(|pod| identity(pod) == *workload && pod.eviction_state().is_active());
+            let is_back = own
+                .clone()
+                .any(|pod| is_ready(pod) && !(has_rebooted && stamp(pod) == *old));
             let name = own.next().map(name_of);
             // The pod of another controller can have moved to another node.
             let is_expected = name.is_some() || matches!(workload.kind(), "DaemonSet" | "Pod");
             (!is_back && is_expected).then(|| (workload.clone(), name))
         });
-        Some(missing.collect::<Vec<_>>()).filter(|missing| !missing.is_empty()).map(Absence::Pods)
+        Some(missing.collect::<Vec<_>>())
+            .filter(|missing| !missing.is_empty())
+            .map(Absence::Pods)
     }
 }

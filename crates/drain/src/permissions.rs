@@ -22,10 +22,11 @@ const REQUIRED: [(&str, &str, &str); 10] = [
 ];
 
 pub(crate) async fn check(client: &Client, reads_leases: bool) -> anyhow::Result<()> {
-    let leases = reads_leases.then_some((("get", "coordination.k8s.io", "leases"), LEASE_NAMESPACE));
+    let leases =
+        reads_leases.then_some((("get", "coordination.k8s.io", "leases"), LEASE_NAMESPACE));
     let api = &Api::<SelfSubjectAccessReview>::all(client.clone());
-    let reviews =
-        REQUIRED.map(|one| (one, "")).into_iter().chain(leases).map(async |((verb, group, path), namespace)| {
+    let reviews = REQUIRED.map(|one| (one, "")).into_iter().chain(leases).map(
+        async |((verb, group, path), namespace)| {
             let (resource, subresource) = path.split_once('/').unwrap_or((path, ""));
             let permission = format!("{verb} {path}");
             let [verb, group, resource, subresource, namespace] =
@@ -40,10 +41,19 @@ pub(crate) async fn check(client: &Client, reads_leases: bool) -> anyhow::Result
                 ..ResourceAttributes::default()
             });
             let status = api.create(&<_>::default(), &review).await?.status;
-            kube::Result::<_>::Ok(status.is_none_or(|status| !status.allowed).then_some(permission))
-        });
-    let missing: Vec<String> =
-        try_join_all(reviews).await.context("cannot check your permissions")?.into_iter().flatten().collect();
+            kube::Result::<_>::Ok(
+                status
+                    .is_none_or(|status| !status.allowed)
+                    .then_some(permission),
+            )
+        },
+    );
+    let missing: Vec<String> = try_join_all(reviews)
+        .await
+        .context("cannot check your permissions")?
+        .into_iter()
+        .flatten()
+        .collect();
     ensure!(
         missing.is_empty(),
         "you lack permission to {}, so nothing was changed; ask for the ClusterRole in docs/examples/drain-role.yaml",

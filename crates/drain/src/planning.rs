@@ -13,24 +13,58 @@ use belay_objects::{Kind, RelatedKind};
 use crate::options::Options;
 
 /// Reads the cluster and plans the drains. Fails if the input is incomplete.
-pub(crate) async fn plan(options: &Options, query: DrainQuery, progress: &Progress) -> anyhow::Result<DrainPlan> {
+pub(crate) async fn plan(
+    options: &Options,
+    query: DrainQuery,
+    progress: &Progress,
+) -> anyhow::Result<DrainPlan> {
     let client = &options.client;
-    let mut cluster =
-        Box::pin(read_with_progress(client, &options.belay_namespace, Kinds::WithRelated, progress)).await?;
-    let unread = cluster.related.header.unread.iter().chain(cluster.info.header.iter().flat_map(|one| &one.unread));
-    let workloads = [RelatedKind::Deployment, RelatedKind::ReplicaSet, RelatedKind::StatefulSet].map(RelatedKind::name);
+    let mut cluster = Box::pin(read_with_progress(
+        client,
+        &options.belay_namespace,
+        Kinds::WithRelated,
+        progress,
+    ))
+    .await?;
+    let unread = cluster
+        .related
+        .header
+        .unread
+        .iter()
+        .chain(cluster.info.header.iter().flat_map(|one| &one.unread));
+    let workloads = [
+        RelatedKind::Deployment,
+        RelatedKind::ReplicaSet,
+        RelatedKind::StatefulSet,
+    ]
+    .map(RelatedKind::name);
     let others = [Kind::PodDisruptionBudget, Kind::PersistentVolumeClaim].map(Kind::name);
-    if let Some(one) = unread.into_iter().find(|one| workloads.iter().chain(&others).any(|kind| *kind == one.kind)) {
-        bail!("cannot list the {}s, which a drain requires: {}", one.kind, one.message);
+    if let Some(one) = unread.into_iter().find(|one| {
+        workloads
+            .iter()
+            .chain(&others)
+            .any(|kind| *kind == one.kind)
+    }) {
+        bail!(
+            "cannot list the {}s, which a drain requires: {}",
+            one.kind,
+            one.message
+        );
     }
     if options.query.scale_up {
         add_karpenter_metrics(&mut cluster, client).await;
     }
     cluster.info.name.clone_from(&options.cluster_name);
     let installation = Installation::find(&cluster, None, &options.belay_namespace)?;
-    Box::pin(busy::record_verdicts(client, &installation, &mut cluster.related.header)).await;
+    Box::pin(busy::record_verdicts(
+        client,
+        &installation,
+        &mut cluster.related.header,
+    ))
+    .await;
     // The other nodes continue meanwhile.
-    let planned = tokio::task::spawn_blocking(move || drain_plan::plan(cluster, installation, &query));
+    let planned =
+        tokio::task::spawn_blocking(move || drain_plan::plan(cluster, installation, &query));
     let mut plan = planned.await.context("the forecast was interrupted")??;
     ensure!(
         !plan.forecast.is_input_incomplete,
@@ -44,5 +78,10 @@ pub(crate) async fn plan(options: &Options, query: DrainQuery, progress: &Progre
 
 /// Lists findings by their reasons and workloads.
 pub(crate) fn list(findings: &[&Finding]) -> String {
-    list_at_most(findings.iter().map(|one| format!("{:?} for {}", one.reason, one.workload)), 3)
+    list_at_most(
+        findings
+            .iter()
+            .map(|one| format!("{:?} for {}", one.reason, one.workload)),
+        3,
+    )
 }

@@ -30,7 +30,13 @@ pub(crate) fn digest(nodes: &NodeSelection, exec: Option<&str>) -> String {
         NodeSelection::All => json!("all"),
     };
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    format!("{:016x}", json!([selection, exec.map(str::trim)]).to_string().bytes().fold(0xcbf2_9ce4_8422_2325, step))
+    format!(
+        "{:016x}",
+        json!([selection, exec.map(str::trim)])
+            .to_string()
+            .bytes()
+            .fold(0xcbf2_9ce4_8422_2325, step)
+    )
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -98,10 +104,15 @@ pub(crate) struct Earlier {
 
 /// Returns the progress of the latest run of a command, unless it has expired.
 pub(crate) fn find(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> Option<Earlier> {
-    let mut records: BTreeMap<String, Record> =
-        nodes.iter().filter_map(|node| Some((node.name.clone()?, Record::read(node)?))).collect();
+    let mut records: BTreeMap<String, Record> = nodes
+        .iter()
+        .filter_map(|node| Some((node.name.clone()?, Record::read(node)?)))
+        .collect();
     records.retain(|_, record| record.series.command == command);
-    let latest = records.values().max_by_key(|record| (record.updated_at, record.step))?.clone();
+    let latest = records
+        .values()
+        .max_by_key(|record| (record.updated_at, record.step))?
+        .clone();
     if now.duration_since(latest.updated_at) >= RESUMABLE_FOR {
         return None;
     }
@@ -111,17 +122,39 @@ pub(crate) fn find(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> Optio
         match records.get(node.name.as_deref().unwrap_or_default()) {
             _ if latest.step == Step::Completed => true,
             Some(record) => record.step >= Step::Finished,
-            None => latest.series.replaced_after.is_some_and(|time| created > Some(time)),
+            None => latest
+                .series
+                .replaced_after
+                .is_some_and(|time| created > Some(time)),
         }
     };
-    let finished: BTreeSet<String> = nodes.iter().filter(is_finished).filter_map(|node| node.name.clone()).collect();
+    let finished: BTreeSet<String> = nodes
+        .iter()
+        .filter(is_finished)
+        .filter_map(|node| node.name.clone())
+        .collect();
     records.retain(|name, record| !finished.contains(name) && record.step != Step::Queued);
-    Some(Earlier { series: latest.series, unfinished: records, finished })
+    Some(Earlier {
+        series: latest.series,
+        unfinished: records,
+        finished,
+    })
 }
 
 /// Returns the nodes that unfinished runs of other commands have finished. The user may have meant to continue one.
-pub(crate) fn finished_by_other_commands(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> BTreeSet<String> {
-    let commands: BTreeSet<String> = nodes.iter().filter_map(Record::read).map(|it| it.series.command).collect();
+pub(crate) fn finished_by_other_commands(
+    nodes: &[ObjectMeta],
+    command: &str,
+    now: Timestamp,
+) -> BTreeSet<String> {
+    let commands: BTreeSet<String> = nodes
+        .iter()
+        .filter_map(Record::read)
+        .map(|it| it.series.command)
+        .collect();
     let others = commands.iter().filter(|other| *other != command);
-    others.filter_map(|other| find(nodes, other, now)).flat_map(|earlier| earlier.finished).collect()
+    others
+        .filter_map(|other| find(nodes, other, now))
+        .flat_map(|earlier| earlier.finished)
+        .collect()
 }

@@ -65,22 +65,35 @@ fn list_within(names: &[String], characters: &mut usize) -> String {
 
 pub(crate) fn write_control_plane(page: &mut Page, nodes: &[String]) {
     if !nodes.is_empty() {
-        page.paragraph(0, &format!("Control plane nodes: {}.", list_at_most(nodes, 5)));
+        page.paragraph(
+            0,
+            &format!("Control plane nodes: {}.", list_at_most(nodes, 5)),
+        );
     }
 }
 
 pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
-    let all: BTreeSet<_> = handovers.iter().map(|one| (argument(&one.workload).to_owned(), one.has_service)).collect();
+    let all: BTreeSet<_> = handovers
+        .iter()
+        .map(|one| (argument(&one.workload).to_owned(), one.has_service))
+        .collect();
     if all.is_empty() {
         return;
     }
-    let mut text =
-        format!("A handover briefly runs two copies of a pod. This affects {}.", counted(all.len(), "workload"));
-    let without_service: Vec<String> =
-        all.into_iter().filter(|(_, has_service)| !has_service).map(|(name, _)| name).collect();
+    let mut text = format!(
+        "A handover briefly runs two copies of a pod. This affects {}.",
+        counted(all.len(), "workload")
+    );
+    let without_service: Vec<String> = all
+        .into_iter()
+        .filter(|(_, has_service)| !has_service)
+        .map(|(name, _)| name)
+        .collect();
     if !without_service.is_empty() {
         let names = list_within(&without_service, &mut { LIST_CHARACTERS });
-        text = format!("{text} No Service selects {names}. If one must not run twice, use --skip-handover.");
+        text = format!(
+            "{text} No Service selects {names}. If one must not run twice, use --skip-handover."
+        );
     }
     page.paragraph(0, &text);
 }
@@ -92,7 +105,10 @@ pub(crate) fn write_findings(page: &mut Page, findings: &[&Finding]) {
     let mut listed = BTreeSet::new();
     sorted.retain(|finding| listed.insert((&finding.workload, Kind::of(finding) == Kind::Data)));
     let mut characters = FINDING_CHARACTERS;
-    for (position, group) in sorted.chunk_by(|one, other| Kind::of(one) == Kind::of(other)).enumerate() {
+    for (position, group) in sorted
+        .chunk_by(|one, other| Kind::of(one) == Kind::of(other))
+        .enumerate()
+    {
         if position == 0 {
             page.heading("Your confirmation accepts:", "");
         }
@@ -100,7 +116,10 @@ pub(crate) fn write_findings(page: &mut Page, findings: &[&Finding]) {
             0 => argument(&finding.workload).to_owned(),
             seconds => format!("{} ({})", argument(&finding.workload), duration(seconds)),
         };
-        let names = list_within(&group.iter().map(describe).collect::<Vec<_>>(), &mut characters);
+        let names = list_within(
+            &group.iter().map(describe).collect::<Vec<_>>(),
+            &mut characters,
+        );
         page.bullet(&format!("{}: {names}", Kind::of(group[0]).title()));
     }
 }

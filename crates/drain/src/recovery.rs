@@ -94,20 +94,37 @@ impl State {
 impl Recovery {
     /// Records the workloads of the pods that are about to be evicted. A task ends by itself, so it is not awaited.
     pub(crate) fn expect(&self, cache: &Cache, node: &str, pods: &[Pod], forecast: &Forecast) {
-        let failures = [FindingReason::NoNodeForReplacement, FindingReason::ReplacementRejected];
-        let is_replaced =
-            |pod: &Pod| forecast.handovers.pods.get(&name_of(pod)).is_some_and(|planned| planned.is_replaced);
-        for pod in pods.iter().filter(|pod| is_replaced(pod) && !pod.spec.runs_to_completion()) {
+        let failures = [
+            FindingReason::NoNodeForReplacement,
+            FindingReason::ReplacementRejected,
+        ];
+        let is_replaced = |pod: &Pod| {
+            forecast
+                .handovers
+                .pods
+                .get(&name_of(pod))
+                .is_some_and(|planned| planned.is_replaced)
+        };
+        for pod in pods
+            .iter()
+            .filter(|pod| is_replaced(pod) && !pod.spec.runs_to_completion())
+        {
             let workload = workload_of(&pod.metadata);
             let scale = cache.scale(&workload);
             cache.availability.track(&workload, scale);
             if !pod.status.is_ready() {
                 continue;
             }
-            let ready =
-                cache.availability.active_pods(&workload).iter().filter(|pod| pod.ready_since.is_some()).count();
-            let may_fail =
-                forecast.findings.iter().any(|one| one.workload == workload && failures.contains(&one.reason));
+            let ready = cache
+                .availability
+                .active_pods(&workload)
+                .iter()
+                .filter(|pod| pod.ready_since.is_some())
+                .count();
+            let may_fail = forecast
+                .findings
+                .iter()
+                .any(|one| one.workload == workload && failures.contains(&one.reason));
             self.unrecovered.borrow_mut().insert(workload.clone());
             self.evicted.borrow_mut().insert(pod.metadata.uid.clone());
             let mut workloads = self.workloads.borrow_mut();
@@ -138,7 +155,12 @@ impl Recovery {
     }
 
     /// Returns the workloads that lack pods, and forgets those that need no further wait.
-    pub(crate) fn awaited(&self, cache: &Cache, returns_nodes: bool, now: Timestamp) -> Vec<Awaited> {
+    pub(crate) fn awaited(
+        &self,
+        cache: &Cache,
+        returns_nodes: bool,
+        now: Timestamp,
+    ) -> Vec<Awaited> {
         let mut all = Vec::new();
         self.workloads.borrow_mut().retain(|workload, expected| {
             let awaited = self.observe(cache, workload, expected, returns_nodes, now);
@@ -165,11 +187,14 @@ impl Recovery {
         let mut pods = cache.availability.active_pods(workload);
         let is_down = pods.iter().all(|pod| pod.ready_since.is_none());
         pods.retain(|pod| !self.evicted.borrow().contains(&*pod.uid));
-        let (available, others): (Vec<PodView>, Vec<PodView>) =
-            pods.into_iter().partition(|pod| pod.is_available(scale.map_or(0, |scale| scale.min_ready_seconds), now));
+        let (available, others): (Vec<PodView>, Vec<PodView>) = pods.into_iter().partition(|pod| {
+            pod.is_available(scale.map_or(0, |scale| scale.min_ready_seconds), now)
+        });
         let needed = scale.map_or(expected.ready, |scale| scale.replicas.min(expected.ready));
         // Older pods can have been unready before the drain.
-        let newest = others.iter().max_by_key(|pod| (pod.created_at, !pod.unschedulable));
+        let newest = others
+            .iter()
+            .max_by_key(|pod| (pod.created_at, !pod.unschedulable));
         let state = match newest {
             _ if available.len() >= needed => State::Recovered,
             Some(pod) if pod.node.is_some() && pod.problem.is_some() => State::Broken,
@@ -180,20 +205,32 @@ impl Recovery {
         if matches!(state, State::Recovered) && expected.finished.is_some() {
             self.unrecovered.borrow_mut().remove(workload);
         }
-        let finished = expected.finished.as_ref().map(|(node, at)| (node.clone(), at.elapsed()));
+        let finished = expected
+            .finished
+            .as_ref()
+            .map(|(node, at)| (node.clone(), at.elapsed()));
         let waited = finished.as_ref().map(|(_, waited)| *waited);
         let may_fail = expected.may_fail && waited.is_some();
-        if state.is_final(may_fail, returns_nodes, waited >= Some(STALL_WAIT.unsigned_abs())) {
+        if state.is_final(
+            may_fail,
+            returns_nodes,
+            waited >= Some(STALL_WAIT.unsigned_abs()),
+        ) {
             return None;
         }
-        let problem =
-            newest.and_then(|pod| pod.problem.as_ref()).map(|problem| format!(" ({problem})")).unwrap_or_default();
+        let problem = newest
+            .and_then(|pod| pod.problem.as_ref())
+            .map(|problem| format!(" ({problem})"))
+            .unwrap_or_default();
         Some(Awaited {
             workload: workload.clone(),
             missing: (needed - available.len()) as u32,
             wait: Wait {
                 pod: newest.map(|pod| format!("{}/{}", pod.namespace, pod.name)),
-                message: format!("{workload} has {} of {needed} available pods{problem}", available.len()),
+                message: format!(
+                    "{workload} has {} of {needed} available pods{problem}",
+                    available.len()
+                ),
             },
             is_down,
             is_failing: state.is_failing(waited),

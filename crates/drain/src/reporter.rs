@@ -106,7 +106,11 @@ impl Reporter {
         }
         let mut page = (self.new_page)();
         text.write(&mut page);
-        self.write(&format!("{}{}", if kind == EventKind::Summary { "\n" } else { "" }, page.text().trim_end()));
+        self.write(&format!(
+            "{}{}",
+            if kind == EventKind::Summary { "\n" } else { "" },
+            page.text().trim_end()
+        ));
     }
 
     /// Shows everything that a node's drain is waiting for now.
@@ -120,9 +124,18 @@ impl Reporter {
             return;
         }
         // A denial can include a countdown.
-        let key = |wait: &Wait| (wait.pod.clone(), wait.message.replace(|letter: char| letter.is_ascii_digit(), ""));
-        let reported =
-            self.waits.borrow_mut().insert(node.to_owned(), waits.iter().map(key).collect()).unwrap_or_default();
+        let key = |wait: &Wait| {
+            (
+                wait.pod.clone(),
+                wait.message
+                    .replace(|letter: char| letter.is_ascii_digit(), ""),
+            )
+        };
+        let reported = self
+            .waits
+            .borrow_mut()
+            .insert(node.to_owned(), waits.iter().map(key).collect())
+            .unwrap_or_default();
         for wait in waits.iter().filter(|wait| !reported.contains(&key(wait))) {
             self.emit(&Event {
                 pod: wait.pod.clone(),
@@ -132,7 +145,11 @@ impl Reporter {
     }
 
     fn write_json(&self, event: &Event, fields: Option<&Value>) {
-        match serde_json::to_string(&Line { time: Clock::wall(), event, fields }) {
+        match serde_json::to_string(&Line {
+            time: Clock::wall(),
+            event,
+            fields,
+        }) {
             Ok(line) => self.write(&line),
             Err(error) => tracing::warn!(%error, %event, "cannot write an event as JSON"),
         }

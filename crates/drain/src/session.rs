@@ -71,7 +71,10 @@ struct AuthFailures(Cell<Option<(Instant, Instant)>>);
 impl AuthFailures {
     /// Records a denial, and returns whether it is retried. After a pause, a denial has another cause.
     fn tolerates(&self, now: Instant) -> bool {
-        let current = self.0.get().filter(|(_, latest)| now - *latest < DENIALS_TOLERATED_FOR / 4);
+        let current = self
+            .0
+            .get()
+            .filter(|(_, latest)| now - *latest < DENIALS_TOLERATED_FOR / 4);
         let first = current.map_or(now, |(first, _)| first);
         self.0.set(Some((first, now)));
         now - first < DENIALS_TOLERATED_FOR
@@ -148,28 +151,40 @@ impl<'a> Session<'a> {
     /// Returns a session for the writes that must also happen after a stop. Only `seconds` or a second signal ends it.
     pub(crate) fn protected(&self, seconds: u64) -> Self {
         let interrupted = self.shared.signals.aborted.clone();
-        let mut session = Self { node: self.node.clone(), interrupted, ..Self::new(self.shared) };
+        let mut session = Self {
+            node: self.node.clone(),
+            interrupted,
+            ..Self::new(self.shared)
+        };
         session.set_timeout(seconds);
         session
     }
 
     pub(crate) fn now(&self) -> Timestamp {
-        Clock::wall().saturating_add(self.shared.skew.get()).unwrap_or(Timestamp::MAX)
+        Clock::wall()
+            .saturating_add(self.shared.skew.get())
+            .unwrap_or(Timestamp::MAX)
     }
 
     /// Limits the following steps. 0 removes the limit.
     pub(crate) fn set_timeout(&mut self, seconds: u64) {
-        self.deadline = Instant::now().checked_add(Duration::from_secs(seconds)).filter(|_| seconds > 0);
+        self.deadline = Instant::now()
+            .checked_add(Duration::from_secs(seconds))
+            .filter(|_| seconds > 0);
         self.waits.clear();
     }
 
     /// Reports an event of the node.
     pub(crate) fn emit(&self, kind: EventKind, pod: Option<String>) {
-        self.reporter.emit(&Event { pod, ..Event::new(kind, Some(&self.node)) });
+        self.reporter.emit(&Event {
+            pod,
+            ..Event::new(kind, Some(&self.node))
+        });
     }
 
     pub(crate) fn warn(&self, message: String) {
-        self.reporter.emit(&Event::new(EventKind::Warning, Some(&self.node)).with(message));
+        self.reporter
+            .emit(&Event::new(EventKind::Warning, Some(&self.node)).with(message));
     }
 
     /// Awaits `work`, unless the session must stop first.
@@ -186,7 +201,11 @@ impl<'a> Session<'a> {
 
     pub(crate) fn timed_out(&self, node: &str, waits: &[Wait]) -> Stop {
         let limit = duration(self.options.query.timeout_seconds);
-        let cause = if waits.is_empty() { String::new() } else { format!(": {}", list_at_most(waits, 3)) };
+        let cause = if waits.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", list_at_most(waits, 3))
+        };
         Stop::TimedOut(format!("node {node} exceeded --timeout ({limit}){cause}"))
     }
 
@@ -196,7 +215,11 @@ impl<'a> Session<'a> {
     }
 
     /// Awaits work that writes nothing to the cluster itself. `state` explains a timeout.
-    pub(crate) async fn attend<T>(&mut self, state: &str, work: impl Future<Output = T>) -> Result<T, Stop> {
+    pub(crate) async fn attend<T>(
+        &mut self,
+        state: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Stop> {
         self.waits = Wait::only(state);
         let result = self.unless_stopped(Box::pin(work)).await?;
         self.waits.clear();
@@ -223,7 +246,8 @@ impl<'a> Session<'a> {
     pub(crate) fn is_transient(&self, error: &ApplyError) -> bool {
         error.is_benign()
             || matches!(error, ApplyError::Unreachable { .. })
-            || (error.is_missing_permission() && self.shared.auth_failures.tolerates(Instant::now()))
+            || (error.is_missing_permission()
+                && self.shared.auth_failures.tolerates(Instant::now()))
     }
 
     /// Repeats a request while its error is transient, and shows the error meanwhile.
@@ -237,7 +261,9 @@ impl<'a> Session<'a> {
             match Box::pin(request(self.client, &self.node)).await {
                 // The kubelet also updates its Node, so one conflict is not worth a message.
                 Err(ApplyError::Conflict { .. }) if is_first => is_first = false,
-                Err(error) if self.is_transient(&error) => self.pause(Wait::only(error.for_user())).await?,
+                Err(error) if self.is_transient(&error) => {
+                    self.pause(Wait::only(error.for_user())).await?
+                }
                 result => return Ok(result?),
             }
         }
@@ -245,7 +271,8 @@ impl<'a> Session<'a> {
 
     /// Returns the workloads that lack pods because of the run.
     pub(crate) fn awaited(&self) -> Vec<Awaited> {
-        self.recovery.awaited(self.cache, self.options.query.returns_nodes, self.now())
+        self.recovery
+            .awaited(self.cache, self.options.query.returns_nodes, self.now())
     }
 
     pub(crate) async fn await_cache(&mut self) -> Result<(), Stop> {

@@ -44,7 +44,14 @@ pub(crate) struct State<'a> {
 
 impl<'a> State<'a> {
     pub(crate) fn new(proposal: &'a Proposal) -> Self {
-        let Proposal { options, plan, claims, earlier, blocked, .. } = proposal;
+        let Proposal {
+            options,
+            plan,
+            claims,
+            earlier,
+            blocked,
+            ..
+        } = proposal;
         let command = options.digest();
         let series = earlier.as_ref().map(|earlier| earlier.series.clone());
         Self {
@@ -52,7 +59,11 @@ impl<'a> State<'a> {
             recheck: Recheck::new(plan, proposal.unfinished()),
             claimant: Claimant::new(options, claims.clone()),
             attachments: Attachments::default(),
-            nodes: RefCell::new(Nodes { queued: plan.nodes.clone(), skipped: blocked.clone(), ..Nodes::default() }),
+            nodes: RefCell::new(Nodes {
+                queued: plan.nodes.clone(),
+                skipped: blocked.clone(),
+                ..Nodes::default()
+            }),
             series: RefCell::new(series.unwrap_or_else(|| Series {
                 command,
                 id: claim::new_id(),
@@ -73,7 +84,11 @@ impl<'a> State<'a> {
     /// Returns the merge patch that stores a node's record.
     pub(crate) fn record_patch(&self, record: &Record) -> Value {
         let series = self.series.borrow().clone();
-        progress::patch(Some(&Record { series, updated_at: Clock::wall(), ..record.clone() }))
+        progress::patch(Some(&Record {
+            series,
+            updated_at: Clock::wall(),
+            ..record.clone()
+        }))
     }
 
     /// Sets [`Series::replaced_after`] in the following records.
@@ -88,7 +103,9 @@ impl<'a> State<'a> {
         nodes.in_progress.remove(name);
         nodes.finished.push(name.to_owned());
         session.recovery.finish_node(name);
-        session.reporter.emit(&Event::new(EventKind::NodeFinished, Some(name)));
+        session
+            .reporter
+            .emit(&Event::new(EventKind::NodeFinished, Some(name)));
     }
 
     /// Stops the run. No further node starts, and only the nodes in maintenance continue.
@@ -97,8 +114,15 @@ impl<'a> State<'a> {
         let mut first = self.stop.borrow_mut();
         match stop {
             _ if first.is_none() => {
-                if self.nodes().in_progress.keys().any(|node| *node != session.node) {
-                    session.warn(format!("no further node starts, and a running --exec can finish: {stop}"));
+                if self
+                    .nodes()
+                    .in_progress
+                    .keys()
+                    .any(|node| *node != session.node)
+                {
+                    session.warn(format!(
+                        "no further node starts, and a running --exec can finish: {stop}"
+                    ));
                 }
                 *first = Some((session.node.clone(), stop));
             }

@@ -19,8 +19,13 @@ use crate::state::State;
 const READ_SECONDS: u64 = 30;
 
 /// The reasons of the Events with which the Job controller reports a failed Job (`k8s.io/api/batch/v1/types.go`).
-const JOB_FAILURES: [&str; 5] =
-    ["BackoffLimitExceeded", "DeadlineExceeded", "PodFailurePolicy", "MaxFailedIndexesExceeded", "FailedIndexes"];
+const JOB_FAILURES: [&str; 5] = [
+    "BackoffLimitExceeded",
+    "DeadlineExceeded",
+    "PodFailurePolicy",
+    "MaxFailedIndexesExceeded",
+    "FailedIndexes",
+];
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -75,8 +80,22 @@ impl Summary {
             workload,
         });
         let mut workloads: Vec<Downtime> = workloads.collect();
-        workloads.sort_by_key(|one| Reverse((one.ongoing, one.observed_seconds, one.below_majority_seconds)));
-        let jobs = session.shared.jobs.take().into_iter().map(|workload| InterruptedJob { workload, failed: false });
+        workloads.sort_by_key(|one| {
+            Reverse((
+                one.ongoing,
+                one.observed_seconds,
+                one.below_majority_seconds,
+            ))
+        });
+        let jobs = session
+            .shared
+            .jobs
+            .take()
+            .into_iter()
+            .map(|workload| InterruptedJob {
+                workload,
+                failed: false,
+            });
         let mut summary = Self {
             finished: state.nodes().finished.clone(),
             remaining: state.nodes().queued.clone(),
@@ -85,27 +104,45 @@ impl Summary {
             workloads,
             jobs: jobs.collect(),
         };
-        if let Err(stop) = summary.read_cluster(&mut session.protected(READ_SECONDS), &plan.nodes).await {
+        if let Err(stop) = summary
+            .read_cluster(&mut session.protected(READ_SECONDS), &plan.nodes)
+            .await
+        {
             session
                 .warn(format!("the summary omits cordoned nodes and failed Jobs, because they cannot be read: {stop}"));
         }
         summary
     }
 
-    async fn read_cluster(&mut self, session: &mut Session<'_>, selected: &[String]) -> Result<(), Stop> {
+    async fn read_cluster(
+        &mut self,
+        session: &mut Session<'_>,
+        selected: &[String],
+    ) -> Result<(), Stop> {
         #[derive(Deserialize)]
         struct Reason {
             #[serde(default)]
             reason: String,
         }
-        let cordoned = session.retry(async |client, _| node::cordoned(client).await).await?;
-        self.cordoned = selected.iter().filter(|name| cordoned.contains(*name)).cloned().collect();
+        let cordoned = session
+            .retry(async |client, _| node::cordoned(client).await)
+            .await?;
+        self.cordoned = selected
+            .iter()
+            .filter(|name| cordoned.contains(*name))
+            .cloned()
+            .collect();
         for job in &mut self.jobs {
             let (namespace, name) = job.workload.path().split_once('/').unwrap_or_default();
-            let fields =
-                format!("involvedObject.kind=Job,involvedObject.namespace={namespace},involvedObject.name={name}");
-            let events = session.retry(async |client, _| node::select::<Event, Reason>(client, &fields).await).await?;
-            job.failed = events.iter().any(|event| JOB_FAILURES.contains(&&*event.reason));
+            let fields = format!(
+                "involvedObject.kind=Job,involvedObject.namespace={namespace},involvedObject.name={name}"
+            );
+            let events = session
+                .retry(async |client, _| node::select::<Event, Reason>(client, &fields).await)
+                .await?;
+            job.failed = events
+                .iter()
+                .any(|event| JOB_FAILURES.contains(&&*event.reason));
         }
         Ok(())
     }
@@ -116,22 +153,37 @@ impl Summary {
             if one.ongoing {
                 page.problem(&format!("{} is still down.", one.workload));
             } else if one.still_below_majority {
-                page.problem(&format!("{} has had no ready majority for {time}.", one.workload));
+                page.problem(&format!(
+                    "{} has had no ready majority for {time}.",
+                    one.workload
+                ));
             } else if one.below_majority_seconds > 0 {
-                page.problem(&format!("{} had no ready majority for {time}.", one.workload));
+                page.problem(&format!(
+                    "{} had no ready majority for {time}.",
+                    one.workload
+                ));
             }
         }
         for InterruptedJob { workload, failed } in &self.jobs {
-            let result = if *failed { "has failed" } else { "may fail or repeat its work" };
+            let result = if *failed {
+                "has failed"
+            } else {
+                "may fail or repeat its work"
+            };
             page.problem(&format!("{workload} lost a running pod, and {result}."));
         }
         let outages = self.workloads.iter().filter(|one| one.observed_seconds > 0);
         let rows = outages.map(|one| {
-            let observed = format!("{}{}", duration(one.observed_seconds), if one.ongoing { " so far" } else { "" });
+            let observed = format!(
+                "{}{}",
+                duration(one.observed_seconds),
+                if one.ongoing { " so far" } else { "" }
+            );
             Row::new([
                 one.workload.to_string(),
                 observed,
-                one.forecast_seconds.map_or("indefinite".to_owned(), duration),
+                one.forecast_seconds
+                    .map_or("indefinite".to_owned(), duration),
             ])
         });
         let rows: Vec<Row> = rows.collect();
@@ -148,15 +200,30 @@ impl HumanReadable for Summary {
         if !page.text().is_empty() {
             page.gap();
         }
-        let total = counted(self.finished.len() + self.remaining.len() + self.skipped.len(), "node");
+        let total = counted(
+            self.finished.len() + self.remaining.len() + self.skipped.len(),
+            "node",
+        );
         page.heading(&format!("Finished {} of {total}.", self.finished.len()), "");
-        let unaffected =
-            self.workloads.iter().filter(|one| one.observed_seconds + one.below_majority_seconds == 0).count();
+        let unaffected = self
+            .workloads
+            .iter()
+            .filter(|one| one.observed_seconds + one.below_majority_seconds == 0)
+            .count();
         if unaffected > 0 {
-            page.paragraph(0, &format!("{} moved, and always had a ready pod.", counted(unaffected, "workload")));
+            page.paragraph(
+                0,
+                &format!(
+                    "{} moved, and always had a ready pod.",
+                    counted(unaffected, "workload")
+                ),
+            );
         }
-        for (title, nodes) in [("Cordoned", &self.cordoned), ("Skipped", &self.skipped), ("Remaining", &self.remaining)]
-        {
+        for (title, nodes) in [
+            ("Cordoned", &self.cordoned),
+            ("Skipped", &self.skipped),
+            ("Remaining", &self.remaining),
+        ] {
             if !nodes.is_empty() {
                 page.verbatim(0, &format!("{title}: {}", nodes.join(" ")));
             }

@@ -7,6 +7,19 @@ pub(crate) fn workload(id: &str) -> WorkloadId {
 }
 
 pub(crate) fn finding(id: &str, reason: FindingReason, course: Course) -> Finding {
-    let finding = Finding::new(reason, workload(id), vec!["n1".to_owned()], String::new(), String::new());
-    Finding { impact: Impact { course, seconds: 40, ..Impact::default() }, ..finding }
+    let finding = Finding::new(
+        reason,
+        workload(id),
+        vec!["n1".to_owned()],
+        String::new(),
+        String::new(),
+    );
+    Finding {
+        impact: Impact {
+            course,
+            seconds: 40,
+            ..Impact::default()
+        },
+        ..finding
+    }
 }

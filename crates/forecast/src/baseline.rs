@@ -13,7 +13,8 @@ use crate::report::{Finding, FindingReason, Forecast, Harm, ReadyPods, Severity,
 type Version = (u32, u32);
 
 /// The reasons that were added to `belay forecast` since it has baselines, each with its first version.
-const ADDED_REASONS: [(FindingReason, Version); 1] = [(FindingReason::MinReadySecondsIgnored, (0, 4))];
+const ADDED_REASONS: [(FindingReason, Version); 1] =
+    [(FindingReason::MinReadySecondsIgnored, (0, 4))];
 
 /// The findings of an earlier forecast. It is deserialized from that forecast's JSON.
 #[derive(Debug, Deserialize)]
@@ -43,16 +44,24 @@ pub struct SavedBaseline {
 impl SavedBaseline {
     /// Returns the baseline that accepts the findings of all these forecasts.
     pub fn new(forecasts: &[Forecast]) -> Self {
-        let findings = forecasts.iter().flat_map(|forecast| &forecast.findings).map(|finding| SavedFinding {
-            workload: finding.workload.clone(),
-            reason: format!("{:?}", finding.reason),
-            severity: finding.severity,
-            ready: finding.ready,
-        });
+        let findings = forecasts
+            .iter()
+            .flat_map(|forecast| &forecast.findings)
+            .map(|finding| SavedFinding {
+                workload: finding.workload.clone(),
+                reason: format!("{:?}", finding.reason),
+                severity: finding.severity,
+                ready: finding.ready,
+            });
         Self {
             findings: findings.collect(),
-            guaranteed: forecasts.iter().flat_map(|forecast| forecast.guaranteed.clone()).collect(),
-            version: forecasts.first().map(|forecast| forecast.version.to_owned()),
+            guaranteed: forecasts
+                .iter()
+                .flat_map(|forecast| forecast.guaranteed.clone())
+                .collect(),
+            version: forecasts
+                .first()
+                .map(|forecast| forecast.version.to_owned()),
             ..Self::default()
         }
     }
@@ -60,7 +69,13 @@ impl SavedBaseline {
     /// Up to 0.4.0, the version is not recorded. That version added `preventable` to the forecast of a drain.
     fn version(&self) -> Option<Version> {
         let Some(text) = &self.version else {
-            return self.evictor.map(|_| if self.preventable.is_some() { (0, 4) } else { (0, 3) });
+            return self.evictor.map(|_| {
+                if self.preventable.is_some() {
+                    (0, 4)
+                } else {
+                    (0, 3)
+                }
+            });
         };
         let mut numbers = text.split('.').map(|number| number.parse().ok());
         numbers.next()?.zip(numbers.next()?)
@@ -80,19 +95,31 @@ struct SavedFinding {
 impl From<SavedBaseline> for Baseline {
     fn from(saved: SavedBaseline) -> Self {
         let version = saved.version();
-        let later = ADDED_REASONS.into_iter().filter(|(_, since)| version.is_some_and(|version| version < *since));
-        let findings = saved
-            .findings
-            .iter()
-            .filter_map(|one| Some((&one.workload, FindingReason::parse(&one.reason)?, one.severity, one.ready)));
-        Self { later_reasons: later.map(|(reason, _)| reason).collect(), ..Self::new(findings, saved.guaranteed) }
+        let later = ADDED_REASONS
+            .into_iter()
+            .filter(|(_, since)| version.is_some_and(|version| version < *since));
+        let findings = saved.findings.iter().filter_map(|one| {
+            Some((
+                &one.workload,
+                FindingReason::parse(&one.reason)?,
+                one.severity,
+                one.ready,
+            ))
+        });
+        Self {
+            later_reasons: later.map(|(reason, _)| reason).collect(),
+            ..Self::new(findings, saved.guaranteed)
+        }
     }
 }
 
 impl From<&Forecast> for Baseline {
     fn from(forecast: &Forecast) -> Self {
         Self::new(
-            forecast.findings.iter().map(|one| (&one.workload, one.reason, one.severity, one.ready)),
+            forecast
+                .findings
+                .iter()
+                .map(|one| (&one.workload, one.reason, one.severity, one.ready)),
             forecast.guaranteed.clone(),
         )
     }
@@ -102,7 +129,8 @@ impl From<&Forecast> for Baseline {
 /// the scheduled minute (`getJobName` in `pkg/controller/cronjob`).
 pub fn identity(workload: &WorkloadId) -> String {
     let stem = workload.trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let is_scheduled = workload.kind() == "Job" && stem.ends_with('-') && workload.len() - stem.len() == 8;
+    let is_scheduled =
+        workload.kind() == "Job" && stem.ends_with('-') && workload.len() - stem.len() == 8;
     if is_scheduled { stem } else { workload }.to_owned()
 }
 
@@ -114,14 +142,22 @@ impl Baseline {
         let mut findings = HashMap::new();
         for (workload, reason, severity, ready) in all {
             let fewest = ready.map_or(0, |ready| ready.fewest);
-            let worst = findings.entry((identity(workload), reason)).or_insert((severity, fewest));
+            let worst = findings
+                .entry((identity(workload), reason))
+                .or_insert((severity, fewest));
             *worst = (worst.0.min(severity), worst.1.min(fewest));
         }
-        Self { findings, guaranteed, later_reasons: Vec::new() }
+        Self {
+            findings,
+            guaranteed,
+            later_reasons: Vec::new(),
+        }
     }
 
     fn get(&self, finding: &Finding, reason: FindingReason) -> Option<(Severity, u32)> {
-        self.findings.get(&(identity(&finding.workload), reason)).copied()
+        self.findings
+            .get(&(identity(&finding.workload), reason))
+            .copied()
     }
 
     /// Returns whether the finding is neither new nor worse.
@@ -141,14 +177,19 @@ impl Baseline {
                 | FindingReason::MinReadySecondsIgnored
         );
         let is_no_worse = |(severity, fewest)| {
-            finding.severity >= severity && (ignores_ready || finding.ready.is_none_or(|ready| ready.fewest >= fewest))
+            finding.severity >= severity
+                && (ignores_ready || finding.ready.is_none_or(|ready| ready.fewest >= fewest))
         };
         let is_known = if let Some(earlier) = self.get(finding, finding.reason) {
             is_no_worse(earlier)
         } else {
             // A forecast omits a shortage that a worse one implies.
-            let worse = SHORTAGES.into_iter().filter(|reason| reason.implies(finding.reason));
-            worse.filter_map(|reason| self.get(finding, reason)).any(is_no_worse)
+            let worse = SHORTAGES
+                .into_iter()
+                .filter(|reason| reason.implies(finding.reason));
+            worse
+                .filter_map(|reason| self.get(finding, reason))
+                .any(is_no_worse)
         };
         is_known || (!finding.certain && self.avoided_by_chance(finding))
     }
@@ -170,14 +211,19 @@ impl Forecast {
     pub fn accept(&mut self, baseline: &Baseline) {
         for finding in &mut self.findings {
             // Replacing pods can put all replicas on one node, which makes the shortage certain.
-            let is_first_shortage =
-                finding.source.is_none() && SHORTAGES.iter().all(|reason| baseline.get(finding, *reason).is_none());
-            finding.accepted |= baseline.covers(finding) || (is_first_shortage && baseline.avoided_by_chance(finding));
+            let is_first_shortage = finding.source.is_none()
+                && SHORTAGES
+                    .iter()
+                    .all(|reason| baseline.get(finding, *reason).is_none());
+            finding.accepted |= baseline.covers(finding)
+                || (is_first_shortage && baseline.avoided_by_chance(finding));
         }
         for reason in &baseline.later_reasons {
             // A finding that the manifests cause is new in any version.
-            let later =
-                self.findings.iter_mut().filter(|one| one.reason == *reason && !one.accepted && one.source.is_none());
+            let later = self
+                .findings
+                .iter_mut()
+                .filter(|one| one.reason == *reason && !one.accepted && one.source.is_none());
             let mut workloads = Vec::new();
             for finding in later {
                 finding.accepted = true;
@@ -187,10 +233,9 @@ impl Forecast {
                 "The baseline is from a version without the reason {reason:?}, so it accepts those findings. Review them, \
                  and save `belay forecast -o json` as the new baseline."
             );
-            self.warnings.extend(
-                (!workloads.is_empty())
-                    .then(|| Warning::new(WarningReason::AssumedSetting, message).with_objects(workloads)),
-            );
+            self.warnings.extend((!workloads.is_empty()).then(|| {
+                Warning::new(WarningReason::AssumedSetting, message).with_objects(workloads)
+            }));
         }
         self.warnings.sort();
     }
@@ -199,17 +244,32 @@ impl Forecast {
     pub(crate) fn fixed_since(&self, before: &Self) -> Vec<Finding> {
         let (earlier, now) = (Baseline::from(before), Baseline::from(self));
         // A pod that is blocked or Pending is never evicted, so the effects of its eviction disappear.
-        let hiding = self.findings.iter().filter(|one| one.severity <= Severity::Downtime && !earlier.covers(one));
+        let hiding = self
+            .findings
+            .iter()
+            .filter(|one| one.severity <= Severity::Downtime && !earlier.covers(one));
         let hiding: HashSet<(&str, Severity)> = hiding
-            .map(|one| (&*one.workload, if one.is_failed_rollout() { Severity::Blocked } else { one.severity }))
+            .map(|one| {
+                (
+                    &*one.workload,
+                    if one.is_failed_rollout() {
+                        Severity::Blocked
+                    } else {
+                        one.severity
+                    },
+                )
+            })
             .collect();
         let is_hidden = |one: &Finding| {
             [Severity::Blocked, Severity::Downtime]
                 .into_iter()
-                .any(|severity| severity <= one.severity && hiding.contains(&(&*one.workload, severity)))
+                .any(|severity| {
+                    severity <= one.severity && hiding.contains(&(&*one.workload, severity))
+                })
         };
-        let is_fixed =
-            |one: &&Finding| now.get(one, one.reason).is_none() && !now.avoided_by_chance(one) && !is_hidden(one);
+        let is_fixed = |one: &&Finding| {
+            now.get(one, one.reason).is_none() && !now.avoided_by_chance(one) && !is_hidden(one)
+        };
         before.findings.iter().filter(is_fixed).cloned().collect()
     }
 }

@@ -15,7 +15,11 @@ pub(crate) struct Budgets<'a> {
 
 impl<'a> Budgets<'a> {
     pub(crate) fn new(model: &'a Model) -> Self {
-        Self { model, all: Cow::Borrowed(model.budgets()), changed: BTreeMap::new() }
+        Self {
+            model,
+            all: Cow::Borrowed(model.budgets()),
+            changed: BTreeMap::new(),
+        }
     }
 
     /// Returns the budgets, indexed by [`BudgetIndex`].
@@ -25,7 +29,9 @@ impl<'a> Budgets<'a> {
 
     /// Returns the budgets that select a pod, in ascending order.
     pub(crate) fn of(&self, pod: PodIndex) -> &[BudgetIndex] {
-        self.changed.get(&pod).map_or_else(|| self.model.budgets_of(pod), Vec::as_slice)
+        self.changed
+            .get(&pod)
+            .map_or_else(|| self.model.budgets_of(pod), Vec::as_slice)
     }
 
     pub(crate) fn create(&mut self, object: PodDisruptionBudget, mut pods: Vec<PodIndex>) {
@@ -49,6 +55,8 @@ impl<'a> Budgets<'a> {
     }
 
     fn of_mut(&mut self, pod: PodIndex) -> &mut Vec<BudgetIndex> {
-        self.changed.entry(pod).or_insert_with(|| self.model.budgets_of(pod).to_vec())
+        self.changed
+            .entry(pod)
+            .or_insert_with(|| self.model.budgets_of(pod).to_vec())
     }
 }

@@ -20,9 +20,7 @@ const NEW_MAX_UNAVAILABLE: u32 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     /// Raises a workload's replica count, or its autoscaler's minimum, from one to two.
-    AddReplica {
-        workload: usize,
-    },
+    AddReplica { workload: usize },
     /// Adds a required topology spread constraint, which replaces all pods. The revision label selects them.
     Spread {
         workload: usize,
@@ -30,30 +28,22 @@ enum Change {
         revision_label: &'static str,
     },
     /// Creates a budget with [`NEW_MAX_UNAVAILABLE`].
-    CreateBudget {
-        workload: usize,
-    },
+    CreateBudget { workload: usize },
     PatchBudget {
         budget: BudgetIndex,
         fields: Vec<Field>,
     },
     /// Lets the budget of a single replica allow its eviction, which causes downtime.
-    AllowRestart {
-        budget: BudgetIndex,
-    },
+    AllowRestart { budget: BudgetIndex },
     /// Deletes budgets whose pods the `kept` one also selects.
     DeleteBudgets {
         deleted: Vec<BudgetIndex>,
         kept: BudgetIndex,
     },
     /// Sets the handover annotation.
-    OptIn {
-        workload: usize,
-    },
+    OptIn { workload: usize },
     /// Waits until a Job has finished.
-    AwaitJob {
-        workload: usize,
-    },
+    AwaitJob { workload: usize },
 }
 
 /// A field of a budget's `spec`.
@@ -72,7 +62,9 @@ impl Field {
     fn set_in(self, spec: &mut PodDisruptionBudgetSpec) {
         let value = |count: u32| Some(IntOrText::Int(i32::try_from(count).unwrap_or(i32::MAX)));
         match self {
-            Self::MaxUnavailable(count) => (spec.max_unavailable, spec.min_available) = (value(count), None),
+            Self::MaxUnavailable(count) => {
+                (spec.max_unavailable, spec.min_available) = (value(count), None)
+            }
             Self::MinAvailable(count) => spec.min_available = value(count),
             Self::AlwaysAllow => "AlwaysAllow".clone_into(&mut spec.unhealthy_pod_eviction_policy),
         }

@@ -13,11 +13,19 @@ use crate::report::ClientSettings;
 ///
 /// # Errors
 /// Fails if the query selects no node.
-pub fn clients_of_nodes(builder: &Builder, options: &Options, query: &Query) -> Result<Vec<EvictionClient>, NotFound> {
+pub fn clients_of_nodes(
+    builder: &Builder,
+    options: &Options,
+    query: &Query,
+) -> Result<Vec<EvictionClient>, NotFound> {
     let nodes = selected_nodes(builder, options, crate::simulation::targets(query))?;
-    let clients = nodes.iter().filter_map(|node| EvictionClient::of_node(|key| node.metadata.label(key).is_some()));
+    let clients = nodes
+        .iter()
+        .filter_map(|node| EvictionClient::of_node(|key| node.metadata.label(key).is_some()));
     let flags: std::collections::BTreeSet<&str> = clients.map(EvictionClient::flag).collect();
-    Ok(EvictionClient::all().filter(|client| flags.contains(client.flag())).collect())
+    Ok(EvictionClient::all()
+        .filter(|client| flags.contains(client.flag()))
+        .collect())
 }
 
 impl From<EvictionClient> for ClientSettings {
@@ -40,7 +48,9 @@ impl ClientSettings {
         if !self.name.rollout.uses_node_pools {
             return self.timeout_seconds.filter(|_| self.forces);
         }
-        let period = model.termination_grace_period(node).map(|period| period.as_secs().max(0).unsigned_abs());
+        let period = model
+            .termination_grace_period(node)
+            .map(|period| period.as_secs().max(0).unsigned_abs());
         self.timeout_seconds.or(period)
     }
 
@@ -52,7 +62,8 @@ impl ClientSettings {
 
 impl Drain {
     pub(crate) fn has_surge(&self) -> bool {
-        self.surge.map_or(self.client.rollout.surge > 0, |surge| !surge.is_zero())
+        self.surge
+            .map_or(self.client.rollout.surge > 0, |surge| !surge.is_zero())
     }
 
     pub(crate) fn settings(&self, model: &Model) -> ClientSettings {
@@ -60,12 +71,27 @@ impl Drain {
         let defaults = ClientSettings::from(self.client);
         let selected = model.targets().len() as u32;
         let resolve = |count: IntOrPercent| count.round_up(selected);
-        let allowed = || if rollout.uses_node_pools { model.concurrent_drifts() } else { 1 };
-        let parallel = self.parallel.map_or_else(allowed, resolve).clamp(1, selected.max(1));
-        let timeout_seconds = self.timeout_seconds.or(defaults.timeout_seconds).filter(|seconds| *seconds > 0);
+        let allowed = || {
+            if rollout.uses_node_pools {
+                model.concurrent_drifts()
+            } else {
+                1
+            }
+        };
+        let parallel = self
+            .parallel
+            .map_or_else(allowed, resolve)
+            .clamp(1, selected.max(1));
+        let timeout_seconds = self
+            .timeout_seconds
+            .or(defaults.timeout_seconds)
+            .filter(|seconds| *seconds > 0);
         ClientSettings {
             // A client that replaces nodes adds one for each drain.
-            surge: self.surge.map_or(defaults.surge * parallel, resolve).min(selected),
+            surge: self
+                .surge
+                .map_or(defaults.surge * parallel, resolve)
+                .min(selected),
             parallel,
             timeout_seconds,
             forces: rollout.forces && timeout_seconds.is_some(),

@@ -24,8 +24,17 @@ pub fn forecast(
     mut facts: Facts,
     query: &Query,
 ) -> Result<Forecast, NotFound> {
-    let mut simulation = Simulation { now, options, query, order: None };
-    let drain = if let Query::Drain(drain) = query { Some(drain) } else { None };
+    let mut simulation = Simulation {
+        now,
+        options,
+        query,
+        order: None,
+    };
+    let drain = if let Query::Drain(drain) = query {
+        Some(drain)
+    } else {
+        None
+    };
     let standalone = drain.filter(|drain| drain.client.rollout.is_standalone);
     let progress = standalone.and_then(|drain| drain.progress.as_ref());
     facts.is_standalone = standalone.is_some();
@@ -34,7 +43,8 @@ pub fn forecast(
         expect_replacements(&mut facts, progress);
     }
     let warnings = std::mem::take(&mut facts.warnings);
-    let objects = (progress.is_none() && changes::can_create_pods(&facts, query)).then(|| builder.clone());
+    let objects =
+        (progress.is_none() && changes::can_create_pods(&facts, query)).then(|| builder.clone());
     let model = simulation.model(builder)?;
     if let Some(selector) = drain.and_then(|drain| drain.pod_selector.as_deref()) {
         select_pods(&mut facts, &model, selector)?;
@@ -48,15 +58,28 @@ pub fn forecast(
     }
     if let Some((drain, order)) = standalone.zip(simulation.order.as_ref()) {
         forecast.schedule.faster = node_order::faster(&inventory, drain, order, &forecast);
-        forecast.warnings.extend(small_control_plane(drain, &facts.control_plane, &forecast));
+        forecast
+            .warnings
+            .extend(small_control_plane(drain, &facts.control_plane, &forecast));
     }
     forecast.is_input_incomplete |= facts.lacks_pods;
     forecast.input.is_assumed = facts.is_cluster_assumed;
     dependents::add(&facts, &mut forecast.findings);
-    let trial = Trial { simulation: &simulation, original: &inventory, facts: &facts, objects };
+    let trial = Trial {
+        simulation: &simulation,
+        original: &inventory,
+        facts: &facts,
+        objects,
+    };
     changes::verify(&trial, &mut forecast)?;
-    forecast.warnings.extend(drain.and_then(|_| stuck_attachments(&facts, &forecast)));
-    for finding in forecast.findings.iter_mut().filter(|_| facts.lacks_managers) {
+    forecast
+        .warnings
+        .extend(drain.and_then(|_| stuck_attachments(&facts, &forecast)));
+    for finding in forecast
+        .findings
+        .iter_mut()
+        .filter(|_| facts.lacks_managers)
+    {
         finding.fix = fixes::without_commands(&finding.fix);
     }
     if let Some(drain) = drain.filter(|drain| !drain.client.rollout.can_surge()) {
@@ -67,7 +90,9 @@ pub fn forecast(
     if simulation.adds_nodes() {
         let message = "New nodes are assumed to be available, because the input shows neither cloud quota nor \
                        capacity. Durations exclude the time to start surge nodes.";
-        forecast.warnings.push(Warning::new(WarningReason::AssumedSetting, message));
+        forecast
+            .warnings
+            .push(Warning::new(WarningReason::AssumedSetting, message));
     }
     forecast.warnings.sort();
     forecast.warnings.dedup();
@@ -77,10 +102,20 @@ pub fn forecast(
 fn select_pods(facts: &mut Facts, model: &Model, selector: &str) -> Result<(), NotFound> {
     let mut matches = label_matcher(selector)?;
     for pod in &mut facts.pods {
-        let index = facts.workloads.get(pod.workload).and_then(|owner| model.find_pod(&owner.namespace, &pod.name));
+        let index = facts
+            .workloads
+            .get(pod.workload)
+            .and_then(|owner| model.find_pod(&owner.namespace, &pod.name));
         pod.is_unselected = index.is_some_and(|index| {
-            let labels = model.labels(index).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-            !model.eviction_state(index).controller.is_skipped_by_drains() && !matches(&labels)
+            let labels = model
+                .labels(index)
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect();
+            !model
+                .eviction_state(index)
+                .controller
+                .is_skipped_by_drains()
+                && !matches(&labels)
         });
     }
     Ok(())
@@ -88,17 +123,31 @@ fn select_pods(facts: &mut Facts, model: &Model, selector: &str) -> Result<(), N
 
 /// Treats the unready pods of the workloads that a run is waiting for as starting, and not as broken.
 fn expect_replacements(facts: &mut Facts, progress: &Progress) {
-    let is_awaited: Vec<bool> =
-        facts.workloads.iter().map(|one| progress.missing_pods.contains_key(&one.id())).collect();
-    for pod in facts.pods.iter_mut().filter(|pod| is_awaited.get(pod.workload) == Some(&true)) {
+    let is_awaited: Vec<bool> = facts
+        .workloads
+        .iter()
+        .map(|one| progress.missing_pods.contains_key(&one.id()))
+        .collect();
+    for pod in facts
+        .pods
+        .iter_mut()
+        .filter(|pod| is_awaited.get(pod.workload) == Some(&true))
+    {
         pod.is_starting = !pod.is_ready;
     }
 }
 
 /// Returns the warning that each maintenance of a control plane with one or two members stops the API.
-fn small_control_plane(drain: &Drain, plane: &ControlPlane, forecast: &Forecast) -> Option<Warning> {
+fn small_control_plane(
+    drain: &Drain,
+    plane: &ControlPlane,
+    forecast: &Forecast,
+) -> Option<Warning> {
     let is_small = drain.maintenance_seconds.is_some() && plane.etcd_members.len() < 3;
-    let node = forecast.nodes.iter().find(|node| is_small && plane.etcd_members.contains(&node.name))?;
+    let node = forecast
+        .nodes
+        .iter()
+        .find(|node| is_small && plane.etcd_members.contains(&node.name))?;
     let message = format!(
         "etcd has fewer than three members, so the API server is assumed to be unavailable during the maintenance of node {}.",
         node.name
@@ -114,7 +163,10 @@ fn stuck_attachments(facts: &Facts, forecast: &Forecast) -> Option<Warning> {
         "VolumeAttachment {name} of node {node} was deleted, but its volume does not detach. Karpenter and Cluster API can \
          wait for it after the drain. Check its status.detachError."
     );
-    Some(Warning::new(WarningReason::StuckAttachment, message).with_objects(stuck.iter().map(|(_, name)| name)))
+    Some(
+        Warning::new(WarningReason::StuckAttachment, message)
+            .with_objects(stuck.iter().map(|(_, name)| name)),
+    )
 }
 
 /// Returns what is assumed about `belay drain` or Cluster Autoscaler.
@@ -133,10 +185,13 @@ fn client_warnings(drain: &Drain, forecast: &Forecast) -> Vec<Warning> {
              --maintenance` simulates.",
         ));
     }
-    let slow: Vec<&str> = forecast.slow_nodes(drain.maintenance_seconds.unwrap_or(0)).collect();
+    let slow: Vec<&str> = forecast
+        .slow_nodes(drain.maintenance_seconds.unwrap_or(0))
+        .collect();
     if let Some(first) = slow.first() {
-        let message =
-            format!("Node {first} is assumed to finish, but can take longer than --timeout, which stops the run.");
+        let message = format!(
+            "Node {first} is assumed to finish, but can take longer than --timeout, which stops the run."
+        );
         warnings.push(assumed(&message).with_objects(slow));
     }
     warnings

@@ -157,11 +157,15 @@ impl Workload {
     }
 
     pub(crate) fn has_manager(&self, kind: ManagerKind) -> bool {
-        self.manager.as_ref().is_some_and(|manager| manager.kind == kind)
+        self.manager
+            .as_ref()
+            .is_some_and(|manager| manager.kind == kind)
     }
 
     pub(crate) fn min_replicas(&self) -> Option<u32> {
-        self.autoscaler.as_ref().map(|autoscaler| autoscaler.minimum)
+        self.autoscaler
+            .as_ref()
+            .map(|autoscaler| autoscaler.minimum)
     }
 
     pub(crate) fn lacks_second_replica(&self) -> bool {
@@ -215,7 +219,10 @@ impl WorkloadKind {
 }
 
 /// The state of one pod at the start of the forecast.
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent, and most combinations occur"
+)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodFacts {
     /// The pod's name. Its namespace is that of its workload.

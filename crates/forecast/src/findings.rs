@@ -24,7 +24,11 @@ pub(crate) const SHORTAGES: [FindingReason; 4] = [
 impl FindingReason {
     /// Returns whether this shortage says more than the other one, which a forecast can therefore omit.
     pub(crate) fn implies(self, other: Self) -> bool {
-        SHORTAGES.iter().skip_while(|reason| **reason != self).skip(1).any(|reason| *reason == other)
+        SHORTAGES
+            .iter()
+            .skip_while(|reason| **reason != self)
+            .skip(1)
+            .any(|reason| *reason == other)
     }
 }
 
@@ -55,7 +59,11 @@ struct Entry {
 impl Entry {
     /// The scenarios of an outage are alternatives, so their occurrences do not add up. Assumed nodes show no real count.
     fn times_in_one_run(&self, inventory: &Inventory<'_>, outage: Option<OutageScope>) -> u32 {
-        if outage.is_some() || inventory.is_cluster_assumed { 1 } else { self.times }
+        if outage.is_some() || inventory.is_cluster_assumed {
+            1
+        } else {
+            self.times
+        }
     }
 }
 
@@ -98,7 +106,13 @@ impl Findings {
     }
 
     /// Records a shortage that some order of the `nodes` causes. It does not change a certain finding.
-    pub(crate) fn add_possible(&mut self, key: Key, nodes: impl Iterator<Item = NodeIndex>, fewest: u32, seconds: u64) {
+    pub(crate) fn add_possible(
+        &mut self,
+        key: Key,
+        nodes: impl Iterator<Item = NodeIndex>,
+        fewest: u32,
+        seconds: u64,
+    ) {
         let entry = self.record(key, key.1.severity(), false);
         if !entry.is_certain {
             entry.nodes.extend(nodes);
@@ -115,17 +129,27 @@ impl Findings {
     }
 
     pub(crate) fn is_described(&self, key: Key) -> bool {
-        self.entries.get(&key).is_some_and(|entry| entry.text.is_some())
+        self.entries
+            .get(&key)
+            .is_some_and(|entry| entry.text.is_some())
     }
 
     /// Sets the message and the fix, unless the finding already has them.
     pub(crate) fn describe(&mut self, key: Key, text: impl FnOnce() -> (String, String)) {
-        self.entries.entry(key).or_default().text.get_or_insert_with(text);
+        self.entries
+            .entry(key)
+            .or_default()
+            .text
+            .get_or_insert_with(text);
     }
 
     /// Records the budget that a finding is about, unless it already has one.
     pub(crate) fn set_budget(&mut self, key: Key, budget: BudgetIndex) {
-        self.entries.entry(key).or_default().budget.get_or_insert(budget);
+        self.entries
+            .entry(key)
+            .or_default()
+            .budget
+            .get_or_insert(budget);
     }
 
     /// Records how long a workload had too few ready pods. `None` means that this did not end.
@@ -154,9 +178,14 @@ impl Findings {
     }
 
     /// Records why the API server would reject an additional pod, unless the workload already has a cause.
-    pub(crate) fn add_rejection(&mut self, workload: usize, rejection: impl FnOnce() -> Option<Rejection>) {
+    pub(crate) fn add_rejection(
+        &mut self,
+        workload: usize,
+        rejection: impl FnOnce() -> Option<Rejection>,
+    ) {
         if !self.rejections.contains_key(&workload) {
-            self.rejections.extend(rejection().map(|rejection| (workload, rejection)));
+            self.rejections
+                .extend(rejection().map(|rejection| (workload, rejection)));
         }
     }
 
@@ -168,29 +197,53 @@ impl Findings {
         outage: Option<OutageScope>,
     ) -> Vec<Finding> {
         let mut findings = std::mem::take(&mut self.others);
-        for (&(index, reason), entry) in self.entries.iter().filter(|(key, entry)| !self.is_implied(**key, entry)) {
+        for (&(index, reason), entry) in self
+            .entries
+            .iter()
+            .filter(|(key, entry)| !self.is_implied(**key, entry))
+        {
             let workload = &inventory.workloads[index];
             let fewest = self.fewest_ready[index].min(entry.guaranteed.unwrap_or(u32::MAX));
-            let ready = ReadyPods { fewest, of: inventory.desired_pods(index) };
-            let (mut message, fix) =
-                entry.text.clone().unwrap_or_else(|| self.final_text(inventory, (index, reason), entry, ready, outage));
+            let ready = ReadyPods {
+                fewest,
+                of: inventory.desired_pods(index),
+            };
+            let (mut message, fix) = entry.text.clone().unwrap_or_else(|| {
+                self.final_text(inventory, (index, reason), entry, ready, outage)
+            });
             if outage.is_some() && SHORTAGES.contains(&reason) && !entry.never_recovers {
-                let is_attached =
-                    inventory.members(index).iter().any(|pod| inventory.pod(*pod).storage == Storage::Attached);
-                message.extend(workload.is_stateful_set().then_some(messages::STATEFUL_SET_OUTAGE));
+                let is_attached = inventory
+                    .members(index)
+                    .iter()
+                    .any(|pod| inventory.pod(*pod).storage == Storage::Attached);
+                message.extend(
+                    workload
+                        .is_stateful_set()
+                        .then_some(messages::STATEFUL_SET_OUTAGE),
+                );
                 message.extend(is_attached.then_some(messages::VOLUME_DETACH));
             }
-            let mut nodes: Vec<String> = entry.nodes.iter().map(|node| state.node_name(*node)).collect();
+            let mut nodes: Vec<String> = entry
+                .nodes
+                .iter()
+                .map(|node| state.node_name(*node))
+                .collect();
             nodes.sort_unstable();
             let severity = entry.severity.unwrap_or(reason.severity());
             let of_budget = entry.budget.filter(|_| severity == Severity::Blocked);
-            let manager = of_budget.and_then(|budget| inventory.budget(budget).object.metadata.manager());
+            let manager =
+                of_budget.and_then(|budget| inventory.budget(budget).object.metadata.manager());
             let fix = match of_budget {
                 Some(_) => fixes::through_manager(manager.as_ref(), "budget", fix),
                 None => fixes::through_manager(workload.manager.as_ref(), "workload", fix),
             };
-            let zonal = entry.nodes.iter().filter(|_| outage == Some(OutageScope::Zone));
-            let zones: BTreeSet<&str> = zonal.filter_map(|node| inventory.model.zone(*node)).collect();
+            let zonal = entry
+                .nodes
+                .iter()
+                .filter(|_| outage == Some(OutageScope::Zone));
+            let zones: BTreeSet<&str> = zonal
+                .filter_map(|node| inventory.model.zone(*node))
+                .collect();
             let downtime = (!entry.never_recovers).then_some(entry.down_seconds);
             findings.push(Finding {
                 severity,
@@ -199,7 +252,9 @@ impl Findings {
                 ready: Some(ready),
                 accepted: workload.accepted.contains(&reason),
                 related: inventory.related_objects(index),
-                managed_by: manager.or_else(|| workload.manager.clone()).map(|manager| manager.name),
+                managed_by: manager
+                    .or_else(|| workload.manager.clone())
+                    .map(|manager| manager.name),
                 impact: Impact {
                     course: self.course(inventory, (index, reason), entry),
                     is_immediate: entry.is_immediate,
@@ -216,19 +271,41 @@ impl Findings {
     fn course(&self, inventory: &Inventory<'_>, (workload, reason): Key, entry: &Entry) -> Course {
         let is_shortage = SHORTAGES.contains(&reason);
         let awaits_node = self.awaits_own_nodes.get(&workload) == Some(&true);
-        let restarts = || inventory.members(workload).iter().all(|pod| !inventory.runs_to_completion(*pod));
+        let restarts = || {
+            inventory
+                .members(workload)
+                .iter()
+                .all(|pod| !inventory.runs_to_completion(*pod))
+        };
         let is_warming_up = |pod: PodIndex| inventory.pod(pod).is_warming_up;
         match reason {
             FindingReason::BudgetUsedByUnhealthyPods
-                if entry.budget.is_some_and(|budget| inventory.budget_pods(budget).any(is_warming_up)) =>
+                if entry
+                    .budget
+                    .is_some_and(|budget| inventory.budget_pods(budget).any(is_warming_up)) =>
             {
                 Course::Transient
             }
-            _ if is_shortage && inventory.members(workload).iter().copied().any(is_warming_up) => Course::Transient,
+            _ if is_shortage
+                && inventory
+                    .members(workload)
+                    .iter()
+                    .copied()
+                    .any(is_warming_up) =>
+            {
+                Course::Transient
+            }
             // The finding can stand for a lost quorum, which is then not listed.
-            _ if self.entries.contains_key(&(workload, FindingReason::QuorumLost)) => Course::Other,
+            _ if self
+                .entries
+                .contains_key(&(workload, FindingReason::QuorumLost)) =>
+            {
+                Course::Other
+            }
             _ if is_shortage && !entry.never_recovers => Course::Restart,
-            _ if (is_shortage || reason == FindingReason::NoNodeForReplacement) && awaits_node => Course::AwaitsNode,
+            _ if (is_shortage || reason == FindingReason::NoNodeForReplacement) && awaits_node => {
+                Course::AwaitsNode
+            }
             FindingReason::PodLeftOnNode if restarts() => Course::Restart,
             _ => Course::Other,
         }
@@ -237,7 +314,8 @@ impl Findings {
     /// Returns whether a shortage follows from a worse one that is no less certain and ends no earlier.
     fn is_implied(&self, (workload, reason): Key, entry: &Entry) -> bool {
         let lasts_as_long = |other: &Entry| {
-            let is_longer = reason == FindingReason::QuorumLost && entry.down_seconds > other.down_seconds;
+            let is_longer =
+                reason == FindingReason::QuorumLost && entry.down_seconds > other.down_seconds;
             other.never_recovers || (!entry.never_recovers && !is_longer)
         };
         let worse = SHORTAGES.into_iter().filter(|other| other.implies(reason));
@@ -262,18 +340,29 @@ impl Findings {
             FindingReason::UnmanagedPod => (messages::UNMANAGED_POD, fixes::UNMANAGED_POD),
             FindingReason::PodLeftOnNode => (messages::POD_LEFT_ON_NODE, fixes::POD_LEFT_ON_NODE),
             FindingReason::TemplateChanged => (messages::TEMPLATE_CHANGED, fixes::TEMPLATE_CHANGED),
-            FindingReason::SpreadCountsLostNodes => {
-                (messages::SPREAD_COUNTS_LOST_NODES, fixes::SPREAD_COUNTS_LOST_NODES)
-            }
+            FindingReason::SpreadCountsLostNodes => (
+                messages::SPREAD_COUNTS_LOST_NODES,
+                fixes::SPREAD_COUNTS_LOST_NODES,
+            ),
             FindingReason::LocalTrafficPolicy => {
-                return (messages::local_traffic_policy(workload), fixes::LOCAL_TRAFFIC_POLICY.to_owned());
+                return (
+                    messages::local_traffic_policy(workload),
+                    fixes::LOCAL_TRAFFIC_POLICY.to_owned(),
+                );
             }
             FindingReason::MinReadySecondsIgnored => {
-                let has_rule = inventory.members(index).iter().any(|pod| inventory.pod(*pod).member_hold.is_some());
-                return (messages::min_ready_ignored(workload), fixes::min_ready_ignored(has_rule));
+                let has_rule = inventory
+                    .members(index)
+                    .iter()
+                    .any(|pod| inventory.pod(*pod).member_hold.is_some());
+                return (
+                    messages::min_ready_ignored(workload),
+                    fixes::min_ready_ignored(has_rule),
+                );
             }
             FindingReason::JobInterrupted => {
-                let fix = fixes::job_interrupted(workload, outage.is_some(), inventory.is_standalone);
+                let fix =
+                    fixes::job_interrupted(workload, outage.is_some(), inventory.is_standalone);
                 return (messages::job_interrupted(workload), fix);
             }
             // Only shortages remain, whose duration is not known when they start.
@@ -297,10 +386,21 @@ impl Findings {
                         fixes::rejected(rejection),
                     );
                 }
-                if self.entries.contains_key(&(index, FindingReason::Preempted)) {
+                if self
+                    .entries
+                    .contains_key(&(index, FindingReason::Preempted))
+                {
                     return (message, fixes::PREEMPTED.to_owned());
                 }
-                return (message, fixes::downtime(inventory, index, self.obstacles.get(&index).copied(), outage));
+                return (
+                    message,
+                    fixes::downtime(
+                        inventory,
+                        index,
+                        self.obstacles.get(&index).copied(),
+                        outage,
+                    ),
+                );
             }
         };
         (message.to_owned(), fix.to_owned())

@@ -20,8 +20,7 @@ use crate::inventory::Inventory;
 /// The text output indents a fix by 6 of its 100 columns.
 const COMMENT_WIDTH: usize = 94;
 
-pub(crate) const LOWER_ORDINAL: &str =
-    "# Repair the pod that is not ready, or recreate the StatefulSet with\n# podManagementPolicy: Parallel.";
+pub(crate) const LOWER_ORDINAL: &str = "# Repair the pod that is not ready, or recreate the StatefulSet with\n# podManagementPolicy: Parallel.";
 pub(crate) const LOCAL_DATA_LOST: &str =
     "# If the data must survive, replace the emptyDir volume with a PersistentVolumeClaim.";
 pub(crate) const NODE_DATA_LOST: &str =
@@ -34,7 +33,8 @@ pub(crate) const PREEMPTED: &str = "# Add capacity for the pod that preempts, or
                                     # with at least the same priority.";
 pub(crate) const UNMANAGED_POD: &str =
     "# If you need the pod, run it from a Deployment, StatefulSet or Job. Otherwise delete it.";
-pub(crate) const TEMPLATE_CHANGED: &str = "# Finish or revert the StatefulSet's update before the drain.";
+pub(crate) const TEMPLATE_CHANGED: &str =
+    "# Finish or revert the StatefulSet's update before the drain.";
 pub(crate) const SPREAD_COUNTS_LOST_NODES: &str =
     "# Set nodeTaintsPolicy: Honor in the topology spread constraint of the pod template.";
 pub(crate) const LOCAL_TRAFFIC_POLICY: &str = "# Let the load balancer target pods, or sleep in preStop until its health check has failed.\n\
@@ -45,20 +45,28 @@ pub(crate) const EVICTION_WEBHOOK: &str =
     "# To see its response, drain one node with `kubectl drain --dry-run=server`.";
 pub(crate) const FAILED_EVICTION_WEBHOOK: &str =
     "# Run two replicas of the webhook with a PodDisruptionBudget, or exclude evictions from it.";
-pub(crate) const RAISE_TIMEOUT: &str = "# Raise the drain timeout, or move these pods before the upgrade.";
-pub(crate) const POD_LEFT_ON_NODE: &str = "# Change --pod-selector, so that the pod is evicted before the maintenance.";
+pub(crate) const RAISE_TIMEOUT: &str =
+    "# Raise the drain timeout, or move these pods before the upgrade.";
+pub(crate) const POD_LEFT_ON_NODE: &str =
+    "# Change --pod-selector, so that the pod is evicted before the maintenance.";
 
-pub(crate) const CONTROL_PLANE_MEMBER: &str = "# Repair the member that is not ready before you drain another one.";
+pub(crate) const CONTROL_PLANE_MEMBER: &str =
+    "# Repair the member that is not ready before you drain another one.";
 
-pub(crate) const CONTROL_PLANE: &str = "# Run at least three control plane nodes, each in a different failure domain.";
+pub(crate) const CONTROL_PLANE: &str =
+    "# Run at least three control plane nodes, each in a different failure domain.";
 
 /// Returns text as comment lines. A name in a dump can contain a line break, which would otherwise end the comment.
 pub(crate) fn comment(text: &str) -> String {
     let mut lines = vec!["#".to_owned()];
-    for word in text.split(|letter: char| letter.is_whitespace() || letter.is_control()).filter(|word| !word.is_empty())
+    for word in text
+        .split(|letter: char| letter.is_whitespace() || letter.is_control())
+        .filter(|word| !word.is_empty())
     {
         match lines.last_mut() {
-            Some(line) if line.len() == 1 || line.len() + 1 + word.len() <= COMMENT_WIDTH => line.extend([" ", word]),
+            Some(line) if line.len() == 1 || line.len() + 1 + word.len() <= COMMENT_WIDTH => {
+                line.extend([" ", word])
+            }
             _ => lines.push(format!("# {word}")),
         }
     }
@@ -67,7 +75,13 @@ pub(crate) fn comment(text: &str) -> String {
 
 /// Turns the commands of a fix into comments.
 pub(crate) fn without_commands(fix: &str) -> String {
-    let line = |line: &str| if line.starts_with("kubectl") { format!("# {line}") } else { line.to_owned() };
+    let line = |line: &str| {
+        if line.starts_with("kubectl") {
+            format!("# {line}")
+        } else {
+            line.to_owned()
+        }
+    };
     fix.lines().map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -87,7 +101,9 @@ fn new_nodes_hint(inventory: &Inventory<'_>) -> &'static str {
 /// replaced. Quoting would not be enough, because kubectl reads a quoted `--all` as a flag.
 pub(crate) fn safe(name: &str) -> &str {
     let is_valid = name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.'));
+        && name
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.'));
     if is_valid { name } else { "INVALID_NAME" }
 }
 
@@ -98,18 +114,29 @@ pub(crate) fn through_manager(manager: Option<&Manager>, object: &str, fix: Stri
 }
 
 pub(crate) fn protected(marker: Marker) -> String {
-    comment(&format!("If the pod can be interrupted, remove {} from the pod and from its template.", marker.key()))
+    comment(&format!(
+        "If the pod can be interrupted, remove {} from the pod and from its template.",
+        marker.key()
+    ))
 }
 
 /// Limits a hold to half of the client's timeout, which leaves time for the pod to terminate.
 pub(crate) fn hold_outlasts(is_busy: bool, timeout: u64) -> String {
     let seconds = timeout / 2;
     let (setting, risk) = if is_busy {
-        (format!("maxBusy: {seconds}s in the busy rule"), "interrupts longer jobs")
+        (
+            format!("maxBusy: {seconds}s in the busy rule"),
+            "interrupts longer jobs",
+        )
     } else {
-        (format!("readinessDeadlineSeconds: {seconds} in the policy"), "ends the handover of a slower pod")
+        (
+            format!("readinessDeadlineSeconds: {seconds} in the policy"),
+            "ends the handover of a slower pod",
+        )
     };
-    comment(&format!("Raise the drain timeout, or set {setting}, which {risk}."))
+    comment(&format!(
+        "Raise the drain timeout, or set {setting}, which {risk}."
+    ))
 }
 
 pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
@@ -126,8 +153,12 @@ pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
 pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool, is_standalone: bool) -> String {
     comment(match workload.kind {
         _ if is_outage => "Make the run save its progress, so that a new pod can resume the work.",
-        _ if is_standalone => "Run the command again when the work is done. To delay each node, use --until.",
-        WorkloadKind::Job => "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs.",
+        _ if is_standalone => {
+            "Run the command again when the work is done. To delay each node, use --until."
+        }
+        WorkloadKind::Job => {
+            "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs."
+        }
         _ => "Wait for the run before the drain, or protect its pods with a busy rule.",
     })
 }
@@ -135,11 +166,15 @@ pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool, is_standalon
 /// Lets a pod finish terminating. Forcing that can run two pods with one identity, so there is no command.
 pub(crate) fn termination(termination: &Termination) -> String {
     comment(match termination {
-        Termination::Finalizer(_) => "Check that the controller of the finalizer is running, and is not drained first.",
+        Termination::Finalizer(_) => {
+            "Check that the controller of the finalizer is running, and is not drained first."
+        }
         Termination::StuckFinalizer(_) => {
             "Repair the controller of the finalizer. Remove the finalizer only if its cleanup is not needed."
         }
-        Termination::Unreachable => "Make sure that the machine is shut down, and then delete the Node.",
+        Termination::Unreachable => {
+            "Make sure that the machine is shut down, and then delete the Node."
+        }
         Termination::Normal | Termination::Overdue => {
             "Check the pod's Events and the kubelet's log. A volume that cannot be unmounted is a common cause."
         }
@@ -153,14 +188,18 @@ pub(crate) fn rejected(rejection: &Rejection) -> String {
             "Change the ResourceQuota or the pod template, so that the quota allows one more pod. A terminating pod \
              counts until it is gone."
         }
-        RejectedBy::Plugin(Reason::LimitRange) => "Change the LimitRange, or the resources in the pod template.",
+        RejectedBy::Plugin(Reason::LimitRange) => {
+            "Change the LimitRange, or the resources in the pod template."
+        }
         RejectedBy::Plugin(Reason::PriorityClass) => {
             "Create the PriorityClass, or change priorityClassName in the pod template."
         }
         RejectedBy::Plugin(Reason::RuntimeClass) => {
             "Create the RuntimeClass, or change runtimeClassName in the pod template."
         }
-        RejectedBy::Plugin(_) => "Change the namespace or the pod template, so that the API server accepts new pods.",
+        RejectedBy::Plugin(_) => {
+            "Change the namespace or the pod template, so that the API server accepts new pods."
+        }
         RejectedBy::PodSecurity => {
             "Make the pod template comply, or change the namespace's label pod-security.kubernetes.io/enforce."
         }

@@ -19,23 +19,39 @@ pub enum Gap {
 impl Forecast {
     /// Returns the gap of a check for findings of this severity or a worse one.
     pub fn gap(&self, threshold: Severity) -> Option<Gap> {
-        let unread =
-            || self.manifests.iter().flat_map(|account| &account.not_checked).filter(|entry| entry.fails_check);
+        let unread = || {
+            self.manifests
+                .iter()
+                .flat_map(|account| &account.not_checked)
+                .filter(|entry| entry.fails_check)
+        };
         if let Some(first) = unread().min_by_key(|entry| !entry.is_failed_render) {
-            let text = format!("{}. {}", with_omitted(&first.to_string(), unread().count() - 1), first.why);
-            return Some(if first.is_failed_render { Gap::FailedRender(text) } else { Gap::Proven(text) });
+            let text = format!(
+                "{}. {}",
+                with_omitted(&first.to_string(), unread().count() - 1),
+                first.why
+            );
+            return Some(if first.is_failed_render {
+                Gap::FailedRender(text)
+            } else {
+                Gap::Proven(text)
+            });
         }
         let incomplete = self.is_input_incomplete.then(|| {
             "a part of the cluster: a file is empty, truncated or skipped, or some nodes, pods, workloads or \
              PodDisruptionBudgets are missing. Fix the cause that the forecast's warnings show, and export the cluster again."
                 .to_owned()
         });
-        let proven = incomplete.or_else(|| self.unknown_namespace()).or_else(|| self.hidden_finding(threshold));
+        let proven = incomplete
+            .or_else(|| self.unknown_namespace())
+            .or_else(|| self.hidden_finding(threshold));
         proven.map(Gap::Proven).or_else(|| {
-            let signs = self
-                .warnings
-                .iter()
-                .filter(|one| matches!(one.reason, WarningReason::PartialInput | WarningReason::UnreadableObject));
+            let signs = self.warnings.iter().filter(|one| {
+                matches!(
+                    one.reason,
+                    WarningReason::PartialInput | WarningReason::UnreadableObject
+                )
+            });
             let signs: Vec<&str> = signs.map(|warning| warning.message.as_str()).collect();
             (!signs.is_empty()).then(|| Gap::Suspected(signs.join(" ")))
         })

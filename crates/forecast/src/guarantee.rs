@@ -41,7 +41,8 @@ impl Guarantees<'_> {
     pub(crate) fn ready_pods(&self, workload: usize) -> Option<ReadyPods> {
         let Exposure { fewest, pods } = self.exposure(workload, |_| true)?;
         let of = self.inventory.desired_pods(workload);
-        (of > fewest + 1 && self.inventory.downtime_reason(pods[0]).is_some()).then_some(ReadyPods { fewest, of })
+        (of > fewest + 1 && self.inventory.downtime_reason(pods[0]).is_some())
+            .then_some(ReadyPods { fewest, of })
     }
 
     /// Reports each workload that some order of the target nodes leaves without a ready pod, or without its majority.
@@ -49,14 +50,30 @@ impl Guarantees<'_> {
         let inventory = self.inventory;
         let targets: BTreeSet<NodeIndex> = inventory.model.targets().iter().copied().collect();
         for workload in 0..inventory.workloads.len() {
-            let Some(Exposure { fewest, pods }) = self.exposure(workload, |node| targets.contains(&node)) else {
+            let Some(Exposure { fewest, pods }) =
+                self.exposure(workload, |node| targets.contains(&node))
+            else {
                 continue;
             };
-            let last_pod = (fewest == 0).then(|| inventory.downtime_reason(pods[0])).flatten();
-            let quorum = inventory.majority(workload).filter(|majority| fewest < *majority);
-            for reason in last_pod.into_iter().chain(quorum.map(|_| FindingReason::QuorumLost)) {
-                let nodes = pods.iter().filter_map(|pod| inventory.model.initial_node(*pod));
-                findings.add_possible((workload, reason), nodes, fewest, self.seconds(&pods, reason, fewest));
+            let last_pod = (fewest == 0)
+                .then(|| inventory.downtime_reason(pods[0]))
+                .flatten();
+            let quorum = inventory
+                .majority(workload)
+                .filter(|majority| fewest < *majority);
+            for reason in last_pod
+                .into_iter()
+                .chain(quorum.map(|_| FindingReason::QuorumLost))
+            {
+                let nodes = pods
+                    .iter()
+                    .filter_map(|pod| inventory.model.initial_node(*pod));
+                findings.add_possible(
+                    (workload, reason),
+                    nodes,
+                    fewest,
+                    self.seconds(&pods, reason, fewest),
+                );
             }
         }
     }
@@ -65,28 +82,52 @@ impl Guarantees<'_> {
     fn seconds(&self, pods: &[PodIndex], reason: FindingReason, fewest: u32) -> u64 {
         let inventory = self.inventory;
         let majority = inventory.majority(inventory.pod(pods[0]).workload);
-        let missing = majority.filter(|_| reason == FindingReason::QuorumLost).unwrap_or(1) - fewest;
-        let turns = if inventory.is_ordered(pods[0]) { missing } else { 1 };
-        pods.iter().map(|pod| self.replacement_seconds(*pod, turns)).max().unwrap_or(0)
+        let missing = majority
+            .filter(|_| reason == FindingReason::QuorumLost)
+            .unwrap_or(1)
+            - fewest;
+        let turns = if inventory.is_ordered(pods[0]) {
+            missing
+        } else {
+            1
+        };
+        pods.iter()
+            .map(|pod| self.replacement_seconds(*pod, turns))
+            .max()
+            .unwrap_or(0)
     }
 
     /// Estimates the time from an eviction until this many replacements have started, one after another.
     fn replacement_seconds(&self, pod: PodIndex, turns: u32) -> u64 {
         let inventory = self.inventory;
-        let waits = inventory.is_created_after_termination(pod) || inventory.has_exclusive_volume(pod);
-        let grace = if waits { inventory.pod(pod).grace_seconds } else { 0 };
+        let waits =
+            inventory.is_created_after_termination(pod) || inventory.has_exclusive_volume(pod);
+        let grace = if waits {
+            inventory.pod(pod).grace_seconds
+        } else {
+            0
+        };
         u64::from(grace) + u64::from(turns) * inventory.startup_seconds(pod)
     }
 
     /// Returns `None` if the workload loses no ready pod.
-    fn exposure(&self, workload: usize, is_drained: impl Fn(NodeIndex) -> bool) -> Option<Exposure> {
+    fn exposure(
+        &self,
+        workload: usize,
+        is_drained: impl Fn(NodeIndex) -> bool,
+    ) -> Option<Exposure> {
         let inventory = self.inventory;
-        let mut exposure = Exposure { fewest: 0, pods: Vec::new() };
+        let mut exposure = Exposure {
+            fewest: 0,
+            pods: Vec::new(),
+        };
         let mut remaining: BTreeMap<BudgetIndex, u32> = BTreeMap::new();
         for pod in inventory.members(workload).iter().copied() {
             let is_ready = inventory.is_healthy(pod);
-            let node =
-                inventory.model.initial_node(pod).filter(|node| inventory.is_evictable(pod) && is_drained(*node));
+            let node = inventory
+                .model
+                .initial_node(pod)
+                .filter(|node| inventory.is_evictable(pod) && is_drained(*node));
             match node.map_or(Some(Guard::NotEvicted), |node| self.guard(pod, node)) {
                 _ if !is_ready && !inventory.is_starting(pod) => {}
                 // A budget waits for a starting pod, but nothing else does.
@@ -109,14 +150,25 @@ impl Guarantees<'_> {
         let (inventory, model) = (self.inventory, self.inventory.model);
         let forced_after = self.client.forced_after(model, node);
         let blocks = || forced_after.is_none().then_some(Guard::NotEvicted);
-        match inventory.treatment(pod, model.eviction_state(pod), self.client.name.evictor.rules, model.start_time()) {
+        match inventory.treatment(
+            pod,
+            model.eviction_state(pod),
+            self.client.name.evictor.rules,
+            model.start_time(),
+        ) {
             Treatment::RemovedWithNode(_) => return None,
             Treatment::Protected(protection) if protection.until.is_none() => return blocks(),
             Treatment::Protected(_) | Treatment::Evicted | Treatment::Skipped => {}
         }
-        let never_opens = |budget| inventory.allowed_evictions(budget) == 0 && inventory.operator_of(pod).is_none();
+        let never_opens = |budget| {
+            inventory.allowed_evictions(budget) == 0 && inventory.operator_of(pod).is_none()
+        };
         match *inventory.budgets.of(pod) {
-            _ if forced_after.is_some_and(|timeout| timeout <= self.replacement_seconds(pod, 1)) => None,
+            _ if forced_after
+                .is_some_and(|timeout| timeout <= self.replacement_seconds(pod, 1)) =>
+            {
+                None
+            }
             [_, _, ..] => blocks(),
             _ if self.is_handed_over(pod) => Some(Guard::Handover),
             [budget] if never_opens(budget) => blocks(),
@@ -129,8 +181,14 @@ impl Guarantees<'_> {
     fn is_handed_over(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
         let startup = inventory.startup_seconds(pod);
-        if let Some(hold) = inventory.pod(pod).active_hold.filter(|_| inventory.is_detached(pod)) {
-            return inventory.wait_for_replacement(pod).is_some_and(|wait| wait <= hold.remaining_seconds.into());
+        if let Some(hold) = inventory
+            .pod(pod)
+            .active_hold
+            .filter(|_| inventory.is_detached(pod))
+        {
+            return inventory
+                .wait_for_replacement(pod)
+                .is_some_and(|wait| wait <= hold.remaining_seconds.into());
         }
         inventory.pod(pod).handover.is_some_and(|handover| {
             !handover.stops_first

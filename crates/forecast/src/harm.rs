@@ -33,12 +33,13 @@ impl Impact {
         };
         let seconds = downtime.unwrap_or(0);
         let is_platform = workload.has_manager(ManagerKind::Platform);
-        let is_short =
-            harm == Harm::Other && reason == FindingReason::NoReplicaLeft && seconds <= SHORT_RESTART_SECONDS;
-        let has_quorum =
-            workload.is_stateful_set() && quorum::majority(workload.replicas.unwrap_or(0) as usize).is_some();
-        let loses_quorum =
-            reason == FindingReason::QuorumLost || (has_quorum && reason.implies(FindingReason::QuorumLost));
+        let is_short = harm == Harm::Other
+            && reason == FindingReason::NoReplicaLeft
+            && seconds <= SHORT_RESTART_SECONDS;
+        let has_quorum = workload.is_stateful_set()
+            && quorum::majority(workload.replicas.unwrap_or(0) as usize).is_some();
+        let loses_quorum = reason == FindingReason::QuorumLost
+            || (has_quorum && reason.implies(FindingReason::QuorumLost));
         let fold = match severity {
             Severity::Downtime if loses_quorum => Fold::Never,
             Severity::Blocked | Severity::Downtime if workload.is_cluster_dns => Fold::Never,
@@ -46,11 +47,27 @@ impl Impact {
             Severity::Downtime if is_short => Fold::ShortRestart,
             _ => Fold::IfCrowded,
         };
-        Self { harm, seconds, fold, ..Self::default() }
+        Self {
+            harm,
+            seconds,
+            fold,
+            ..Self::default()
+        }
     }
 }
 
 pub(crate) fn sort(findings: &mut [Finding]) {
-    let key = |one: &Finding| (one.severity, one.impact.harm, Reverse(one.impact.seconds), one.reason);
-    findings.sort_by(|a, b| key(a).cmp(&key(b)).then_with(|| a.workload.cmp(&b.workload)));
+    let key = |one: &Finding| {
+        (
+            one.severity,
+            one.impact.harm,
+            Reverse(one.impact.seconds),
+            one.reason,
+        )
+    };
+    findings.sort_by(|a, b| {
+        key(a)
+            .cmp(&key(b))
+            .then_with(|| a.workload.cmp(&b.workload))
+    });
 }

@@ -5,7 +5,9 @@ mod limits;
 use std::collections::BTreeSet;
 
 use belay_core::drainability::{Blocker, Drainability};
-use belay_core::eviction::{ClientRules, Controller, Marker, PodState, Protection, Timing, Treatment};
+use belay_core::eviction::{
+    ClientRules, Controller, Marker, PodState, Protection, Timing, Treatment,
+};
 use belay_core::operators::{Operator, spans_deployments};
 use belay_core::quorum;
 use belay_simulate::drain::{BudgetCounts, Model, PodIndex};
@@ -75,8 +77,12 @@ impl<'a> Inventory<'a> {
         let mut has_facts = vec![false; model.pod_count()];
         let mut members: Vec<Vec<PodIndex>> = vec![Vec::new(); workloads.len()];
         for pod in facts {
-            let found = workloads.get(pod.workload).and_then(|owner| model.find_pod(&owner.namespace, &pod.name));
-            let Some(index) = found.filter(|index| !has_facts[index.0]) else { continue };
+            let found = workloads
+                .get(pod.workload)
+                .and_then(|owner| model.find_pod(&owner.namespace, &pod.name));
+            let Some(index) = found.filter(|index| !has_facts[index.0]) else {
+                continue;
+            };
             members[pod.workload].push(index);
             has_facts[index.0] = true;
             pods[index.0] = pod;
@@ -84,7 +90,10 @@ impl<'a> Inventory<'a> {
         for list in &mut members {
             list.sort_by_key(|pod| (pods[pod.0].name.len(), pods[pod.0].name.as_str()));
         }
-        let startups = members.iter().map(|list| median_startup(&pods, list)).collect();
+        let startups = members
+            .iter()
+            .map(|list| median_startup(&pods, list))
+            .collect();
         let (counts, operators) = (Vec::new(), Vec::new());
         let mut inventory = Self {
             model,
@@ -118,7 +127,9 @@ impl<'a> Inventory<'a> {
 
     /// Returns the pods that both the model and the facts have.
     pub(crate) fn pods(&self) -> impl Iterator<Item = PodIndex> {
-        (0..self.pods.len()).map(PodIndex).filter(|pod| self.has_facts[pod.0])
+        (0..self.pods.len())
+            .map(PodIndex)
+            .filter(|pod| self.has_facts[pod.0])
     }
 
     /// Returns whether the pod is one of [`Self::pods`].
@@ -141,17 +152,24 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether a drain evicts the pod.
     pub(crate) fn is_evictable(&self, pod: PodIndex) -> bool {
-        self.has_facts[pod.0] && !self.controller(pod).is_skipped_by_drains() && !self.pod(pod).is_unselected
+        self.has_facts[pod.0]
+            && !self.controller(pod).is_skipped_by_drains()
+            && !self.pod(pod).is_unselected
     }
 
     /// Returns whether the pod is a DaemonSet or static pod that is not terminating.
     pub(crate) fn is_active_daemon(&self, pod: PodIndex) -> bool {
-        self.has_facts[pod.0] && self.controller(pod).is_skipped_by_drains() && !self.pod(pod).is_terminating
+        self.has_facts[pod.0]
+            && self.controller(pod).is_skipped_by_drains()
+            && !self.pod(pod).is_terminating
     }
 
     /// Returns false for a pod that may finish: one of a Job or a custom controller, or one without a controller.
     pub(crate) fn runs_indefinitely(&self, pod: PodIndex) -> bool {
-        !matches!(self.controller(pod), Controller::Job | Controller::Custom | Controller::None)
+        !matches!(
+            self.controller(pod),
+            Controller::Job | Controller::Custom | Controller::None
+        )
     }
 
     pub(crate) fn controller(&self, pod: PodIndex) -> Controller {
@@ -168,27 +186,37 @@ impl<'a> Inventory<'a> {
             | Recreation::Unknown
             | Recreation::NotRecreated(NotRecreated::Ended) => true,
             Recreation::AlreadyReplaced
-            | Recreation::NotRecreated(NotRecreated::BelongsToNode | NotRecreated::Unmanaged | NotRecreated::Task) => {
-                false
-            }
+            | Recreation::NotRecreated(
+                NotRecreated::BelongsToNode | NotRecreated::Unmanaged | NotRecreated::Task,
+            ) => false,
         }
     }
 
     /// Returns the outcome of a pod that is not [replaced](Self::is_replaced) after its removal.
     pub(crate) fn outcome_without_replacement(&self, pod: PodIndex) -> PodOutcome {
-        if self.is_detached(pod) { PodOutcome::HandedOver } else { PodOutcome::Lost }
+        if self.is_detached(pod) {
+            PodOutcome::HandedOver
+        } else {
+            PodOutcome::Lost
+        }
     }
 
     /// Returns whether the pod's controller creates it only once all lower ordinals are ready.
     pub(crate) fn is_ordered(&self, pod: PodIndex) -> bool {
-        matches!(self.workload_of(pod).kind, WorkloadKind::StatefulSet { is_ordered: true })
+        matches!(
+            self.workload_of(pod).kind,
+            WorkloadKind::StatefulSet { is_ordered: true }
+        )
     }
 
     /// Returns false for a pod that runs without being ready, because its replacement is assumed to fail too.
     pub(crate) fn becomes_ready(&self, pod: PodIndex) -> bool {
         let facts = self.pod(pod);
         (facts.is_ready || facts.is_pending || facts.is_starting || facts.is_terminating)
-            && !self.model.update(pod).is_some_and(|update| update.has_failed)
+            && !self
+                .model
+                .update(pod)
+                .is_some_and(|update| update.has_failed)
     }
 
     /// Returns the pending pod that stands for the newer template of the pod's replacement, if there is one.
@@ -198,17 +226,23 @@ impl<'a> Inventory<'a> {
 
     /// Returns the number of pods that the workload should have.
     pub(crate) fn desired_pods(&self, workload: usize) -> u32 {
-        self.workloads[workload].replicas.unwrap_or(self.members[workload].len() as u32)
+        self.workloads[workload]
+            .replicas
+            .unwrap_or(self.members[workload].len() as u32)
     }
 
     /// Returns the majority of a StatefulSet of three or more pods, which may need it as a quorum.
     pub(crate) fn majority(&self, workload: usize) -> Option<u32> {
         let majority = quorum::majority(self.desired_pods(workload) as usize)?;
-        self.workloads[workload].is_stateful_set().then_some(majority as u32)
+        self.workloads[workload]
+            .is_stateful_set()
+            .then_some(majority as u32)
     }
 
     pub(crate) fn has_volumes(&self, workload: usize) -> bool {
-        self.members[workload].iter().any(|pod| self.pod(*pod).storage != Storage::None)
+        self.members[workload]
+            .iter()
+            .any(|pod| self.pod(*pod).storage != Storage::None)
     }
 
     /// Returns whether a replacement on another node must wait for a volume until the pod is gone.
@@ -217,7 +251,9 @@ impl<'a> Inventory<'a> {
     }
 
     pub(crate) fn is_created_after_termination(&self, pod: PodIndex) -> bool {
-        self.controller(pod).replacement().is_some_and(|one| one.timing == Timing::AfterTermination)
+        self.controller(pod)
+            .replacement()
+            .is_some_and(|one| one.timing == Timing::AfterTermination)
     }
 
     /// Returns whether the pod serves in the input.
@@ -228,7 +264,10 @@ impl<'a> Inventory<'a> {
     /// Returns whether the pod is not ready yet, but is assumed to be soon.
     pub(crate) fn is_starting(&self, pod: PodIndex) -> bool {
         let facts = self.pod(pod);
-        facts.is_starting && !facts.is_ready && !facts.is_terminating && self.model.initial_node(pod).is_some()
+        facts.is_starting
+            && !facts.is_ready
+            && !facts.is_terminating
+            && self.model.initial_node(pod).is_some()
     }
 
     /// Returns whether an eviction loses work that the pod may finish by itself.
@@ -244,17 +283,29 @@ impl<'a> Inventory<'a> {
     /// Returns when the replacement of a detached pod is available, or `None` if the input does not show that.
     pub(crate) fn wait_for_replacement(&self, pod: PodIndex) -> Option<u64> {
         let facts = self.pod(pod);
-        let others = || self.members[facts.workload].iter().copied().filter(|other| !self.is_detached(*other));
-        if others().filter(|other| self.is_healthy(*other)).count() >= self.desired_pods(facts.workload) as usize {
+        let others = || {
+            self.members[facts.workload]
+                .iter()
+                .copied()
+                .filter(|other| !self.is_detached(*other))
+        };
+        if others().filter(|other| self.is_healthy(*other)).count()
+            >= self.desired_pods(facts.workload) as usize
+        {
             return Some(0);
         }
         let starting = others().find(|other| self.is_starting(*other))?;
-        (!facts.active_hold?.is_late).then(|| self.startup_seconds(starting) + self.availability_delay(pod))
+        (!facts.active_hold?.is_late)
+            .then(|| self.startup_seconds(starting) + self.availability_delay(pod))
     }
 
     /// Returns how long a replacement must be ready before Belay releases the pod.
     pub(crate) fn availability_delay(&self, pod: PodIndex) -> u64 {
-        let minimum = if self.pod(pod).lacks_pre_stop { NO_PRE_STOP_SECONDS } else { 0 };
+        let minimum = if self.pod(pod).lacks_pre_stop {
+            NO_PRE_STOP_SECONDS
+        } else {
+            0
+        };
         u64::from(self.workload_of(pod).min_ready_seconds.max(minimum))
     }
 
@@ -274,26 +325,51 @@ impl<'a> Inventory<'a> {
             // The annotation is only one of Cluster Autoscaler's rules. The run checks the budgets, because they change.
             match self.model.drainability(pod) {
                 Drainability::Blocked(blocker) if blocker != Blocker::Budget => {
-                    return Treatment::Protected(Protection { marker: Marker::SafeToEvict, until: None });
+                    return Treatment::Protected(Protection {
+                        marker: Marker::SafeToEvict,
+                        until: None,
+                    });
                 }
                 Drainability::Expendable => return Treatment::RemovedWithNode(Marker::SafeToEvict),
                 _ => {}
             }
         }
-        PodState { safe_to_evict: None, ..state }.treatment(rules, now)
+        PodState {
+            safe_to_evict: None,
+            ..state
+        }
+        .treatment(rules, now)
     }
 
     /// Returns the value of [`crate::Finding::related`].
     pub(crate) fn related_objects(&self, index: usize) -> Vec<String> {
-        let Workload { namespace, services, fail_closed_webhooks, creation_webhooks, .. } = &self.workloads[index];
-        let budgets: BTreeSet<_> = self.members[index].iter().flat_map(|pod| self.budgets.of(*pod)).collect();
-        let budgets = budgets
-            .into_iter()
-            .map(|budget| format!("PodDisruptionBudget/{namespace}/{}", self.budget(*budget).object.metadata.name));
-        let webhooks =
-            creation_webhooks.iter().map(|webhook| &self.webhooks[*webhook].name).chain(fail_closed_webhooks);
+        let Workload {
+            namespace,
+            services,
+            fail_closed_webhooks,
+            creation_webhooks,
+            ..
+        } = &self.workloads[index];
+        let budgets: BTreeSet<_> = self.members[index]
+            .iter()
+            .flat_map(|pod| self.budgets.of(*pod))
+            .collect();
+        let budgets = budgets.into_iter().map(|budget| {
+            format!(
+                "PodDisruptionBudget/{namespace}/{}",
+                self.budget(*budget).object.metadata.name
+            )
+        });
+        let webhooks = creation_webhooks
+            .iter()
+            .map(|webhook| &self.webhooks[*webhook].name)
+            .chain(fail_closed_webhooks);
         budgets
-            .chain(services.iter().map(|name| format!("Service/{namespace}/{name}")))
+            .chain(
+                services
+                    .iter()
+                    .map(|name| format!("Service/{namespace}/{name}")),
+            )
             .chain(webhooks.map(|name| format!("Webhook/{name}")))
             .collect()
     }
@@ -305,7 +381,12 @@ impl<'a> Inventory<'a> {
 
     pub(crate) fn startup_seconds(&self, pod: PodIndex) -> u64 {
         let facts = self.pod(pod);
-        u64::from(facts.startup_seconds.unwrap_or(self.startups[facts.workload]).max(1))
+        u64::from(
+            facts
+                .startup_seconds
+                .unwrap_or(self.startups[facts.workload])
+                .max(1),
+        )
     }
 
     /// Returns whether the pod's workload is down while `belay drain` moves the pod.
@@ -327,17 +408,29 @@ impl<'a> Inventory<'a> {
             | WorkloadKind::StatefulSet { .. }
             | WorkloadKind::ReplicationController => true,
             WorkloadKind::Other { kind, .. } if kind == "CloneSet" => true,
-            WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => workload.has_service() && self.is_replaced(pod),
-            WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod => false,
+            WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => {
+                workload.has_service() && self.is_replaced(pod)
+            }
+            WorkloadKind::Job
+            | WorkloadKind::DaemonSet
+            | WorkloadKind::Static
+            | WorkloadKind::Pod => false,
         };
         let mut budgets = self.budgets.of(pod).iter();
-        let is_replica = budgets.any(|budget| spans_deployments(&self.budget(*budget).object.metadata.name));
+        let is_replica =
+            budgets.any(|budget| spans_deployments(&self.budget(*budget).object.metadata.name));
         (runs_continuously && !is_replica).then_some(FindingReason::NoReplicaLeft)
     }
 }
 
 fn median_startup(pods: &[PodFacts], members: &[PodIndex]) -> u32 {
-    let mut seconds: Vec<u32> = members.iter().filter_map(|pod| pods[pod.0].startup_seconds).collect();
+    let mut seconds: Vec<u32> = members
+        .iter()
+        .filter_map(|pod| pods[pod.0].startup_seconds)
+        .collect();
     seconds.sort_unstable();
-    seconds.get(seconds.len() / 2).copied().unwrap_or(DEFAULT_STARTUP_SECONDS)
+    seconds
+        .get(seconds.len() / 2)
+        .copied()
+        .unwrap_or(DEFAULT_STARTUP_SECONDS)
 }

@@ -13,18 +13,18 @@ use crate::inventory::Inventory;
 use crate::report::{FindingReason, ReadyPods};
 
 /// Added to the findings of a StatefulSet in an outage.
-pub(crate) const STATEFUL_SET_OUTAGE: &str = " A StatefulSet's pod is not replaced until its Node is deleted.";
+pub(crate) const STATEFUL_SET_OUTAGE: &str =
+    " A StatefulSet's pod is not replaced until its Node is deleted.";
 
 /// Added to the findings of a workload with an attached volume in an outage.
 pub(crate) const VOLUME_DETACH: &str = " This includes 6 min in which Kubernetes does not detach the volume from the lost \
     node, unless the Node has the taint node.kubernetes.io/out-of-service.";
 
-pub(crate) const POD_LEFT_ON_NODE: &str =
-    "--pod-selector does not match a pod, so it is not evicted, and is assumed to be down during --exec.";
+pub(crate) const POD_LEFT_ON_NODE: &str = "--pod-selector does not match a pod, so it is not evicted, and is assumed to be down during --exec.";
 
-pub(crate) const UNMANAGED_POD: &str =
-    "The pod has no controller, so nothing recreates it. `kubectl drain` stops at it without --force.";
-pub(crate) const NODE_DATA_LOST: &str = "The node is deleted with any data in the pod's local or hostPath volumes.";
+pub(crate) const UNMANAGED_POD: &str = "The pod has no controller, so nothing recreates it. `kubectl drain` stops at it without --force.";
+pub(crate) const NODE_DATA_LOST: &str =
+    "The node is deleted with any data in the pod's local or hostPath volumes.";
 pub(crate) const TEMPLATE_CHANGED: &str = "The pod is recreated from the StatefulSet's newer template, so the drain also \
     deploys that change. The forecast cannot tell whether the new pod becomes ready.";
 pub(crate) const SPREAD_COUNTS_LOST_NODES: &str = "The required topology spread counts the failed Nodes for as long as \
@@ -33,29 +33,43 @@ pub(crate) const LOCAL_DATA_LOST: &str = "The data in the pod's emptyDir volumes
     the pod without --delete-emptydir-data.";
 pub(crate) const NO_PRE_STOP: &str = "A Service selects the pod, and a serving container has no preStop sleep. Requests can \
                                       fail until the pod's endpoint is removed.";
-pub(crate) const NEVER_STARTS: &str =
-    " The eviction client checks this before it starts, so neither a handover nor an operator can open the budget.";
+pub(crate) const NEVER_STARTS: &str = " The eviction client checks this before it starts, so neither a handover nor an operator can open the budget.";
 pub(crate) const LOWER_ORDINAL: &str =
     "The StatefulSet creates no replacement pod, because a pod with a lower ordinal is not ready.";
 
 /// Returns a budget's name and limit, such as `PodDisruptionBudget db (minAvailable: 1)`.
 fn budget_title(inventory: &Inventory<'_>, budget: BudgetIndex) -> String {
     let object = &inventory.budget(budget).object;
-    let limit = object.spec.describe_limit().unwrap_or_else(|| "no limit set".to_owned());
+    let limit = object
+        .spec
+        .describe_limit()
+        .unwrap_or_else(|| "no limit set".to_owned());
     format!("PodDisruptionBudget {} ({limit})", object.metadata.name)
 }
 
 pub(crate) fn blocks_scale_down(blocker: Blocker) -> String {
-    format!("Cluster Autoscaler does not remove the pod's node, for the reason {}.", blocker.name())
+    format!(
+        "Cluster Autoscaler does not remove the pod's node, for the reason {}.",
+        blocker.name()
+    )
 }
 
 pub(crate) fn protected(marker: Marker) -> String {
-    format!("The pod has {}, so the eviction client does not evict it, and waits for it to finish.", marker.key())
+    format!(
+        "The pod has {}, so the eviction client does not evict it, and waits for it to finish.",
+        marker.key()
+    )
 }
 
-pub(crate) fn multiple_budgets(inventory: &Inventory<'_>, pod: PodIndex, budgets: &[BudgetIndex]) -> String {
-    let names: Vec<&str> =
-        budgets.iter().map(|budget| inventory.budget(*budget).object.metadata.name.as_str()).collect();
+pub(crate) fn multiple_budgets(
+    inventory: &Inventory<'_>,
+    pod: PodIndex,
+    budgets: &[BudgetIndex],
+) -> String {
+    let names: Vec<&str> = budgets
+        .iter()
+        .map(|budget| inventory.budget(*budget).object.metadata.name.as_str())
+        .collect();
     let handover = match inventory.pod(pod).handover {
         Some(handover) if handover.mode != Mode::Detach => {
             " Belay replaces the pod, but the drain fails if the client retries just before the pod terminates."
@@ -77,34 +91,70 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, budget: BudgetIndex) -> Str
         Some(counts) if counts.expected == 0 => "because its expected number of pods is 0",
         Some(_) => "even if all its pods are healthy",
     };
-    format!("{} allows no eviction, {cause}.", budget_title(inventory, budget))
+    format!(
+        "{} allows no eviction, {cause}.",
+        budget_title(inventory, budget)
+    )
 }
 
-pub(crate) fn used_by_unhealthy(inventory: &Inventory<'_>, budget: BudgetIndex, healthy: u32) -> String {
-    let desired = inventory.counts(budget).map_or(0, |counts| counts.desired_healthy);
+pub(crate) fn used_by_unhealthy(
+    inventory: &Inventory<'_>,
+    budget: BudgetIndex,
+    healthy: u32,
+) -> String {
+    let desired = inventory
+        .counts(budget)
+        .map_or(0, |counts| counts.desired_healthy);
     let title = budget_title(inventory, budget);
     format!("Pods that are not ready use up {title}: {healthy} healthy, {desired} required.")
 }
 
-pub(crate) fn used_by_pending(inventory: &Inventory<'_>, budget: BudgetIndex, refusal: &str) -> String {
-    format!("A replacement pod remains Pending and uses up {}: {refusal}.", budget_title(inventory, budget))
+pub(crate) fn used_by_pending(
+    inventory: &Inventory<'_>,
+    budget: BudgetIndex,
+    refusal: &str,
+) -> String {
+    format!(
+        "A replacement pod remains Pending and uses up {}: {refusal}.",
+        budget_title(inventory, budget)
+    )
 }
 
-pub(crate) fn managed_by_operator(inventory: &Inventory<'_>, budget: BudgetIndex, reaction: &str) -> String {
-    format!("{} denies the eviction at first. {reaction}.", budget_title(inventory, budget))
+pub(crate) fn managed_by_operator(
+    inventory: &Inventory<'_>,
+    budget: BudgetIndex,
+    reaction: &str,
+) -> String {
+    format!(
+        "{} denies the eviction at first. {reaction}.",
+        budget_title(inventory, budget)
+    )
 }
 
-pub(crate) fn used_by_rejected(inventory: &Inventory<'_>, budget: BudgetIndex, rejection: &Rejection) -> String {
+pub(crate) fn used_by_rejected(
+    inventory: &Inventory<'_>,
+    budget: BudgetIndex,
+    rejection: &Rejection,
+) -> String {
     let title = budget_title(inventory, budget);
-    format!("The API server rejects a replacement pod, which uses up {title}: {}.", rejection.message)
+    format!(
+        "The API server rejects a replacement pod, which uses up {title}: {}.",
+        rejection.message
+    )
 }
 
 pub(crate) fn rejected(rejection: &Rejection) -> String {
-    format!("The API server rejects a replacement pod: {}.", rejection.message)
+    format!(
+        "The API server rejects a replacement pod: {}.",
+        rejection.message
+    )
 }
 
 pub(crate) fn no_additional_pod(rejection: &Rejection) -> String {
-    format!("The API server rejects an additional pod: {}.", rejection.message)
+    format!(
+        "The API server rejects an additional pod: {}.",
+        rejection.message
+    )
 }
 
 pub(crate) fn preempted(inventory: &Inventory<'_>, preemptor: PodIndex) -> String {
@@ -129,7 +179,10 @@ pub(crate) fn no_node(refusal: &str) -> String {
 
 /// `busy_rule` is `None` for a handover.
 pub(crate) fn hold_outlasts(busy_rule: Option<&str>, limit: u64, timeout: u64) -> String {
-    let holder = busy_rule.map_or_else(|| "A handover".to_owned(), |rule| format!("Busy rule {rule}"));
+    let holder = busy_rule.map_or_else(
+        || "A handover".to_owned(),
+        |rule| format!("Busy rule {rule}"),
+    );
     let (limit, timeout) = (format_duration(limit), format_duration(timeout));
     format!(
         "{holder} can hold the pod for {limit}, but the eviction client waits only {timeout}. After that, the client \
@@ -183,10 +236,16 @@ pub(crate) fn local_traffic_policy(workload: &Workload) -> String {
     )
 }
 
-pub(crate) fn held_by_operator(inventory: &Inventory<'_>, budget: BudgetIndex, operator: Operator) -> String {
+pub(crate) fn held_by_operator(
+    inventory: &Inventory<'_>,
+    budget: BudgetIndex,
+    operator: Operator,
+) -> String {
     let (title, name) = (budget_title(inventory, budget), operator.profile().name);
     let cause = match operator.profile().requirement {
-        Requirement::ReadyStandby => "no standby is ready on a schedulable node, or an instance is not ready",
+        Requirement::ReadyStandby => {
+            "no standby is ready on a schedulable node, or an instance is not ready"
+        }
         _ => "a pod on another node is Pending or not ready",
     };
     format!("{title} denies the eviction. {name} does not open it, because {cause}.")
@@ -213,16 +272,26 @@ pub(crate) fn termination(pod: &str, termination: &Termination) -> String {
 
 pub(crate) fn grace_outlasts(pod: &str, grace: u64, timeout: u64, forces: bool) -> String {
     let (grace, timeout) = (format_duration(grace), format_duration(timeout));
-    let consequence = if forces { "removes the node under the pod" } else { "gives up" };
+    let consequence = if forces {
+        "removes the node under the pod"
+    } else {
+        "gives up"
+    };
     format!(
         "Pod {pod} has a grace period of {grace}. If it is still terminating {timeout} after the drain started, the \
          eviction client {consequence}."
     )
 }
 
-pub(crate) fn budget_outlasts(inventory: &Inventory<'_>, budget: BudgetIndex, timeout: u64) -> String {
+pub(crate) fn budget_outlasts(
+    inventory: &Inventory<'_>,
+    budget: BudgetIndex,
+    timeout: u64,
+) -> String {
     let (title, timeout) = (budget_title(inventory, budget), format_duration(timeout));
-    format!("Under {title}, the pods are replaced too slowly for the eviction client, which waits only {timeout}.")
+    format!(
+        "Under {title}, the pods are replaced too slowly for the eviction client, which waits only {timeout}."
+    )
 }
 
 pub(crate) fn eviction_webhook(name: &str) -> String {
@@ -233,7 +302,9 @@ pub(crate) fn eviction_webhook(name: &str) -> String {
 }
 
 pub(crate) fn failed_eviction_webhook(name: &str) -> String {
-    format!("Admission webhook {name} fails closed and has no ready pod when a drain starts, so the evictions fail.")
+    format!(
+        "Admission webhook {name} fails closed and has no ready pod when a drain starts, so the evictions fail."
+    )
 }
 
 /// A time in which a workload has too few ready pods.
@@ -255,7 +326,9 @@ impl Shortage {
         let workload = &inventory.workloads[index];
         let ReadyPods { fewest, of } = self.ready;
         let limit = match (self.reason, self.budget) {
-            (FindingReason::QuorumLost, _) => Some("its majority, which it may need as a quorum".to_owned()),
+            (FindingReason::QuorumLost, _) => {
+                Some("its majority, which it may need as a quorum".to_owned())
+            }
             (FindingReason::BelowBudget, Some(budget)) => Some(budget_title(inventory, budget)),
             _ => None,
         };
@@ -264,21 +337,33 @@ impl Shortage {
         } else {
             ""
         };
-        let time = self.seconds.map(|seconds| format!("for about {}{upgrade}", format_duration(seconds)));
+        let time = self
+            .seconds
+            .map(|seconds| format!("for about {}{upgrade}", format_duration(seconds)));
         let mut message = match (limit, time) {
             (Some(limit), Some(time)) => {
-                format!("The workload falls below {limit}, {time}. As few as {fewest} of {of} pods are ready.")
+                format!(
+                    "The workload falls below {limit}, {time}. As few as {fewest} of {of} pods are ready."
+                )
             }
             (Some(limit), None) => {
-                format!("The workload stays below {limit}. As few as {fewest} of {of} pods are ready.")
+                format!(
+                    "The workload stays below {limit}. As few as {fewest} of {of} pods are ready."
+                )
             }
             (None, Some(time)) => format!("No pod is ready {time}."),
             (None, None) => "No pod remains ready, and no replacement becomes ready.".to_owned(),
         };
         if self.times > 1 && self.seconds.is_some() {
-            let cause =
-                if of > 1 { "its pods are evicted at different times" } else { "pods move to nodes that drain later" };
-            message = format!("{message} This happens {} times, because {cause}.", self.times);
+            let cause = if of > 1 {
+                "its pods are evicted at different times"
+            } else {
+                "pods move to nodes that drain later"
+            };
+            message = format!(
+                "{message} This happens {} times, because {cause}.",
+                self.times
+            );
         }
         if self.is_unguarded && of > 1 {
             message.push_str(
@@ -297,8 +382,9 @@ impl Shortage {
         }
         if self.reason == FindingReason::WebhookLosesBackends {
             let webhooks = abbreviated_list(&workload.fail_closed_webhooks);
-            message =
-                format!("{message} Meanwhile, the API server rejects the requests for admission webhook {webhooks}.");
+            message = format!(
+                "{message} Meanwhile, the API server rejects the requests for admission webhook {webhooks}."
+            );
         }
         if fewest == 0 && !workload.injectors.is_empty() {
             message = format!(

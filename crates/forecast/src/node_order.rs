@@ -27,10 +27,21 @@ struct Cost {
 
 impl From<&Forecast> for Cost {
     fn from(forecast: &Forecast) -> Self {
-        let outages = forecast.findings.iter().filter(|one| one.severity == Severity::Downtime).map(|one| one.impact);
+        let outages = forecast
+            .findings
+            .iter()
+            .filter(|one| one.severity == Severity::Downtime)
+            .map(|one| one.impact);
         Self {
-            blocked_nodes: forecast.nodes.iter().filter(|node| node.result == NodeResult::Blocked).count(),
-            endless_outages: outages.clone().filter(|impact| impact.harm == Harm::Endless).count(),
+            blocked_nodes: forecast
+                .nodes
+                .iter()
+                .filter(|node| node.result == NodeResult::Blocked)
+                .count(),
+            endless_outages: outages
+                .clone()
+                .filter(|impact| impact.harm == Harm::Endless)
+                .count(),
             outages: outages.clone().count(),
             outage_seconds: outages.map(|impact| impact.total_seconds).sum(),
             moves: forecast.nodes.iter().map(|node| node.pods.len()).sum(),
@@ -41,11 +52,17 @@ impl From<&Forecast> for Cost {
 pub(crate) fn choose(inventory: &Inventory<'_>, drain: &Drain) -> NodeOrder {
     let targets = inventory.model.targets();
     if matches!(drain.nodes, NodeSelection::Named(_)) || targets.len() < 2 {
-        return NodeOrder { queue: targets.to_vec(), can_reorder: false };
+        return NodeOrder {
+            queue: targets.to_vec(),
+            can_reorder: false,
+        };
     }
     let state = State::new(inventory.model, false);
     let rank = |node: &NodeIndex| rank(inventory, &state.node_name(*node), state.pods_on(*node));
-    let serial = Drain { parallel: None, ..drain.clone() };
+    let serial = Drain {
+        parallel: None,
+        ..drain.clone()
+    };
     let simulate = |queue: Vec<NodeIndex>, can_reorder: bool| {
         let order = NodeOrder { queue, can_reorder };
         let forecast = forecast_drains(inventory, &serial, Some(&order));
@@ -64,20 +81,31 @@ pub(crate) fn choose(inventory: &Inventory<'_>, drain: &Drain) -> NodeOrder {
         return order;
     }
     let mut results: Vec<_> = order.queue.iter().copied().zip(nodes).collect();
-    results.sort_by_cached_key(|(node, forecast)| (rank(node).stage, forecast.result == NodeResult::Blocked));
-    let (repaired_cost, _, repaired) = simulate(results.into_iter().map(|(node, _)| node).collect(), false);
-    if repaired_cost.blocked_nodes < cost.blocked_nodes { repaired } else { order }
+    results.sort_by_cached_key(|(node, forecast)| {
+        (rank(node).stage, forecast.result == NodeResult::Blocked)
+    });
+    let (repaired_cost, _, repaired) =
+        simulate(results.into_iter().map(|(node, _)| node).collect(), false);
+    if repaired_cost.blocked_nodes < cost.blocked_nodes {
+        repaired
+    } else {
+        order
+    }
 }
 
 fn rank(inventory: &Inventory<'_>, name: &String, mut pods: Vec<PodIndex>) -> Rank {
     let stage = inventory.stage(name, &pods);
     pods.retain(|pod| inventory.is_evictable(*pod));
-    let (pinned, movable): (Vec<PodIndex>, Vec<PodIndex>) =
-        pods.iter().partition(|pod| inventory.pod(**pod).needs_own_node);
+    let (pinned, movable): (Vec<PodIndex>, Vec<PodIndex>) = pods
+        .iter()
+        .partition(|pod| inventory.pod(**pod).needs_own_node);
     Rank {
         stage,
         is_started: Reverse(pods.iter().any(|pod| inventory.pod(*pod).is_left_detached)),
-        fragile_pods: movable.iter().filter(|pod| inventory.is_fragile(**pod)).count() as u32,
+        fragile_pods: movable
+            .iter()
+            .filter(|pod| inventory.is_fragile(**pod))
+            .count() as u32,
         pinned_pods: Reverse(pinned.len() as u32),
         movable_pods: movable.len() as u32,
     }
@@ -91,10 +119,27 @@ pub(crate) fn faster(
     current: &Forecast,
 ) -> Option<(u32, u64)> {
     let nodes = order.queue.len() as u32;
-    let limit = drain.parallel?.round_up(nodes).saturating_mul(2).max(nodes.div_ceil(4)).min(nodes);
-    let before = current.estimated_seconds.filter(|_| limit > drain.settings(inventory.model).parallel)?;
+    let limit = drain
+        .parallel?
+        .round_up(nodes)
+        .saturating_mul(2)
+        .max(nodes.div_ceil(4))
+        .min(nodes);
+    let before = current
+        .estimated_seconds
+        .filter(|_| limit > drain.settings(inventory.model).parallel)?;
     let parallel = Some(IntOrPercent::Int(limit));
-    let forecast = forecast_drains(inventory, &Drain { parallel, ..drain.clone() }, Some(order));
+    let forecast = forecast_drains(
+        inventory,
+        &Drain {
+            parallel,
+            ..drain.clone()
+        },
+        Some(order),
+    );
     let is_no_worse = Cost::from(&forecast).outages <= Cost::from(current).outages;
-    forecast.estimated_seconds.filter(|after| is_no_worse && after * 5 < before * 4).map(|after| (limit, after))
+    forecast
+        .estimated_seconds
+        .filter(|after| is_no_worse && after * 5 < before * 4)
+        .map(|after| (limit, after))
 }

@@ -12,14 +12,33 @@ use crate::report::{Finding, FindingReason, NodeForecast, NodeResult, WorkloadId
 /// Marks the nodes that Karpenter never replaces as blocked, and returns the warnings about the other NodePools.
 ///
 /// `nodes` has one entry per target. Their pods keep their outcomes, which apply once the drain starts.
-pub(crate) fn block_nodes(model: &Model, nodes: &mut [NodeForecast], findings: &mut Vec<Finding>) -> Vec<Warning> {
+pub(crate) fn block_nodes(
+    model: &Model,
+    nodes: &mut [NodeForecast],
+    findings: &mut Vec<Finding>,
+) -> Vec<Warning> {
     let warnings = apply_budgets(model, nodes, findings);
-    for (_, node) in model.targets().iter().zip(nodes).filter(|(id, _)| model.is_do_not_disrupt(**id)) {
+    for (_, node) in model
+        .targets()
+        .iter()
+        .zip(nodes)
+        .filter(|(id, _)| model.is_do_not_disrupt(**id))
+    {
         block(node);
-        let message = format!("The node has the annotation {DO_NOT_DISRUPT}, so Karpenter does not replace it.");
-        let fix = comment(&format!("If the node can be replaced, remove its annotation {DO_NOT_DISRUPT}."));
+        let message = format!(
+            "The node has the annotation {DO_NOT_DISRUPT}, so Karpenter does not replace it."
+        );
+        let fix = comment(&format!(
+            "If the node can be replaced, remove its annotation {DO_NOT_DISRUPT}."
+        ));
         let subject = WorkloadId::cluster_scoped("Node", &node.name);
-        findings.push(Finding::new(FindingReason::DoNotDisrupt, subject, vec![node.name.clone()], message, fix));
+        findings.push(Finding::new(
+            FindingReason::DoNotDisrupt,
+            subject,
+            vec![node.name.clone()],
+            message,
+            fix,
+        ));
     }
     warnings
 }
@@ -29,14 +48,25 @@ fn block(node: &mut NodeForecast) {
     node.estimated_seconds = None;
 }
 
-fn apply_budgets(model: &Model, nodes: &mut [NodeForecast], findings: &mut Vec<Finding>) -> Vec<Warning> {
+fn apply_budgets(
+    model: &Model,
+    nodes: &mut [NodeForecast],
+    findings: &mut Vec<Finding>,
+) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    for ClosedPool { name, nodes: members, closure } in model.closed_pools() {
+    for ClosedPool {
+        name,
+        nodes: members,
+        closure,
+    } in model.closed_pools()
+    {
         match closure {
             Closure::Unknown => {
-                let message =
-                    format!("NodePool {name} is not in the input, so its disruption budgets are not checked.");
-                warnings.push(Warning::new(WarningReason::PartialInput, message).with_objects([name]));
+                let message = format!(
+                    "NodePool {name} is not in the input, so its disruption budgets are not checked."
+                );
+                warnings
+                    .push(Warning::new(WarningReason::PartialInput, message).with_objects([name]));
             }
             Closure::Temporary { because } => {
                 let message = format!(
@@ -45,16 +75,26 @@ fn apply_budgets(model: &Model, nodes: &mut [NodeForecast], findings: &mut Vec<F
                 );
                 warnings.push(Warning::new(WarningReason::NotYet, message).with_objects([name]));
             }
-            Closure::Lasting { because, fix, is_used_by_nodes } => {
+            Closure::Lasting {
+                because,
+                fix,
+                is_used_by_nodes,
+            } => {
                 let members = BTreeSet::from_iter(members);
                 let mut names = Vec::with_capacity(members.len());
-                for (_, node) in model.targets().iter().zip(&mut *nodes).filter(|(id, _)| members.contains(id)) {
+                for (_, node) in model
+                    .targets()
+                    .iter()
+                    .zip(&mut *nodes)
+                    .filter(|(id, _)| members.contains(id))
+                {
                     block(node);
                     names.push(node.name.clone());
                 }
                 names.sort_unstable();
                 let reason = FindingReason::NodePoolBudgetAllowsNone;
-                let fix = fix.unwrap_or_else(|| format!("Raise spec.disruption.budgets of NodePool {name}"));
+                let fix = fix
+                    .unwrap_or_else(|| format!("Raise spec.disruption.budgets of NodePool {name}"));
                 let message = format!(
                     "The NodePool's disruption budgets allow no disruption for the reason Drifted, so Karpenter \
                      replaces none of its nodes: {because}."
@@ -66,7 +106,10 @@ fn apply_budgets(model: &Model, nodes: &mut [NodeForecast], findings: &mut Vec<F
                     message,
                     comment(&format!("{fix}.")),
                 );
-                findings.push(Finding { certain: !is_used_by_nodes, ..finding });
+                findings.push(Finding {
+                    certain: !is_used_by_nodes,
+                    ..finding
+                });
             }
         }
     }

@@ -13,19 +13,35 @@ use crate::report::{Finding, FindingReason, Forecast, Location};
 const BUDGET: &str = "PodDisruptionBudget";
 
 /// The kinds that can affect a workload in their namespace without referring to it.
-const AMBIENT_KINDS: [&str; 5] = ["ResourceQuota", "LimitRange", "Namespace", BUDGET, "HandoverPolicy"];
+const AMBIENT_KINDS: [&str; 5] = [
+    "ResourceQuota",
+    "LimitRange",
+    "Namespace",
+    BUDGET,
+    "HandoverPolicy",
+];
 
 impl Forecast {
     /// Accepts the findings that exist `before` the `changes`, locates the others, and lists the removed ones.
     pub fn compare_with(&mut self, before: &Self, changes: &[Change]) {
         self.removed = Some(self.fixed_since(before));
         self.is_input_incomplete |= before.is_input_incomplete;
-        self.input.changed_namespaces = changes.iter().map(|change| change.namespace.clone()).collect();
+        self.input.changed_namespaces = changes
+            .iter()
+            .map(|change| change.namespace.clone())
+            .collect();
         let (baseline, origins) = (Baseline::from(before), Origins::new(changes));
-        let known =
-            before.latent.iter().chain(&self.findings).filter(|one| one.reason == FindingReason::BudgetAllowsNone);
+        let known = before
+            .latent
+            .iter()
+            .chain(&self.findings)
+            .filter(|one| one.reason == FindingReason::BudgetAllowsNone);
         let known: HashSet<_> = known.map(|one| one.workload.clone()).collect();
-        self.findings.extend(self.latent.drain(..).filter(|one| !known.contains(&one.workload)));
+        self.findings.extend(
+            self.latent
+                .drain(..)
+                .filter(|one| !known.contains(&one.workload)),
+        );
         crate::harm::sort(&mut self.findings);
         for budget in &self.idle_budgets {
             self.warnings.extend(origins.about(budget).map(|Change { file, line, .. }| {
@@ -40,7 +56,9 @@ impl Forecast {
             .findings
             .iter()
             .filter(|one| {
-                !one.certain && (SHORTAGES.contains(&one.reason) || one.reason == FindingReason::BudgetAllowsNone)
+                !one.certain
+                    && (SHORTAGES.contains(&one.reason)
+                        || one.reason == FindingReason::BudgetAllowsNone)
             })
             .map(|one| (&one.workload, one.reason))
             .collect();
@@ -57,10 +75,14 @@ impl Forecast {
                 finding.accepted = true;
                 continue;
             }
-            finding.source =
-                origins.of(finding).map(|change| Location { file: change.file.clone(), line: change.line });
+            finding.source = origins.of(finding).map(|change| Location {
+                file: change.file.clone(),
+                line: change.line,
+            });
             // The simulation chose the nodes of the new pods.
-            let has_new_pods = origins.about(&finding.workload).any(|change| change.growth.is_some());
+            let has_new_pods = origins
+                .about(&finding.workload)
+                .any(|change| change.growth.is_some());
             finding.certain &= !(has_new_pods && is_shortage_of_replicas(finding));
         }
     }
@@ -87,7 +109,10 @@ impl<'a> Origins<'a> {
             largest: changes.iter().min_by_key(|change| Reverse(change.growth)),
         };
         for change in changes {
-            origins.by_kind.entry((&change.kind, &change.namespace)).or_insert(change);
+            origins
+                .by_kind
+                .entry((&change.kind, &change.namespace))
+                .or_insert(change);
             for subject in &change.subjects {
                 origins.by_subject.entry(subject).or_default().push(change);
             }
@@ -102,30 +127,44 @@ impl<'a> Origins<'a> {
     /// Returns the most likely cause of a finding.
     fn of(&self, finding: &Finding) -> Option<&'a Change> {
         let related = |kind: &str| {
-            finding.related.iter().filter(|name| name.starts_with(kind)).find_map(|name| self.about(name).next())
+            finding
+                .related
+                .iter()
+                .filter(|name| name.starts_with(kind))
+                .find_map(|name| self.about(name).next())
         };
         let nearby = |kinds: &[&str]| {
-            kinds.iter().find_map(|kind| self.by_kind.get(&(*kind, finding.workload.namespace()?)).copied())
+            kinds.iter().find_map(|kind| {
+                self.by_kind
+                    .get(&(*kind, finding.workload.namespace()?))
+                    .copied()
+            })
         };
         // The workload itself comes before its autoscaler and its policy.
-        let own = self.about(&finding.workload).min_by_key(|change| finding.workload.kind() != change.kind);
+        let own = self
+            .about(&finding.workload)
+            .min_by_key(|change| finding.workload.kind() != change.kind);
         let capacity = self.largest.filter(|change| change.growth > Some(0));
         let likely = match finding.reason {
             FindingReason::MultipleBudgets
             | FindingReason::BudgetAllowsNone
             | FindingReason::BudgetUsedByUnhealthyPods => related(BUDGET),
-            FindingReason::BudgetUsedByPendingPods | FindingReason::NoNodeForReplacement | FindingReason::Preempted => {
-                own.or(capacity)
-            }
-            FindingReason::ReplacementRejected => {
-                own.filter(|change| change.growth > Some(0)).or_else(|| nearby(&AMBIENT_KINDS[..3]))
-            }
+            FindingReason::BudgetUsedByPendingPods
+            | FindingReason::NoNodeForReplacement
+            | FindingReason::Preempted => own.or(capacity),
+            FindingReason::ReplacementRejected => own
+                .filter(|change| change.growth > Some(0))
+                .or_else(|| nearby(&AMBIENT_KINDS[..3])),
             FindingReason::LocalTrafficPolicy => related("Service"),
             FindingReason::WebhookLosesBackends => own.or_else(|| related("Webhook")),
             FindingReason::NoPreStop => own.or_else(|| related("Service")),
             _ if is_shortage_of_replicas(finding) => related(BUDGET),
             _ => None,
         };
-        likely.or(own).or_else(|| related("")).or_else(|| nearby(&AMBIENT_KINDS)).or(self.largest)
+        likely
+            .or(own)
+            .or_else(|| related(""))
+            .or_else(|| nearby(&AMBIENT_KINDS))
+            .or(self.largest)
     }
 }

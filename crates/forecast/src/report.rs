@@ -101,7 +101,10 @@ pub struct LongestWait {
 impl Forecast {
     /// Returns the eviction client, or the default one for an outage.
     pub fn client(&self) -> EvictionClient {
-        self.evictor.as_ref().map(|settings| settings.name).unwrap_or_default()
+        self.evictor
+            .as_ref()
+            .map(|settings| settings.name)
+            .unwrap_or_default()
     }
 
     /// Returns the findings that are not accepted.
@@ -111,11 +114,18 @@ impl Forecast {
 
     /// Returns the nodes whose drain and maintenance can take longer than the client's timeout.
     pub fn slow_nodes(&self, maintenance_seconds: u64) -> impl Iterator<Item = &str> {
-        let timeout = self.evictor.as_ref().and_then(|client| client.timeout_seconds);
+        let timeout = self
+            .evictor
+            .as_ref()
+            .and_then(|client| client.timeout_seconds);
         self.nodes
             .iter()
             .filter(move |node| {
-                timeout.is_some() && node.estimated_seconds.map(|drain| drain + maintenance_seconds) > timeout
+                timeout.is_some()
+                    && node
+                        .estimated_seconds
+                        .map(|drain| drain + maintenance_seconds)
+                        > timeout
             })
             .map(|node| &*node.name)
     }
@@ -127,14 +137,16 @@ impl Forecast {
 
     /// Returns whether [`Self::select_namespaces`] would omit a finding that is not accepted.
     pub fn has_finding_outside(&self, namespaces: &[String]) -> bool {
-        self.open_findings().any(|finding| !is_in(&finding.workload, namespaces))
+        self.open_findings()
+            .any(|finding| !is_in(&finding.workload, namespaces))
     }
 
     /// Omits the findings that are not about a workload in one of these namespaces.
     pub fn select_namespaces(&mut self, namespaces: &[String]) {
         let is_selected = |workload: &WorkloadId| is_in(workload, namespaces);
-        (self.findings, self.omitted) =
-            std::mem::take(&mut self.findings).into_iter().partition(|one| is_selected(&one.workload));
+        (self.findings, self.omitted) = std::mem::take(&mut self.findings)
+            .into_iter()
+            .partition(|one| is_selected(&one.workload));
         if let Some(removed) = &mut self.removed {
             removed.retain(|one| is_selected(&one.workload));
         }
@@ -153,17 +165,25 @@ impl Forecast {
 
     /// Returns whether a finding that is not accepted has this severity or a worse one.
     pub fn has_finding_at_least(&self, severity: Severity) -> bool {
-        self.open_findings().any(|finding| finding.severity <= severity)
+        self.open_findings()
+            .any(|finding| finding.severity <= severity)
     }
 }
 
 fn count_preventable<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> usize {
-    let preventable = findings.into_iter().filter(|finding| finding.impact.is_preventable);
-    preventable.map(|finding| &finding.workload).collect::<BTreeSet<_>>().len()
+    let preventable = findings
+        .into_iter()
+        .filter(|finding| finding.impact.is_preventable);
+    preventable
+        .map(|finding| &finding.workload)
+        .collect::<BTreeSet<_>>()
+        .len()
 }
 
 fn is_in(workload: &WorkloadId, namespaces: &[String]) -> bool {
-    workload.namespace().is_some_and(|name| namespaces.iter().any(|one| one == name))
+    workload
+        .namespace()
+        .is_some_and(|name| namespaces.iter().any(|one| one == name))
 }
 
 /// The overall result of a forecast.
@@ -357,7 +377,13 @@ impl Finding {
     }
 
     /// Creates a finding that is not about a workload.
-    pub fn new(reason: FindingReason, subject: WorkloadId, nodes: Vec<String>, message: String, fix: String) -> Self {
+    pub fn new(
+        reason: FindingReason,
+        subject: WorkloadId,
+        nodes: Vec<String>,
+        message: String,
+        fix: String,
+    ) -> Self {
         let (severity, impact) = (reason.severity(), Impact::default());
         Self {
             severity,
@@ -391,7 +417,9 @@ pub struct ReadyPods {
 }
 
 /// The severity of a finding. The most severe value sorts first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub enum Severity {
     /// The drain does not finish, unless the eviction client forces it.
     Blocked,
@@ -404,7 +432,9 @@ pub enum Severity {
 }
 
 /// The reason for a finding, in order of severity. If several reasons block an eviction, the first one is reported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
 pub enum FindingReason {
     /// The disruption budgets of a NodePool never let Karpenter replace its drifted nodes.
     NodePoolBudgetAllowsNone,
@@ -475,7 +505,8 @@ pub enum FindingReason {
 impl FindingReason {
     /// Parses a reason as the JSON output spells it.
     pub fn parse(text: &str) -> Option<Self> {
-        Self::deserialize(serde::de::value::StrDeserializer::<serde::de::value::Error>::new(text)).ok()
+        Self::deserialize(serde::de::value::StrDeserializer::<serde::de::value::Error>::new(text))
+            .ok()
     }
 
     /// Returns the usual severity of a finding with this reason.

@@ -9,13 +9,25 @@ use crate::inventory::Inventory;
 use crate::report::{Finding, FindingReason, ReadyPods, Severity};
 
 pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings) {
-    for Setback { pod, cause, message } in inventory.setbacks.iter().flatten() {
-        let pod = pod.split_once('/').and_then(|(namespace, name)| inventory.model.find_pod(namespace, name));
-        let Some(pod) = pod.filter(|pod| inventory.has_facts(*pod)) else { continue };
+    for Setback {
+        pod,
+        cause,
+        message,
+    } in inventory.setbacks.iter().flatten()
+    {
+        let pod = pod
+            .split_once('/')
+            .and_then(|(namespace, name)| inventory.model.find_pod(namespace, name));
+        let Some(pod) = pod.filter(|pod| inventory.has_facts(*pod)) else {
+            continue;
+        };
         let (reason, is_certain, event, fix) = match *cause {
             SetbackCause::Rejected(reason) => {
-                let rejection =
-                    Rejection { reason: RejectedBy::Plugin(reason), message: String::new(), is_certain: true };
+                let rejection = Rejection {
+                    reason: RejectedBy::Plugin(reason),
+                    message: String::new(),
+                    is_certain: true,
+                };
                 (
                     FindingReason::ReplacementRejected,
                     true,
@@ -29,24 +41,45 @@ pub(crate) fn report_setbacks(inventory: &Inventory<'_>, findings: &mut Findings
                 "a new pod remains Pending",
                 fixes::unschedulable(reason),
             ),
-            SetbackCause::Preempted => {
-                (FindingReason::Preempted, false, "a pod is preempted", fixes::PREEMPTED.to_owned())
-            }
+            SetbackCause::Preempted => (
+                FindingReason::Preempted,
+                false,
+                "a pod is preempted",
+                fixes::PREEMPTED.to_owned(),
+            ),
         };
         let key = (inventory.pod(pod).workload, reason);
         findings.add_immediate(key, is_certain);
-        findings.describe(key, || (format!("When the manifests are applied, {event}: {message}."), fix));
+        findings.describe(key, || {
+            (
+                format!("When the manifests are applied, {event}: {message}."),
+                fix,
+            )
+        });
     }
 }
 
 /// Returns a finding if a workload's budget allows no eviction once its autoscaler has scaled it to the minimum.
 pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Option<Finding> {
     let (workload, members) = (&inventory.workloads[index], inventory.members(index));
-    let minimum = workload.min_replicas().filter(|minimum| *minimum < inventory.desired_pods(index))?;
-    let pod = members.first().filter(|pod| inventory.pod(**pod).handover.is_none())?;
+    let minimum = workload
+        .min_replicas()
+        .filter(|minimum| *minimum < inventory.desired_pods(index))?;
+    let pod = members
+        .first()
+        .filter(|pod| inventory.pod(**pod).handover.is_none())?;
     let budget = inventory.budget(*inventory.budgets.of(*pod).first()?);
     if budget.pods.len() != members.len()
-        || budget.allows(budget.counts(&|_| Some(Scale { controller: index, replicas: Some(minimum) })), minimum, true)
+        || budget.allows(
+            budget.counts(&|_| {
+                Some(Scale {
+                    controller: index,
+                    replicas: Some(minimum),
+                })
+            }),
+            minimum,
+            true,
+        )
     {
         return None;
     }
@@ -54,12 +87,16 @@ pub(crate) fn blocked_at_minimum(inventory: &Inventory<'_>, index: usize) -> Opt
         "PodDisruptionBudget {} allows no eviction while the workload is at its autoscaler's minimum of {minimum}.",
         budget.object.metadata.name
     );
-    let fix = fixes::comment("Raise the autoscaler's minimum, or use maxUnavailable: 1 in the budget.");
+    let fix =
+        fixes::comment("Raise the autoscaler's minimum, or use maxUnavailable: 1 in the budget.");
     let reason = FindingReason::BudgetAllowsNone;
     Some(Finding {
         severity: Severity::Warning,
         certain: false,
-        ready: Some(ReadyPods { fewest: minimum, of: inventory.desired_pods(index) }),
+        ready: Some(ReadyPods {
+            fewest: minimum,
+            of: inventory.desired_pods(index),
+        }),
         managed_by: workload.manager.clone().map(|manager| manager.name),
         accepted: workload.accepted.contains(&reason),
         related: inventory.related_objects(index),

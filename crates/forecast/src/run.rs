@@ -41,7 +41,8 @@ use crate::findings::{Findings, Key};
 use crate::inventory::Inventory;
 use crate::query::OutageScope;
 use crate::report::{
-    Finding, FindingReason, Handovers, LongestWait, NodeForecast, NodeResult, PodForecast, PodOutcome, Severity,
+    Finding, FindingReason, Handovers, LongestWait, NodeForecast, NodeResult, PodForecast,
+    PodOutcome, Severity,
 };
 
 /// The changing state of a forecast.
@@ -96,8 +97,11 @@ pub(crate) struct Run<'a> {
 impl<'a> Run<'a> {
     pub(crate) fn new(inventory: &'a Inventory<'a>, scale_up: bool) -> Self {
         let health = Health::new(inventory);
-        let mut findings =
-            Findings::new((0..inventory.workloads.len()).map(|index| health.ready_pods(index)).collect());
+        let mut findings = Findings::new(
+            (0..inventory.workloads.len())
+                .map(|index| health.ready_pods(index))
+                .collect(),
+        );
         crate::rollout::report_setbacks(inventory, &mut findings);
         Self {
             inventory,
@@ -157,7 +161,14 @@ impl<'a> Run<'a> {
 
     fn schedule(&mut self, second: u64, pod: PodIndex, kind: EventKind) {
         let generation = self.replica(pod).generation;
-        self.queue.push(second, Event { pod, generation, kind });
+        self.queue.push(
+            second,
+            Event {
+                pod,
+                generation,
+                kind,
+            },
+        );
     }
 
     /// Handles all events of the next second that has one. Returns false if there is none up to `until`.
@@ -207,11 +218,18 @@ impl<'a> Run<'a> {
     }
 
     /// Adds the entry of a drain or scenario, with one row per evictable pod. Returns those pods in row order.
-    fn add_entry(&mut self, name: String, result: NodeResult, nodes: &[NodeIndex]) -> Vec<PodIndex> {
+    fn add_entry(
+        &mut self,
+        name: String,
+        result: NodeResult,
+        nodes: &[NodeIndex],
+    ) -> Vec<PodIndex> {
         let inventory = self.inventory;
         let on_nodes = nodes.iter().flat_map(|node| self.state.pods_on(*node));
-        let mut named: Vec<(String, PodIndex)> =
-            on_nodes.filter(|pod| inventory.is_evictable(*pod)).map(|pod| (inventory.pod_name(pod), pod)).collect();
+        let mut named: Vec<(String, PodIndex)> = on_nodes
+            .filter(|pod| inventory.is_evictable(*pod))
+            .map(|pod| (inventory.pod_name(pod), pod))
+            .collect();
         named.sort_unstable();
         let pods = named.iter().map(|(_, pod)| *pod).collect();
         let entry = self.nodes.len();
@@ -228,7 +246,13 @@ impl<'a> Run<'a> {
                 ready_seconds: None,
             });
         }
-        self.nodes.push(NodeForecast { name, result, start_seconds: self.now, estimated_seconds: None, pods: rows });
+        self.nodes.push(NodeForecast {
+            name,
+            result,
+            start_seconds: self.now,
+            estimated_seconds: None,
+            pods: rows,
+        });
         pods
     }
 
@@ -262,7 +286,8 @@ impl<'a> Run<'a> {
         node: NodeIndex,
         is_certain: bool,
     ) {
-        self.findings.add(self.key(pod, reason), node, severity, is_certain);
+        self.findings
+            .add(self.key(pod, reason), node, severity, is_certain);
         self.update_row(self.replica(pod).row, |row, _| {
             row.reason = Some(row.reason.map_or(reason, |other| other.min(reason)));
         });

@@ -30,7 +30,13 @@ pub(crate) struct Simulation<'a> {
 impl Simulation<'_> {
     pub(crate) fn model(&self, builder: Builder) -> Result<Model, NotFound> {
         let has_surge = matches!(self.query, Query::Drain(drain) if drain.has_surge());
-        Model::new(builder, self.now, self.options.clone(), targets(self.query), has_surge)
+        Model::new(
+            builder,
+            self.now,
+            self.options.clone(),
+            targets(self.query),
+            has_surge,
+        )
     }
 
     /// Returns a forecast whose findings are in any order, and have only advice as their fixes.
@@ -50,8 +56,13 @@ impl Simulation<'_> {
 }
 
 fn idle_budgets(model: &Model) -> BTreeSet<String> {
-    let idle = model.budgets().iter().filter(|budget| budget.pods.is_empty()).map(|budget| &budget.object.metadata);
-    idle.map(|meta| format!("PodDisruptionBudget/{}/{}", meta.namespace, meta.name)).collect()
+    let idle = model
+        .budgets()
+        .iter()
+        .filter(|budget| budget.pods.is_empty())
+        .map(|budget| &budget.object.metadata);
+    idle.map(|meta| format!("PodDisruptionBudget/{}/{}", meta.namespace, meta.name))
+        .collect()
 }
 
 pub(crate) fn targets(query: &Query) -> Targets<'_> {
@@ -71,11 +82,17 @@ pub(crate) fn targets(query: &Query) -> Targets<'_> {
 }
 
 /// `order` is set if the client is `belay drain`.
-pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: Option<&NodeOrder>) -> Forecast {
+pub(crate) fn forecast_drains(
+    inventory: &Inventory<'_>,
+    drain: &Drain,
+    order: Option<&NodeOrder>,
+) -> Forecast {
     let client = drain.settings(inventory.model);
     let is_standalone = order.is_some();
     let afterward = match drain.nodes {
-        _ if client.surge > 0 && drain.client.rollout.upgrade == Upgrade::Reimage => Afterward::Returns,
+        _ if client.surge > 0 && drain.client.rollout.upgrade == Upgrade::Reimage => {
+            Afterward::Returns
+        }
         _ if client.surge > 0 || drain.client.rollout.scales_down => Afterward::Deleted,
         NodeSelection::Named(_) => Afterward::Cordoned,
         _ => Afterward::Returns,
@@ -83,18 +100,27 @@ pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: O
     let mut run = Run::new(inventory, drain.scale_up);
     run.stuck_pods = drain.skips_stuck_pods.then_some(StuckPods::Skips);
     let are_named = is_standalone || matches!(drain.nodes, NodeSelection::Named(_));
-    let mut schedule = order.map_or_else(NodeSchedule::default, |order| node_schedule(inventory, &run, order));
+    let mut schedule = order.map_or_else(NodeSchedule::default, |order| {
+        node_schedule(inventory, &run, order)
+    });
     let (seconds, longest_wait) = match (order, &drain.progress) {
-        (Some(_), Some(progress)) => {
-            run.drain_next(&client, progress, drain.maintenance_seconds).unwrap_or_else(|delay| {
+        (Some(_), Some(progress)) => run
+            .drain_next(&client, progress, drain.maintenance_seconds)
+            .unwrap_or_else(|delay| {
                 schedule.delay = Some(delay);
                 (0, None)
-            })
-        }
+            }),
         (Some(order), None) => run.drain_standalone(&client, order, drain.maintenance_seconds),
-        (None, _) => run.drain_targets(&client, afterward, are_named || drain.client.rollout.scales_down),
+        (None, _) => run.drain_targets(
+            &client,
+            afterward,
+            are_named || drain.client.rollout.scales_down,
+        ),
     };
-    let guarantees = Guarantees { inventory, client: &client };
+    let guarantees = Guarantees {
+        inventory,
+        client: &client,
+    };
     if !are_named {
         guarantees.report(&mut run.findings);
     }
@@ -102,16 +128,28 @@ pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: O
     let mut warnings = Vec::from_iter(run.extra_node_warning());
     let (mut nodes, mut findings) = run.finish(None);
     if drain.client.rollout.uses_node_pools {
-        warnings.extend(node_pools::block_nodes(inventory.model, &mut nodes, &mut findings));
+        warnings.extend(node_pools::block_nodes(
+            inventory.model,
+            &mut nodes,
+            &mut findings,
+        ));
     }
     if client.surge > 0 && afterward == Afterward::Returns {
         warnings.extend(zone_of_surge_node(inventory));
     }
 
-    let ready_pods = |(index, workload): (_, &Workload)| guarantees.ready_pods(index).map(|pods| (workload.id(), pods));
+    let ready_pods = |(index, workload): (_, &Workload)| {
+        guarantees
+            .ready_pods(index)
+            .map(|pods| (workload.id(), pods))
+    };
     let is_blocked = nodes.iter().any(|node| node.result == NodeResult::Blocked);
     Forecast {
-        result: if is_blocked { ForecastResult::Blocked } else { ForecastResult::Completes },
+        result: if is_blocked {
+            ForecastResult::Blocked
+        } else {
+            ForecastResult::Completes
+        },
         estimated_seconds: (!is_blocked).then_some(seconds),
         longest_wait,
         source: String::new(),
@@ -128,7 +166,13 @@ pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: O
         handovers,
         schedule,
         // As a baseline, the guarantees would accept downtime that `belay drain` has not shown.
-        guaranteed: inventory.workloads.iter().enumerate().filter(|_| !is_standalone).filter_map(ready_pods).collect(),
+        guaranteed: inventory
+            .workloads
+            .iter()
+            .enumerate()
+            .filter(|_| !is_standalone)
+            .filter_map(ready_pods)
+            .collect(),
         belay: inventory.belay,
         nodes,
         findings,
@@ -140,9 +184,17 @@ pub(crate) fn forecast_drains(inventory: &Inventory<'_>, drain: &Drain, order: O
 }
 
 fn node_schedule(inventory: &Inventory<'_>, run: &Run<'_>, order: &NodeOrder) -> NodeSchedule {
-    let queue: Vec<String> = order.queue.iter().map(|node| run.node_name(*node)).collect();
+    let queue: Vec<String> = order
+        .queue
+        .iter()
+        .map(|node| run.node_name(*node))
+        .collect();
     NodeSchedule {
-        control_plane_nodes: queue.iter().filter(|it| inventory.control_plane.nodes.contains(it)).cloned().collect(),
+        control_plane_nodes: queue
+            .iter()
+            .filter(|it| inventory.control_plane.nodes.contains(it))
+            .cloned()
+            .collect(),
         queue,
         can_reorder: order.can_reorder,
         ..NodeSchedule::default()
@@ -153,12 +205,19 @@ fn node_schedule(inventory: &Inventory<'_>, run: &Run<'_>, order: &NodeOrder) ->
 fn zone_of_surge_node(inventory: &Inventory<'_>) -> Option<Warning> {
     let model = inventory.model;
     let targets: BTreeSet<NodeIndex> = model.targets().iter().copied().collect();
-    let zones: BTreeSet<&str> = targets.iter().filter_map(|node| model.zone(*node)).collect();
+    let zones: BTreeSet<&str> = targets
+        .iter()
+        .filter_map(|node| model.zone(*node))
+        .collect();
     let attached = inventory.pods().filter(|pod| {
         inventory.pod(*pod).storage == Storage::Attached
-            && model.initial_node(*pod).is_some_and(|node| targets.contains(&node))
+            && model
+                .initial_node(*pod)
+                .is_some_and(|node| targets.contains(&node))
     });
-    let names: BTreeSet<String> = attached.map(|pod| inventory.workload_of(pod).id().to_string()).collect();
+    let names: BTreeSet<String> = attached
+        .map(|pod| inventory.workload_of(pod).id().to_string())
+        .collect();
     let first = names.first().filter(|_| zones.len() > 1)?;
     let message = format!(
         "The surge node is assumed to be in the zone of the first drained node, but it can be in any zone. A pod with a \
@@ -173,7 +232,12 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
     let mut warnings = Vec::new();
     if !outage.names.is_empty() {
         let mut seen = BTreeSet::new();
-        let names: Vec<&str> = outage.names.iter().map(String::as_str).filter(|name| seen.insert(*name)).collect();
+        let names: Vec<&str> = outage
+            .names
+            .iter()
+            .map(String::as_str)
+            .filter(|name| seen.insert(*name))
+            .collect();
         run.lose_nodes(names.join(","), model.targets());
     } else if outage.scope == OutageScope::Node {
         for node in model.targets() {
@@ -190,12 +254,18 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
             }
         }
         if zones.is_empty() {
-            return Err(NotFound(format!("no node has the label {ZONE}; use `--outage node` instead")));
+            return Err(NotFound(format!(
+                "no node has the label {ZONE}; use `--outage node` instead"
+            )));
         }
         if !without_zone.is_empty() {
-            let message =
-                format!("Nodes without the label {ZONE} are not lost in any scenario ({}).", without_zone.len());
-            warnings.push(Warning::new(WarningReason::PartialInput, message).with_objects(without_zone));
+            let message = format!(
+                "Nodes without the label {ZONE} are not lost in any scenario ({}).",
+                without_zone.len()
+            );
+            warnings.push(
+                Warning::new(WarningReason::PartialInput, message).with_objects(without_zone),
+            );
         }
         for (zone, nodes) in zones {
             run.lose_nodes(zone.to_owned(), &nodes);
@@ -208,7 +278,11 @@ fn forecast_outages(inventory: &Inventory<'_>, outage: &Outage) -> Result<Foreca
         }
     }
     let is_degraded = nodes.iter().any(|node| node.result == NodeResult::Degraded);
-    let result = if is_degraded { ForecastResult::Degraded } else { ForecastResult::Recovers };
+    let result = if is_degraded {
+        ForecastResult::Degraded
+    } else {
+        ForecastResult::Recovers
+    };
     Ok(Forecast {
         result,
         estimated_seconds: None,

@@ -23,8 +23,8 @@ use belay_simulate::testing::merge;
 use serde_json::{Value, json};
 
 use crate::{
-    Drain, EvictionClient, Facts, FindingReason, Forecast, Handover, NodeSelection, NotFound, PodFacts, PodOutcome,
-    Query, Workload, WorkloadKind,
+    Drain, EvictionClient, Facts, FindingReason, Forecast, Handover, NodeSelection, NotFound,
+    PodFacts, PodOutcome, Query, Workload, WorkloadKind,
 };
 
 const CREATED: &str = "2026-01-05T08:00:00Z";
@@ -41,7 +41,10 @@ const SCALE: Handover = Handover {
     is_excluded_from_spread: true,
 };
 
-const DETACH: Handover = Handover { mode: Mode::Detach, ..SCALE };
+const DETACH: Handover = Handover {
+    mode: Mode::Detach,
+    ..SCALE
+};
 
 #[derive(Clone)]
 struct Cluster {
@@ -54,7 +57,11 @@ struct Cluster {
 impl Cluster {
     /// Creates the nodes `n1`, `n2` and so on. `n1` and `n2` are in zone `a`, and the others are in zone `b`.
     fn new(nodes: usize) -> Self {
-        let mut cluster = Self { builder: Builder::for_evictions(), facts: Facts::default(), pod_overrides: None };
+        let mut cluster = Self {
+            builder: Builder::for_evictions(),
+            facts: Facts::default(),
+            pod_overrides: None,
+        };
         for number in 1..=nodes {
             let (name, zone) = (format!("n{number}"), if number <= 2 { "a" } else { "b" });
             let node = json!({
@@ -62,7 +69,9 @@ impl Cluster {
                 "spec": {"providerID": name},
                 "status": {"allocatable": {"cpu": "4", "memory": "16Gi", "pods": "110"},
                     "conditions": [{"type": "Ready", "status": "True"}]}});
-            cluster.builder.add_object(Object::Node(serde_json::from_value(node).unwrap()));
+            cluster
+                .builder
+                .add_object(Object::Node(serde_json::from_value(node).unwrap()));
         }
         cluster
     }
@@ -94,14 +103,27 @@ impl Cluster {
             if let Some(overrides) = &self.pod_overrides {
                 merge(&mut pod, overrides);
             }
-            self.builder.add_object(Object::Pod(serde_json::from_value(pod).unwrap()));
+            self.builder
+                .add_object(Object::Pod(serde_json::from_value(pod).unwrap()));
             let workload = self.facts.workloads.len();
-            let facts = PodFacts { name: pod_name, workload, is_ready: true, grace_seconds: 30, ..PodFacts::default() };
+            let facts = PodFacts {
+                name: pod_name,
+                workload,
+                is_ready: true,
+                grace_seconds: 30,
+                ..PodFacts::default()
+            };
             self.facts.pods.push(facts);
         }
         let replicas = (kind != WorkloadKind::Job).then_some(nodes.len() as u32);
         let (namespace, name) = ("shop".to_owned(), name.to_owned());
-        self.facts.workloads.push(Workload { kind, namespace, name, replicas, ..Workload::default() });
+        self.facts.workloads.push(Workload {
+            kind,
+            namespace,
+            name,
+            replicas,
+            ..Workload::default()
+        });
         self
     }
 
@@ -114,7 +136,9 @@ impl Cluster {
         spec["selector"] = json!({"matchLabels": {"app": "web"}});
         let labels = json!({"cnpg.io/cluster": "web", "longhorn.io/component": "instance-manager"});
         let budget = json!({"metadata": {"namespace": "shop", "name": name, "labels": labels}, "spec": spec});
-        self.builder.add_object(Object::PodDisruptionBudget(serde_json::from_value(budget).unwrap()));
+        self.builder.add_object(Object::PodDisruptionBudget(
+            serde_json::from_value(budget).unwrap(),
+        ));
         self
     }
 
@@ -124,7 +148,8 @@ impl Cluster {
 
     /// Adds an object, or replaces the one with the same name.
     fn object(mut self, object: &Value) -> Self {
-        self.builder.add_object(belay_simulate::testing::object_of(object));
+        self.builder
+            .add_object(belay_simulate::testing::object_of(object));
         self
     }
 
@@ -134,13 +159,28 @@ impl Cluster {
     }
 
     fn run(self, query: &Query) -> Result<Forecast, NotFound> {
-        crate::forecast(self.builder, "2026-01-06T08:00:00Z".parse().unwrap(), Options::default(), self.facts, query)
+        crate::forecast(
+            self.builder,
+            "2026-01-06T08:00:00Z".parse().unwrap(),
+            Options::default(),
+            self.facts,
+            query,
+        )
     }
 
     /// Drains the named nodes, or all nodes if `names` is empty.
     fn drain_with(self, client: EvictionClient, names: &[&str]) -> Forecast {
-        let nodes = if names.is_empty() { NodeSelection::All } else { NodeSelection::Named(strings(names)) };
-        self.run(&Query::Drain(Drain { nodes, client, ..Drain::default() })).unwrap()
+        let nodes = if names.is_empty() {
+            NodeSelection::All
+        } else {
+            NodeSelection::Named(strings(names))
+        };
+        self.run(&Query::Drain(Drain {
+            nodes,
+            client,
+            ..Drain::default()
+        }))
+        .unwrap()
     }
 
     fn drain(self, names: &[&str]) -> Forecast {
@@ -152,7 +192,9 @@ impl Cluster {
 fn owners(kind: &WorkloadKind, name: &str) -> Value {
     let (group, kind) = match kind {
         WorkloadKind::Pod => return json!([]),
-        WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::ReplicaSet => ("apps", "ReplicaSet"),
+        WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::ReplicaSet => {
+            ("apps", "ReplicaSet")
+        }
         WorkloadKind::StatefulSet { .. } => ("apps", "StatefulSet"),
         WorkloadKind::DaemonSet => ("apps", "DaemonSet"),
         WorkloadKind::Job => ("batch", "Job"),
@@ -174,10 +216,18 @@ fn strings(names: &[&str]) -> Vec<String> {
 
 /// Returns the reason of each finding, and whether it is certain.
 fn reasons(forecast: &Forecast) -> Vec<(FindingReason, bool)> {
-    forecast.findings.iter().map(|finding| (finding.reason, finding.certain)).collect()
+    forecast
+        .findings
+        .iter()
+        .map(|finding| (finding.reason, finding.certain))
+        .collect()
 }
 
 /// Returns the outcome, eviction time and ready time of each pod in the first drain or scenario.
 fn rows(forecast: &Forecast) -> Vec<(PodOutcome, Option<u64>, Option<u64>)> {
-    forecast.nodes[0].pods.iter().map(|pod| (pod.outcome, pod.evicted_seconds, pod.ready_seconds)).collect()
+    forecast.nodes[0]
+        .pods
+        .iter()
+        .map(|pod| (pod.outcome, pod.evicted_seconds, pod.ready_seconds))
+        .collect()
 }

@@ -9,7 +9,9 @@ pub fn with_advice(error: &kube::Error) -> anyhow::Error {
     let description = describe(error);
     match error {
         kube::Error::Api(status) if status.code == 403 => {
-            anyhow!("{description}; request this permission, or use --context or --as to select a user who has it")
+            anyhow!(
+                "{description}; request this permission, or use --context or --as to select a user who has it"
+            )
         }
         kube::Error::Api(status) if status.code == 401 => {
             anyhow!(
@@ -28,7 +30,9 @@ pub fn with_advice(error: &kube::Error) -> anyhow::Error {
              without CA:TRUE, or connect through `kubectl proxy`"
         ),
         _ if includes_remedy(error) => anyhow!(description),
-        _ => anyhow!("{description}; check that the kubeconfig context (--context) points to the right cluster"),
+        _ => anyhow!(
+            "{description}; check that the kubeconfig context (--context) points to the right cluster"
+        ),
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::IntOrPercent;
 pub use belay_forecast::PlannedHandover;
 use belay_forecast::{
-    Drain, EvictionClient, FindingReason, Forecast, Harm, NodeSelection, Progress, Query, Severity, Workload,
-    WorkloadId,
+    Drain, EvictionClient, FindingReason, Forecast, Harm, NodeSelection, Progress, Query, Severity,
+    Workload, WorkloadId,
 };
 use belay_snapshot::Cluster;
 use serde::Serialize;
@@ -84,16 +84,23 @@ pub struct SkippedHandover {
 }
 
 /// Plans the drains of a cluster that was read with its related objects. Fails if a selected node or pool is unknown.
-pub fn plan(cluster: Cluster, mut installation: Installation, query: &DrainQuery) -> anyhow::Result<DrainPlan> {
+pub fn plan(
+    cluster: Cluster,
+    mut installation: Installation,
+    query: &DrainQuery,
+) -> anyhow::Result<DrainPlan> {
     let client = EvictionClient::standalone();
     installation.has_config_flag = false;
     let unread_kinds = cluster.unread().map(|one| one.kind.clone()).collect();
-    let ForecastInput { input, mut facts } = ForecastInput::from_cluster(cluster, installation, Some(client), None)?;
+    let ForecastInput { input, mut facts } =
+        ForecastInput::from_cluster(cluster, installation, Some(client), None)?;
     facts.kubectl_flags.clone_from(&query.kubectl_flags);
     let mut obstacles = BTreeMap::new();
     for workload in &mut facts.workloads {
         let id = workload.id();
-        let Some(verdict) = &mut workload.standalone else { continue };
+        let Some(verdict) = &mut workload.standalone else {
+            continue;
+        };
         if query.skips_all_handovers || query.skipped.contains(&id) {
             *verdict = Err("--skip-handover excludes it".to_owned());
         }
@@ -117,16 +124,31 @@ pub fn plan(cluster: Cluster, mut installation: Installation, query: &DrainQuery
         progress: query.progress.clone(),
         surge: None,
     };
-    let mut forecast = belay_forecast::forecast(input.builder, input.now, input.options, facts, &Query::Drain(drain))?;
+    let mut forecast = belay_forecast::forecast(
+        input.builder,
+        input.now,
+        input.options,
+        facts,
+        &Query::Drain(drain),
+    )?;
     forecast.source = input.about.name;
     let timeout = Some(query.timeout_seconds).filter(|seconds| *seconds > 0);
     if let Some(evictor) = &mut forecast.evictor {
         evictor.timeout_seconds = timeout;
     }
-    let slow = forecast.slow_nodes(0).map(|node| format!("the drain of node {node} can take longer than --timeout"));
-    let unknown = query.skipped.iter().filter(|id| !obstacles.contains_key(*id));
+    let slow = forecast
+        .slow_nodes(0)
+        .map(|node| format!("the drain of node {node} can take longer than --timeout"));
+    let unknown = query
+        .skipped
+        .iter()
+        .filter(|id| !obstacles.contains_key(*id));
     let nodes = match query.progress {
-        Some(_) => forecast.nodes.iter().map(|node| node.name.clone()).collect(),
+        Some(_) => forecast
+            .nodes
+            .iter()
+            .map(|node| node.name.clone())
+            .collect(),
         None => forecast.schedule.queue.clone(),
     };
     Ok(DrainPlan {
@@ -144,26 +166,56 @@ pub fn plan(cluster: Cluster, mut installation: Installation, query: &DrainQuery
 }
 
 /// `deployments` has every Deployment, with the cause if its settings exclude a handover.
-fn skipped(forecast: &Forecast, mut deployments: BTreeMap<WorkloadId, Option<String>>) -> Vec<SkippedHandover> {
-    let handed_over: BTreeSet<_> = forecast.handovers.planned.iter().map(|one| &one.workload).collect();
-    let findings = forecast.findings.iter().filter(|finding| finding.severity <= Severity::Downtime);
+fn skipped(
+    forecast: &Forecast,
+    mut deployments: BTreeMap<WorkloadId, Option<String>>,
+) -> Vec<SkippedHandover> {
+    let handed_over: BTreeSet<_> = forecast
+        .handovers
+        .planned
+        .iter()
+        .map(|one| &one.workload)
+        .collect();
+    let findings = forecast
+        .findings
+        .iter()
+        .filter(|finding| finding.severity <= Severity::Downtime);
     let skipped = findings.filter_map(|finding| {
         let workload = &finding.workload;
         let setting = deployments.remove(workload)?;
         let why = match forecast.handovers.obstacles.get(workload) {
             Some(why) => why.clone(),
             None if handed_over.contains(workload) => return None,
-            None => setting.unwrap_or_else(|| format!("a handover does not remove the cause of {:?}", finding.reason)),
+            None => setting.unwrap_or_else(|| {
+                format!(
+                    "a handover does not remove the cause of {:?}",
+                    finding.reason
+                )
+            }),
         };
-        Some(SkippedHandover { workload: workload.clone(), why })
+        Some(SkippedHandover {
+            workload: workload.clone(),
+            why,
+        })
     });
     skipped.collect()
 }
 
 fn downtime(forecast: &Forecast) -> BTreeMap<WorkloadId, Option<u64>> {
-    let reasons = [FindingReason::NoReplicaLeft, FindingReason::WebhookLosesBackends];
-    let findings = forecast.findings.iter().filter(|one| reasons.contains(&one.reason));
+    let reasons = [
+        FindingReason::NoReplicaLeft,
+        FindingReason::WebhookLosesBackends,
+    ];
+    let findings = forecast
+        .findings
+        .iter()
+        .filter(|one| reasons.contains(&one.reason));
     findings
-        .map(|one| (one.workload.clone(), (one.impact.harm != Harm::Endless).then_some(one.impact.total_seconds)))
+        .map(|one| {
+            (
+                one.workload.clone(),
+                (one.impact.harm != Harm::Endless).then_some(one.impact.total_seconds),
+            )
+        })
         .collect()
 }

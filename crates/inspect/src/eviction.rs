@@ -22,12 +22,30 @@ pub(crate) fn predict(
     index: Option<&Index>,
     now: Timestamp,
 ) -> EvictionOutcome {
-    let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor, grace_period_seconds: None };
-    let moment = Moment { wall: now, uptime: Duration::ZERO };
-    let by_rule = busy.map(|facts| busy_eviction::decide(&request, &settings.rules, facts, None, moment));
-    eviction::decide(by_rule.map_or(BusyRuleResult::NoRule, BusyRuleResult::Evaluated), || {
-        Some(index?.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
-            hold::decide(&request, &settings.rules, facts, None, moment)
-        }))
-    })
+    let request = hold::Request {
+        namespace,
+        name,
+        uid: None,
+        dry_run: false,
+        evictor,
+        grace_period_seconds: None,
+    };
+    let moment = Moment {
+        wall: now,
+        uptime: Duration::ZERO,
+    };
+    let by_rule =
+        busy.map(|facts| busy_eviction::decide(&request, &settings.rules, facts, None, moment));
+    eviction::decide(
+        by_rule.map_or(BusyRuleResult::NoRule, BusyRuleResult::Evaluated),
+        || {
+            Some(index?.with_eviction_facts(
+                namespace,
+                name,
+                &settings.default_policy,
+                true,
+                |facts| hold::decide(&request, &settings.rules, facts, None, moment),
+            ))
+        },
+    )
 }

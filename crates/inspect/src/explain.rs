@@ -37,20 +37,35 @@ use crate::input::{self, Input};
 pub struct Explainer(Source);
 
 enum Source {
-    Live { client: Client, config: Box<Config>, belay_namespace: String },
+    Live {
+        client: Client,
+        config: Box<Config>,
+        belay_namespace: String,
+    },
     Dump(Box<Dump>),
 }
 
 impl Explainer {
     /// Reads the configuration from `file`, or from the cluster if no file is given.
-    pub async fn new(client: Client, file: Option<&Path>, belay_namespace: String) -> anyhow::Result<Self> {
+    pub async fn new(
+        client: Client,
+        file: Option<&Path>,
+        belay_namespace: String,
+    ) -> anyhow::Result<Self> {
         let config = Box::new(fetch::config(&client, file, &belay_namespace).await?);
-        Ok(Self(Source::Live { client, config, belay_namespace }))
+        Ok(Self(Source::Live {
+            client,
+            config,
+            belay_namespace,
+        }))
     }
 
     /// Explains a cluster that was read with its related objects.
     pub fn from_dump(cluster: Cluster, installation: Installation) -> anyhow::Result<Self> {
-        Ok(Self(Source::Dump(Box::new(Dump::new(cluster, installation)?))))
+        Ok(Self(Source::Dump(Box::new(Dump::new(
+            cluster,
+            installation,
+        )?))))
     }
 
     fn now(&self) -> Timestamp {
@@ -63,9 +78,11 @@ impl Explainer {
     /// Explains a pod. Fails if the pod cannot be read.
     pub async fn pod(&self, namespace: &str, name: &str) -> anyhow::Result<pod::Report> {
         let observed = match &self.0 {
-            Source::Live { client, config, belay_namespace } => {
-                Box::pin(fetch::pod(client, config, belay_namespace, namespace, name)).await?
-            }
+            Source::Live {
+                client,
+                config,
+                belay_namespace,
+            } => Box::pin(fetch::pod(client, config, belay_namespace, namespace, name)).await?,
             Source::Dump(dump) => dump.pod(namespace, name)?,
         };
         let mut report = pod::explain(&observed, self.now());
@@ -80,41 +97,66 @@ impl Explainer {
 
     async fn fit(&self, namespace: &str, name: &str) -> anyhow::Result<FitReport> {
         let cluster = match &self.0 {
-            Source::Live { client, belay_namespace, .. } => {
-                let mut cluster = input::read_live_cluster(client, belay_namespace, input::Kinds::Scheduling).await?;
+            Source::Live {
+                client,
+                belay_namespace,
+                ..
+            } => {
+                let mut cluster =
+                    input::read_live_cluster(client, belay_namespace, input::Kinds::Scheduling)
+                        .await?;
                 add_karpenter_metrics(&mut cluster, client).await;
                 cluster
             }
             Source::Dump(dump) => dump.cluster.clone(),
         };
         let named = vec![(namespace.to_owned(), name.to_owned())];
-        input::answer_fit(Input::from_cluster(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
+        input::answer_fit(
+            Input::from_cluster(cluster, &mut |_| {})?,
+            FitQuery {
+                named,
+                ..FitQuery::default()
+            },
+        )
     }
 
     /// Explains a node. Fails if the node does not exist, or if the inputs of ranking cannot be read.
     pub async fn node(&self, name: &str) -> anyhow::Result<node::Report> {
         let now = self.now();
         let observed = match &self.0 {
-            Source::Live { client, config, belay_namespace } => {
-                fetch::cluster(client, config, belay_namespace, now).await?
-            }
+            Source::Live {
+                client,
+                config,
+                belay_namespace,
+            } => fetch::cluster(client, config, belay_namespace, now).await?,
             Source::Dump(dump) => dump.ranking()?,
         };
-        node::explain(&observed, name, now).with_context(|| format!("node {name} {}", self.absence()))
+        node::explain(&observed, name, now)
+            .with_context(|| format!("node {name} {}", self.absence()))
     }
 
     /// Explains a Deployment or Rollout. Fails if it cannot be read.
-    pub async fn workload(&self, kind: WorkloadKind, namespace: &str, name: &str) -> anyhow::Result<workload::Report> {
+    pub async fn workload(
+        &self,
+        kind: WorkloadKind,
+        namespace: &str,
+        name: &str,
+    ) -> anyhow::Result<workload::Report> {
         let qualified = kind.qualified(name);
         let observed = match &self.0 {
-            Source::Live { client, config, belay_namespace } => {
-                fetch::workload(client, config, belay_namespace, namespace, &qualified).await
-            }
+            Source::Live {
+                client,
+                config,
+                belay_namespace,
+            } => fetch::workload(client, config, belay_namespace, namespace, &qualified).await,
             Source::Dump(dump) => dump.workload(namespace, &qualified)?,
         };
         let report = workload::explain(&observed, namespace, &qualified, self.now());
         report.with_context(|| match &observed.hidden_by {
-            Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),
+            Some(problem) => format!(
+                "cannot read the {} {namespace}/{name}: {problem}",
+                kind.as_str()
+            ),
             None => format!("{} {namespace}/{name} {}", kind.as_str(), self.absence()),
         })
     }
@@ -125,6 +167,10 @@ impl Explainer {
 
     /// A dump can be partial, so it does not show that an object is missing in the cluster.
     fn absence(&self) -> &'static str {
-        if self.is_dump() { "is not in the input" } else { "not found" }
+        if self.is_dump() {
+            "is not in the input"
+        } else {
+            "not found"
+        }
     }
 }

@@ -74,14 +74,20 @@ impl ForecastInput {
     ) -> anyhow::Result<Self> {
         let related = cluster.related.clone();
         let mut builder = FactsBuilder::new(&related, installation, client);
-        let mut input =
-            Input::with_builder(Builder::for_evictions(), cluster, &mut |object| builder.add_object(object))?;
+        let mut input = Input::with_builder(Builder::for_evictions(), cluster, &mut |object| {
+            builder.add_object(object)
+        })?;
         input.now = at.unwrap_or(input.now);
         for pod in std::mem::take(&mut builder.finalizing) {
             input.builder.add_object(Object::Pod(Box::new(pod)));
         }
         std::mem::take(&mut builder.resizes).apply(&mut input.builder);
-        let is_time_known = at.is_some() || input.about.header.as_ref().is_some_and(|header| header.taken_at.is_some());
+        let is_time_known = at.is_some()
+            || input
+                .about
+                .header
+                .as_ref()
+                .is_some_and(|header| header.taken_at.is_some());
         let mut facts = builder.finish(input.now, is_time_known);
         // Belay's own read lists all pods, so a workload without any was created or deleted meanwhile.
         facts.lacks_pods &= input.about.context().source.is_dump;
@@ -124,7 +130,11 @@ struct FactsBuilder<'a> {
 }
 
 impl<'a> FactsBuilder<'a> {
-    fn new(related: &'a Related, mut installation: Installation, client: Option<EvictionClient>) -> Self {
+    fn new(
+        related: &'a Related,
+        mut installation: Installation,
+        client: Option<EvictionClient>,
+    ) -> Self {
         // Holds do not apply to an outage.
         let mut handovers = client.map(|_| Handovers::new(related));
         let controllers = Controllers::new(related, &mut |kind, workload| {
@@ -142,7 +152,12 @@ impl<'a> FactsBuilder<'a> {
         {
             warnings.extend(warnings::unknown_holds(related, &installation));
             holds.extend(related.holds());
-            let ignored = installation.settings.rules.ignore_evictors.iter().chain(handovers.ignored_evictors());
+            let ignored = installation
+                .settings
+                .rules
+                .ignore_evictors
+                .iter()
+                .chain(handovers.ignored_evictors());
             let entries: BTreeSet<&str> = ignored.map(String::as_str).collect();
             match evictor::user_name(client, &entries) {
                 Some(user) => installation.evictor = user,
@@ -167,7 +182,9 @@ impl<'a> FactsBuilder<'a> {
             holds,
             pinned: PinnedPods::default(),
             members,
-            standalone: client.filter(|client| client.rollout.is_standalone).map(|_| Standalone::default()),
+            standalone: client
+                .filter(|client| client.rollout.is_standalone)
+                .map(|_| Standalone::default()),
             busy_pods,
             shows_hooks,
             pods: Vec::new(),
@@ -182,7 +199,9 @@ impl<'a> FactsBuilder<'a> {
         self.defects.add_object(object);
         self.claims.add_object(object);
         match object {
-            Object::Pod(pod) if !PodPhase::parse(Some(&pod.status.phase)).is_finished() => self.add_pod(pod),
+            Object::Pod(pod) if !PodPhase::parse(Some(&pod.status.phase)).is_finished() => {
+                self.add_pod(pod)
+            }
             // The kubelet sets a final phase once the containers have stopped, but a drain still waits for the pod.
             Object::Pod(pod) if terminations::is_finalizing(pod) => {
                 let mut pod = Pod::clone(pod);
@@ -212,11 +231,24 @@ impl<'a> FactsBuilder<'a> {
 
     fn add_pod(&mut self, pod: &Pod) {
         let (position, tracked) = self.workloads.add_pod(pod);
-        let ready = pod.status.conditions.iter().find(|one| one.type_ == "Ready" && one.status == "True");
-        let startup =
-            ready.and_then(|ready| Some(ready.last_transition_time?.duration_since(pod.status.last_start_time()?)));
+        let ready = pod
+            .status
+            .conditions
+            .iter()
+            .find(|one| one.type_ == "Ready" && one.status == "True");
+        let startup = ready.and_then(|ready| {
+            Some(
+                ready
+                    .last_transition_time?
+                    .duration_since(pod.status.last_start_time()?),
+            )
+        });
         let grace = pod.spec.termination_grace_period_seconds;
-        let mut empty_dirs = pod.spec.volumes.iter().filter_map(|volume| volume.empty_dir.as_ref());
+        let mut empty_dirs = pod
+            .spec
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.empty_dir.as_ref());
         // Belay delays its own shutdown without a hook.
         let is_belay = pod.metadata.label(PART_OF_LABEL.0) == Some(PART_OF_LABEL.1);
         let facts = PodFacts {
@@ -250,10 +282,17 @@ impl<'a> FactsBuilder<'a> {
             is_resized: self.resizes.add_pod(pod, self.related),
         };
         for service in self.related.services_used_by(&pod.metadata) {
-            self.service_clients.entry(service.clone()).or_default().insert(position.0);
+            self.service_clients
+                .entry(service.clone())
+                .or_default()
+                .insert(position.0);
         }
         let index = PodIndex(self.pods.len());
-        let has_crashed = pod.status.container_statuses.iter().any(|container| container.restart_count > 0);
+        let has_crashed = pod
+            .status
+            .container_statuses
+            .iter()
+            .any(|container| container.restart_count > 0);
         if (facts.is_pending || !(facts.is_ready || facts.is_terminating || has_crashed))
             && let Some(since) = pod.status.start_time.or(pod.metadata.creation_timestamp)
         {
@@ -261,11 +300,17 @@ impl<'a> FactsBuilder<'a> {
         }
         self.claims.add_pod(pod, index, position, &tracked.workload);
         self.control_planes.add_pod(pod);
-        let karpenter_minors = pod.spec.containers.iter().filter_map(|container| karpenter_minor(&container.image));
+        let karpenter_minors = pod
+            .spec
+            .containers
+            .iter()
+            .filter_map(|container| karpenter_minor(&container.image));
         self.karpenter_minor = karpenter_minors.chain(self.karpenter_minor).max();
         self.terminations.add_pod(pod, index);
-        self.webhooks.add_pod(&pod.metadata, position, &tracked.services);
-        self.handovers.add_pod(pod, index, &facts, &tracked.workload);
+        self.webhooks
+            .add_pod(&pod.metadata, position, &tracked.services);
+        self.handovers
+            .add_pod(pod, index, &facts, &tracked.workload);
         if self.installation.state != BelayState::NotInstalled || self.standalone.is_some() {
             self.pinned.add_pod(pod, index);
         }
@@ -301,7 +346,10 @@ impl<'a> FactsBuilder<'a> {
             mut warnings,
             ..
         } = self;
-        for (position, _) in unready_since.into_iter().filter(|(_, since)| now.duration_since(*since) <= MAX_PENDING) {
+        for (position, _) in unready_since
+            .into_iter()
+            .filter(|(_, since)| now.duration_since(*since) <= MAX_PENDING)
+        {
             let pod = &mut pods[position.0];
             pod.is_starting = pod.is_pending;
             pod.is_warming_up = !pod.is_pending;
@@ -329,7 +377,10 @@ impl<'a> FactsBuilder<'a> {
         webhooks.apply(&mut facts);
         handovers.decide(&installation, &claims, now, &mut facts);
         // The verdicts are those for an unknown client.
-        let is_ignored = evictor_matches(&installation.settings.rules.ignore_evictors, &installation.evictor);
+        let is_ignored = evictor_matches(
+            &installation.settings.rules.ignore_evictors,
+            &installation.evictor,
+        );
         if installation.state != BelayState::NotInstalled && !is_ignored {
             add_busy_holds(&busy_pods, &installation, &mut facts);
             members.apply(&installation, now, &mut facts);
@@ -344,15 +395,26 @@ impl<'a> FactsBuilder<'a> {
 }
 
 fn add_busy_holds(verdicts: &[BusyVerdict], installation: &Installation, facts: &mut Facts) {
-    let held = verdicts.iter().filter(|verdict| !installation.settings.rules.excludes(&verdict.namespace));
+    let held = verdicts
+        .iter()
+        .filter(|verdict| !installation.settings.rules.excludes(&verdict.namespace));
     let mut by_namespace: HashMap<&str, HashMap<&str, &BusyVerdict>> = HashMap::new();
     for verdict in held {
-        by_namespace.entry(verdict.namespace.as_str()).or_default().insert(verdict.name.as_str(), verdict);
+        by_namespace
+            .entry(verdict.namespace.as_str())
+            .or_default()
+            .insert(verdict.name.as_str(), verdict);
     }
     for pod in &mut facts.pods {
         let workload = facts.workloads.get(pod.workload);
-        let verdict =
-            workload.and_then(|workload| by_namespace.get(workload.namespace.as_str())?.get(pod.name.as_str()));
-        pod.busy = verdict.map(|verdict| BusyHold { rule: verdict.rule.clone(), limit_seconds: verdict.limit_seconds });
+        let verdict = workload.and_then(|workload| {
+            by_namespace
+                .get(workload.namespace.as_str())?
+                .get(pod.name.as_str())
+        });
+        pod.busy = verdict.map(|verdict| BusyHold {
+            rule: verdict.rule.clone(),
+            limit_seconds: verdict.limit_seconds,
+        });
     }
 }

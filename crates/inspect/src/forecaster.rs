@@ -38,7 +38,12 @@ pub struct Forecaster<'a> {
 impl Forecaster<'_> {
     /// Forecasts the cluster as it is.
     pub fn unchanged(&self, cluster: Cluster) -> anyhow::Result<Forecast> {
-        let unknown_namespaces = self.namespaces.iter().filter(|name| !cluster.has_namespace(name)).cloned().collect();
+        let unknown_namespaces = self
+            .namespaces
+            .iter()
+            .filter(|name| !cluster.has_namespace(name))
+            .cloned()
+            .collect();
         let prepared = self.prepare(cluster)?;
         if self.requires_pods && prepared.facts.pods.is_empty() {
             (self.on_failure)(&prepared.input.about);
@@ -46,17 +51,29 @@ impl Forecaster<'_> {
                 "the input has no pods, so it cannot be checked; add the pods to the dump, or run `belay snapshot`"
             );
         }
-        Ok(Forecast { unknown_namespaces, ..self.run(prepared)? })
+        Ok(Forecast {
+            unknown_namespaces,
+            ..self.run(prepared)?
+        })
     }
 
     /// Fails if a list request failed, which can hide findings. Karpenter's metrics and the inputs of busy rules are
     /// optional, and the forecast warns about them.
     pub fn ensure_listed(&self, cluster: &Cluster) -> anyhow::Result<()> {
-        let configuration = (self.installation.state == BelayState::Installed).then_some("ConfigMap");
-        let kinds = Kind::ALL.iter().map(|kind| kind.name()).chain(RelatedKind::ALL.map(RelatedKind::name));
+        let configuration =
+            (self.installation.state == BelayState::Installed).then_some("ConfigMap");
+        let kinds = Kind::ALL
+            .iter()
+            .map(|kind| kind.name())
+            .chain(RelatedKind::ALL.map(RelatedKind::name));
         let required: Vec<&str> = kinds.chain(configuration).collect();
-        match cluster.unread().find(|unread| required.contains(&unread.kind.as_str())) {
-            Some(unread) => anyhow::bail!("cannot list the kind {}: {}", unread.kind, unread.message),
+        match cluster
+            .unread()
+            .find(|unread| required.contains(&unread.kind.as_str()))
+        {
+            Some(unread) => {
+                anyhow::bail!("cannot list the kind {}: {}", unread.kind, unread.message)
+            }
             None => Ok(()),
         }
     }
@@ -67,7 +84,11 @@ impl Forecaster<'_> {
     }
 
     /// Forecasts the cluster after the manifests are rolled out.
-    pub fn with_manifests(&self, mut cluster: Cluster, manifests: ChangeSet) -> anyhow::Result<Forecast> {
+    pub fn with_manifests(
+        &self,
+        mut cluster: Cluster,
+        manifests: ChangeSet,
+    ) -> anyhow::Result<Forecast> {
         let (scale_up, covers_all_nodes) = match &self.query {
             Query::Drain(drain) => (drain.scale_up, matches!(drain.nodes, NodeSelection::All)),
             Query::Outage(outage) => (outage.scale_up, outage.names.is_empty()),
@@ -76,15 +97,25 @@ impl Forecaster<'_> {
         let unchanged = cluster.clone();
         let applied = manifests::apply(&mut cluster, manifests, scale_up, self.configure)?;
         let before = self.unchanged(unchanged)?;
-        let is_defined =
-            |name: &str| applied.changes.iter().any(|one| one.kind == "Namespace" && one.namespace == name);
-        let missing = before.unknown_namespaces.iter().filter(|name| !is_assumed && !is_defined(name));
+        let is_defined = |name: &str| {
+            applied
+                .changes
+                .iter()
+                .any(|one| one.kind == "Namespace" && one.namespace == name)
+        };
+        let missing = before
+            .unknown_namespaces
+            .iter()
+            .filter(|name| !is_assumed && !is_defined(name));
         // A budget or an autoscaler without its workload is meant for an existing namespace.
-        let needs_no_workload =
-            applied.changes.iter().all(|one| matches!(&*one.kind, "Service" | "PersistentVolumeClaim"));
+        let needs_no_workload = applied
+            .changes
+            .iter()
+            .all(|one| matches!(&*one.kind, "Service" | "PersistentVolumeClaim"));
         // Manifests without a namespace get the first of -n, so a mistyped name looks like a first installation.
-        let (new, mut unknown_namespaces): (BTreeSet<_>, BTreeSet<_>) =
-            missing.cloned().partition(|name| !has_base && (needs_no_workload || cluster.has_namespace(name)));
+        let (new, mut unknown_namespaces): (BTreeSet<_>, BTreeSet<_>) = missing
+            .cloned()
+            .partition(|name| !has_base && (needs_no_workload || cluster.has_namespace(name)));
         let has_new_pods = applied.changes.iter().any(|change| change.growth.is_some());
         let assumptions = [
             (
@@ -92,7 +123,11 @@ impl Forecaster<'_> {
                 "The new pods can be on nodes that are not selected. Use --all to check all of them.",
             ),
             (
-                cluster.info.header.as_ref().is_some_and(|header| header.anonymised),
+                cluster
+                    .info
+                    .header
+                    .as_ref()
+                    .is_some_and(|header| header.anonymised),
                 "The snapshot is anonymized, so the manifests match its objects only if they use the generated names.",
             ),
         ];
@@ -117,39 +152,67 @@ impl Forecaster<'_> {
             Warning::new(WarningReason::UnusedSetting, message)
         }));
         // An object from a manifest can make incomplete input look complete.
-        facts
-            .warnings
-            .extend(before.warnings.iter().filter(|warning| warning.reason == WarningReason::PartialInput).cloned());
+        facts.warnings.extend(
+            before
+                .warnings
+                .iter()
+                .filter(|warning| warning.reason == WarningReason::PartialInput)
+                .cloned(),
+        );
         let mut after = self.run(prepared)?;
         after.compare_with(&before, &applied.changes);
         if after.has_finding_outside(self.namespaces) {
             unknown_namespaces.extend(new);
         }
-        Ok(Forecast { manifests: Some(applied.account), unknown_namespaces, ..after })
+        Ok(Forecast {
+            manifests: Some(applied.account),
+            unknown_namespaces,
+            ..after
+        })
     }
 
     fn prepare(&self, cluster: Cluster) -> anyhow::Result<ForecastInput> {
-        let client = if let Query::Drain(drain) = &self.query { Some(drain.client) } else { None };
+        let client = if let Query::Drain(drain) = &self.query {
+            Some(drain.client)
+        } else {
+            None
+        };
         ForecastInput::from_cluster(cluster, self.installation.clone(), client, self.at)
     }
 
     fn run(&self, ForecastInput { input, mut facts }: ForecastInput) -> anyhow::Result<Forecast> {
-        let Input { builder, now, options, about } = (self.configure)(input);
+        let Input {
+            builder,
+            now,
+            options,
+            about,
+        } = (self.configure)(input);
         facts.kubectl_flags.clone_from(&self.kubectl_flags);
-        for name in
-            self.namespaces.iter().filter(|name| facts.workloads.iter().all(|workload| workload.namespace != **name))
-        {
-            let message = format!("Namespace {name} has no pods, so it has no findings. Check the value of -n.");
-            facts.warnings.push(Warning::new(WarningReason::UnusedSetting, message));
+        for name in self.namespaces.iter().filter(|name| {
+            facts
+                .workloads
+                .iter()
+                .all(|workload| workload.namespace != **name)
+        }) {
+            let message = format!(
+                "Namespace {name} has no pods, so it has no findings. Check the value of -n."
+            );
+            facts
+                .warnings
+                .push(Warning::new(WarningReason::UnusedSetting, message));
         }
         // The forecast reports an invalid selection.
-        let clients =
-            self.is_client_default.then(|| clients_of_nodes(&builder, &options, &self.query).unwrap_or_default());
+        let clients = self
+            .is_client_default
+            .then(|| clients_of_nodes(&builder, &options, &self.query).unwrap_or_default());
         let other_client = clients.as_deref().and_then(clients::other_client);
         facts.warnings.extend(other_client.clone());
         let mut forecast = belay_forecast::forecast(builder, now, options, facts, &self.query)
             .inspect_err(|_| (self.on_failure)(&about))?;
         forecast.input.other_client = other_client;
-        Ok(Forecast { source: about.name, ..forecast })
+        Ok(Forecast {
+            source: about.name,
+            ..forecast
+        })
     }
 }

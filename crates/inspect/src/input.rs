@@ -29,7 +29,10 @@ pub struct Input {
 impl Input {
     /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `on_object` for each
     /// object.
-    pub fn from_cluster(cluster: Cluster, on_object: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
+    pub fn from_cluster(
+        cluster: Cluster,
+        on_object: &mut dyn FnMut(&Object),
+    ) -> anyhow::Result<Self> {
         Self::with_builder(Builder::default(), cluster, on_object)
     }
 
@@ -50,7 +53,9 @@ impl Input {
             match &*object {
                 Object::Pod(pod) => builder.add_pod(pod),
                 // A class from a manifest does not show that the cluster has no other classes.
-                Object::PriorityClass(_) | Object::RuntimeClass(_) if !about.has_read(object.kind()) => {
+                Object::PriorityClass(_) | Object::RuntimeClass(_)
+                    if !about.has_read(object.kind()) =>
+                {
                     builder.add_new_object(object.into_owned());
                 }
                 _ => builder.add_object(object.into_owned()),
@@ -58,14 +63,25 @@ impl Input {
         })?;
         builder.set_context(about.context());
         let options = about.options();
-        let now = about.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
-        Ok(Self { builder, now, options, about })
+        let now = about
+            .header
+            .as_ref()
+            .and_then(|header| header.taken_at)
+            .unwrap_or_else(Clock::wall);
+        Ok(Self {
+            builder,
+            now,
+            options,
+            about,
+        })
     }
 }
 
 /// The message to show if Karpenter's metrics could not be read.
-pub const MISSING_INSTANCE_TYPES: (&str, &str) =
-    (karpenter_metrics::KIND, "Karpenter's instance types and prices are unknown; provide them with --instance-types");
+pub const MISSING_INSTANCE_TYPES: (&str, &str) = (
+    karpenter_metrics::KIND,
+    "Karpenter's instance types and prices are unknown; provide them with --instance-types",
+);
 
 /// The kinds to read.
 #[derive(Clone, Copy)]
@@ -77,7 +93,11 @@ pub enum Kinds {
 }
 
 /// Reads the live cluster. Fails if nodes or pods cannot be listed.
-pub async fn read_live_cluster(client: &Client, belay_namespace: &str, kinds: Kinds) -> anyhow::Result<Cluster> {
+pub async fn read_live_cluster(
+    client: &Client,
+    belay_namespace: &str,
+    kinds: Kinds,
+) -> anyhow::Result<Cluster> {
     let line = ProgressLine::on_stderr("Reading the cluster");
     read_with_progress(client, belay_namespace, kinds, &line.progress).await
 }
@@ -92,17 +112,40 @@ pub async fn read_with_progress(
     let now = Clock::wall();
     let read = match kinds {
         Kinds::Scheduling => Box::pin(snapshot::read(client, belay_namespace, now, progress)).await,
-        Kinds::WithRelated => Box::pin(snapshot::read_with_related(client, belay_namespace, now, progress)).await,
+        Kinds::WithRelated => {
+            Box::pin(snapshot::read_with_related(
+                client,
+                belay_namespace,
+                now,
+                progress,
+            ))
+            .await
+        }
     };
-    let cluster = read.map_err(|error| with_advice(&error)).context("cannot read the cluster")?;
-    if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.info.why_unread(kind)) {
-        anyhow::bail!("cannot list the nodes and the pods of all namespaces, which the simulation requires: {why}");
+    let cluster = read
+        .map_err(|error| with_advice(&error))
+        .context("cannot read the cluster")?;
+    if let Some(why) = ["Node", "Pod"]
+        .iter()
+        .find_map(|kind| cluster.info.why_unread(kind))
+    {
+        anyhow::bail!(
+            "cannot list the nodes and the pods of all namespaces, which the simulation requires: {why}"
+        );
     }
     Ok(cluster)
 }
 
 /// Answers the query, and adds the input's warnings and the kinds that could not be read.
-pub fn answer_fit(Input { builder, now, options, about }: Input, query: FitQuery) -> anyhow::Result<FitReport> {
+pub fn answer_fit(
+    Input {
+        builder,
+        now,
+        options,
+        about,
+    }: Input,
+    query: FitQuery,
+) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, query)?;
     about.add_unread_reasons(&[MISSING_INSTANCE_TYPES], &mut report.unread);
     add_warnings(&mut report.warnings, about.input_warnings());
@@ -118,7 +161,7 @@ pub fn add_warnings(warnings: &mut Vec<Warning>, mut added: Vec<Warning>) {
 
 /// Returns whether the pod is waiting to be scheduled.
 pub fn is_pending(pod: &Pod) -> bool {
-    let is_finished_or_deleting =
-        pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
+    let is_finished_or_deleting = pod.metadata.deletion_timestamp.is_some()
+        || PodPhase::parse(Some(&pod.status.phase)).is_finished();
     pod.spec.node_name.is_empty() && !is_finished_or_deleting
 }

@@ -13,18 +13,32 @@ use kube::Client;
 pub(crate) type RelatedLists = BTreeMap<Box<str>, Arc<Related>>;
 
 /// Lists each namespace once. The result is empty if the rule reads no related objects, or their kind is not served.
-pub(crate) async fn list_related(client: &Client, rule: &Rule, pods: &[BusyPod]) -> kube::Result<RelatedLists> {
+pub(crate) async fn list_related(
+    client: &Client,
+    rule: &Rule,
+    pods: &[BusyPod],
+) -> kube::Result<RelatedLists> {
     let mut lists = RelatedLists::new();
-    let Some(related) = &rule.spec.related else { return Ok(lists) };
-    let Some(served) = look_up(client, &related.kind).await? else { return Ok(lists) };
+    let Some(related) = &rule.spec.related else {
+        return Ok(lists);
+    };
+    let Some(served) = look_up(client, &related.kind).await? else {
+        return Ok(lists);
+    };
     let is_shared = related.namespace.is_some() || !served.is_namespaced();
     for pod in pods {
-        let known = if is_shared { lists.values().next() } else { lists.get(&pod.namespace) };
+        let known = if is_shared {
+            lists.values().next()
+        } else {
+            lists.get(&pod.namespace)
+        };
         let list = if let Some(known) = known {
             Arc::clone(known)
         } else {
             let mut list = Related::new();
-            for object in list_paged(&served.api(client, related.namespace_for(&pod.namespace))).await? {
+            for object in
+                list_paged(&served.api(client, related.namespace_for(&pod.namespace))).await?
+            {
                 let projected = project::busy::related(&object, &rule.related_fields);
                 list.insert(projected.name, projected.object);
             }

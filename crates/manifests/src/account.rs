@@ -82,7 +82,10 @@ impl Omission {
             Self::InBase(why) => **why == Self::File(UnreadFile::ErrorMessage),
             _ => matches!(
                 self,
-                Self::NotAnObject | Self::File(UnreadFile::Empty | UnreadFile::ErrorMessage | UnreadFile::NoObjects)
+                Self::NotAnObject
+                    | Self::File(
+                        UnreadFile::Empty | UnreadFile::ErrorMessage | UnreadFile::NoObjects
+                    )
             ),
         }
     }
@@ -100,7 +103,9 @@ impl Omission {
             Self::File(UnreadFile::Template) => {
                 "The input is a template. Render it with its tool, such as `helm template`, and pass the output."
             }
-            Self::File(UnreadFile::Empty) => "The input is empty. Check whether the command that renders it failed.",
+            Self::File(UnreadFile::Empty) => {
+                "The input is empty. Check whether the command that renders it failed."
+            }
             Self::File(UnreadFile::NoObjects) => {
                 "The input has no Kubernetes objects. Render the manifests, for example with `helm template` or \
                  `kubectl kustomize`, and pass the output."
@@ -119,9 +124,15 @@ impl Omission {
             Self::Application => {
                 "Belay does not render an Argo CD application. Pass the output of `argocd app manifests NAME`."
             }
-            Self::Values => "Belay does not render Helm values. Pass the output of `helm template` with their chart.",
-            Self::Encrypted => "The document is fully encrypted. Decrypt it, or pass its file to --ignore.",
-            Self::File(UnreadFile::NoWorkloads) => "The file defines no workload, budget or autoscaler.",
+            Self::Values => {
+                "Belay does not render Helm values. Pass the output of `helm template` with their chart."
+            }
+            Self::Encrypted => {
+                "The document is fully encrypted. Decrypt it, or pass its file to --ignore."
+            }
+            Self::File(UnreadFile::NoWorkloads) => {
+                "The file defines no workload, budget or autoscaler."
+            }
             Self::StillUsed(user) => {
                 return Some(format!(
                     "The change removes it, but {user} still uses it, so the API server would reject its new pods. Restore it."
@@ -134,11 +145,15 @@ impl Omission {
             Self::NotAnObject => {
                 "The document has no kind, so it may be truncated or an error message. Render or remove it."
             }
-            Self::UnknownKind => "Kubernetes has no such kind in this apiVersion. Correct the manifest.",
+            Self::UnknownKind => {
+                "Kubernetes has no such kind in this apiVersion. Correct the manifest."
+            }
             Self::OtherKind => "Belay has no rules for this kind.",
             Self::Job => "The forecast assumes that new Jobs finish before a drain.",
             Self::NoTemplate => "Belay found no pod template that it can read.",
-            Self::MissingWorkloadRef => "The pod template is missing. Also pass the Deployment of its workloadRef.",
+            Self::MissingWorkloadRef => {
+                "The pod template is missing. Also pass the Deployment of its workloadRef."
+            }
             Self::Replaced => "A later definition in the same file replaces this one.",
             Self::Conflict(file) => {
                 return Some(format!(
@@ -149,7 +164,9 @@ impl Omission {
                 "-n excludes all workloads of the manifests. Pass the namespace for which they were rendered."
             }
             Self::NotDeleted => "Only --base has the object, but the forecast does not delete it.",
-            Self::Absent => "Only --base has the object, but the cluster does not, so nothing was deleted.",
+            Self::Absent => {
+                "Only --base has the object, but the cluster does not, so nothing was deleted."
+            }
             Self::InBase(why) => {
                 return Some(format!(
                     "{} This is in --base, which you can omit if the change deletes nothing.",
@@ -180,7 +197,11 @@ impl Omission {
 
 /// Returns the place of an entire file.
 pub(crate) fn file(name: String) -> NotChecked {
-    NotChecked { file: name, line: 1, ..NotChecked::default() }
+    NotChecked {
+        file: name,
+        line: 1,
+        ..NotChecked::default()
+    }
 }
 
 /// Returns one warning for each cause that fails a check.
@@ -191,7 +212,8 @@ pub(crate) fn warnings(account: &ManifestAccount) -> Vec<Warning> {
     }
     let warnings = by_cause.into_iter().map(|(why, entries)| {
         let message = format!("Not checked: {}. {why}", list_at_most(&entries, MAX_LISTED));
-        Warning::new(WarningReason::PartialInput, message).with_objects(entries.iter().map(|entry| &entry.file))
+        Warning::new(WarningReason::PartialInput, message)
+            .with_objects(entries.iter().map(|entry| &entry.file))
     });
     warnings.collect()
 }

@@ -52,25 +52,53 @@ impl ChangeSet {
         namespace: &str,
         selected: &[String],
     ) -> Result<Self, InvalidManifest> {
-        for manifest in base.iter_mut().chain([&mut manifests]).flat_map(|revision| &mut revision.items) {
+        for manifest in base
+            .iter_mut()
+            .chain([&mut manifests])
+            .flat_map(|revision| &mut revision.items)
+        {
             set_namespace(manifest, namespace);
         }
         let mut set = Self {
-            cron_jobs: CronJob::all(&manifests.items, base.as_ref().map_or(&[], |base| &base.items)),
+            cron_jobs: CronJob::all(
+                &manifests.items,
+                base.as_ref().map_or(&[], |base| &base.items),
+            ),
             warnings: warnings::uncounted(&manifests.items),
             assumed_namespace: selected.is_empty().then(|| namespace.to_owned()),
             ..Self::default()
         };
-        let present: HashSet<ManifestId> = manifests.items.iter().map(|manifest| manifest.id.clone()).collect();
-        let (input, invalid) = (abbreviated_list(&manifests.names), manifests.items.iter().find_map(validate::error));
-        set.manifests = select(manifests, &mut |why, place, _| why.record(place, &mut set.account));
+        let present: HashSet<ManifestId> = manifests
+            .items
+            .iter()
+            .map(|manifest| manifest.id.clone())
+            .collect();
+        let (input, invalid) = (
+            abbreviated_list(&manifests.names),
+            manifests.items.iter().find_map(validate::error),
+        );
+        set.manifests = select(manifests, &mut |why, place, _| {
+            why.record(place, &mut set.account)
+        });
         if present.iter().all(|id| id.kind.is_empty()) {
-            set.account.not_checked.iter_mut().for_each(|entry| entry.is_failed_render = entry.fails_check);
+            set.account
+                .not_checked
+                .iter_mut()
+                .for_each(|entry| entry.is_failed_render = entry.fails_check);
         }
         if let Some(error) = invalid {
             // A patch of a kustomization, for example, is not a valid object.
-            let causes = account::warnings(&set.account).into_iter().take(1).map(|warning| warning.message);
-            return Err(InvalidManifest([error].into_iter().chain(causes).collect::<Vec<_>>().join(". ")));
+            let causes = account::warnings(&set.account)
+                .into_iter()
+                .take(1)
+                .map(|warning| warning.message);
+            return Err(InvalidManifest(
+                [error]
+                    .into_iter()
+                    .chain(causes)
+                    .collect::<Vec<_>>()
+                    .join(". "),
+            ));
         }
         if let Some(base) = base {
             set.add_base(base, &present);
@@ -94,12 +122,21 @@ impl ChangeSet {
     /// Adds the base revision. `present` are the objects of the new revision, including those that are not applied.
     fn add_base(&mut self, base: Manifests, present: &HashSet<ManifestId>) {
         let accounts = self.manifests.iter().flat_map(|user| {
-            user.templates()
-                .map(|one| (ManifestId::new(("", SERVICE_ACCOUNT), &user.id.namespace, &one.service_account), &user.id))
+            user.templates().map(|one| {
+                (
+                    ManifestId::new(
+                        ("", SERVICE_ACCOUNT),
+                        &user.id.namespace,
+                        &one.service_account,
+                    ),
+                    &user.id,
+                )
+            })
         });
         // Kubernetes creates the account `default` again.
-        let users: HashMap<ManifestId, &ManifestId> =
-            accounts.filter(|(account, _)| account.name != "default").collect();
+        let users: HashMap<ManifestId, &ManifestId> = accounts
+            .filter(|(account, _)| account.name != "default")
+            .collect();
         let manifests = select(base, &mut |why, place, id| {
             let is_removed = id.is_some_and(|id| !present.contains(id));
             // Otherwise the change that removes a stray file of values would fail too.
@@ -115,7 +152,10 @@ impl ChangeSet {
                 why.record(place, &mut self.account);
             }
         });
-        for manifest in manifests.into_iter().filter(|manifest| !manifest.is_generated) {
+        for manifest in manifests
+            .into_iter()
+            .filter(|manifest| !manifest.is_generated)
+        {
             let is_present = present.contains(&manifest.id);
             // Deleting a Namespace with its contents would hide the findings of the manifests that still use it.
             let is_kept = manifest.lifetime == Lifetime::Kept
@@ -133,16 +173,36 @@ impl ChangeSet {
 
     /// Returns whether `selected` excludes all workloads, or all namespaced objects if there is no workload.
     fn is_outside(&self, selected: &[String]) -> bool {
-        let namespaced = self.manifests.iter().chain(&self.deleted).filter(|one| !one.id.namespace.is_empty());
-        let (workloads, others): (Vec<_>, Vec<_>) = namespaced.partition(|manifest| may_create_pods(manifest));
-        let subjects = if workloads.is_empty() { others } else { workloads };
-        !selected.is_empty() && !subjects.is_empty() && subjects.iter().all(|one| !selected.contains(&one.id.namespace))
+        let namespaced = self
+            .manifests
+            .iter()
+            .chain(&self.deleted)
+            .filter(|one| !one.id.namespace.is_empty());
+        let (workloads, others): (Vec<_>, Vec<_>) =
+            namespaced.partition(|manifest| may_create_pods(manifest));
+        let subjects = if workloads.is_empty() {
+            others
+        } else {
+            workloads
+        };
+        !selected.is_empty()
+            && !subjects.is_empty()
+            && subjects
+                .iter()
+                .all(|one| !selected.contains(&one.id.namespace))
     }
 }
 
 /// Returns the manifests that can be applied. Calls `omit` for every other file and object.
-fn select(all: Manifests, omit: &mut dyn FnMut(Omission, NotChecked, Option<&ManifestId>)) -> Vec<Manifest> {
-    let Manifests { items, unread_files, .. } = all;
+fn select(
+    all: Manifests,
+    omit: &mut dyn FnMut(Omission, NotChecked, Option<&ManifestId>),
+) -> Vec<Manifest> {
+    let Manifests {
+        items,
+        unread_files,
+        ..
+    } = all;
     for (name, why) in unread_files {
         omit(Omission::File(why), account::file(name), None);
     }
@@ -154,7 +214,11 @@ fn select(all: Manifests, omit: &mut dyn FnMut(Omission, NotChecked, Option<&Man
             continue;
         }
         let next = selected.len();
-        let index = if manifest.is_generated { next } else { *indexes.entry(manifest.id.clone()).or_insert(next) };
+        let index = if manifest.is_generated {
+            next
+        } else {
+            *indexes.entry(manifest.id.clone()).or_insert(next)
+        };
         let Some(earlier) = selected.get_mut(index) else {
             selected.push(manifest);
             continue;
@@ -175,27 +239,42 @@ fn select(all: Manifests, omit: &mut dyn FnMut(Omission, NotChecked, Option<&Man
 /// Returns why an object is not applied. `ids` are all objects of its revision.
 fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> {
     let id = &manifest.id;
-    let lacks_deployment =
-        |name: &str| !ids.contains(&ManifestId::new(WorkloadKind::Deployment.group_and_kind(), &id.namespace, name));
+    let lacks_deployment = |name: &str| {
+        !ids.contains(&ManifestId::new(
+            WorkloadKind::Deployment.group_and_kind(),
+            &id.namespace,
+            name,
+        ))
+    };
     match &manifest.content {
-        Content::Omitted(Omission::Data) if has_helm_values(&manifest.file) => Some(Omission::Values),
+        Content::Omitted(Omission::Data) if has_helm_values(&manifest.file) => {
+            Some(Omission::Values)
+        }
         Content::Omitted(why) => Some(why.clone()),
         _ if manifest.lifetime == Lifetime::Temporary => Some(Omission::Irrelevant),
         Content::Uncounted(_) => Some(unread_kind(&id.group, &id.kind)),
         _ if id.has_placeholder() => Some(Omission::File(UnreadFile::Template)),
         Content::Workload(sets) if sets.is_empty() => Some(Omission::NoTemplate),
-        Content::Workload(sets) => sets.iter().find_map(|set| match set.template_source.as_deref() {
-            _ if matches!(set.controller, WorkloadKind::Job | WorkloadKind::CronJob) => Some(Omission::Job),
-            _ if set.template.has_containers() || set.is_empty() => None,
-            Some(name) => lacks_deployment(name).then_some(Omission::MissingWorkloadRef),
-            None => Some(Omission::NoTemplate),
-        }),
+        Content::Workload(sets) => {
+            sets.iter()
+                .find_map(|set| match set.template_source.as_deref() {
+                    _ if matches!(set.controller, WorkloadKind::Job | WorkloadKind::CronJob) => {
+                        Some(Omission::Job)
+                    }
+                    _ if set.template.has_containers() || set.is_empty() => None,
+                    Some(name) => lacks_deployment(name).then_some(Omission::MissingWorkloadRef),
+                    None => Some(Omission::NoTemplate),
+                })
+        }
         Content::Object(_) | Content::Autoscaler(_) | Content::Related => None,
     }
 }
 
 /// Recognizes names such as `values.yaml` and `production-values.yaml`.
 fn has_helm_values(file: &str) -> bool {
-    let name = std::path::Path::new(file).file_name().unwrap_or_default().to_string_lossy();
+    let name = std::path::Path::new(file)
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy();
     name.split(['.', '-', '_']).any(|word| word == "values") && !name.contains(".json")
 }

@@ -31,12 +31,18 @@ impl<'a> Dependencies<'a> {
         for manifest in manifests {
             let id = &manifest.id;
             match &manifest.content {
-                Content::Object(object) if !manifest.unknown_fields.is_empty() && !manifest.is_generated => {
+                Content::Object(object)
+                    if !manifest.unknown_fields.is_empty() && !manifest.is_generated =>
+                {
                     misread.insert(key(object), manifest);
                     misread.extend(implicit_key(object).map(|implicit| (implicit, manifest)));
                 }
                 Content::Uncounted(names) => {
-                    creators.extend(names.iter().map(|name| ((id.namespace.as_str(), name.as_str()), id)));
+                    creators.extend(
+                        names
+                            .iter()
+                            .map(|name| ((id.namespace.as_str(), name.as_str()), id)),
+                    );
                 }
                 _ => {}
             }
@@ -45,14 +51,27 @@ impl<'a> Dependencies<'a> {
     }
 
     /// Returns a message if the pods of `template` depend on an object with an unknown field.
-    pub(super) fn misread_because(&self, namespace: &str, template: &Template, objects: &NewObjects) -> Option<String> {
+    pub(super) fn misread_because(
+        &self,
+        namespace: &str,
+        template: &Template,
+        objects: &NewObjects,
+    ) -> Option<String> {
         if self.misread.is_empty() {
             return None;
         }
         let mut keys = claim_keys(namespace, template);
-        let classes: Vec<Key> = keys.iter().filter_map(|claim| objects.get(claim)).flat_map(class_keys).collect();
+        let classes: Vec<Key> = keys
+            .iter()
+            .filter_map(|claim| objects.get(claim))
+            .flat_map(class_keys)
+            .collect();
         keys.extend(classes);
-        let new_claims = template.ephemeral.iter().chain(&template.claim_templates).chain(&template.shared_claims);
+        let new_claims = template
+            .ephemeral
+            .iter()
+            .chain(&template.claim_templates)
+            .chain(&template.shared_claims);
         keys.extend(new_claims.flat_map(storage_keys));
         keys.extend([
             (Kind::LimitRange, namespace.to_owned(), String::new()),
@@ -60,7 +79,8 @@ impl<'a> Dependencies<'a> {
             cluster_key(Kind::RuntimeClass, &template.spec.runtime_class_name),
             cluster_key(Kind::PriorityClass, &template.spec.priority_class_name),
         ]);
-        keys.iter().find_map(|used| warnings::misread_because(self.misread.get(used)?))
+        keys.iter()
+            .find_map(|used| warnings::misread_because(self.misread.get(used)?))
     }
 
     /// Returns the claims and claim templates of `template` that only an operator could create, each with a message.
@@ -71,8 +91,15 @@ impl<'a> Dependencies<'a> {
         objects: &NewObjects,
     ) -> Vec<(Key, String)> {
         let mut missing = Vec::new();
-        for claim in claim_keys(namespace, template).into_iter().filter(|claim| objects.get(claim).is_none()) {
-            let Some(creator) = self.creators.get(&(namespace, claim.2.as_str())).map(ToString::to_string) else {
+        for claim in claim_keys(namespace, template)
+            .into_iter()
+            .filter(|claim| objects.get(claim).is_none())
+        {
+            let Some(creator) = self
+                .creators
+                .get(&(namespace, claim.2.as_str()))
+                .map(ToString::to_string)
+            else {
                 continue;
             };
             let (kind, name) = (claim.0.name(), &claim.2);
@@ -93,29 +120,50 @@ fn cluster_key(kind: Kind, name: &str) -> Key {
 /// Returns the key of the pods or claims that an object affects although they do not refer to it.
 fn implicit_key(object: &Object) -> Option<Key> {
     match object {
-        Object::LimitRange(_) | Object::ResourceQuota(_) => {
-            Some((object.kind(), object.metadata().namespace.clone(), String::new()))
-        }
-        Object::PersistentVolume(volume) => Some(cluster_key(Kind::StorageClass, &volume.spec.storage_class_name)),
-        Object::StorageClass(class) if class.metadata.annotation(IS_DEFAULT_CLASS) == Some("true") => {
+        Object::LimitRange(_) | Object::ResourceQuota(_) => Some((
+            object.kind(),
+            object.metadata().namespace.clone(),
+            String::new(),
+        )),
+        Object::PersistentVolume(volume) => Some(cluster_key(
+            Kind::StorageClass,
+            &volume.spec.storage_class_name,
+        )),
+        Object::StorageClass(class)
+            if class.metadata.annotation(IS_DEFAULT_CLASS) == Some("true") =>
+        {
             Some(cluster_key(Kind::StorageClass, ""))
         }
-        Object::PriorityClass(class) if class.global_default => Some(cluster_key(Kind::PriorityClass, "")),
+        Object::PriorityClass(class) if class.global_default => {
+            Some(cluster_key(Kind::PriorityClass, ""))
+        }
         _ => None,
     }
 }
 
 /// Returns the PersistentVolumeClaims, ResourceClaims and ResourceClaimTemplates that a pod refers to.
 fn claim_keys(namespace: &str, template: &Template) -> Vec<Key> {
-    let volumes = template.spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    let volumes = template
+        .spec
+        .volumes
+        .iter()
+        .filter_map(|volume| volume.persistent_volume_claim.as_ref());
     let devices = template.spec.resource_claims.iter().flat_map(|claim| {
         [
             (Kind::ResourceClaim, &claim.resource_claim_name),
-            (Kind::ResourceClaimTemplate, &claim.resource_claim_template_name),
+            (
+                Kind::ResourceClaimTemplate,
+                &claim.resource_claim_template_name,
+            ),
         ]
     });
-    let claims = volumes.map(|source| (Kind::PersistentVolumeClaim, &source.claim_name)).chain(devices);
-    claims.filter(|(_, name)| !name.is_empty()).map(|(kind, name)| (kind, namespace.to_owned(), name.clone())).collect()
+    let claims = volumes
+        .map(|source| (Kind::PersistentVolumeClaim, &source.claim_name))
+        .chain(devices);
+    claims
+        .filter(|(_, name)| !name.is_empty())
+        .map(|(kind, name)| (kind, namespace.to_owned(), name.clone()))
+        .collect()
 }
 
 /// Returns the classes and volumes that a claim or claim template refers to.
@@ -131,14 +179,26 @@ fn class_keys(object: &Object) -> Vec<Key> {
 fn storage_keys(claim: &PersistentVolumeClaim) -> [Key; 2] {
     [
         cluster_key(Kind::PersistentVolume, &claim.spec.volume_name),
-        cluster_key(Kind::StorageClass, claim.spec.storage_class_name.as_deref().unwrap_or_default()),
+        cluster_key(
+            Kind::StorageClass,
+            claim.spec.storage_class_name.as_deref().unwrap_or_default(),
+        ),
     ]
 }
 
 fn device_class_keys(spec: &ResourceClaimSpec) -> Vec<Key> {
     let names = spec.devices.requests.iter().flat_map(|request| {
-        let alternatives = request.first_available.iter().map(|alternative| &alternative.device_class_name);
-        request.exactly.iter().map(|exact| &exact.device_class_name).chain(alternatives)
+        let alternatives = request
+            .first_available
+            .iter()
+            .map(|alternative| &alternative.device_class_name);
+        request
+            .exactly
+            .iter()
+            .map(|exact| &exact.device_class_name)
+            .chain(alternatives)
     });
-    names.map(|name| cluster_key(Kind::DeviceClass, name)).collect()
+    names
+        .map(|name| cluster_key(Kind::DeviceClass, name))
+        .collect()
 }

@@ -35,8 +35,13 @@ struct Expansion<'a> {
 }
 
 /// Adds the manifests, which must have their namespaces and no duplicates.
-pub(super) fn add_manifests(applied: &mut Applied, manifests: &[Manifest]) -> Result<(), LimitExceeded> {
-    applied.warnings.extend(warnings::uncounted_kinds(manifests));
+pub(super) fn add_manifests(
+    applied: &mut Applied,
+    manifests: &[Manifest],
+) -> Result<(), LimitExceeded> {
+    applied
+        .warnings
+        .extend(warnings::uncounted_kinds(manifests));
     applied.warnings.extend(warnings::unknown_fields(manifests));
     let mut expansion = Expansion {
         applied,
@@ -59,7 +64,10 @@ pub(super) fn add_manifests(applied: &mut Applied, manifests: &[Manifest]) -> Re
             _ => {}
         }
     }
-    expansion.applied.warnings.extend(warnings::pod_groups(&expansion.in_pod_groups));
+    expansion
+        .applied
+        .warnings
+        .extend(warnings::pod_groups(&expansion.in_pod_groups));
     Ok(())
 }
 
@@ -72,19 +80,28 @@ impl<'a> Expansion<'a> {
         let id = &manifest.id;
         match &manifest.content {
             Content::Workload(_) if is_named_pod(manifest) => {
-                self.taken_names.insert((id.namespace.as_str(), id.name.as_str()));
+                self.taken_names
+                    .insert((id.namespace.as_str(), id.name.as_str()));
             }
             Content::Workload(sets) if id.kind == "Deployment" => {
-                self.deployments.extend(sets.first().map(|set| (reference(id), (manifest, &set.template))));
+                self.deployments.extend(
+                    sets.first()
+                        .map(|set| (reference(id), (manifest, &set.template))),
+                );
             }
             Content::Autoscaler(autoscaler) => {
                 let target = &autoscaler.scale_target_ref;
                 let target = (target.kind(), id.namespace.as_str(), target.name.as_str());
-                self.autoscalers.insert(target, (manifest, u64::from(*autoscaler.range().start())));
+                self.autoscalers
+                    .insert(target, (manifest, u64::from(*autoscaler.range().start())));
             }
             // An object with only a `generateName` is skipped, because nothing can refer to it.
-            Content::Object(object) if !manifest.is_generated && !matches!(object, Object::DaemonSet(_)) => {
-                self.applied.remarks.extend(warnings::empty_claim(id, object));
+            Content::Object(object)
+                if !manifest.is_generated && !matches!(object, Object::DaemonSet(_)) =>
+            {
+                self.applied
+                    .remarks
+                    .extend(warnings::empty_claim(id, object));
                 self.applied.objects.insert(object.clone());
             }
             _ => {}
@@ -97,22 +114,42 @@ impl<'a> Expansion<'a> {
             id.name = format!("{}-{}", id.name, self.applied.daemon_sets.len() + 1);
             set.metadata.name.clone_from(&id.name);
         }
-        let template = Template { spec: set.spec.template.spec.clone(), ..Template::default() };
+        let template = Template {
+            spec: set.spec.template.spec.clone(),
+            ..Template::default()
+        };
         self.applied.daemon_sets.push(set);
         let unknown_because = warnings::misread_because(manifest);
-        self.describe(&id, &template, QueriedWorkload { unknown_because, ..QueriedWorkload::default() });
+        self.describe(
+            &id,
+            &template,
+            QueriedWorkload {
+                unknown_because,
+                ..QueriedWorkload::default()
+            },
+        );
     }
 
-    fn add_workload(&mut self, manifest: &'a Manifest, sets: &'a [PodSet]) -> Result<(), LimitExceeded> {
+    fn add_workload(
+        &mut self,
+        manifest: &'a Manifest,
+        sets: &'a [PodSet],
+    ) -> Result<(), LimitExceeded> {
         let (id, pods_before) = (&manifest.id, self.applied.pods.len());
         let autoscaler = self.autoscalers.get(&reference(id)).copied();
         let scale = autoscaler.map_or(1, |(_, minimum)| minimum);
         let mut sets_without_template = Vec::new();
         for set in sets {
             let (copies, replicas) = (set.copies.unwrap_or(scale), set.replicas.unwrap_or(scale));
-            let source = set.template_source.as_deref().filter(|_| !set.template.has_containers());
-            let deployment =
-                source.and_then(|name| self.deployments.get(&("Deployment", id.namespace.as_str(), name)).copied());
+            let source = set
+                .template_source
+                .as_deref()
+                .filter(|_| !set.template.has_containers());
+            let deployment = source.and_then(|name| {
+                self.deployments
+                    .get(&("Deployment", id.namespace.as_str(), name))
+                    .copied()
+            });
             let template = deployment.map_or(&set.template, |(_, template)| template);
             if copies == 0 || replicas == 0 {
                 continue;
@@ -121,9 +158,17 @@ impl<'a> Expansion<'a> {
                 sets_without_template.push(set);
                 continue;
             }
-            let used_autoscaler = autoscaler.filter(|_| set.copies.is_none() || set.replicas.is_none());
-            let inputs = [Some(manifest), deployment.map(|(owner, _)| owner), used_autoscaler.map(|(owner, _)| owner)];
-            let misread = inputs.into_iter().flatten().find_map(warnings::misread_because);
+            let used_autoscaler =
+                autoscaler.filter(|_| set.copies.is_none() || set.replicas.is_none());
+            let inputs = [
+                Some(manifest),
+                deployment.map(|(owner, _)| owner),
+                used_autoscaler.map(|(owner, _)| owner),
+            ];
+            let misread = inputs
+                .into_iter()
+                .flatten()
+                .find_map(warnings::misread_because);
             let workload = QueriedWorkload {
                 role: set.role.clone(),
                 pods: self.add_pods(manifest, set, template, (copies, replicas))?,
@@ -136,7 +181,9 @@ impl<'a> Expansion<'a> {
             }
         }
         let count = (self.applied.pods.len() - pods_before) as u64;
-        if let Some((Manifest { id: autoscaler, .. }, minimum)) = autoscaler.filter(|_| (1..scale).contains(&count)) {
+        if let Some((Manifest { id: autoscaler, .. }, minimum)) =
+            autoscaler.filter(|_| (1..scale).contains(&count))
+        {
             self.applied.remarks.push(format!(
                 "{autoscaler} will scale {id} from {count} to at least {minimum} replicas; to check those, remove \
                  replicas from the manifest"
@@ -144,14 +191,22 @@ impl<'a> Expansion<'a> {
         }
         // Only the groups of custom kinds contain a dot. The API server rejects a built-in workload without containers.
         if id.group.contains('.') && (sets.is_empty() || !sets_without_template.is_empty()) {
-            self.applied.warnings.push(warnings::no_template(id, &sets_without_template));
+            self.applied
+                .warnings
+                .push(warnings::no_template(id, &sets_without_template));
         } else if count == 0 {
             let reason = match sets.first().map(|set| set.controller) {
-                _ if !sets_without_template.is_empty() => "no containers found; check the indentation of the pod spec",
-                Some(WorkloadKind::Job | WorkloadKind::CronJob) => "parallelism or completions is 0",
+                _ if !sets_without_template.is_empty() => {
+                    "no containers found; check the indentation of the pod spec"
+                }
+                Some(WorkloadKind::Job | WorkloadKind::CronJob) => {
+                    "parallelism or completions is 0"
+                }
                 _ => "replicas is 0",
             };
-            self.applied.remarks.push(format!("{id} creates no pods: {reason}"));
+            self.applied
+                .remarks
+                .push(format!("{id} creates no pods: {reason}"));
         }
         Ok(())
     }
@@ -168,16 +223,29 @@ impl<'a> Expansion<'a> {
         let builder = ReplicaBuilder::new(id, set, template, self.applied.workloads.len());
         let pods = count.saturating_add(self.applied.pods.len() as u64);
         if pods > limits::MAX_MANIFEST_PODS {
-            return Err(LimitExceeded::Pods { workload: id.to_string(), pods });
+            return Err(LimitExceeded::Pods {
+                workload: id.to_string(),
+                pods,
+            });
         }
         self.pod_bytes += count * builder.size;
         if self.pod_bytes > limits::MAX_MANIFEST_POD_BYTES {
             return Err(LimitExceeded::Bytes(id.to_string()));
         }
-        let prefix = set.role.as_ref().map_or_else(|| id.name.clone(), |role| format!("{}-{role}", id.name));
-        let counter = self.counters.entry((id.namespace.as_str(), prefix.clone())).or_default();
+        let prefix = set
+            .role
+            .as_ref()
+            .map_or_else(|| id.name.clone(), |role| format!("{}-{role}", id.name));
+        let counter = self
+            .counters
+            .entry((id.namespace.as_str(), prefix.clone()))
+            .or_default();
         let taken_names = &self.taken_names;
-        let infix = if self.applied.owners.is_some() { "-new" } else { "" };
+        let infix = if self.applied.owners.is_some() {
+            "-new"
+        } else {
+            ""
+        };
         let mut next_name = || loop {
             *counter += 1;
             let numbered = format!("{prefix}{infix}-{counter}");
@@ -187,9 +255,15 @@ impl<'a> Expansion<'a> {
         };
         let mut names = Vec::new();
         for number in 0..count {
-            let position = Position { copy: number / replicas, index: number % replicas };
+            let position = Position {
+                copy: number / replicas,
+                index: number % replicas,
+            };
             let has_real_name = is_named_pod(manifest) || self.applied.owners.is_some();
-            let name = builder.real_name(position).filter(|_| has_real_name).unwrap_or_else(&mut next_name);
+            let name = builder
+                .real_name(position)
+                .filter(|_| has_real_name)
+                .unwrap_or_else(&mut next_name);
             if let Some(owners) = &mut self.applied.owners {
                 owners.push((id.clone(), builder.workload(position)));
             }
@@ -205,10 +279,21 @@ impl<'a> Expansion<'a> {
 
     /// Adds `workload` with the manifest's identity, and checks the objects that its pods use.
     fn describe(&mut self, id: &ManifestId, template: &Template, workload: QueriedWorkload) {
-        let Applied { workloads, objects, missing_claims, .. } = &mut *self.applied;
-        let misread = || self.dependencies.misread_because(&id.namespace, template, objects);
+        let Applied {
+            workloads,
+            objects,
+            missing_claims,
+            ..
+        } = &mut *self.applied;
+        let misread = || {
+            self.dependencies
+                .misread_because(&id.namespace, template, objects)
+        };
         let unknown_because = workload.unknown_because.or_else(misread);
-        for (key, because) in self.dependencies.missing_claims(&id.namespace, template, objects) {
+        for (key, because) in self
+            .dependencies
+            .missing_claims(&id.namespace, template, objects)
+        {
             let missing = missing_claims.entry(key).or_default();
             missing.because = because;
             missing.users.push(workloads.len());

@@ -39,11 +39,18 @@ impl Document {
             Syntax::Flow => read(text, syntax, PhantomData::<Value>)?,
         };
         remove_null_fields(&mut value);
-        Ok(Self { value, unknown_fields: RefCell::default() })
+        Ok(Self {
+            value,
+            unknown_fields: RefCell::default(),
+        })
     }
 
     pub(crate) fn root(&self) -> Field<'_> {
-        Field { value: &self.value, path: Path::default(), unknown_fields: &self.unknown_fields }
+        Field {
+            value: &self.value,
+            path: Path::default(),
+            unknown_fields: &self.unknown_fields,
+        }
     }
 
     /// Returns the unknown fields that were found while the document was read.
@@ -79,7 +86,12 @@ impl<'a> Field<'a> {
         path.split('.').fold(self.clone(), |parent, name| {
             let field = parent.key(name);
             if !field.is_set() {
-                unknown::find_typo(parent.value, &parent.path, name, &mut self.unknown_fields.borrow_mut());
+                unknown::find_typo(
+                    parent.value,
+                    &parent.path,
+                    name,
+                    &mut self.unknown_fields.borrow_mut(),
+                );
             }
             field
         })
@@ -94,12 +106,20 @@ impl<'a> Field<'a> {
     fn child(&self, step: Step, value: &'a Value) -> Self {
         let mut path = self.path.clone();
         path.0.push(step);
-        Self { value, path, unknown_fields: self.unknown_fields }
+        Self {
+            value,
+            path,
+            unknown_fields: self.unknown_fields,
+        }
     }
 
     /// Returns a field with the same path and another value, such as an edited copy.
     pub(crate) fn with_value<'b>(&'b self, value: &'b Value) -> Field<'b> {
-        Field { value, path: self.path.clone(), unknown_fields: self.unknown_fields }
+        Field {
+            value,
+            path: self.path.clone(),
+            unknown_fields: self.unknown_fields,
+        }
     }
 
     /// Returns this field if it is set, and otherwise `fallback`.
@@ -123,7 +143,11 @@ impl<'a> Field<'a> {
             Value::Object(entries) => entries.len(),
             _ => 0,
         };
-        if length > limit { Err(self.invalid(&format!("expected at most {limit} items"))) } else { Ok(self) }
+        if length > limit {
+            Err(self.invalid(&format!("expected at most {limit} items")))
+        } else {
+            Ok(self)
+        }
     }
 
     /// Returns the items of a list, except `null` items.
@@ -131,7 +155,10 @@ impl<'a> Field<'a> {
         match self.value {
             Value::Null => Ok(Vec::new()),
             Value::Array(items) => {
-                let fields = items.iter().enumerate().map(|(index, item)| self.child(Step::Index(index), item));
+                let fields = items
+                    .iter()
+                    .enumerate()
+                    .map(|(index, item)| self.child(Step::Index(index), item));
                 Ok(fields.filter(Self::is_set).collect())
             }
             _ => Err(self.invalid("expected a list")),
@@ -142,13 +169,19 @@ impl<'a> Field<'a> {
     pub(crate) fn entries(&self) -> Result<Vec<(&'a str, Self)>, InvalidField> {
         match self.value {
             Value::Null => Ok(Vec::new()),
-            Value::Object(entries) => Ok(entries.keys().map(|key| (key.as_str(), self.key(key))).collect()),
+            Value::Object(entries) => Ok(entries
+                .keys()
+                .map(|key| (key.as_str(), self.key(key)))
+                .collect()),
             _ => Err(self.invalid("expected a map")),
         }
     }
 
     /// Deserializes the value with a seed.
-    pub(crate) fn parse_with<S: DeserializeSeed<'a>>(&self, seed: S) -> Result<S::Value, InvalidField> {
+    pub(crate) fn parse_with<S: DeserializeSeed<'a>>(
+        &self,
+        seed: S,
+    ) -> Result<S::Value, InvalidField> {
         deserialize::from_value(self.value, &self.path, seed)
     }
 
@@ -158,7 +191,9 @@ impl<'a> Field<'a> {
     }
 
     /// Checks the value against the API type `Api` and deserializes it. An unset field gives the default value.
-    pub(crate) fn read<Api: JsonSchema, T: DeserializeOwned + Default>(&self) -> Result<T, InvalidField> {
+    pub(crate) fn read<Api: JsonSchema, T: DeserializeOwned + Default>(
+        &self,
+    ) -> Result<T, InvalidField> {
         self.check::<Api>();
         Ok(self.parse()?.unwrap_or_default())
     }
@@ -190,10 +225,18 @@ impl<'a> Field<'a> {
     }
 
     fn check_against(&self, schema: Schema) {
-        unknown::find_all(self.value, &self.path, schema, &mut self.unknown_fields.borrow_mut());
+        unknown::find_all(
+            self.value,
+            &self.path,
+            schema,
+            &mut self.unknown_fields.borrow_mut(),
+        );
     }
 
     pub(crate) fn invalid(&self, problem: &str) -> InvalidField {
-        InvalidField { path: self.path.clone(), problem: problem.to_owned() }
+        InvalidField {
+            path: self.path.clone(),
+            problem: problem.to_owned(),
+        }
     }
 }

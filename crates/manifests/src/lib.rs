@@ -108,11 +108,26 @@ impl Manifests {
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
-    pub fn read_for(purpose: Purpose, sources: &[Source], ignore: &mut Ignore) -> Result<Self, ReadError> {
-        let ManifestFiles { sources, warnings } = ManifestFiles::<Manifest>::read(sources, ignore, purpose)?;
-        let mut all = Self { warnings, ..Self::default() };
-        for ManifestSource { name, objects, unread_files } in sources {
-            let is_explained = unread_files.iter().any(|(_, why)| !Omission::File(*why).is_harmless());
+    pub fn read_for(
+        purpose: Purpose,
+        sources: &[Source],
+        ignore: &mut Ignore,
+    ) -> Result<Self, ReadError> {
+        let ManifestFiles { sources, warnings } =
+            ManifestFiles::<Manifest>::read(sources, ignore, purpose)?;
+        let mut all = Self {
+            warnings,
+            ..Self::default()
+        };
+        for ManifestSource {
+            name,
+            objects,
+            unread_files,
+        } in sources
+        {
+            let is_explained = unread_files
+                .iter()
+                .any(|(_, why)| !Omission::File(*why).is_harmless());
             all.unread_files.extend(unread_files);
             if !is_explained && objects.iter().all(|object| object.id.kind.is_empty()) {
                 all.unread_files.push((name.clone(), UnreadFile::NoObjects));
@@ -131,7 +146,10 @@ impl Manifests {
     /// # Errors
     /// Fails if the input does not contain valid objects.
     pub fn from_reader(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
-        Ok(Self { items: ManifestFiles::read_stream(name, text)?, ..Self::default() })
+        Ok(Self {
+            items: ManifestFiles::read_stream(name, text)?,
+            ..Self::default()
+        })
     }
 
     /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.
@@ -140,8 +158,15 @@ impl Manifests {
     /// Fails if the pods exceed the limit on their number or total size.
     pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
         let manifests = deduplicate(self.items, namespace);
-        let remarks = self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
-        let mut applied = Applied { remarks, ..Applied::default() };
+        let remarks = self
+            .without_pods
+            .iter()
+            .map(|name| format!("{name} contains no pods or workloads"))
+            .collect();
+        let mut applied = Applied {
+            remarks,
+            ..Applied::default()
+        };
         expand::add_manifests(&mut applied, &manifests)?;
         applied.warnings.extend(self.warnings);
         Ok(applied)
@@ -155,8 +180,11 @@ fn deduplicate(items: Vec<Manifest>, namespace: &str) -> Vec<Manifest> {
     for mut manifest in items {
         set_namespace(&mut manifest, namespace);
         let next_index = manifests.len();
-        let index =
-            if manifest.is_generated { next_index } else { *indexes.entry(manifest.id.clone()).or_insert(next_index) };
+        let index = if manifest.is_generated {
+            next_index
+        } else {
+            *indexes.entry(manifest.id.clone()).or_insert(next_index)
+        };
         match manifests.get_mut(index) {
             Some(earlier) => *earlier = manifest,
             None => manifests.push(manifest),
@@ -166,7 +194,10 @@ fn deduplicate(items: Vec<Manifest>, namespace: &str) -> Vec<Manifest> {
 }
 
 fn may_create_pods(manifest: &Manifest) -> bool {
-    matches!(manifest.content, Content::Workload(_) | Content::Uncounted(_) | Content::Object(Object::DaemonSet(_)))
+    matches!(
+        manifest.content,
+        Content::Workload(_) | Content::Uncounted(_) | Content::Object(Object::DaemonSet(_))
+    )
 }
 
 fn set_namespace(manifest: &mut Manifest, default: &str) {
@@ -178,7 +209,11 @@ fn set_namespace(manifest: &mut Manifest, default: &str) {
         }
         // The scope of an unknown kind is not known, but this prefix is a convention.
         Content::Uncounted(_) if id.kind.starts_with("Cluster") && id.kind != "Cluster" => {}
-        Content::Related if id.related_kind().is_some_and(RelatedKind::is_webhook_configuration) => {
+        Content::Related
+            if id
+                .related_kind()
+                .is_some_and(RelatedKind::is_webhook_configuration) =>
+        {
             id.namespace.clear();
         }
         _ if id.namespace.is_empty() => default.clone_into(&mut id.namespace),
@@ -197,12 +232,30 @@ impl Applied {
 
     /// Returns the query for the manifests' pods, and the objects that the caller must add to the cluster.
     pub fn into_query(self) -> (FitQuery, NewObjects) {
-        let Self { pods, daemon_sets, mut workloads, objects, missing_claims, .. } = self;
+        let Self {
+            pods,
+            daemon_sets,
+            mut workloads,
+            objects,
+            missing_claims,
+            ..
+        } = self;
         for MissingClaim { because, users } in missing_claims.into_values() {
             for index in users {
-                workloads[index].unknown_because.get_or_insert_with(|| because.clone());
+                workloads[index]
+                    .unknown_because
+                    .get_or_insert_with(|| because.clone());
             }
         }
-        (FitQuery { pods, daemon_sets, workloads, has_manifests: true, ..FitQuery::default() }, objects)
+        (
+            FitQuery {
+                pods,
+                daemon_sets,
+                workloads,
+                has_manifests: true,
+                ..FitQuery::default()
+            },
+            objects,
+        )
     }
 }

@@ -12,7 +12,9 @@ use belay_core::api_versions::{APPS_V1, BATCH_V1};
 use belay_objects::{AppliedFields, Object, RelatedKind, RelatedObject, ScalerSpec};
 use belay_plan_types::NotChecked;
 use belay_snapshot::Cause;
-use belay_snapshot::parsing::{FromManifest, LineError, ObjectType, Syntax, TypeMeta, full_yaml, is_unrelated_data};
+use belay_snapshot::parsing::{
+    FromManifest, LineError, ObjectType, Syntax, TypeMeta, full_yaml, is_unrelated_data,
+};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -42,7 +44,9 @@ impl ManifestKind {
     fn new(type_meta: &TypeMeta) -> Self {
         let (group, kind) = (type_meta.group(), type_meta.kind.as_str());
         let related = RelatedKind::find(group, kind).map(|kind| match kind {
-            RelatedKind::HorizontalPodAutoscaler | RelatedKind::ScaledObject => Self::Autoscaler(kind),
+            RelatedKind::HorizontalPodAutoscaler | RelatedKind::ScaledObject => {
+                Self::Autoscaler(kind)
+            }
             _ => Self::Related,
         });
         WorkloadKind::find(group, kind)
@@ -67,8 +71,11 @@ pub(crate) struct ManifestId {
 
 impl fmt::Display for ManifestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kind, namespace, name) =
-            (self.kind.escape_debug(), self.namespace.escape_debug(), self.name.escape_debug());
+        let (kind, namespace, name) = (
+            self.kind.escape_debug(),
+            self.namespace.escape_debug(),
+            self.name.escape_debug(),
+        );
         match (self.namespace.is_empty(), self.name.is_empty()) {
             (_, true) => write!(f, "{kind}"),
             (true, false) => write!(f, "{kind} {name}"),
@@ -116,8 +123,17 @@ pub(crate) enum Content {
 
 impl Manifest {
     fn new(id: ManifestId, content: Content, line: u64) -> Self {
-        let (api_version, digest, fields, companions, is_generated, unknown_fields, related, lifetime, file) =
-            <_>::default();
+        let (
+            api_version,
+            digest,
+            fields,
+            companions,
+            is_generated,
+            unknown_fields,
+            related,
+            lifetime,
+            file,
+        ) = <_>::default();
         Self {
             id,
             api_version,
@@ -136,14 +152,28 @@ impl Manifest {
 
     /// Returns the pod templates of a workload.
     pub(crate) fn templates(&self) -> impl Iterator<Item = &Template> {
-        let sets = if let Content::Workload(sets) = &self.content { &sets[..] } else { &[] };
+        let sets = if let Content::Workload(sets) = &self.content {
+            &sets[..]
+        } else {
+            &[]
+        };
         sets.iter().map(|set| &set.template)
     }
 
     /// Returns an entry without a cause for this object.
     pub(crate) fn place(&self) -> NotChecked {
-        let (file, kind, name) = (self.file.clone(), self.id.kind.clone(), self.id.name.clone());
-        NotChecked { file, line: self.line, kind, name, ..NotChecked::default() }
+        let (file, kind, name) = (
+            self.file.clone(),
+            self.id.kind.clone(),
+            self.id.name.clone(),
+        );
+        NotChecked {
+            file,
+            line: self.line,
+            kind,
+            name,
+            ..NotChecked::default()
+        }
     }
 }
 
@@ -151,31 +181,51 @@ impl FromManifest for Manifest {
     fn selects(type_meta: &TypeMeta) -> bool {
         match ManifestKind::new(type_meta) {
             ManifestKind::Related => false,
-            ManifestKind::Uncounted => !type_meta.kind.is_empty() && !is_podless(type_meta.group(), &type_meta.kind),
+            ManifestKind::Uncounted => {
+                !type_meta.kind.is_empty() && !is_podless(type_meta.group(), &type_meta.kind)
+            }
             _ => true,
         }
     }
 
     /// Rejects a typo or an obsolete name for a workload type. Ignoring the object would omit its pods.
     fn check_type(type_meta: &TypeMeta) -> Result<(), Cause> {
-        let apps_types = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| (APPS_V1, kind));
-        let mut types = apps_types.into_iter().chain([(BATCH_V1, "Job"), (BATCH_V1, "CronJob"), ("v1", "Pod")]);
+        let apps_types =
+            ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| (APPS_V1, kind));
+        let mut types =
+            apps_types
+                .into_iter()
+                .chain([(BATCH_V1, "Job"), (BATCH_V1, "CronJob"), ("v1", "Pod")]);
         // Groups with a dot belong to CRDs, which can use any kind name.
-        let is_unknown =
-            matches!(ManifestKind::new(type_meta), ManifestKind::Uncounted) && !type_meta.group().contains('.');
+        let is_unknown = matches!(ManifestKind::new(type_meta), ManifestKind::Uncounted)
+            && !type_meta.group().contains('.');
         match types.find(|(_, kind)| is_unknown && kind.eq_ignore_ascii_case(&type_meta.kind)) {
             Some((version, kind)) => {
-                let intended = TypeMeta { api_version: version.to_owned(), kind: kind.to_owned() };
-                Err(Cause::Malformed(format!("unknown {type_meta}; use {intended}")))
+                let intended = TypeMeta {
+                    api_version: version.to_owned(),
+                    kind: kind.to_owned(),
+                };
+                Err(Cause::Malformed(format!(
+                    "unknown {type_meta}; use {intended}"
+                )))
             }
             None => Ok(()),
         }
     }
 
-    fn read(type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<Self, LineError> {
+    fn read(
+        type_meta: &TypeMeta,
+        text: &str,
+        syntax: Syntax,
+        line: u64,
+    ) -> Result<Self, LineError> {
         let error_at = |relative_line: u64, cause| LineError::at(line + relative_line - 1, cause);
         let kind = ManifestKind::new(type_meta);
-        let group = if let ManifestKind::Object(known) = kind { known.kind.group() } else { type_meta.group() };
+        let group = if let ManifestKind::Object(known) = kind {
+            known.kind.group()
+        } else {
+            type_meta.group()
+        };
         let mut id = ManifestId::new((group, &type_meta.kind), "", "");
         if matches!(kind, ManifestKind::Uncounted)
             && unread_kind(group, &id.kind) == Omission::Irrelevant
@@ -186,16 +236,27 @@ impl FromManifest for Manifest {
                 .map_err(|error| error_at(error.line, error.flaw.into()))?;
             return Ok(Self::new(id, Content::Omitted(Omission::Irrelevant), line));
         }
-        let document = Document::parse(text, syntax).map_err(|error| error_at(error.line, error.flaw.into()))?;
+        let document = Document::parse(text, syntax)
+            .map_err(|error| error_at(error.line, error.flaw.into()))?;
         let object = document.root();
         if unread_kind(group, &id.kind) == Omission::Encrypted {
-            return Ok(Self::new(ManifestId::default(), Content::Omitted(Omission::Encrypted), line));
+            return Ok(Self::new(
+                ManifestId::default(),
+                Content::Omitted(Omission::Encrypted),
+                line,
+            ));
         }
         if id.kind.is_empty() {
-            let is_data = is_unrelated_data(text) && !object.key("metadata").is_set() && !object.key("spec").is_set();
+            let is_data = is_unrelated_data(text)
+                && !object.key("metadata").is_set()
+                && !object.key("spec").is_set();
             return Ok(Self::new(
                 id,
-                Content::Omitted(if is_data { Omission::Data } else { Omission::NotAnObject }),
+                Content::Omitted(if is_data {
+                    Omission::Data
+                } else {
+                    Omission::NotAnObject
+                }),
                 line,
             ));
         }
@@ -220,18 +281,35 @@ impl FromManifest for Manifest {
         });
         let unknown_fields = document.into_unknown_fields();
         let (relative_line, problem) = match result {
-            Ok(Self { content: Content::Workload(_) | Content::Object(Object::DaemonSet(_)), .. })
-                if id.name.is_empty() =>
-            {
-                (1, format!("{id} has no metadata.name or metadata.generateName"))
+            Ok(Self {
+                content: Content::Workload(_) | Content::Object(Object::DaemonSet(_)),
+                ..
+            }) if id.name.is_empty() => (
+                1,
+                format!("{id} has no metadata.name or metadata.generateName"),
+            ),
+            Ok(manifest) => {
+                return Ok(Self {
+                    unknown_fields,
+                    ..manifest
+                });
             }
-            Ok(manifest) => return Ok(Self { unknown_fields, ..manifest }),
-            Err(InvalidField { path, problem }) if path.is_root() => (1, format!("{id}: {problem}")),
-            Err(InvalidField { path, problem }) => (path.line_in(text), format!("{path} of {id}: {problem}")),
+            Err(InvalidField { path, problem }) if path.is_root() => {
+                (1, format!("{id}: {problem}"))
+            }
+            Err(InvalidField { path, problem }) => {
+                (path.line_in(text), format!("{path} of {id}: {problem}"))
+            }
         };
         // A required field is often missing because its name has a typo.
-        let hint = unknown_fields.first().map(|field| format!("; unknown field {field}")).unwrap_or_default();
-        Err(error_at(relative_line, Cause::InvalidManifest(format!("{problem}{hint}"))))
+        let hint = unknown_fields
+            .first()
+            .map(|field| format!("; unknown field {field}"))
+            .unwrap_or_default();
+        Err(error_at(
+            relative_line,
+            Cause::InvalidManifest(format!("{problem}{hint}")),
+        ))
     }
 
     fn set_file(&mut self, name: String) {
@@ -242,14 +320,22 @@ impl FromManifest for Manifest {
 /// Reads what only a forecast needs. The API server ignores the status of a manifest.
 fn read_related(kind: RelatedKind, object: &Field<'_>) -> Result<RelatedObject, String> {
     let mut value = object.value.clone();
-    value.as_object_mut().and_then(|fields| fields.remove("status"));
+    value
+        .as_object_mut()
+        .and_then(|fields| fields.remove("status"));
     let parsed = object.with_value(&value).parse_with(kind);
     let parsed = parsed.map_err(|InvalidField { path, problem }| format!("{path}: {problem}"))?;
     // The parser converts numbers and booleans, but the API server rejects them.
     let (retained, written) = (parsed.metadata(), object.key("metadata"));
-    let has_strings = [("labels", &retained.labels), ("annotations", &retained.annotations.0)]
-        .into_iter()
-        .all(|(name, map)| map.keys().all(|key| written.key(name).key(key).value.is_string()));
+    let has_strings = [
+        ("labels", &retained.labels),
+        ("annotations", &retained.annotations.0),
+    ]
+    .into_iter()
+    .all(|(name, map)| {
+        map.keys()
+            .all(|key| written.key(name).key(key).value.is_string())
+    });
     if has_strings {
         Ok(parsed)
     } else {
@@ -259,7 +345,10 @@ fn read_related(kind: RelatedKind, object: &Field<'_>) -> Result<RelatedObject, 
 
 fn digest(object: &Value) -> u64 {
     let mut object = object.clone();
-    object.get_mut("metadata").and_then(Value::as_object_mut).and_then(|metadata| metadata.remove("namespace"));
+    object
+        .get_mut("metadata")
+        .and_then(Value::as_object_mut)
+        .and_then(|metadata| metadata.remove("namespace"));
     let mut hasher = DefaultHasher::new();
     object.hash(&mut hasher);
     hasher.finish()
@@ -272,7 +361,12 @@ impl ManifestId {
     }
 
     pub(crate) fn new((group, kind): (&str, &str), namespace: &str, name: &str) -> Self {
-        Self { group: group.to_owned(), kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+        Self {
+            group: group.to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
     }
 
     pub(crate) fn related_kind(&self) -> Option<RelatedKind> {
@@ -295,14 +389,23 @@ impl ManifestId {
         self.namespace = metadata.key("namespace").text()?;
         let is_generated = self.name.is_empty();
         if is_generated {
-            metadata.key("generateName").text()?.trim_end_matches('-').clone_into(&mut self.name);
+            metadata
+                .key("generateName")
+                .text()?
+                .trim_end_matches('-')
+                .clone_into(&mut self.name);
         }
         Ok(is_generated)
     }
 }
 
 impl Content {
-    fn read(kind: ManifestKind, object: &Field<'_>, id: &ManifestId, is_generated: bool) -> Result<Self, InvalidField> {
+    fn read(
+        kind: ManifestKind,
+        object: &Field<'_>,
+        id: &ManifestId,
+        is_generated: bool,
+    ) -> Result<Self, InvalidField> {
         let name = id.name.as_str();
         Ok(match kind {
             ManifestKind::Object(ObjectType { kind, upgrade }) => {
@@ -312,15 +415,23 @@ impl Content {
                 }
                 if let Object::DaemonSet(_) = parsed {
                     // Old API versions have no schema, but the same pod template.
-                    object.get("spec.template").check::<k8s_openapi::api::core::v1::PodTemplateSpec>();
+                    object
+                        .get("spec.template")
+                        .check::<k8s_openapi::api::core::v1::PodTemplateSpec>();
                 }
                 Self::Object(parsed)
             }
-            ManifestKind::Workload(kind) => Self::Workload(vec![PodSet::read(kind, object, is_generated)?]),
+            ManifestKind::Workload(kind) => {
+                Self::Workload(vec![PodSet::read(kind, object, is_generated)?])
+            }
             ManifestKind::Operator(kind) => Self::Workload(kind.read(object, name)?),
             ManifestKind::Autoscaler(kind) => {
                 // A ScaledObject has no schema, so only a lookup finds a typo.
-                let minimum = if kind == RelatedKind::ScaledObject { "minReplicaCount" } else { "minReplicas" };
+                let minimum = if kind == RelatedKind::ScaledObject {
+                    "minReplicaCount"
+                } else {
+                    "minReplicas"
+                };
                 let spec = object.get("spec");
                 for path in ["scaleTargetRef.kind", "scaleTargetRef.name", minimum] {
                     spec.get(path);
@@ -353,7 +464,11 @@ fn collect_claim_names(value: &Value, is_in_claim: bool, names: &mut Vec<String>
         Value::Object(fields) => {
             for (name, field) in fields {
                 let name = name.to_ascii_lowercase();
-                collect_claim_names(field, is_in_claim || name.contains("claim") || name.contains("pvc"), names);
+                collect_claim_names(
+                    field,
+                    is_in_claim || name.contains("claim") || name.contains("pvc"),
+                    names,
+                );
             }
         }
         _ => {}

@@ -33,7 +33,11 @@ struct NewObject {
 }
 
 pub(super) fn key(object: &Object) -> Key {
-    (object.kind(), object.metadata().namespace.clone(), object.metadata().name.clone())
+    (
+        object.kind(),
+        object.metadata().namespace.clone(),
+        object.metadata().name.clone(),
+    )
 }
 
 /// Sets the fields that the API server sets, and removes state that is left over from an export.
@@ -50,7 +54,10 @@ pub(super) fn reset_to_created(object: &mut Object, namespace: &str) {
     match object {
         Object::ResourceClaim(claim) => claim.status = <_>::default(),
         Object::Namespace(namespace_object) => {
-            namespace_object.metadata.labels.insert(NAMESPACE_NAME.to_owned(), namespace_object.metadata.name.clone());
+            namespace_object.metadata.labels.insert(
+                NAMESPACE_NAME.to_owned(),
+                namespace_object.metadata.name.clone(),
+            );
         }
         _ => {}
     }
@@ -58,12 +65,21 @@ pub(super) fn reset_to_created(object: &mut Object, namespace: &str) {
 
 impl NewObjects {
     pub(super) fn insert(&mut self, object: Object) {
-        self.0.insert(key(&object), NewObject { object, created_by_controller: false });
+        self.0.insert(
+            key(&object),
+            NewObject {
+                object,
+                created_by_controller: false,
+            },
+        );
     }
 
     /// Adds an object that a controller creates, unless the manifests have one with the same name.
     pub(super) fn insert_if_missing(&mut self, object: Object) {
-        self.0.entry(key(&object)).or_insert(NewObject { object, created_by_controller: true });
+        self.0.entry(key(&object)).or_insert(NewObject {
+            object,
+            created_by_controller: true,
+        });
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
@@ -81,7 +97,9 @@ impl NewObjects {
             return;
         }
         let key = key(existing);
-        let Some(new) = self.0.get_mut(&key) else { return };
+        let Some(new) = self.0.get_mut(&key) else {
+            return;
+        };
         let is_in_use = match existing {
             Object::PersistentVolumeClaim(claim) => !claim.spec.volume_name.is_empty(),
             Object::PersistentVolume(volume) => volume.spec.claim_ref.is_some(),
@@ -95,10 +113,15 @@ impl NewObjects {
         // Applying preserves the labels and annotations that others set, and the identity that other objects refer to.
         let (meta, old) = (new.object.metadata_mut(), existing.metadata());
         for (key, value) in &old.labels {
-            meta.labels.entry(key.clone()).or_insert_with(|| value.clone());
+            meta.labels
+                .entry(key.clone())
+                .or_insert_with(|| value.clone());
         }
         for (key, value) in &old.annotations.0 {
-            meta.annotations.0.entry(key.clone()).or_insert_with(|| value.clone());
+            meta.annotations
+                .0
+                .entry(key.clone())
+                .or_insert_with(|| value.clone());
         }
         meta.uid.clone_from(&old.uid);
         meta.generation = old.generation;

@@ -55,7 +55,10 @@ enum Each {
     /// One pod set with this role.
     Named(&'static str),
     /// One pod set for each item of a list. Its role is in the item's field `name`.
-    Item { list: &'static str, name: &'static str },
+    Item {
+        list: &'static str,
+        name: &'static str,
+    },
     /// One pod set for each entry of a map. Its role is the key.
     Entry(&'static str),
 }
@@ -94,7 +97,9 @@ struct Scope<'a> {
 
 impl OperatorKind {
     pub(crate) fn find(group: &str, kind: &str) -> Option<&'static Self> {
-        table::KINDS.iter().find(|known| known.group == group && known.kind == kind)
+        table::KINDS
+            .iter()
+            .find(|known| known.group == group && known.kind == kind)
     }
 
     /// Reads the pod sets of an object of this kind.
@@ -103,14 +108,22 @@ impl OperatorKind {
         for role in self.roles {
             let spec = object.get(role.spec);
             for (role_name, item) in role.each.select(&spec)? {
-                let scope = Scope { object: object.clone(), spec: spec.clone(), item, name, role: role_name };
+                let scope = Scope {
+                    object: object.clone(),
+                    spec: spec.clone(),
+                    item,
+                    name,
+                    role: role_name,
+                };
                 sets.push(role.read(scope)?);
             }
         }
         // Without a schema, a misnamed or misplaced field only shows as a pod template that no role has read.
         if count_pod_specs(&object.value["spec"]) > sets.len() && !object.has_unknown_fields() {
             if sets.is_empty() {
-                return Err(object.invalid("its pod templates are in an unknown field; check the names in its spec"));
+                return Err(object.invalid(
+                    "its pod templates are in an unknown field; check the names in its spec",
+                ));
             }
             for set in &mut sets {
                 set.template
@@ -139,7 +152,13 @@ impl Each {
             Self::Named(role) => vec![((*role).to_owned(), spec.clone())],
             Self::Item { list, name } => {
                 let mut items = Vec::new();
-                for (index, item) in spec.get(list).at_most(MAX_POD_SETS)?.items()?.into_iter().enumerate() {
+                for (index, item) in spec
+                    .get(list)
+                    .at_most(MAX_POD_SETS)?
+                    .items()?
+                    .into_iter()
+                    .enumerate()
+                {
                     let role: Option<String> = item.get(name).parse()?;
                     items.push((role.unwrap_or_else(|| index.to_string()), item));
                 }
@@ -147,7 +166,10 @@ impl Each {
             }
             Self::Entry(map) => {
                 let entries = spec.get(map).at_most(MAX_POD_SETS)?.entries()?;
-                entries.into_iter().map(|(key, entry)| (key.to_lowercase(), entry)).collect()
+                entries
+                    .into_iter()
+                    .map(|(key, entry)| (key.to_lowercase(), entry))
+                    .collect()
             }
         })
     }
@@ -190,5 +212,7 @@ impl Count {
 /// Returns the first of the annotations `keys` that `object` has, as a [`Template::unsupported_setting`].
 fn find_annotation(object: &Field<'_>, keys: &[&str]) -> Option<String> {
     let annotations = object.key("metadata").key("annotations");
-    keys.iter().find(|key| annotations.key(key).is_set()).map(|key| format!("the annotation {key}"))
+    keys.iter()
+        .find(|key| annotations.key(key).is_set())
+        .map(|key| format!("the annotation {key}"))
 }

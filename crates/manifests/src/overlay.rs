@@ -96,29 +96,54 @@ impl ChangeSet {
             .chain(&deleted)
             .chain(cron_jobs.iter().map(|job| &job.manifest))
             .map(|manifest| manifest.id.namespace.as_str());
-        let mut merger = Merger { base, is_cluster_assumed, ..Merger::new(cluster, &namespaces.collect())? };
+        let mut merger = Merger {
+            base,
+            is_cluster_assumed,
+            ..Merger::new(cluster, &namespaces.collect())?
+        };
         let added = manifests.iter().filter(|manifest| !merger.exists(manifest));
         let added: BTreeSet<ManifestId> = added.map(|manifest| manifest.id.clone()).collect();
-        let (deleted, absent): (Vec<_>, Vec<_>) = deleted.into_iter().partition(|manifest| merger.exists(manifest));
+        let (deleted, absent): (Vec<_>, Vec<_>) = deleted
+            .into_iter()
+            .partition(|manifest| merger.exists(manifest));
         for manifest in &absent {
             account::Omission::Absent.record(manifest.place(), &mut account);
         }
-        let missing = added.iter().chain(absent.iter().map(|manifest| &manifest.id));
-        warnings.extend(namespaces::misplaced(missing, assumed_namespace.as_deref(), cluster)?);
-        for manifest in manifests.iter().filter(|manifest| merger.related.has_other_selector(manifest)) {
+        let missing = added
+            .iter()
+            .chain(absent.iter().map(|manifest| &manifest.id));
+        warnings.extend(namespaces::misplaced(
+            missing,
+            assumed_namespace.as_deref(),
+            cluster,
+        )?);
+        for manifest in manifests
+            .iter()
+            .filter(|manifest| merger.related.has_other_selector(manifest))
+        {
             account::Omission::ChangedSelector.record(manifest.place(), &mut account);
         }
         warnings.extend(merger.merge(&mut manifests, &deleted)?);
         merger.close_budgets_of(&cron_jobs);
 
-        let Merger { related, base, rollout, removed, mut changes, assumptions, .. } = merger;
+        let Merger {
+            related,
+            base,
+            rollout,
+            removed,
+            mut changes,
+            assumptions,
+            ..
+        } = merger;
         related.store_in(&mut cluster.related)?;
         cluster.remove(&removed)?;
         account.deleted = deleted.len();
         for Manifest { id, digest, .. } in &manifests {
             if added.contains(id) {
                 account.added += 1;
-            } else if changes.contains_key(id) || base.get(id).is_some_and(|old| old.digest != *digest) {
+            } else if changes.contains_key(id)
+                || base.get(id).is_some_and(|old| old.digest != *digest)
+            {
                 account.changed += 1;
             } else {
                 account.unchanged += 1;
@@ -127,14 +152,27 @@ impl ChangeSet {
         warnings.extend(account::warnings(&account));
         warnings.extend(assumptions.into_iter().map(|(assumption, objects)| {
             let names: Vec<&String> = objects.iter().collect();
-            Warning::new(WarningReason::AssumedSetting, format!("{}: {assumption}.", abbreviated_list(&names)))
-                .with_objects(objects)
+            Warning::new(
+                WarningReason::AssumedSetting,
+                format!("{}: {assumption}.", abbreviated_list(&names)),
+            )
+            .with_objects(objects)
         }));
         let locate = |Manifest { id, file, line, .. }: Manifest| {
             let mut change = changes.remove(&id)?;
             change.subjects.push(id.path());
-            let namespace = if id.kind == Kind::Namespace.name() { id.name } else { id.namespace };
-            Some(Change { kind: id.kind, namespace, file, line, ..change })
+            let namespace = if id.kind == Kind::Namespace.name() {
+                id.name
+            } else {
+                id.namespace
+            };
+            Some(Change {
+                kind: id.kind,
+                namespace,
+                file,
+                line,
+                ..change
+            })
         };
         Ok(Overlay {
             rollout,
@@ -152,22 +190,46 @@ impl ChangeSet {
 
 fn id_of_object(object: &Object) -> ManifestId {
     let (kind, metadata) = (object.kind(), object.metadata());
-    ManifestId::new((kind.group(), kind.name()), &metadata.namespace, &metadata.name)
+    ManifestId::new(
+        (kind.group(), kind.name()),
+        &metadata.namespace,
+        &metadata.name,
+    )
 }
 
 impl Merger {
     fn new(cluster: &Cluster, namespaces: &BTreeSet<&str>) -> Result<Self, Cause> {
         let related = RelatedObjects::new(&cluster.related, namespaces);
-        let pods = pods::by_workload(cluster.pods(|namespace, _| namespaces.contains(namespace))?, &related);
+        let pods = pods::by_workload(
+            cluster.pods(|namespace, _| namespaces.contains(namespace))?,
+            &related,
+        );
         let existing = cluster.select(|kind, namespace, _| {
-            !matches!(kind, Kind::Pod | Kind::Node | Kind::ResourceSlice) && namespaces.contains(namespace)
+            !matches!(kind, Kind::Pod | Kind::Node | Kind::ResourceSlice)
+                && namespaces.contains(namespace)
         })?;
-        let existing = existing.into_iter().map(|object| (id_of_object(&object), object));
-        let taken_at = cluster.info.header.as_ref().and_then(|header| header.taken_at);
-        Ok(Self { related, pods, existing: existing.collect(), taken_at, ..Self::default() })
+        let existing = existing
+            .into_iter()
+            .map(|object| (id_of_object(&object), object));
+        let taken_at = cluster
+            .info
+            .header
+            .as_ref()
+            .and_then(|header| header.taken_at);
+        Ok(Self {
+            related,
+            pods,
+            existing: existing.collect(),
+            taken_at,
+            ..Self::default()
+        })
     }
 
-    fn merge(&mut self, manifests: &mut [Manifest], deleted: &[Manifest]) -> Result<Vec<Warning>, LimitExceeded> {
+    fn merge(
+        &mut self,
+        manifests: &mut [Manifest],
+        deleted: &[Manifest],
+    ) -> Result<Vec<Warning>, LimitExceeded> {
         for manifest in deleted {
             self.delete(manifest);
         }
@@ -178,7 +240,10 @@ impl Merger {
             }
         }
         let autoscaled = self.resolve_replicas(manifests);
-        let mut applied = Applied { owners: Some(Vec::new()), ..Applied::default() };
+        let mut applied = Applied {
+            owners: Some(Vec::new()),
+            ..Applied::default()
+        };
         expand::add_manifests(&mut applied, manifests)?;
         self.merge_workloads(manifests, &mut applied);
         self.scale_workloads(autoscaled)?;
@@ -192,21 +257,35 @@ impl Merger {
     /// Returns whether the cluster has the object, or something that its operator created for it.
     fn exists(&self, manifest: &Manifest) -> bool {
         replicas::workloads(manifest).iter().any(|id| {
-            self.existing.contains_key(id) || self.related.objects.contains_key(id) || self.pods.contains_key(id)
+            self.existing.contains_key(id)
+                || self.related.objects.contains_key(id)
+                || self.pods.contains_key(id)
         })
     }
 
     fn take_history(&mut self, manifest: &ManifestId, workload: &ManifestId) -> History {
-        let base = self.base.get(manifest).and_then(|base| match &base.content {
-            Content::Workload(sets) if sets.len() == 1 => sets.first().map(|set| set.template.clone()),
-            _ => None,
-        });
+        let base = self
+            .base
+            .get(manifest)
+            .and_then(|base| match &base.content {
+                Content::Workload(sets) if sets.len() == 1 => {
+                    sets.first().map(|set| set.template.clone())
+                }
+                _ => None,
+            });
         let base = base.filter(crate::workload::Template::has_containers);
-        History { base, is_from_operator: manifest != workload, ..self.histories.remove(workload).unwrap_or_default() }
+        History {
+            base,
+            is_from_operator: manifest != workload,
+            ..self.histories.remove(workload).unwrap_or_default()
+        }
     }
 
     fn assume(&mut self, id: &ManifestId, assumption: &'static str) {
-        self.assumptions.entry(assumption).or_default().insert(id.to_string());
+        self.assumptions
+            .entry(assumption)
+            .or_default()
+            .insert(id.to_string());
     }
 
     /// Records that a manifest differs from the cluster.

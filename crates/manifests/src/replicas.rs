@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use belay_core::labels::{JOB_COMPLETION_INDEX, MEMBER_LABEL, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_core::labels::{
+    JOB_COMPLETION_INDEX, MEMBER_LABEL, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL,
+};
 use belay_objects::{Meta, PersistentVolumeClaim, Pod, PvcVolumeSource, Volume};
 
 use crate::limits::MAX_MANIFEST_PODS;
@@ -13,12 +15,19 @@ use crate::workload::{PodSet, Template, WorkloadKind};
 /// Returns the manifest's object, and the workloads that its operator creates.
 pub(super) fn workloads(manifest: &Manifest) -> BTreeSet<ManifestId> {
     let id = &manifest.id;
-    let sets = if let Content::Workload(sets) = &manifest.content { &sets[..] } else { &[] };
-    let created = sets.iter().filter(|set| set.controller != WorkloadKind::Pod).flat_map(|set| {
-        let builder = ReplicaBuilder::new(id, set, &set.template, 0);
-        (0..set.copies.unwrap_or(1).min(MAX_MANIFEST_PODS))
-            .map(move |copy| builder.workload(Position { copy, index: 0 }))
-    });
+    let sets = if let Content::Workload(sets) = &manifest.content {
+        &sets[..]
+    } else {
+        &[]
+    };
+    let created = sets
+        .iter()
+        .filter(|set| set.controller != WorkloadKind::Pod)
+        .flat_map(|set| {
+            let builder = ReplicaBuilder::new(id, set, &set.template, 0);
+            (0..set.copies.unwrap_or(1).min(MAX_MANIFEST_PODS))
+                .map(move |copy| builder.workload(Position { copy, index: 0 }))
+        });
     created.chain([id.clone()]).collect()
 }
 
@@ -43,17 +52,37 @@ pub(super) struct Position {
 
 impl<'a> ReplicaBuilder<'a> {
     /// Creates a builder. `set_index` distinguishes pod sets that have the same template.
-    pub(super) fn new(id: &'a ManifestId, set: &'a PodSet, template: &'a Template, set_index: usize) -> Self {
-        let claims = (&template.ephemeral, &template.claim_templates, &template.shared_claims);
+    pub(super) fn new(
+        id: &'a ManifestId,
+        set: &'a PodSet,
+        template: &'a Template,
+        set_index: usize,
+    ) -> Self {
+        let claims = (
+            &template.ephemeral,
+            &template.claim_templates,
+            &template.shared_claims,
+        );
         let names = (&id.namespace, &id.name, &set.role);
-        let json = serde_json::to_vec(&(names, &template.labels, &template.spec, claims)).unwrap_or_default();
+        let json = serde_json::to_vec(&(names, &template.labels, &template.spec, claims))
+            .unwrap_or_default();
         let mut hasher = DefaultHasher::new();
         (set_index, &json).hash(&mut hasher);
-        Self { id, set, template, revision: hasher.finish(), size: json.len() as u64 }
+        Self {
+            id,
+            set,
+            template,
+            revision: hasher.finish(),
+            size: json.len() as u64,
+        }
     }
 
     /// Builds a pod with this name, and its PersistentVolumeClaims.
-    pub(super) fn replica(&self, position: Position, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
+    pub(super) fn replica(
+        &self,
+        position: Position,
+        name: &str,
+    ) -> (Pod, Vec<PersistentVolumeClaim>) {
         let (template, namespace) = (self.template, &self.id.namespace);
         let metadata = Meta {
             name: name.to_owned(),
@@ -62,21 +91,40 @@ impl<'a> ReplicaBuilder<'a> {
             annotations: template.annotations.clone(),
             ..Meta::default()
         };
-        let mut pod = Pod { metadata, spec: template.spec.clone(), ..Pod::default() };
+        let mut pod = Pod {
+            metadata,
+            spec: template.spec.clone(),
+            ..Pod::default()
+        };
         let claim_from = |source: &PersistentVolumeClaim, name: String| PersistentVolumeClaim {
-            metadata: Meta { name, namespace: namespace.clone(), ..Meta::default() },
+            metadata: Meta {
+                name,
+                namespace: namespace.clone(),
+                ..Meta::default()
+            },
             ..source.clone()
         };
-        let ephemeral =
-            template.ephemeral.iter().map(|claim| claim_from(claim, format!("{name}-{}", claim.metadata.name)));
-        let shared = template.shared_claims.iter().map(|claim| claim_from(claim, claim.metadata.name.clone()));
+        let ephemeral = template
+            .ephemeral
+            .iter()
+            .map(|claim| claim_from(claim, format!("{name}-{}", claim.metadata.name)));
+        let shared = template
+            .shared_claims
+            .iter()
+            .map(|claim| claim_from(claim, claim.metadata.name.clone()));
         let mut claims: Vec<_> = ephemeral.chain(shared).collect();
         // These claims are named by ordinal, so a claim from an earlier pod is reused (`updateStorage` in
         // `pkg/controller/statefulset/stateful_set_utils.go` in Kubernetes).
         for claim_template in &template.claim_templates {
-            let claim_name = format!("{}-{}", claim_template.metadata.name, self.ordinal_name(position));
+            let claim_name = format!(
+                "{}-{}",
+                claim_template.metadata.name,
+                self.ordinal_name(position)
+            );
             claims.push(claim_from(claim_template, claim_name.clone()));
-            pod.spec.volumes.retain(|volume| volume.name != claim_template.metadata.name);
+            pod.spec
+                .volumes
+                .retain(|volume| volume.name != claim_template.metadata.name);
             pod.spec.volumes.push(Volume {
                 name: claim_template.metadata.name.clone(),
                 persistent_volume_claim: Some(PvcVolumeSource { claim_name }),
@@ -90,7 +138,9 @@ impl<'a> ReplicaBuilder<'a> {
     pub(super) fn real_name(&self, position: Position) -> Option<String> {
         match self.set.controller {
             WorkloadKind::StatefulSet => Some(self.ordinal_name(position)),
-            WorkloadKind::Pod if !self.set.name.is_empty() => Some(self.expand(self.set.name, position)),
+            WorkloadKind::Pod if !self.set.name.is_empty() => {
+                Some(self.expand(self.set.name, position))
+            }
             _ => None,
         }
     }
@@ -99,13 +149,21 @@ impl<'a> ReplicaBuilder<'a> {
     pub(super) fn workload(&self, position: Position) -> ManifestId {
         match self.set.controller {
             WorkloadKind::Pod => self.id.clone(),
-            kind => ManifestId::new(kind.group_and_kind(), &self.id.namespace, &self.expand(self.set.name, position)),
+            kind => ManifestId::new(
+                kind.group_and_kind(),
+                &self.id.namespace,
+                &self.expand(self.set.name, position),
+            ),
         }
     }
 
     /// Returns the name of a StatefulSet's pod.
     fn ordinal_name(&self, position: Position) -> String {
-        format!("{}-{}", self.expand(self.set.name, position), self.set.first_ordinal + position.index)
+        format!(
+            "{}-{}",
+            self.expand(self.set.name, position),
+            self.set.first_ordinal + position.index
+        )
     }
 
     /// Replaces the placeholders that [`PodSet`] describes.
@@ -114,7 +172,10 @@ impl<'a> ReplicaBuilder<'a> {
             .replace("{shard}", if copy == 0 { "" } else { "-shard-{copy}" })
             .replace("{copy}", &copy.to_string())
             .replace("{ordinal}", &(self.set.first_ordinal + index).to_string())
-            .replace("{revision}", &format!("{:016x}", self.revision.wrapping_add(copy)))
+            .replace(
+                "{revision}",
+                &format!("{:016x}", self.revision.wrapping_add(copy)),
+            )
             .replace("{role}", self.set.role.as_deref().unwrap_or_default())
             .replacen("{name}", &self.id.name, 1)
     }
@@ -124,7 +185,9 @@ impl<'a> ReplicaBuilder<'a> {
         let expand = |pattern: &str| self.expand(pattern, position);
         let (name, revision) = (expand(self.set.name), expand("{revision}"));
         let mut added = match self.set.controller {
-            WorkloadKind::Pod | WorkloadKind::ReplicaSet | WorkloadKind::ReplicationController => Vec::new(),
+            WorkloadKind::Pod | WorkloadKind::ReplicaSet | WorkloadKind::ReplicationController => {
+                Vec::new()
+            }
             WorkloadKind::Deployment => vec![(TEMPLATE_HASH_LABEL, revision)],
             WorkloadKind::Rollout => vec![(ROLLOUT_HASH_LABEL, revision)],
             WorkloadKind::StatefulSet => vec![
@@ -142,9 +205,18 @@ impl<'a> ReplicaBuilder<'a> {
         if self.set.is_indexed {
             added.push((JOB_COMPLETION_INDEX, expand("{ordinal}")));
         }
-        added.extend(self.set.labels.iter().map(|&(key, pattern)| (key, expand(pattern))));
+        added.extend(
+            self.set
+                .labels
+                .iter()
+                .map(|&(key, pattern)| (key, expand(pattern))),
+        );
         let mut labels = self.template.labels.clone();
-        labels.extend(added.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        labels.extend(
+            added
+                .into_iter()
+                .map(|(key, value)| (key.to_owned(), value)),
+        );
         labels
     }
 }

@@ -22,8 +22,14 @@ fn warning(reason: WarningReason, message: String, ids: &[&ManifestId]) -> Warni
 /// Returns one warning for each unknown kind.
 pub(super) fn uncounted_kinds(manifests: &[Manifest]) -> Vec<Warning> {
     let mut by_kind: BTreeMap<(&str, &str), Vec<&ManifestId>> = BTreeMap::new();
-    for Manifest { id, .. } in manifests.iter().filter(|manifest| matches!(manifest.content, Content::Uncounted(_))) {
-        by_kind.entry((id.kind.as_str(), id.group.as_str())).or_default().push(id);
+    for Manifest { id, .. } in manifests
+        .iter()
+        .filter(|manifest| matches!(manifest.content, Content::Uncounted(_)))
+    {
+        by_kind
+            .entry((id.kind.as_str(), id.group.as_str()))
+            .or_default()
+            .push(id);
     }
     let warnings = by_kind.into_iter().map(|((_, group), ids)| {
         let group = if group.is_empty() { "core" } else { group };
@@ -41,36 +47,68 @@ pub(super) fn uncounted_kinds(manifests: &[Manifest]) -> Vec<Warning> {
 /// Returns the warnings for the custom resources whose pods a forecast omits.
 pub(super) fn uncounted(manifests: &[Manifest]) -> Vec<Warning> {
     let without_template = manifests.iter().filter_map(|Manifest { id, content, .. }| {
-        let Content::Workload(sets) = content else { return None };
-        let lacks_template =
-            |set: &&PodSet| !set.is_empty() && !set.template.has_containers() && set.template_source.is_none();
+        let Content::Workload(sets) = content else {
+            return None;
+        };
+        let lacks_template = |set: &&PodSet| {
+            !set.is_empty() && !set.template.has_containers() && set.template_source.is_none()
+        };
         let missing: Vec<&PodSet> = sets.iter().filter(lacks_template).collect();
         (sets.is_empty() || !missing.is_empty()).then(|| no_template(id, &missing))
     });
-    uncounted_kinds(manifests).into_iter().chain(without_template).collect()
+    uncounted_kinds(manifests)
+        .into_iter()
+        .chain(without_template)
+        .collect()
 }
 
 /// Returns the warning for an object of a known custom kind in which `sets`, or all pod sets, have no pod template.
 pub(super) fn no_template(id: &ManifestId, sets: &[&PodSet]) -> Warning {
-    let roles: Vec<&str> = sets.iter().filter_map(|set| set.role.as_deref()).take(MAX_LISTED).collect();
-    let roles = if roles.is_empty() { String::new() } else { format!(" ({})", roles.join(", ").escape_debug()) };
+    let roles: Vec<&str> = sets
+        .iter()
+        .filter_map(|set| set.role.as_deref())
+        .take(MAX_LISTED)
+        .collect();
+    let roles = if roles.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", roles.join(", ").escape_debug())
+    };
     let reason = match sets.first().and_then(|set| set.template_source.as_deref()) {
         Some(name) => format!("Its workloadRef refers to Deployment {name}, which is not in the manifests."),
         None => "Belay found no pod template that it can count, so these pods are missing from the result.".to_owned(),
     };
-    warning(WarningReason::KindNotCounted, format!("Not counted: {id}{roles}. {reason}"), &[id])
+    warning(
+        WarningReason::KindNotCounted,
+        format!("Not counted: {id}{roles}. {reason}"),
+        &[id],
+    )
 }
 
 /// Returns one warning for each of the first objects with unknown fields, and one for all others.
 pub(super) fn unknown_fields(manifests: &[Manifest]) -> Vec<Warning> {
-    let mut misread = manifests.iter().filter(|manifest| !manifest.unknown_fields.is_empty());
+    let mut misread = manifests
+        .iter()
+        .filter(|manifest| !manifest.unknown_fields.is_empty());
     let describe = |manifest: &Manifest| {
-        let fields: Vec<String> = manifest.unknown_fields.iter().map(ToString::to_string).collect();
-        let count = if fields.len() == 1 { "an unknown field" } else { "unknown fields" };
+        let fields: Vec<String> = manifest
+            .unknown_fields
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let count = if fields.len() == 1 {
+            "an unknown field"
+        } else {
+            "unknown fields"
+        };
         let message = format!("{} has {count}: {}.", manifest.id, fields.join("; "));
         warning(WarningReason::UnknownField, message, &[&manifest.id])
     };
-    let mut warnings: Vec<Warning> = misread.by_ref().take(MAX_NAMES_PER_WARNING).map(describe).collect();
+    let mut warnings: Vec<Warning> = misread
+        .by_ref()
+        .take(MAX_NAMES_PER_WARNING)
+        .map(describe)
+        .collect();
     let others: Vec<&ManifestId> = misread.map(|manifest| &manifest.id).collect();
     if !others.is_empty() {
         let message = format!("Other objects also have unknown fields: {}.", list(&others));
@@ -94,16 +132,24 @@ pub(super) fn pod_groups(ids: &[&ManifestId]) -> Option<Warning> {
 /// Returns why the pods that depend on a manifest have no verdict, if the manifest has an unknown field.
 pub(super) fn misread_because(manifest: &Manifest) -> Option<String> {
     let field = manifest.unknown_fields.first()?;
-    Some(format!("{} has the unknown field {field}; correct or remove the field", manifest.id))
+    Some(format!(
+        "{} has the unknown field {field}; correct or remove the field",
+        manifest.id
+    ))
 }
 
 /// Returns why the pods of a template have no verdict, if they use a feature that Belay does not simulate.
 pub(super) fn unsupported_because(id: &ManifestId, template: &Template) -> Option<String> {
     if let Some(setting) = &template.unsupported_setting {
-        return Some(format!("Belay does not simulate {setting} of {id}; correct or remove it to check the pods"));
+        return Some(format!(
+            "Belay does not simulate {setting} of {id}; correct or remove it to check the pods"
+        ));
     }
-    let has_claim_template =
-        template.spec.resource_claims.iter().any(|claim| !claim.resource_claim_template_name.is_empty());
+    let has_claim_template = template
+        .spec
+        .resource_claims
+        .iter()
+        .any(|claim| !claim.resource_claim_template_name.is_empty());
     (template.has_pod_group && has_claim_template).then(|| {
         format!(
             "the pods of {id} may share the ResourceClaims of their PodGroup, which Belay does not simulate; to check \
@@ -119,5 +165,8 @@ pub(super) fn empty_claim(id: &ManifestId, object: &Object) -> Option<String> {
         Object::ResourceClaimTemplate(template) => (&template.spec.spec, "spec.spec"),
         _ => return None,
     };
-    spec.devices.requests.is_empty().then(|| format!("{id} requests no devices: {path}.devices.requests is empty"))
+    spec.devices
+        .requests
+        .is_empty()
+        .then(|| format!("{id} requests no devices: {path}.devices.requests is empty"))
 }

@@ -32,7 +32,9 @@ impl WorkloadKind {
     ];
 
     pub(crate) fn find(group: &str, kind: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|candidate| candidate.group_and_kind() == (group, kind))
+        Self::ALL
+            .into_iter()
+            .find(|candidate| candidate.group_and_kind() == (group, kind))
     }
 
     pub(crate) fn group_and_kind(self) -> (&'static str, &'static str) {
@@ -83,14 +85,26 @@ impl PodSet {
     }
 
     /// Reads an object of this kind. `is_generated` is whether the object has only a `generateName`.
-    pub(crate) fn read(kind: WorkloadKind, object: &Field<'_>, is_generated: bool) -> Result<Self, InvalidField> {
-        let spec = object.get(if kind == WorkloadKind::CronJob { "spec.jobTemplate.spec" } else { "spec" });
+    pub(crate) fn read(
+        kind: WorkloadKind,
+        object: &Field<'_>,
+        is_generated: bool,
+    ) -> Result<Self, InvalidField> {
+        let spec = object.get(if kind == WorkloadKind::CronJob {
+            "spec.jobTemplate.spec"
+        } else {
+            "spec"
+        });
         let (template, replicas) = match kind {
             WorkloadKind::Pod => (Template::read(object)?, Some(1)),
-            WorkloadKind::Job | WorkloadKind::CronJob => {
-                (Template::read_checked(&spec.get("template"))?, Some(concurrent_pods_of_job(&spec)?))
-            }
-            _ => (Template::read_checked(&spec.get("template"))?, spec.get("replicas").count()?),
+            WorkloadKind::Job | WorkloadKind::CronJob => (
+                Template::read_checked(&spec.get("template"))?,
+                Some(concurrent_pods_of_job(&spec)?),
+            ),
+            _ => (
+                Template::read_checked(&spec.get("template"))?,
+                spec.get("replicas").count()?,
+            ),
         };
         let name = match (kind, is_generated) {
             (WorkloadKind::Pod, true) => "",
@@ -112,7 +126,8 @@ impl PodSet {
         match kind {
             WorkloadKind::StatefulSet => {
                 set.first_ordinal = spec.get("ordinals.start").count()?.unwrap_or_default();
-                set.template.add_claim_templates(&spec.get("volumeClaimTemplates"))?;
+                set.template
+                    .add_claim_templates(&spec.get("volumeClaimTemplates"))?;
             }
             WorkloadKind::Job | WorkloadKind::CronJob => {
                 set.is_indexed = spec.get("completionMode").text()? == "Indexed";
@@ -126,6 +141,11 @@ impl PodSet {
 
 /// Returns the number of pods that a Job with this `spec` runs concurrently.
 pub(crate) fn concurrent_pods_of_job(spec: &Field<'_>) -> Result<u64, InvalidField> {
-    let (parallelism, completions) = (spec.get("parallelism").count()?, spec.get("completions").count()?);
-    Ok(parallelism.unwrap_or(1).min(completions.unwrap_or(u64::MAX)))
+    let (parallelism, completions) = (
+        spec.get("parallelism").count()?,
+        spec.get("completions").count()?,
+    );
+    Ok(parallelism
+        .unwrap_or(1)
+        .min(completions.unwrap_or(u64::MAX)))
 }

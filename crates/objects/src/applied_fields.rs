@@ -32,14 +32,20 @@ pub enum SpecField {
 /// The names of the fields that a manifest set. It deserializes from a manifest, or from `fieldsV1` of `managedFields`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AppliedFields {
-    #[serde(rename = "appliedAnnotations", skip_serializing_if = "BTreeSet::is_empty")]
+    #[serde(
+        rename = "appliedAnnotations",
+        skip_serializing_if = "BTreeSet::is_empty"
+    )]
     pub annotations: BTreeSet<String>,
     #[serde(rename = "appliedLabels", skip_serializing_if = "BTreeSet::is_empty")]
     pub labels: BTreeSet<String>,
     #[serde(rename = "appliedFields", skip_serializing_if = "BTreeSet::is_empty")]
     pub spec: BTreeSet<SpecField>,
     /// Only server-side apply was used, so omitting a field removes it only if it is listed here.
-    #[serde(rename = "appliedServerSide", skip_serializing_if = "crate::is_default")]
+    #[serde(
+        rename = "appliedServerSide",
+        skip_serializing_if = "crate::is_default"
+    )]
     pub is_server_side: bool,
 }
 
@@ -88,8 +94,12 @@ impl Keys<'_> {
             Level::Labels => fields.labels.extend([key.to_owned()]),
             Level::Annotations => fields.annotations.extend([key.to_owned()]),
             Level::Spec | Level::PodSpec => {
-                let field = SpecField::deserialize(serde::de::value::StrDeserializer::<serde_json::Error>::new(key));
-                fields.spec.extend(field.ok().filter(|field| *field != SpecField::Other));
+                let field = SpecField::deserialize(serde::de::value::StrDeserializer::<
+                    serde_json::Error,
+                >::new(key));
+                fields
+                    .spec
+                    .extend(field.ok().filter(|field| *field != SpecField::Other));
             }
             Level::Object | Level::Metadata | Level::Template => {}
         }

@@ -20,7 +20,15 @@ pub const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
 pub const UNREADABLE: &str = "?";
 
 /// Source: Cluster Autoscaler, `expander/expander.go`.
-const EXPANDERS: [&str; 7] = ["grpc", "least-nodes", "least-waste", "most-pods", "price", "priority", "random"];
+const EXPANDERS: [&str; 7] = [
+    "grpc",
+    "least-nodes",
+    "least-waste",
+    "most-pods",
+    "price",
+    "priority",
+    "random",
+];
 
 /// The form of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,8 +65,10 @@ const CLUSTER_AUTOSCALER_FLAGS: [(&str, Form); 16] = [
 ];
 
 /// Source: Karpenter, `pkg/operator/options/options.go`.
-const KARPENTER_FLAGS: [(&str, Form); 2] =
-    [("feature-gates", Form::FeatureGates), ("preference-policy", Form::PreferencePolicy)];
+const KARPENTER_FLAGS: [(&str, Form); 2] = [
+    ("feature-gates", Form::FeatureGates),
+    ("preference-policy", Form::PreferencePolicy),
+];
 
 /// The fields of a container that identify an autoscaler and its settings.
 pub(crate) struct CommandLine<'a> {
@@ -72,52 +82,97 @@ pub(crate) struct CommandLine<'a> {
 impl CommandLine<'_> {
     /// Returns the image name and flags to retain, or `None` if the container is not an autoscaler.
     pub(crate) fn autoscaler(&self) -> Option<(String, Vec<String>)> {
-        let image = self.image.and_then(|image| image.split('@').next()?.rsplit('/').next());
-        let (image, tag) = image.map_or(("", ""), |image| image.split_once(':').unwrap_or((image, "")));
-        let program = self.command.first().and_then(|path| path.as_ref()?.rsplit('/').next()).unwrap_or_default();
+        let image = self
+            .image
+            .and_then(|image| image.split('@').next()?.rsplit('/').next());
+        let (image, tag) = image.map_or(("", ""), |image| {
+            image.split_once(':').unwrap_or((image, ""))
+        });
+        let program = self
+            .command
+            .first()
+            .and_then(|path| path.as_ref()?.rsplit('/').next())
+            .unwrap_or_default();
         // A flag overrides its environment variable, so it comes later.
         let variables: Vec<String> = self.env.iter().flatten().filter_map(EnvVar::flag).collect();
-        let words = || variables.iter().chain(self.command.iter().chain(self.args).flatten());
+        let words = || {
+            variables
+                .iter()
+                .chain(self.command.iter().chain(self.args).flatten())
+        };
         let image_without_arch = image.trim_end_matches("-amd64").trim_end_matches("-arm64");
-        if [image_without_arch, program, self.name].iter().any(|name| name.ends_with(CLUSTER_AUTOSCALER)) {
+        if [image_without_arch, program, self.name]
+            .iter()
+            .any(|name| name.ends_with(CLUSTER_AUTOSCALER))
+        {
             let image = match tag.parse::<KubernetesVersion>() {
-                Ok(version) if image.contains(CLUSTER_AUTOSCALER) => format!("{CLUSTER_AUTOSCALER}:{version}"),
+                Ok(version) if image.contains(CLUSTER_AUTOSCALER) => {
+                    format!("{CLUSTER_AUTOSCALER}:{version}")
+                }
                 _ => CLUSTER_AUTOSCALER.to_owned(),
             };
             return Some((image, flags(words(), &CLUSTER_AUTOSCALER_FLAGS)));
         }
         // Karpenter's image and container are both named `controller`, so only its settings identify it.
         // A snapshot has the retained image name, which still identifies it if the settings are unreadable.
-        let is_karpenter = self.image.is_some_and(|image| image.split(':').next() == Some(KARPENTER))
-            || words().any(|word| word.contains(SPOT_TO_SPOT) || word.starts_with("--preference-policy"));
+        let is_karpenter = self
+            .image
+            .is_some_and(|image| image.split(':').next() == Some(KARPENTER))
+            || words()
+                .any(|word| word.contains(SPOT_TO_SPOT) || word.starts_with("--preference-policy"));
         let image = || match tag.parse::<KubernetesVersion>() {
             Ok(version) => format!("{KARPENTER}:{version}"),
             Err(_) => KARPENTER.to_owned(),
         };
-        is_karpenter.then(|| (image(), flags(words(), &KARPENTER_FLAGS))).filter(|(_, flags)| !flags.is_empty())
+        is_karpenter
+            .then(|| (image(), flags(words(), &KARPENTER_FLAGS)))
+            .filter(|(_, flags)| !flags.is_empty())
     }
 }
 
 /// Returns the minor version in a retained image name of Karpenter 1.x.
 pub fn karpenter_minor(image: &str) -> Option<u16> {
-    image.strip_prefix(KARPENTER)?.strip_prefix(":1.")?.parse().ok()
+    image
+        .strip_prefix(KARPENTER)?
+        .strip_prefix(":1.")?
+        .parse()
+        .ok()
 }
 
 /// Returns the `known` flags. Arguments are split at whitespace, because they can be a script for `sh -c`.
 fn flags<'a>(arguments: impl Iterator<Item = &'a String>, known: &[(&str, Form)]) -> Vec<String> {
     let quotes = ['"', '\''];
-    let arguments: Vec<String> = arguments.map(|argument| argument.replace(", ", ",")).collect();
-    let mut words =
-        arguments.iter().flat_map(|argument| argument.split_whitespace()).map(|word| word.trim_matches(quotes));
+    let arguments: Vec<String> = arguments
+        .map(|argument| argument.replace(", ", ","))
+        .collect();
+    let mut words = arguments
+        .iter()
+        .flat_map(|argument| argument.split_whitespace())
+        .map(|word| word.trim_matches(quotes));
     let mut flags = Vec::new();
     while let Some(word) = words.next() {
-        let Some(flag) = word.strip_prefix("--") else { continue };
-        let (name, value) = flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
-        let Some((_, form)) = known.iter().find(|(other, _)| *other == name) else { continue };
+        let Some(flag) = word.strip_prefix("--") else {
+            continue;
+        };
+        let (name, value) = flag
+            .split_once('=')
+            .map_or((flag, None), |(name, value)| (name, Some(value)));
+        let Some((_, form)) = known.iter().find(|(other, _)| *other == name) else {
+            continue;
+        };
         // Go's flag packages never take the value of a boolean flag from the next argument.
-        let value = value.or_else(|| if *form == Form::Bool { Some("true") } else { words.next() });
+        let value = value.or_else(|| {
+            if *form == Form::Bool {
+                Some("true")
+            } else {
+                words.next()
+            }
+        });
         let value = value.and_then(|value| form.normalize(value.trim_matches(quotes)));
-        flags.push(format!("--{name}={}", value.as_deref().unwrap_or(UNREADABLE)));
+        flags.push(format!(
+            "--{name}={}",
+            value.as_deref().unwrap_or(UNREADABLE)
+        ));
     }
     flags
 }
@@ -135,11 +190,21 @@ impl Form {
                 let (min, rest) = value.split_once(':')?;
                 let (max, rest) = rest.split_once(':')?;
                 // Hetzner has the server type and location before the name. On GCE, the name is a URL.
-                let name = if rest.contains("://") { rest } else { rest.rsplit(':').next()? };
-                return Some(format!("{}:{}:{name}", min.parse::<usize>().ok()?, max.parse::<usize>().ok()?));
+                let name = if rest.contains("://") {
+                    rest
+                } else {
+                    rest.rsplit(':').next()?
+                };
+                return Some(format!(
+                    "{}:{}:{name}",
+                    min.parse::<usize>().ok()?,
+                    max.parse::<usize>().ok()?
+                ));
             }
             Self::FeatureGates => {
-                let gate = value.rsplit(',').find_map(|gate| gate.strip_prefix(SPOT_TO_SPOT)?.strip_prefix('='))?;
+                let gate = value
+                    .rsplit(',')
+                    .find_map(|gate| gate.strip_prefix(SPOT_TO_SPOT)?.strip_prefix('='))?;
                 return Some(format!("{SPOT_TO_SPOT}={}", parse_bool(gate)?));
             }
         };
@@ -175,7 +240,9 @@ enum EnvValue {
 impl EnvVar {
     /// Returns the name and the value, unless the value is in another object.
     pub(crate) fn literal(&self) -> Option<(&str, &str)> {
-        let Some(EnvValue::Text(value)) = &self.value else { return None };
+        let Some(EnvValue::Text(value)) = &self.value else {
+            return None;
+        };
         Some((self.name.as_deref()?, value))
     }
 

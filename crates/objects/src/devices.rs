@@ -9,19 +9,20 @@ mod slice;
 
 pub use claim::{
     AllocationResult, CapacityRequirements, DeviceAllocationResult, DeviceClaim, DeviceConstraint,
-    DeviceDerivedAttribute, DeviceRequest, DeviceRequestAllocationResult, DeviceSubRequest, DeviceToleration,
-    ExactDeviceRequest, ResourceClaim, ResourceClaimConsumerReference, ResourceClaimSpec, ResourceClaimStatus,
-    ResourceClaimTemplate, ResourceClaimTemplateSpec,
+    DeviceDerivedAttribute, DeviceRequest, DeviceRequestAllocationResult, DeviceSubRequest,
+    DeviceToleration, ExactDeviceRequest, ResourceClaim, ResourceClaimConsumerReference,
+    ResourceClaimSpec, ResourceClaimStatus, ResourceClaimTemplate, ResourceClaimTemplateSpec,
 };
 pub use class::{
-    CelDeviceSelector, DeviceClass, DeviceClassSpec, DeviceSelector, DeviceTaintRule, DeviceTaintRuleSpec,
-    DeviceTaintSelector,
+    CelDeviceSelector, DeviceClass, DeviceClassSpec, DeviceSelector, DeviceTaintRule,
+    DeviceTaintRuleSpec, DeviceTaintSelector,
 };
 pub use interner::DeviceInterner;
 pub use shared::{SharedMap, SharedMapIter, SharedVec};
 pub use slice::{
-    CapacityRequestPolicy, CapacityRequestPolicyRange, Counter, CounterSet, Device, DeviceAttribute, DeviceCapacity,
-    DeviceCounterConsumption, DeviceTaint, ResourcePool, ResourceSlice, ResourceSliceSpec,
+    CapacityRequestPolicy, CapacityRequestPolicyRange, Counter, CounterSet, Device,
+    DeviceAttribute, DeviceCapacity, DeviceCounterConsumption, DeviceTaint, ResourcePool,
+    ResourceSlice, ResourceSliceSpec,
 };
 
 #[cfg(test)]

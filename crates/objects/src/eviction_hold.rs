@@ -12,9 +12,17 @@ use crate::{is_default, or_default};
 pub struct EvictionHold {
     #[serde(default, deserialize_with = "identity")]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     spec: Spec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     status: Status,
 }
 
@@ -23,7 +31,11 @@ pub struct EvictionHold {
 struct Spec {
     #[serde(default, skip_serializing_if = "is_default")]
     victim: Option<Named>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     reason: String,
     #[serde(default, skip_serializing_if = "is_default")]
     requested_at: Option<Timestamp>,
@@ -33,7 +45,11 @@ struct Spec {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Status {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     phase: String,
     /// Replaces the deadline of the `spec`.
     #[serde(default, skip_serializing_if = "is_default")]

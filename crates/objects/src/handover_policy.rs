@@ -37,6 +37,10 @@ pub struct HandoverPolicySpec {
     pub on_blocked: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub on_failure: Option<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub ignore_evictors: Vec<String>,
 }

@@ -34,6 +34,9 @@ pub struct InputSource {
 impl InputSource {
     /// Returns the error with which the list of this kind failed.
     pub fn list_error(&self, kind: Kind) -> Option<&str> {
-        self.failed_lists.iter().find(|(failed, _)| *failed == kind).map(|(_, error)| error.as_str())
+        self.failed_lists
+            .iter()
+            .find(|(failed, _)| *failed == kind)
+            .map(|(_, error)| error.as_str())
     }
 }

@@ -40,18 +40,28 @@ impl InstanceType {
 
     /// Replaces the offerings, and restricts the type to their zones and capacity types.
     pub fn set_offerings(&mut self, offerings: &[((&str, &str), ReportedOffering)]) {
-        self.requirements.retain(|one| one.key != ZONE && one.key != CAPACITY_TYPE);
-        self.requirements.push(Requirement::one_of(ZONE, offerings.iter().map(|((zone, _), _)| *zone)));
         self.requirements
-            .push(Requirement::one_of(CAPACITY_TYPE, offerings.iter().map(|((_, capacity_type), _)| *capacity_type)));
-        let offerings = offerings.iter().map(|((zone, offered_capacity_type), offering)| Offering {
-            requirements: vec![
-                Requirement::one_of(ZONE, [*zone]),
-                Requirement::one_of(CAPACITY_TYPE, [*offered_capacity_type]),
-            ],
-            price: offering.price,
-            is_available: offering.available,
-        });
+            .retain(|one| one.key != ZONE && one.key != CAPACITY_TYPE);
+        self.requirements.push(Requirement::one_of(
+            ZONE,
+            offerings.iter().map(|((zone, _), _)| *zone),
+        ));
+        self.requirements.push(Requirement::one_of(
+            CAPACITY_TYPE,
+            offerings
+                .iter()
+                .map(|((_, capacity_type), _)| *capacity_type),
+        ));
+        let offerings = offerings
+            .iter()
+            .map(|((zone, offered_capacity_type), offering)| Offering {
+                requirements: vec![
+                    Requirement::one_of(ZONE, [*zone]),
+                    Requirement::one_of(CAPACITY_TYPE, [*offered_capacity_type]),
+                ],
+                price: offering.price,
+                is_available: offering.available,
+            });
         self.offerings = offerings.collect();
     }
 }
@@ -71,11 +81,15 @@ pub struct Offering {
 impl Offering {
     /// Returns the values of a label, or `None` if the offering does not specify the label.
     pub fn values(&self, key: &str) -> Option<&[String]> {
-        self.requirements.iter().find(|one| one.key == key).map(|one| &*one.values)
+        self.requirements
+            .iter()
+            .find(|one| one.key == key)
+            .map(|one| &*one.values)
     }
 
     /// Returns whether the offering specifies this value for a label.
     pub fn has(&self, key: &str, value: &str) -> bool {
-        self.values(key).is_some_and(|values| values.iter().any(|one| one == value))
+        self.values(key)
+            .is_some_and(|values| values.iter().any(|one| one == value))
     }
 }

@@ -12,7 +12,11 @@ pub struct NodePool {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: NodePoolSpec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub status: NodePoolStatus,
 }
 
@@ -22,9 +26,17 @@ pub struct NodePoolSpec {
     pub template: NodePoolTemplate,
     #[serde(default, deserialize_with = "or_default")]
     pub disruption: Disruption,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub limits: Resources,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub weight: i32,
     /// Set for a static NodePool, which has a fixed number of nodes.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -34,7 +46,11 @@ pub struct NodePoolSpec {
 /// `spec.template` of a NodePool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodePoolTemplate {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub metadata: TemplateMeta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: TemplateSpec,
@@ -43,20 +59,40 @@ pub struct NodePoolTemplate {
 /// `metadata` of a template.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TemplateMeta {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub labels: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TemplateSpec {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub requirements: Vec<Requirement>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub taints: Vec<Taint>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub startup_taints: Vec<Taint>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_class_ref: NodeClassRef,
 }
 
@@ -76,7 +112,11 @@ pub struct NodeClassRef {
 pub struct Requirement {
     pub key: String,
     pub operator: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub values: Vec<String>,
     /// The minimum number of distinct values that must remain possible.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -88,9 +128,17 @@ pub struct Requirement {
 #[serde(rename_all = "camelCase")]
 pub struct Disruption {
     /// A duration or `Never`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub consolidate_after: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub consolidation_policy: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub budgets: Option<Vec<Budget>>,
@@ -113,7 +161,11 @@ pub struct Budget {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodePoolStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub conditions: Vec<Condition>,
 }
 
@@ -129,27 +181,60 @@ pub struct NodeClaim {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeClaimSpec {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub taints: Vec<Taint>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub startup_taints: Vec<Taint>,
     /// A duration after which Karpenter ends a drain by deleting the remaining pods. Empty if there is no limit.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub termination_grace_period: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeClaimStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_name: String,
-    #[serde(default, rename = "providerID", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        rename = "providerID",
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub provider_id: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub capacity: Resources,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub allocatable: Resources,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub conditions: Vec<Condition>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_pod_event_time: Option<Timestamp>,
@@ -172,6 +257,11 @@ impl Requirement {
     /// Creates an `In` requirement. Without values, it requires that the label is absent.
     pub fn one_of(key: &str, values: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let values = values.into_iter().map(Into::into).collect();
-        Self { key: key.to_owned(), operator: "In".to_owned(), values, min_values: None }
+        Self {
+            key: key.to_owned(),
+            operator: "In".to_owned(),
+            values,
+            min_values: None,
+        }
     }
 }

@@ -44,19 +44,22 @@ mod workload;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use admission::{
-    LimitRange, LimitRangeItem, LimitRangeSpec, PriorityClass, RuntimeClass, RuntimeOverhead, RuntimeScheduling,
+    LimitRange, LimitRangeItem, LimitRangeSpec, PriorityClass, RuntimeClass, RuntimeOverhead,
+    RuntimeScheduling,
 };
 pub use applied_fields::{AppliedFields, SpecField};
 pub use autoscaler_groups::AutoscalerGroup;
 pub use devices::DeviceInterner;
 pub use devices::{
-    AllocationResult, CapacityRequestPolicy, CapacityRequestPolicyRange, CapacityRequirements, CelDeviceSelector,
-    Counter, CounterSet, Device, DeviceAllocationResult, DeviceAttribute, DeviceCapacity, DeviceClaim, DeviceClass,
-    DeviceClassSpec, DeviceConstraint, DeviceCounterConsumption, DeviceDerivedAttribute, DeviceRequest,
-    DeviceRequestAllocationResult, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec,
-    DeviceTaintSelector, DeviceToleration, ExactDeviceRequest, ResourceClaim, ResourceClaimConsumerReference,
-    ResourceClaimSpec, ResourceClaimStatus, ResourceClaimTemplate, ResourceClaimTemplateSpec, ResourcePool,
-    ResourceSlice, ResourceSliceSpec, SharedMap, SharedMapIter, SharedVec,
+    AllocationResult, CapacityRequestPolicy, CapacityRequestPolicyRange, CapacityRequirements,
+    CelDeviceSelector, Counter, CounterSet, Device, DeviceAllocationResult, DeviceAttribute,
+    DeviceCapacity, DeviceClaim, DeviceClass, DeviceClassSpec, DeviceConstraint,
+    DeviceCounterConsumption, DeviceDerivedAttribute, DeviceRequest, DeviceRequestAllocationResult,
+    DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec,
+    DeviceTaintSelector, DeviceToleration, ExactDeviceRequest, ResourceClaim,
+    ResourceClaimConsumerReference, ResourceClaimSpec, ResourceClaimStatus, ResourceClaimTemplate,
+    ResourceClaimTemplateSpec, ResourcePool, ResourceSlice, ResourceSliceSpec, SharedMap,
+    SharedMapIter, SharedVec,
 };
 pub use eviction_hold::{EvictionHold, HoldState};
 pub use fit_query::{FitQuery, QueriedWorkload};
@@ -64,8 +67,9 @@ pub use handover_policy::{HandoverPolicy, HandoverPolicySpec};
 pub use input_context::{InputContext, InputSource};
 pub use instance_type::{InstanceType, Offering};
 pub use karpenter::{
-    Budget, CapacityBuffer, Disruption, NodeClaim, NodeClaimSpec, NodeClaimStatus, NodeClassRef, NodePool,
-    NodePoolSpec, NodePoolStatus, NodePoolTemplate, Requirement, TemplateMeta, TemplateSpec,
+    Budget, CapacityBuffer, Disruption, NodeClaim, NodeClaimSpec, NodeClaimStatus, NodeClassRef,
+    NodePool, NodePoolSpec, NodePoolStatus, NodePoolTemplate, Requirement, TemplateMeta,
+    TemplateSpec,
 };
 pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
 pub use meta::{Annotations, Condition, Meta, Owner};
@@ -76,20 +80,23 @@ pub use options::{Options, Preferences};
 pub use owners::{ReplicaSetOwners, WorkloadRef};
 pub use pinning::NodeConstraint;
 pub use pod::{
-    Claim, ClaimStatus, Container, ContainerResources, ContainerState, ContainerStatus, EmptyDir, EphemeralVolume,
-    ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod, PodCondition, PodOs, PodSpec, PodStatus,
-    Port, Present, PvcVolumeSource, RestartRule, Running, SecurityContext, SecurityLevel, Toleration, Volume,
+    Claim, ClaimStatus, Container, ContainerResources, ContainerState, ContainerStatus, EmptyDir,
+    EphemeralVolume, ExtendedClaimStatus, Gate, Hook, HostPath, Lifecycle, POD_CONDITIONS, Pod,
+    PodCondition, PodOs, PodSpec, PodStatus, Port, Present, PvcVolumeSource, RestartRule, Running,
+    SecurityContext, SecurityLevel, Toleration, Volume,
 };
 pub use pod_affinity::{
-    Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,
-    PreferredPodTerm, SpreadConstraint,
+    Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity,
+    PodTerm, PreferredNodeTerm, PreferredPodTerm, SpreadConstraint,
 };
 pub use policy::{
-    DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject, PodDisruptionBudget,
-    PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
+    DaemonSet, DaemonSetSpec, DaemonSetTemplate, Event, IntOrText, InvolvedObject,
+    PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus,
 };
 pub use quantity::{ParseQuantityError, Quantity};
-pub use quota::{ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector};
+pub use quota::{
+    ResourceQuota, ResourceQuotaSpec, ResourceQuotaStatus, ScopeRequirement, ScopeSelector,
+};
 pub use related::RelatedObject;
 pub use related_kind::RelatedKind;
 pub use replicas::{Fingerprint, ReplicaDecoder, ReplicaEncoder};
@@ -99,20 +106,24 @@ pub use service::{Service, ServiceSpec};
 pub use service_references::ServiceDigest;
 pub use setting::{Setting, SettingStyle};
 pub use storage::{
-    ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec, CsiStorageCapacity,
-    CsiVolume, OpaqueVolumeSource, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-    PersistentVolumeClaimStatus, PersistentVolumeSpec, PersistentVolumeStatus, StorageClass, TopologyExpression,
-    TopologyTerm, VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
+    ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec,
+    CsiStorageCapacity, CsiVolume, OpaqueVolumeSource, PersistentVolume, PersistentVolumeClaim,
+    PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, PersistentVolumeSpec,
+    PersistentVolumeStatus, StorageClass, TopologyExpression, TopologyTerm, VolumeAttachment,
+    VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
 };
 pub use version::KubernetesVersion;
 pub use webhook::{ClientConfig, ServiceRef, Webhook, WebhookConfiguration};
 pub use workload::{
-    HandoverSpec, Named, PendingUpdate, Probe, RollingUpdate, SETTINGS, Strategy, TemplateBody, TemplateContainer,
-    TemplateVolume, Workload, WorkloadCondition, WorkloadSpec, WorkloadStatus, WorkloadTemplate, WorkloadTemplateMeta,
+    HandoverSpec, Named, PendingUpdate, Probe, RollingUpdate, SETTINGS, Strategy, TemplateBody,
+    TemplateContainer, TemplateVolume, Workload, WorkloadCondition, WorkloadSpec, WorkloadStatus,
+    WorkloadTemplate, WorkloadTemplateMeta,
 };
 
 /// Deserializes `null` as the default value.
-fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
@@ -144,7 +155,8 @@ impl<'de> Deserialize<'de> for Quantity {
             }
 
             fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Quantity, E> {
-                Quantity::parse(text).map_err(|_| E::invalid_value(serde::de::Unexpected::Str(text), &self))
+                Quantity::parse(text)
+                    .map_err(|_| E::invalid_value(serde::de::Unexpected::Str(text), &self))
             }
 
             fn visit_i64<E: serde::de::Error>(self, units: i64) -> Result<Quantity, E> {
@@ -152,7 +164,9 @@ impl<'de> Deserialize<'de> for Quantity {
             }
 
             fn visit_u64<E: serde::de::Error>(self, units: u64) -> Result<Quantity, E> {
-                Ok(Quantity::from_units(i64::try_from(units).unwrap_or(i64::MAX)))
+                Ok(Quantity::from_units(
+                    i64::try_from(units).unwrap_or(i64::MAX),
+                ))
             }
 
             fn visit_f64<E: serde::de::Error>(self, units: f64) -> Result<Quantity, E> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use belay_core::annotations::{
-    BETA_STORAGE_CLASS, BIND_COMPLETED, DELETION_COST, DISRUPTION_COST, IS_DEFAULT_CLASS, MIRROR, SAFE_TO_EVICT,
-    SCALE_DOWN_DISABLED, SELECTED_NODE,
+    BETA_STORAGE_CLASS, BIND_COMPLETED, DELETION_COST, DISRUPTION_COST, IS_DEFAULT_CLASS, MIRROR,
+    SAFE_TO_EVICT, SCALE_DOWN_DISABLED, SELECTED_NODE,
 };
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::drainability::{DAEMON_SET_POD, SAFE_LOCAL_VOLUMES};
@@ -26,34 +26,64 @@ pub struct Meta {
     #[serde(default)]
     pub name: String,
     /// Empty for cluster-scoped objects.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub namespace: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub uid: String,
     /// Decides which of two copies of an object is newer. It is not serialized, because it is not needed when a
     /// snapshot is read back.
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
     pub resource_version: String,
     /// 0 unless the spec was modified. A workload has its generation in a separate field.
-    #[serde(default, deserialize_with = "unless_first", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "unless_first",
+        skip_serializing_if = "is_default"
+    )]
     pub generation: i64,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub labels: BTreeMap<String, String>,
     /// Only the keys in [`Annotations::RETAINED_KEYS`]. Workloads and autoscalers retain other keys.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub annotations: Annotations,
     #[serde(default, skip_serializing_if = "is_default")]
     pub creation_timestamp: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub deletion_timestamp: Option<Timestamp>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub owner_references: Vec<Owner>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub finalizers: Vec<String>,
 }
 
 fn unless_first<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
-    Ok(Option::deserialize(deserializer)?.filter(|generation| *generation > 1).unwrap_or(0))
+    Ok(Option::deserialize(deserializer)?
+        .filter(|generation| *generation > 1)
+        .unwrap_or(0))
 }
 
 impl Meta {
@@ -67,8 +97,11 @@ impl Meta {
 
     /// Returns the name of a node's NodePool or recognized node group.
     pub fn pool_name(&self) -> Option<&str> {
-        let node_pool = self.label(node_pool::KARPENTER).filter(|name| !name.is_empty());
-        node_pool.or_else(|| node_group::name(|key| self.label(key).or_else(|| self.annotation(key))))
+        let node_pool = self
+            .label(node_pool::KARPENTER)
+            .filter(|name| !name.is_empty());
+        node_pool
+            .or_else(|| node_group::name(|key| self.label(key).or_else(|| self.annotation(key))))
     }
 
     /// Returns a node's zone.
@@ -83,7 +116,11 @@ impl Meta {
             name: &owner.name,
             is_controller: owner.controller,
         });
-        Manager::find(&self.namespace, |key| self.annotation(key).or_else(|| self.label(key)), owners)
+        Manager::find(
+            &self.namespace,
+            |key| self.annotation(key).or_else(|| self.label(key)),
+            owners,
+        )
     }
 
     /// Returns the owner that controls the object.
@@ -113,10 +150,23 @@ pub(crate) fn identity<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Met
         resource_version: Option<String>,
         creation_timestamp: Option<Timestamp>,
     }
-    let Identity { name, namespace, uid, resource_version, creation_timestamp } = Identity::deserialize(deserializer)?;
+    let Identity {
+        name,
+        namespace,
+        uid,
+        resource_version,
+        creation_timestamp,
+    } = Identity::deserialize(deserializer)?;
     let [name, namespace, uid, resource_version] =
         [name, namespace, uid, resource_version].map(Option::unwrap_or_default);
-    Ok(Meta { name, namespace, uid, resource_version, creation_timestamp, ..Meta::default() })
+    Ok(Meta {
+        name,
+        namespace,
+        uid,
+        resource_version,
+        creation_timestamp,
+        ..Meta::default()
+    })
 }
 
 /// One of `metadata.ownerReferences`.
@@ -128,7 +178,11 @@ pub struct Owner {
     pub name: String,
     #[serde(default)]
     pub uid: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub controller: bool,
 }
 
@@ -190,7 +244,9 @@ impl Annotations {
 
 impl<'de> Deserialize<'de> for Annotations {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(RetainedKeys(&Self::RETAINED_KEYS)).map(Self)
+        deserializer
+            .deserialize_map(RetainedKeys(&Self::RETAINED_KEYS))
+            .map(Self)
     }
 }
 
@@ -225,7 +281,11 @@ pub struct Condition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub reason: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_transition_time: Option<Timestamp>,
@@ -234,6 +294,8 @@ pub struct Condition {
 impl Condition {
     /// Returns the condition of this type if its status is `True`.
     pub fn find_true<'a>(conditions: &'a [Self], type_: &str) -> Option<&'a Self> {
-        conditions.iter().find(|condition| condition.type_ == type_ && condition.status == "True")
+        conditions
+            .iter()
+            .find(|condition| condition.type_ == type_ && condition.status == "True")
     }
 }

@@ -26,9 +26,20 @@ struct FullNamespace {
 }
 
 impl From<FullNamespace> for Namespace {
-    fn from(FullNamespace { mut metadata, mut applied_labels }: FullNamespace) -> Self {
+    fn from(
+        FullNamespace {
+            mut metadata,
+            mut applied_labels,
+        }: FullNamespace,
+    ) -> Self {
         applied_labels.extend(metadata.take_applied().labels);
         let deletion_timestamp = metadata.deletion_timestamp;
-        Self { metadata: Meta { deletion_timestamp, ..metadata.into_meta() }, applied_labels }
+        Self {
+            metadata: Meta {
+                deletion_timestamp,
+                ..metadata.into_meta()
+            },
+            applied_labels,
+        }
     }
 }

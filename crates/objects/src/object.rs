@@ -4,9 +4,10 @@ use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{
-    CapacityBuffer, CsiDriver, CsiNode, CsiStorageCapacity, DaemonSet, DeviceClass, DeviceTaintRule, Event, LimitRange,
-    Meta, Namespace, Node, NodeClaim, NodePool, PersistentVolume, PersistentVolumeClaim, Pod, PodDisruptionBudget,
-    PriorityClass, ResourceClaim, ResourceClaimTemplate, ResourceQuota, ResourceSlice, RuntimeClass, StorageClass,
+    CapacityBuffer, CsiDriver, CsiNode, CsiStorageCapacity, DaemonSet, DeviceClass,
+    DeviceTaintRule, Event, LimitRange, Meta, Namespace, Node, NodeClaim, NodePool,
+    PersistentVolume, PersistentVolumeClaim, Pod, PodDisruptionBudget, PriorityClass,
+    ResourceClaim, ResourceClaimTemplate, ResourceQuota, ResourceSlice, RuntimeClass, StorageClass,
     VolumeAttachment,
 };
 
@@ -130,6 +131,9 @@ impl Kind {
 
     /// Returns the kinds that a plan needs. Only `fit` needs the others, so the controller does not watch them.
     pub fn for_plans() -> impl Iterator<Item = Self> {
-        Self::ALL.iter().copied().filter(|kind| !matches!(kind, Self::CsiStorageCapacity | Self::ResourceQuota))
+        Self::ALL
+            .iter()
+            .copied()
+            .filter(|kind| !matches!(kind, Self::CsiStorageCapacity | Self::ResourceQuota))
     }
 }

@@ -22,12 +22,23 @@ pub struct WorkloadRef<'a> {
 
 impl<'a> WorkloadRef<'a> {
     pub fn new(kind: RelatedKind, name: &'a str) -> Self {
-        Self { group: kind.group(), kind: kind.name(), name }
+        Self {
+            group: kind.group(),
+            kind: kind.name(),
+            name,
+        }
     }
 
     fn from_owner(owner: &'a Owner) -> Self {
-        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
-        Self { group, kind: &owner.kind, name: &owner.name }
+        let group = owner
+            .api_version
+            .split_once('/')
+            .map_or("", |(group, _)| group);
+        Self {
+            group,
+            kind: &owner.kind,
+            name: &owner.name,
+        }
     }
 
     fn is(self, kind: RelatedKind) -> bool {
@@ -40,11 +51,21 @@ impl Meta {
     /// workload, which also includes the pods that were detached from them.
     pub fn workload(&self) -> Option<WorkloadRef<'_>> {
         let owner = self.controller()?;
-        Some(match Parent::derive(&owner.name, |key| self.label(key)).filter(|_| owner.kind == "ReplicaSet") {
-            Some(Parent { kind: ParentKind::Deployment, name }) => WorkloadRef::new(RelatedKind::Deployment, name),
-            Some(Parent { kind: ParentKind::Rollout, name }) => WorkloadRef::new(RelatedKind::Rollout, name),
-            None => WorkloadRef::from_owner(owner),
-        })
+        Some(
+            match Parent::derive(&owner.name, |key| self.label(key))
+                .filter(|_| owner.kind == "ReplicaSet")
+            {
+                Some(Parent {
+                    kind: ParentKind::Deployment,
+                    name,
+                }) => WorkloadRef::new(RelatedKind::Deployment, name),
+                Some(Parent {
+                    kind: ParentKind::Rollout,
+                    name,
+                }) => WorkloadRef::new(RelatedKind::Rollout, name),
+                None => WorkloadRef::from_owner(owner),
+            },
+        )
     }
 }
 
@@ -59,7 +80,10 @@ impl ReplicaSetOwners {
             let owner = WorkloadRef::from_owner(owner);
             owner.is(RelatedKind::Deployment) || owner.is(RelatedKind::Rollout)
         });
-        self.0.entry(set.namespace.clone()).or_default().insert(set.name.clone(), parent.cloned());
+        self.0
+            .entry(set.namespace.clone())
+            .or_default()
+            .insert(set.name.clone(), parent.cloned());
         parent.is_none()
     }
 
@@ -69,12 +93,20 @@ impl ReplicaSetOwners {
         if !direct.is(RelatedKind::ReplicaSet) {
             return Some(direct);
         }
-        if let Some(parent) = self.0.get(&pod.namespace).and_then(|sets| sets.get(direct.name)) {
+        if let Some(parent) = self
+            .0
+            .get(&pod.namespace)
+            .and_then(|sets| sets.get(direct.name))
+        {
             return Some(parent.as_ref().map_or(direct, WorkloadRef::from_owner));
         }
         let derived = pod.workload()?;
         // In an anonymized snapshot, the name of the ReplicaSet does not end with the hash.
         let is_renamed = derived == direct && pod.label(TEMPLATE_HASH_LABEL).is_some();
-        Some(if is_renamed { WorkloadRef::new(RelatedKind::Deployment, direct.name) } else { derived })
+        Some(if is_renamed {
+            WorkloadRef::new(RelatedKind::Deployment, direct.name)
+        } else {
+            derived
+        })
     }
 }

@@ -17,7 +17,10 @@ use self::full_container::FullContainer;
 pub use self::host_path::HostPath;
 pub use self::lifecycle::{Hook, Lifecycle};
 pub use self::security::{SecurityContext, SecurityLevel};
-use super::{Affinity, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption, is_default, or_default};
+use super::{
+    Affinity, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption, is_default,
+    or_default,
+};
 
 /// The pod conditions that are read. Their transition times do not affect a plan.
 pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
@@ -27,19 +30,28 @@ pub struct Pod {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PodSpec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub status: PodStatus,
 }
 
 impl Pod {
     /// Returns whether the pod runs a task for a custom controller, which is not assumed to run it again.
     pub fn is_task(&self) -> bool {
-        self.spec.runs_to_completion() && self.metadata.pod_controller() == belay_core::eviction::Controller::Custom
+        self.spec.runs_to_completion()
+            && self.metadata.pod_controller() == belay_core::eviction::Controller::Custom
     }
 
     /// Returns the state that decides whether the pod is evicted and recreated.
     pub fn eviction_state(&self) -> PodState {
-        let ready = self.status.conditions.iter().find(|condition| condition.type_ == "Ready");
+        let ready = self
+            .status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == "Ready");
         PodState::new(PodFields {
             controller: self.metadata.pod_controller(),
             labels: &self.metadata.labels,
@@ -47,7 +59,11 @@ impl Pod {
             phase: PodPhase::parse(Some(&self.status.phase)),
             ready: ready.map(|condition| condition.status.as_str()),
             is_terminating: self.metadata.deletion_timestamp.is_some(),
-            tolerates_disruption: self.spec.tolerations.iter().any(Toleration::tolerates_disruption),
+            tolerates_disruption: self
+                .spec
+                .tolerations
+                .iter()
+                .any(Toleration::tolerates_disruption),
             priority: self.spec.priority,
             started: self.status.start_time,
         })
@@ -59,48 +75,120 @@ impl Pod {
 #[serde(rename_all = "camelCase")]
 pub struct PodSpec {
     /// Empty until the pod is bound.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub node_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_selector: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub affinity: Affinity,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub tolerations: Vec<Toleration>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub topology_spread_constraints: Vec<SpreadConstraint>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub containers: Vec<Container>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub init_containers: Vec<Container>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub overhead: Resources,
     /// Pod-level resources.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub resources: ContainerResources,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub priority: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub priority_class_name: String,
     /// Empty means `PreemptLowerPriority`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "allows_preemption")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "allows_preemption"
+    )]
     pub preemption_policy: String,
     /// Empty means `default-scheduler`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default_scheduler")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default_scheduler"
+    )]
     pub scheduler_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub runtime_class_name: String,
     /// If true, container ports are host ports.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub host_network: bool,
     /// If false, the pod has its own user namespace.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_users: Option<bool>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volumes: Vec<Volume>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub scheduling_gates: Vec<Gate>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub resource_claims: Vec<Claim>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub termination_grace_period_seconds: Option<i64>,
@@ -108,13 +196,31 @@ pub struct PodSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub active_deadline_seconds: Option<i64>,
     /// Empty means `Always`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "restarts_always")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "restarts_always"
+    )]
     pub restart_policy: String,
-    #[serde(default, rename = "hostPID", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        rename = "hostPID",
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub host_pid: bool,
-    #[serde(default, rename = "hostIPC", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        rename = "hostIPC",
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub host_ipc: bool,
-    #[serde(default, deserialize_with = "security::unless_empty", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "security::unless_empty",
+        skip_serializing_if = "is_default"
+    )]
     pub security_context: Option<Box<SecurityContext>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub os: Option<Box<PodOs>>,
@@ -124,15 +230,23 @@ impl PodSpec {
     /// Returns whether a serving container can stop as soon as the pod is deleted. Only the containers whose name
     /// `is_included` count.
     pub fn lacks_pre_stop_delay(&self, is_included: impl Fn(&str) -> bool) -> bool {
-        let containers = self.containers.iter().filter(|container| is_included(&container.name));
-        pre_stop::lacks_delay(
-            containers.map(|it| it.lifecycle.stop(!it.ports.is_empty() || it.readiness_probe.is_some())),
-        )
+        let containers = self
+            .containers
+            .iter()
+            .filter(|container| is_included(&container.name));
+        pre_stop::lacks_delay(containers.map(|it| {
+            it.lifecycle
+                .stop(!it.ports.is_empty() || it.readiness_probe.is_some())
+        }))
     }
 
     /// Returns the name of the pod's scheduler, or an empty string for kube-scheduler's default profile.
     pub fn other_scheduler(&self) -> &str {
-        if is_default_scheduler(&self.scheduler_name) { "" } else { &self.scheduler_name }
+        if is_default_scheduler(&self.scheduler_name) {
+            ""
+        } else {
+            &self.scheduler_name
+        }
     }
 
     /// Returns whether the pod can preempt pods of lower priority.
@@ -205,10 +319,18 @@ pub struct RestartRule {
 /// `resources` of a container or a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ContainerResources {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub requests: Resources,
     /// A resource with a limit and no request is requested at its limit.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub limits: Resources,
 }
 
@@ -216,31 +338,64 @@ pub struct ContainerResources {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Port {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub container_port: i32,
     /// 0 if the port uses no host port.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub host_port: i32,
     /// Empty means all addresses.
-    #[serde(default, rename = "hostIP", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        rename = "hostIP",
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub host_ip: String,
     /// Empty means `TCP`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub protocol: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Toleration {
     /// Empty matches all keys.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub key: String,
     /// Empty means `Equal`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub operator: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub value: String,
     /// Empty matches all effects.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub effect: String,
 }
 
@@ -278,14 +433,22 @@ impl Volume {
 
     /// Returns whether the volume's data is on the node's disk.
     pub fn is_on_local_disk(&self) -> bool {
-        self.host_path.is_some() || self.empty_dir.as_ref().is_some_and(|dir| dir.medium != "Memory")
+        self.host_path.is_some()
+            || self
+                .empty_dir
+                .as_ref()
+                .is_some_and(|dir| dir.medium != "Memory")
     }
 }
 
 /// `emptyDir` of a volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EmptyDir {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub medium: String,
 }
 
@@ -312,10 +475,18 @@ pub struct Gate {
 pub struct Claim {
     pub name: String,
     /// An existing ResourceClaim, which other pods can share.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub resource_claim_name: String,
     /// The template from which a ResourceClaim is created for this pod only.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub resource_claim_template_name: String,
 }
 
@@ -326,7 +497,11 @@ pub struct ClaimStatus {
     /// The name of the entry in the pod's `resourceClaims`.
     pub name: String,
     /// Empty if no ResourceClaim is needed.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub resource_claim_name: String,
 }
 
@@ -334,29 +509,61 @@ pub struct ClaimStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExtendedClaimStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub resource_claim_name: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub phase: String,
-    #[serde(default, deserialize_with = "conditions", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "conditions",
+        skip_serializing_if = "is_default"
+    )]
     pub conditions: Vec<PodCondition>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub start_time: Option<Timestamp>,
     /// The node that the pod is about to be bound to, or on which other pods are being preempted for it.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub nominated_node_name: String,
-    #[serde(default, deserialize_with = "container_statuses", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "container_statuses",
+        skip_serializing_if = "is_default"
+    )]
     pub container_statuses: Vec<ContainerStatus>,
-    #[serde(default, deserialize_with = "container_statuses", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "container_statuses",
+        skip_serializing_if = "is_default"
+    )]
     pub init_container_statuses: Vec<ContainerStatus>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub resource_claim_statuses: Vec<ClaimStatus>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub extended_resource_claim_status: ExtendedClaimStatus,
     /// The pod-level requests that the kubelet has accepted.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -368,13 +575,21 @@ pub struct PodStatus {
 
 impl PodStatus {
     pub fn is_ready(&self) -> bool {
-        self.conditions.iter().any(|one| one.type_ == "Ready" && one.status == "True")
+        self.conditions
+            .iter()
+            .any(|one| one.type_ == "Ready" && one.status == "True")
     }
 
     /// Returns when the pod started, or when one of its containers was last restarted.
     pub fn last_start_time(&self) -> Option<Timestamp> {
-        let statuses = self.container_statuses.iter().chain(&self.init_container_statuses);
-        statuses.filter_map(|status| status.state.running.started_at).max().or(self.start_time)
+        let statuses = self
+            .container_statuses
+            .iter()
+            .chain(&self.init_container_statuses);
+        statuses
+            .filter_map(|status| status.state.running.started_at)
+            .max()
+            .or(self.start_time)
     }
 }
 
@@ -386,10 +601,18 @@ pub struct PodCondition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub reason: String,
     /// The scheduler's explanation. Empty unless this is a false `PodScheduled` condition.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub message: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_transition_time: Option<Timestamp>,
@@ -405,16 +628,24 @@ impl PodCondition {
 /// Deserializes a pod's conditions, and drops the messages that are not used.
 fn conditions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<PodCondition>, D::Error> {
     let mut conditions: Vec<PodCondition> = or_default(deserializer)?;
-    for condition in conditions.iter_mut().filter(|condition| !condition.is_unscheduled()) {
+    for condition in conditions
+        .iter_mut()
+        .filter(|condition| !condition.is_unscheduled())
+    {
         condition.message = String::new();
     }
     Ok(conditions)
 }
 
 /// Deserializes the statuses of containers, and retains the start time only of those that were restarted.
-fn container_statuses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ContainerStatus>, D::Error> {
+fn container_statuses<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<ContainerStatus>, D::Error> {
     let mut statuses: Vec<ContainerStatus> = or_default(deserializer)?;
-    for status in statuses.iter_mut().filter(|status| status.restart_count == 0) {
+    for status in statuses
+        .iter_mut()
+        .filter(|status| status.restart_count == 0)
+    {
         status.state = ContainerState::default();
     }
     Ok(statuses)
@@ -429,9 +660,17 @@ pub struct ContainerStatus {
     pub allocated_resources: Option<Resources>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub resources: Option<ContainerResources>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub restart_count: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub state: ContainerState,
 }
 

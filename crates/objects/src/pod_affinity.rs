@@ -10,17 +10,33 @@ use super::{is_default, or_default};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Affinity {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_affinity: NodeAffinity,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub pod_affinity: PodAffinity,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub pod_anti_affinity: PodAffinity,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeAffinity {
-    #[serde(default, rename = "requiredDuringSchedulingIgnoredDuringExecution", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        rename = "requiredDuringSchedulingIgnoredDuringExecution",
+        skip_serializing_if = "is_default"
+    )]
     pub required: Option<NodeSelector>,
     #[serde(
         default,
@@ -44,10 +60,18 @@ pub struct NodeSelector {
 #[serde(rename_all = "camelCase")]
 pub struct NodeTerm {
     /// Requirements on node labels.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_expressions: Vec<Expression>,
     /// Requirements on the node name.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_fields: Vec<Expression>,
 }
 
@@ -63,7 +87,11 @@ pub struct PreferredNodeTerm {
 pub struct Expression {
     pub key: String,
     pub operator: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub values: Vec<String>,
 }
 
@@ -101,37 +129,66 @@ pub struct PodTerm {
     /// `None` matches no pod.
     #[serde(default, skip_serializing_if = "is_default")]
     pub label_selector: Option<LabelSelector>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub namespaces: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub namespace_selector: Option<LabelSelector>,
     pub topology_key: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_label_keys: Vec<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub mismatch_label_keys: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LabelSelector {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_labels: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_expressions: Vec<Expression>,
 }
 
 impl LabelSelector {
     /// An unknown operator matches nothing.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
-        let is_met = |Expression { key, operator, values }: &Expression| {
+        let is_met = |Expression {
+                          key,
+                          operator,
+                          values,
+                      }: &Expression| {
             let is_listed = labels.get(key).map(|value| values.contains(value));
             matches!(
                 (operator.as_str(), is_listed),
-                ("In", Some(true)) | ("NotIn", None | Some(false)) | ("Exists", Some(_)) | ("DoesNotExist", None)
+                ("In", Some(true))
+                    | ("NotIn", None | Some(false))
+                    | ("Exists", Some(_))
+                    | ("DoesNotExist", None)
             )
         };
-        self.match_labels.iter().all(|(key, value)| labels.get(key) == Some(value))
+        self.match_labels
+            .iter()
+            .all(|(key, value)| labels.get(key) == Some(value))
             && self.match_expressions.iter().all(is_met)
     }
 }
@@ -148,11 +205,23 @@ pub struct SpreadConstraint {
     #[serde(default, skip_serializing_if = "is_default")]
     pub min_domains: Option<i32>,
     /// Empty means `Honor`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub node_affinity_policy: String,
     /// Empty means `Ignore`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub node_taints_policy: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_label_keys: Vec<String>,
 }

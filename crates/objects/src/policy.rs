@@ -23,22 +23,46 @@ pub struct PodDisruptionBudget {
 impl PodDisruptionBudget {
     /// Returns whether the disruption controller reports that it cannot count the budget's pods.
     pub fn has_failed_to_sync(&self) -> bool {
-        self.status.conditions.iter().any(|condition| condition.reason == SYNC_FAILED)
+        self.status
+            .conditions
+            .iter()
+            .any(|condition| condition.reason == SYNC_FAILED)
     }
 
     /// Adds the condition that [`Self::has_failed_to_sync`] reads.
     pub fn fail_sync(&mut self) {
-        let [type_, status, reason] = ["DisruptionAllowed", "False", SYNC_FAILED].map(str::to_owned);
-        self.status.conditions = vec![Condition { type_, status, reason, last_transition_time: None }];
+        let [type_, status, reason] =
+            ["DisruptionAllowed", "False", SYNC_FAILED].map(str::to_owned);
+        self.status.conditions = vec![Condition {
+            type_,
+            status,
+            reason,
+            last_transition_time: None,
+        }];
     }
 
     /// Returns the operator that opens the budget during a drain.
     pub fn operator(&self) -> Option<Operator> {
-        let selected = self.spec.selector.iter().flat_map(|selector| selector.match_labels.keys());
+        let selected = self
+            .spec
+            .selector
+            .iter()
+            .flat_map(|selector| selector.match_labels.keys());
         Operator::from_budget(&BudgetIdentity {
             name: &self.metadata.name,
-            label_keys: self.metadata.labels.keys().chain(selected).map(String::as_str).collect(),
-            owner_api_versions: self.metadata.owner_references.iter().map(|owner| &*owner.api_version).collect(),
+            label_keys: self
+                .metadata
+                .labels
+                .keys()
+                .chain(selected)
+                .map(String::as_str)
+                .collect(),
+            owner_api_versions: self
+                .metadata
+                .owner_references
+                .iter()
+                .map(|owner| &*owner.api_version)
+                .collect(),
         })
     }
 }
@@ -53,7 +77,11 @@ pub struct PodDisruptionBudgetSpec {
     pub max_unavailable: Option<IntOrText>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub min_available: Option<IntOrText>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub unhealthy_pod_eviction_policy: String,
 }
 
@@ -64,20 +92,45 @@ impl PodDisruptionBudgetSpec {
     }
 
     pub fn selects(&self, labels: &std::collections::BTreeMap<String, String>) -> bool {
-        self.selector.as_ref().is_some_and(|selector| selector.matches(labels))
+        self.selector
+            .as_ref()
+            .is_some_and(|selector| selector.matches(labels))
     }
 
     /// Returns why the API server rejects the budget, as a sentence without a period.
     pub fn violation(&self) -> Option<&'static str> {
-        let mut expressions = self.selector.iter().flat_map(|selector| &selector.match_expressions);
-        let is_valid =
-            |limit: &IntOrText| matches!(limit.parse(), Some(IntOrPercent::Int(_) | IntOrPercent::Percent(0..=100)));
-        if expressions.any(|one| !matches!(one.operator.as_str(), "In" | "NotIn" | "Exists" | "DoesNotExist")) {
-            Some("The API server rejects selector operators other than In, NotIn, Exists and DoesNotExist")
+        let mut expressions = self
+            .selector
+            .iter()
+            .flat_map(|selector| &selector.match_expressions);
+        let is_valid = |limit: &IntOrText| {
+            matches!(
+                limit.parse(),
+                Some(IntOrPercent::Int(_) | IntOrPercent::Percent(0..=100))
+            )
+        };
+        if expressions.any(|one| {
+            !matches!(
+                one.operator.as_str(),
+                "In" | "NotIn" | "Exists" | "DoesNotExist"
+            )
+        }) {
+            Some(
+                "The API server rejects selector operators other than In, NotIn, Exists and DoesNotExist",
+            )
         } else if self.min_available.is_some() && self.max_unavailable.is_some() {
-            Some("The API server rejects PodDisruptionBudgets with both minAvailable and maxUnavailable")
-        } else if !self.min_available.iter().chain(&self.max_unavailable).all(is_valid) {
-            Some("A PodDisruptionBudget's limit must be an unquoted non-negative integer or a percentage up to 100%")
+            Some(
+                "The API server rejects PodDisruptionBudgets with both minAvailable and maxUnavailable",
+            )
+        } else if !self
+            .min_available
+            .iter()
+            .chain(&self.max_unavailable)
+            .all(is_valid)
+        {
+            Some(
+                "A PodDisruptionBudget's limit must be an unquoted non-negative integer or a percentage up to 100%",
+            )
         } else {
             None
         }
@@ -94,8 +147,15 @@ impl PodDisruptionBudgetSpec {
 
     /// Returns the limit as it appears in a manifest, such as `minAvailable: 1`.
     pub fn describe_limit(&self) -> Option<String> {
-        let unavailable = self.max_unavailable.as_ref().map(|value| format!("maxUnavailable: {value}"));
-        unavailable.or_else(|| self.min_available.as_ref().map(|value| format!("minAvailable: {value}")))
+        let unavailable = self
+            .max_unavailable
+            .as_ref()
+            .map(|value| format!("maxUnavailable: {value}"));
+        unavailable.or_else(|| {
+            self.min_available
+                .as_ref()
+                .map(|value| format!("minAvailable: {value}"))
+        })
     }
 }
 
@@ -104,7 +164,11 @@ impl PodDisruptionBudgetSpec {
 pub struct PodDisruptionBudgetStatus {
     #[serde(default, deserialize_with = "or_default")]
     pub disruptions_allowed: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub conditions: Vec<Condition>,
 }
 
@@ -177,7 +241,11 @@ pub struct DaemonSetSpec {
 /// The pod template of a DaemonSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonSetTemplate {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PodSpec,
@@ -202,7 +270,11 @@ pub struct Event {
 pub struct InvolvedObject {
     #[serde(default, deserialize_with = "or_default")]
     pub kind: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub namespace: String,
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,

@@ -52,7 +52,9 @@ impl Quantity {
             Some(b'+') => (false, &text[1..]),
             _ => (false, text),
         };
-        let end = rest.find(|symbol: char| symbol != '.' && !symbol.is_ascii_digit()).unwrap_or(rest.len());
+        let end = rest
+            .find(|symbol: char| symbol != '.' && !symbol.is_ascii_digit())
+            .unwrap_or(rest.len());
         let (number, suffix) = rest.split_at(end);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if fraction.contains('.') || (whole.is_empty() && fraction.is_empty()) {
@@ -60,7 +62,11 @@ impl Quantity {
         }
         let scale = Scale::parse(suffix).ok_or(ParseQuantityError)?;
         let milli = scale.milli(whole, fraction);
-        Ok(Self(if negative { milli.saturating_neg() } else { milli }))
+        Ok(Self(if negative {
+            milli.saturating_neg()
+        } else {
+            milli
+        }))
     }
 }
 
@@ -100,7 +106,8 @@ impl Scale {
     fn milli(self, whole: &str, fraction: &str) -> i64 {
         // Further digits are beyond the supported precision.
         let fraction = &fraction[..fraction.len().min(18)];
-        let append = |value: u128, digit: u8| value.checked_mul(10)?.checked_add(u128::from(digit - b'0'));
+        let append =
+            |value: u128, digit: u8| value.checked_mul(10)?.checked_add(u128::from(digit - b'0'));
         let value = match whole.bytes().chain(fraction.bytes()).try_fold(0, append) {
             Some(0) => return 0,
             Some(value) => value,
@@ -111,21 +118,29 @@ impl Scale {
             Self::Binary(bits) => (1_u128 << bits, 3 - decimal_places),
             Self::Decimal(power) => (1, power.saturating_add(3 - decimal_places)),
         };
-        let Some(value) = value.checked_mul(factor) else { return i64::MAX };
+        let Some(value) = value.checked_mul(factor) else {
+            return i64::MAX;
+        };
         let power_of_ten = |power: i32| 10_u128.checked_pow(power.unsigned_abs());
         let milli = if power >= 0 {
             power_of_ten(power).and_then(|factor| value.checked_mul(factor))
         } else {
             Some(power_of_ten(power).map_or(1, |divisor| value.div_ceil(divisor)))
         };
-        milli.and_then(|milli| i64::try_from(milli).ok()).unwrap_or(i64::MAX)
+        milli
+            .and_then(|milli| i64::try_from(milli).ok())
+            .unwrap_or(i64::MAX)
     }
 }
 
 impl fmt::Display for Quantity {
     /// Formats a valid Kubernetes quantity, in whole units if possible.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0 % 1000 == 0 { write!(f, "{}", self.0 / 1000) } else { write!(f, "{}m", self.0) }
+        if self.0 % 1000 == 0 {
+            write!(f, "{}", self.0 / 1000)
+        } else {
+            write!(f, "{}m", self.0)
+        }
     }
 }
 
@@ -143,7 +158,10 @@ pub fn humanize(resource: &str, milli: i64) -> String {
 pub fn format_exact(resource: &str, milli: i64) -> String {
     let quantity = Quantity::from_milli(milli);
     let is_whole = |bits: u32| is_in_bytes(resource) && milli > 0 && milli % (1000 << bits) == 0;
-    match [(40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")].into_iter().find(|(bits, _)| is_whole(*bits)) {
+    match [(40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")]
+        .into_iter()
+        .find(|(bits, _)| is_whole(*bits))
+    {
         Some((bits, unit)) => format!("{}{unit}", quantity.units() >> bits),
         None => quantity.to_string(),
     }
@@ -155,7 +173,9 @@ pub fn format_amount(resource: &str, amount: Quantity) -> String {
 }
 
 fn is_in_bytes(resource: &str) -> bool {
-    ["memory", "storage", "hugepages"].iter().any(|word| resource.contains(word))
+    ["memory", "storage", "hugepages"]
+        .iter()
+        .any(|word| resource.contains(word))
 }
 
 impl Add for Quantity {

@@ -9,7 +9,11 @@ pub struct ResourceQuota {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: ResourceQuotaSpec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub status: ResourceQuotaStatus,
 }
 
@@ -17,11 +21,23 @@ pub struct ResourceQuota {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceQuotaSpec {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub hard: Resources,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub scopes: Vec<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub scope_selector: ScopeSelector,
 }
 
@@ -39,7 +55,11 @@ pub struct ScopeSelector {
 pub struct ScopeRequirement {
     pub scope_name: String,
     pub operator: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub values: Vec<String>,
 }
 

@@ -60,10 +60,15 @@ impl<'de> DeserializeSeed<'de> for RelatedKind {
     /// Reads an object of this kind.
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<RelatedObject, D::Error> {
         match self {
-            Self::Deployment | Self::ReplicaSet | Self::StatefulSet | Self::ReplicationController | Self::Rollout => {
-                Workload::read(self, from).map(|workload| RelatedObject::Workload(Box::new(workload)))
+            Self::Deployment
+            | Self::ReplicaSet
+            | Self::StatefulSet
+            | Self::ReplicationController
+            | Self::Rollout => Workload::read(self, from)
+                .map(|workload| RelatedObject::Workload(Box::new(workload))),
+            Self::HorizontalPodAutoscaler | Self::ScaledObject => {
+                Box::deserialize(from).map(RelatedObject::Scaler)
             }
-            Self::HorizontalPodAutoscaler | Self::ScaledObject => Box::deserialize(from).map(RelatedObject::Scaler),
             Self::Service => Box::deserialize(from).map(RelatedObject::Service),
             Self::ValidatingWebhookConfiguration | Self::MutatingWebhookConfiguration => {
                 Box::deserialize(from).map(RelatedObject::WebhookConfiguration)

@@ -1,6 +1,8 @@
 //! The kinds that the scheduler does not read: workloads, and what scales, selects, admits or protects their pods.
 
-use belay_core::api_versions::{APPS_V1, ARGO_V1ALPHA1, AUTOSCALING_V2, BELAY_V1ALPHA1, KEDA_V1ALPHA1};
+use belay_core::api_versions::{
+    APPS_V1, ARGO_V1ALPHA1, AUTOSCALING_V2, BELAY_V1ALPHA1, KEDA_V1ALPHA1,
+};
 
 /// A kind that is read in addition to each [`Kind`](crate::Kind). Only `forecast` and `explain` read all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,11 +40,16 @@ impl RelatedKind {
     ];
 
     pub fn find(group: &str, name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name && kind.group() == group)
+        Self::ALL
+            .into_iter()
+            .find(|kind| kind.name() == name && kind.group() == group)
     }
 
     pub fn is_webhook_configuration(self) -> bool {
-        matches!(self, Self::ValidatingWebhookConfiguration | Self::MutatingWebhookConfiguration)
+        matches!(
+            self,
+            Self::ValidatingWebhookConfiguration | Self::MutatingWebhookConfiguration
+        )
     }
 
     /// Returns the name as it appears in an object's `kind` field.
@@ -80,6 +87,8 @@ impl RelatedKind {
 
     /// Returns the API group, which is empty for the core group.
     pub fn group(self) -> &'static str {
-        self.api_version().split_once('/').map_or("", |(group, _)| group)
+        self.api_version()
+            .split_once('/')
+            .map_or("", |(group, _)| group)
     }
 }

@@ -26,8 +26,17 @@ impl ReplicaEncoder {
         let mut meta = take(&mut pod.metadata);
         (pod.metadata.labels, pod.metadata.owner_references) =
             (take(&mut meta.labels), take(&mut meta.owner_references));
-        let own: OwnFields = (meta, take(&mut pod.spec.node_name), take(&mut pod.spec.volumes), take(&mut pod.status));
-        let Pod { metadata, spec, status: _ } = &*pod;
+        let own: OwnFields = (
+            meta,
+            take(&mut pod.spec.node_name),
+            take(&mut pod.spec.volumes),
+            take(&mut pod.status),
+        );
+        let Pod {
+            metadata,
+            spec,
+            status: _,
+        } = &*pod;
         let fingerprint = Fingerprint::of(&(&metadata.labels, &metadata.owner_references, spec));
         let (_, common) = match &mut self.latest {
             Some(latest) if latest.0 == fingerprint => latest,
@@ -59,9 +68,12 @@ impl ReplicaDecoder {
         };
         if let Object::Pod(pod) = object {
             let mut meta;
-            (meta, pod.spec.node_name, pod.spec.volumes, pod.status) = serde_json::from_str::<OwnFields>(own)?;
-            (meta.labels, meta.owner_references) =
-                (take(&mut pod.metadata.labels), take(&mut pod.metadata.owner_references));
+            (meta, pod.spec.node_name, pod.spec.volumes, pod.status) =
+                serde_json::from_str::<OwnFields>(own)?;
+            (meta.labels, meta.owner_references) = (
+                take(&mut pod.metadata.labels),
+                take(&mut pod.metadata.owner_references),
+            );
             pod.metadata = meta;
         }
         Ok(object)

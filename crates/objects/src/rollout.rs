@@ -50,7 +50,12 @@ impl NewPod {
             start_time: old.status.last_start_time(),
             ..PodStatus::default()
         });
-        Self { pod, previous_node: old.spec.node_name.clone(), was_unscheduled: old.spec.node_name.is_empty(), status }
+        Self {
+            pod,
+            previous_node: old.spec.node_name.clone(),
+            was_unscheduled: old.spec.node_name.is_empty(),
+            status,
+        }
     }
 }
 
@@ -59,7 +64,11 @@ impl Pod {
     #[must_use]
     pub fn recreated(&self) -> Self {
         Self {
-            metadata: Meta { uid: String::new(), deletion_timestamp: None, ..self.metadata.clone() },
+            metadata: Meta {
+                uid: String::new(),
+                deletion_timestamp: None,
+                ..self.metadata.clone()
+            },
             spec: PodSpec {
                 node_name: String::new(),
                 priority: 0,
@@ -75,7 +84,15 @@ impl Pod {
 impl DaemonSet {
     /// Returns a pod from the template, with the DaemonSet's name.
     pub fn pod(&self) -> Pod {
-        let (Meta { namespace, name, uid, .. }, template) = (self.metadata.clone(), self.spec.template.clone());
+        let (
+            Meta {
+                namespace,
+                name,
+                uid,
+                ..
+            },
+            template,
+        ) = (self.metadata.clone(), self.spec.template.clone());
         let owner = Owner {
             api_version: APPS_V1.to_owned(),
             kind: "DaemonSet".to_owned(),
@@ -84,7 +101,12 @@ impl DaemonSet {
             controller: true,
         };
         Pod {
-            metadata: Meta { namespace, name, owner_references: vec![owner], ..template.metadata },
+            metadata: Meta {
+                namespace,
+                name,
+                owner_references: vec![owner],
+                ..template.metadata
+            },
             spec: template.spec,
             ..Pod::default()
         }

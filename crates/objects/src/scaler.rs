@@ -18,18 +18,29 @@ const DEFAULT_MAXIMUM: u32 = 100;
 pub struct Scaler {
     #[serde(default, deserialize_with = "without_labels")]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub spec: ScalerSpec,
 }
 
 fn without_labels<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Meta, D::Error> {
-    Ok(Meta { labels: <_>::default(), ..FullMeta::deserialize(deserializer)?.into_meta() })
+    Ok(Meta {
+        labels: <_>::default(),
+        ..FullMeta::deserialize(deserializer)?.into_meta()
+    })
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ScalerSpec {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub scale_target_ref: TargetRef,
     #[serde(default, skip_serializing_if = "is_default")]
     min_replicas: Option<u32>,
@@ -48,7 +59,9 @@ impl ScalerSpec {
     }
 
     pub fn maximum(&self) -> u32 {
-        self.max_replicas.or(self.max_replica_count).unwrap_or(DEFAULT_MAXIMUM)
+        self.max_replicas
+            .or(self.max_replica_count)
+            .unwrap_or(DEFAULT_MAXIMUM)
     }
 
     /// Returns the replica counts of a workload that is not idle. One that scales to zero needs a pod to do any work.
@@ -62,17 +75,33 @@ impl ScalerSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetRef {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub api_version: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     kind: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
 }
 
 impl TargetRef {
     /// Returns the kind. KEDA (`apis/keda/v1alpha1/gvkr.go`, `ParseGVKR`) and Belay default to Deployment.
     pub fn kind(&self) -> &str {
-        if self.kind.is_empty() { "Deployment" } else { &self.kind }
+        if self.kind.is_empty() {
+            "Deployment"
+        } else {
+            &self.kind
+        }
     }
 }

@@ -26,11 +26,24 @@ pub struct Service {
 #[serde(rename_all = "camelCase")]
 pub struct ServiceSpec {
     /// Empty selects no pod.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub selector: BTreeMap<String, String>,
-    #[serde(default, rename = "type", deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        rename = "type",
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub type_: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub external_traffic_policy: String,
     /// The load balancer sends traffic directly to pods. It is derived from annotations, which are not stored.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -40,7 +53,9 @@ pub struct ServiceSpec {
 impl ServiceSpec {
     /// Returns whether the Service is a load balancer whose nodes forward traffic only to their own pods.
     pub fn is_local_load_balancer(&self) -> bool {
-        self.type_ == "LoadBalancer" && self.external_traffic_policy == "Local" && !self.targets_pods
+        self.type_ == "LoadBalancer"
+            && self.external_traffic_policy == "Local"
+            && !self.targets_pods
     }
 }
 
@@ -66,13 +81,22 @@ struct TargetTypes(BTreeMap<String, String>);
 
 impl<'de> Deserialize<'de> for TargetTypes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(RetainedKeys(&TARGET_TYPE_KEYS)).map(Self)
+        deserializer
+            .deserialize_map(RetainedKeys(&TARGET_TYPE_KEYS))
+            .map(Self)
     }
 }
 
 impl From<FullService> for Service {
     fn from(FullService { metadata, mut spec }: FullService) -> Self {
-        spec.targets_pods |= metadata.annotations.0.values().any(|value| value == "ip" || value == "nlb-ip");
-        Self { metadata: metadata.identity, spec }
+        spec.targets_pods |= metadata
+            .annotations
+            .0
+            .values()
+            .any(|value| value == "ip" || value == "nlb-ip");
+        Self {
+            metadata: metadata.identity,
+            spec,
+        }
     }
 }

@@ -28,7 +28,10 @@ impl SettingStyle {
             Setting::InstanceTypes => ("--instance-types", "consolidation.instanceTypes"),
             Setting::MinSavings => ("--min-savings", "consolidation.minSavings"),
             Setting::Prices => ("--prices", "consolidation.instanceTypes"),
-            Setting::SpotToSpot => ("--feature-gates SpotToSpotConsolidation", "consolidation.spotToSpot"),
+            Setting::SpotToSpot => (
+                "--feature-gates SpotToSpotConsolidation",
+                "consolidation.spotToSpot",
+            ),
         };
         self.choose(flag, helm_value)
     }

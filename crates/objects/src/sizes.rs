@@ -27,11 +27,18 @@ pub struct Size {
 impl Size {
     /// Returns the size of an AWS, Azure or Google Cloud type, or `None` if the name does not determine it.
     pub fn from_name(name: &str) -> Option<Self> {
-        aws(name).or_else(|| azure(name)).or_else(|| google(name)).filter(|size| size.cpus > 0 && size.gibibytes > 0.0)
+        aws(name)
+            .or_else(|| azure(name))
+            .or_else(|| google(name))
+            .filter(|size| size.cpus > 0 && size.gibibytes > 0.0)
     }
 
     fn per_cpu(cpus: u32, gibibytes: f64) -> Self {
-        Self { cpus, gibibytes: f64::from(cpus) * gibibytes, gpus: 0 }
+        Self {
+            cpus,
+            gibibytes: f64::from(cpus) * gibibytes,
+            gpus: 0,
+        }
     }
 
     fn with_gpus(self, gpus: u32) -> Self {
@@ -40,9 +47,15 @@ impl Size {
 
     pub fn resources(self) -> Resources {
         let bytes = ((self.gibibytes * 1024.0) as i64) << 20;
-        let amounts = [("cpu", i64::from(self.cpus)), ("memory", bytes), (GPU, i64::from(self.gpus))];
+        let amounts = [
+            ("cpu", i64::from(self.cpus)),
+            ("memory", bytes),
+            (GPU, i64::from(self.gpus)),
+        ];
         let present = amounts.into_iter().filter(|(_, units)| *units > 0);
-        present.map(|(name, units)| (name.to_owned(), Quantity::from_units(units))).collect()
+        present
+            .map(|(name, units)| (name.to_owned(), Quantity::from_units(units)))
+            .collect()
     }
 }
 
@@ -54,7 +67,9 @@ pub fn architecture(name: &str) -> Option<&'static str> {
         azure.features.contains('p')
     } else {
         google(name)?;
-        ["t2a-", "c4a-", "n4a-"].iter().any(|family| name.starts_with(family))
+        ["t2a-", "c4a-", "n4a-"]
+            .iter()
+            .any(|family| name.starts_with(family))
     };
     Some(if is_arm { "arm64" } else { "amd64" })
 }
@@ -62,7 +77,10 @@ pub fn architecture(name: &str) -> Option<&'static str> {
 /// Splits text into the part before its first number, that number, and the rest.
 fn split_at_number(text: &str) -> Option<(&str, u32, &str)> {
     let (before, rest) = text.split_at(text.find(|symbol: char| symbol.is_ascii_digit())?);
-    let (digits, after) = rest.split_at(rest.find(|symbol: char| !symbol.is_ascii_digit()).unwrap_or(rest.len()));
+    let (digits, after) = rest.split_at(
+        rest.find(|symbol: char| !symbol.is_ascii_digit())
+            .unwrap_or(rest.len()),
+    );
     Some((before, digits.parse::<u16>().ok()?.into(), after))
 }
 
@@ -79,8 +97,16 @@ impl<'a> AwsName<'a> {
     fn parse(name: &'a str) -> Option<Self> {
         let (family, size) = name.split_once('.')?;
         let (category, generation, options) = split_at_number(family)?;
-        let is_size = ["nano", "micro", "small", "medium", "large"].iter().any(|end| size.ends_with(end));
-        (is_size || size.starts_with("metal")).then_some(Self { family, category, generation, options, size })
+        let is_size = ["nano", "micro", "small", "medium", "large"]
+            .iter()
+            .any(|end| size.ends_with(end));
+        (is_size || size.starts_with("metal")).then_some(Self {
+            family,
+            category,
+            generation,
+            options,
+            size,
+        })
     }
 
     /// Returns whether the CPU is a Graviton, or the NVIDIA Grace of `p6e-gb200` (`ml-eks-nvidia-ultraserver` in the EKS
@@ -96,12 +122,22 @@ impl<'a> AwsName<'a> {
 }
 
 fn aws(name: &str) -> Option<Size> {
-    const BURSTABLE: [&str; 7] = ["nano", "micro", "small", "medium", "large", "xlarge", "2xlarge"];
+    const BURSTABLE: [&str; 7] = [
+        "nano", "micro", "small", "medium", "large", "xlarge", "2xlarge",
+    ];
     let name = AwsName::parse(name)?;
     if matches!(name.family, "t2" | "t3" | "t3a" | "t4g") {
         let step = BURSTABLE.iter().position(|size| *size == name.size)?;
-        let cpus = if name.family == "t2" && step <= 2 { 1 } else { 2 << step.saturating_sub(4) };
-        return Some(Size { cpus, gibibytes: 0.5 * f64::from(1 << step), gpus: 0 });
+        let cpus = if name.family == "t2" && step <= 2 {
+            1
+        } else {
+            2 << step.saturating_sub(4)
+        };
+        return Some(Size {
+            cpus,
+            gibibytes: 0.5 * f64::from(1 << step),
+            gpus: 0,
+        });
     }
     let cpus = match name.size {
         "medium" => 1,
@@ -115,7 +151,11 @@ fn aws(name: &str) -> Option<Size> {
         _ => 1,
     };
     Some(match (name.family, name.category) {
-        ("c5n", _) if cpus >= 36 => Size { cpus, gibibytes: f64::from(cpus * 8 / 3), gpus: 0 },
+        ("c5n", _) if cpus >= 36 => Size {
+            cpus,
+            gibibytes: f64::from(cpus * 8 / 3),
+            gpus: 0,
+        },
         ("c5n", _) => Size::per_cpu(cpus, 2.625),
         (_, "c") if name.is_mainstream() => Size::per_cpu(cpus, 2.0),
         (_, "m") if name.generation >= 4 => Size::per_cpu(cpus, 4.0),
@@ -162,9 +202,18 @@ impl<'a> AzureName<'a> {
     pub fn parse(name: &'a str) -> Option<Self> {
         let mut parts = name.strip_prefix("Standard_")?.split('_');
         let (family, number, features) = split_at_number(parts.next()?)?;
-        let mut name = Self { family, number, features, accelerator: None, version: 1 };
+        let mut name = Self {
+            family,
+            number,
+            features,
+            accelerator: None,
+            version: 1,
+        };
         for part in parts {
-            match part.strip_prefix('v').and_then(|version| version.parse().ok()) {
+            match part
+                .strip_prefix('v')
+                .and_then(|version| version.parse().ok())
+            {
                 Some(version) => name.version = version,
                 None => name.accelerator = Some(part),
             }
@@ -186,7 +235,9 @@ fn azure(name: &str) -> Option<Size> {
         return None;
     }
     let gibibytes = match (name.family, name.version) {
-        ("D" | "DS", 2) if (1..=5).contains(&cpus) => return Some(Size::per_cpu(1 << (cpus - 1), 3.5)),
+        ("D" | "DS", 2) if (1..=5).contains(&cpus) => {
+            return Some(Size::per_cpu(1 << (cpus - 1), 3.5));
+        }
         ("B", 1) if (cpus, name.features) == (2, "s") => 2.0,
         ("B", 1) if cpus > 1 && has('m') => 4.0,
         ("B", 2) if has('t') => 0.5,
@@ -205,17 +256,31 @@ fn google(name: &str) -> Option<Size> {
     let parts: Vec<&str> = name.split('-').collect();
     if let ["custom", cpus, mebibytes] | [_, "custom", cpus, mebibytes] = parts[..] {
         let gibibytes = f64::from(mebibytes.parse::<u32>().ok()?) / 1024.0;
-        return Some(Size { cpus: number(cpus)?, gibibytes, gpus: 0 });
+        return Some(Size {
+            cpus: number(cpus)?,
+            gibibytes,
+            gpus: 0,
+        });
     }
-    let [family, class, count] = parts[..] else { return None };
+    let [family, class, count] = parts[..] else {
+        return None;
+    };
     if (family, class) == ("a2", "highgpu") {
         let gpus = number(count.strip_suffix('g')?).filter(|gpus| *gpus <= 8)?;
-        return Some(Size { cpus: 12 * gpus, gibibytes: 85.0 * f64::from(gpus), gpus });
+        return Some(Size {
+            cpus: 12 * gpus,
+            gibibytes: 85.0 * f64::from(gpus),
+            gpus,
+        });
     }
     let cpus = number(count)?;
     let [high_cpu, standard, high_memory] = match family {
         "g2" if class == "standard" => {
-            return Some(Size::per_cpu(cpus, 4.0).with_gpus(if cpus % 24 == 0 { cpus / 12 } else { 1 }));
+            return Some(Size::per_cpu(cpus, 4.0).with_gpus(if cpus % 24 == 0 {
+                cpus / 12
+            } else {
+                1
+            }));
         }
         "n1" => [0.9, 3.75, 6.5],
         "c4" if cpus >= 4 => [2.0, 3.75, 7.75],
@@ -223,8 +288,15 @@ fn google(name: &str) -> Option<Size> {
         "c2" | "c2d" | "c3" | "c4a" | "n4" | "n4a" | "t2a" | "t2d" => [2.0, 4.0, 8.0],
         _ => return None,
     };
-    let classes = [("highcpu", high_cpu), ("standard", standard), ("highmem", high_memory)];
-    classes.into_iter().find(|(name, _)| *name == class).map(|(_, gibibytes)| Size::per_cpu(cpus, gibibytes))
+    let classes = [
+        ("highcpu", high_cpu),
+        ("standard", standard),
+        ("highmem", high_memory),
+    ];
+    classes
+        .into_iter()
+        .find(|(name, _)| *name == class)
+        .map(|(_, gibibytes)| Size::per_cpu(cpus, gibibytes))
 }
 
 #[cfg(test)]

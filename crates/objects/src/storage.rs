@@ -10,7 +10,11 @@ pub struct PersistentVolumeClaim {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeClaimSpec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub status: PersistentVolumeClaimStatus,
 }
 
@@ -18,19 +22,39 @@ pub struct PersistentVolumeClaim {
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeClaimSpec {
     /// The volume that the claim is bound to, or that it requests by name.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volume_name: String,
     /// `None` requests the default class. An empty name requests a volume without a class.
     #[serde(default, skip_serializing_if = "is_default")]
     pub storage_class_name: Option<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub access_modes: Vec<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub resources: super::ContainerResources,
     /// Empty means `Filesystem`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volume_mode: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volume_attributes_class_name: String,
     /// The labels that the volume must have.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -39,7 +63,11 @@ pub struct PersistentVolumeClaimSpec {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeClaimStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub phase: String,
 }
 
@@ -48,32 +76,64 @@ pub struct PersistentVolume {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeSpec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub status: PersistentVolumeStatus,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeStatus {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub phase: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeSpec {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub capacity: Resources,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub access_modes: Vec<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub storage_class_name: String,
     /// Empty means `Filesystem`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volume_mode: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volume_attributes_class_name: String,
     /// The nodes that can access the volume.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_affinity: VolumeNodeAffinity,
     #[serde(default, skip_serializing_if = "is_default")]
     pub csi: Option<CsiVolume>,
@@ -117,7 +177,11 @@ pub struct ClaimRef {
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
     /// Empty if the volume is reserved for any claim with this name.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub uid: String,
 }
 
@@ -128,10 +192,18 @@ pub struct StorageClass {
     #[serde(default, deserialize_with = "or_default")]
     pub provisioner: String,
     /// Empty means `Immediate`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volume_binding_mode: String,
     /// At least one term must match.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub allowed_topologies: Vec<TopologyTerm>,
 }
 
@@ -166,7 +238,11 @@ pub struct TopologyExpression {
 
 impl From<&TopologyExpression> for Expression {
     fn from(expression: &TopologyExpression) -> Self {
-        Self { key: expression.key.clone(), operator: "In".to_owned(), values: expression.values.clone() }
+        Self {
+            key: expression.key.clone(),
+            operator: "In".to_owned(),
+            values: expression.values.clone(),
+        }
     }
 }
 
@@ -214,10 +290,18 @@ pub struct CsiDriverSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub attach_required: Option<bool>,
     /// If true, the driver's volumes can only be used on nodes that run the driver.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub prevent_pod_scheduling_if_missing: bool,
     /// If true, kube-scheduler checks the driver's CSIStorageCapacity objects before it provisions a volume.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub storage_capacity: bool,
 }
 

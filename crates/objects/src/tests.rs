@@ -12,10 +12,16 @@ fn null_fields_default_and_unknown_fields_are_dropped() {
             "resources": {"requests": {"cpu": 2, "memory": "1Gi"}}}], "tolerations": null, "affinity": null},
     }))
     .unwrap();
-    assert_eq!(pod.spec.containers[0].resources.requests["cpu"], Quantity::from_units(2));
+    assert_eq!(
+        pod.spec.containers[0].resources.requests["cpu"],
+        Quantity::from_units(2)
+    );
     assert_eq!(pod.spec.affinity, Affinity::default());
     let serialized = serde_json::to_string(&Object::from(pod)).unwrap();
-    assert!(serialized.contains("do-not-disrupt") && !serialized.contains("secret"), "{serialized}");
+    assert!(
+        serialized.contains("do-not-disrupt") && !serialized.contains("secret"),
+        "{serialized}"
+    );
 }
 
 #[test]

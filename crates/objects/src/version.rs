@@ -26,7 +26,9 @@ impl FromStr for KubernetesVersion {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let rest = text.trim().trim_start_matches('v').strip_prefix("1.");
         let minor = rest.and_then(|rest| rest.split(['.', '-', '+']).next()?.parse().ok());
-        minor.map(|minor| Self { minor }).ok_or("expected a Kubernetes version such as 1.36")
+        minor
+            .map(|minor| Self { minor })
+            .ok_or("expected a Kubernetes version such as 1.36")
     }
 }
 

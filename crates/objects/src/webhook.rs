@@ -17,17 +17,29 @@ const ALL_SUBRESOURCES: &str = "pods/*";
 pub struct WebhookConfiguration {
     #[serde(default, deserialize_with = "identity")]
     pub metadata: Meta,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub webhooks: Vec<Webhook>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Webhook {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
     /// Empty means `Fail`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     failure_policy: String,
     /// `None` selects all namespaces.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -36,11 +48,23 @@ pub struct Webhook {
     #[serde(default, skip_serializing_if = "is_default")]
     pub object_selector: Option<LabelSelector>,
     /// One rule, which lists the resources of pods that the webhook matches for `CREATE`.
-    #[serde(default, deserialize_with = "pod_rules", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "pod_rules",
+        skip_serializing_if = "is_default"
+    )]
     rules: Vec<Rule>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub match_conditions: Vec<Present>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub client_config: ClientConfig,
 }
 
@@ -65,7 +89,9 @@ impl Webhook {
     }
 
     fn matches(&self, resource: &str) -> bool {
-        self.rules.iter().any(|rule| lists(&rule.resources, &[resource]))
+        self.rules
+            .iter()
+            .any(|rule| lists(&rule.resources, &[resource]))
     }
 }
 
@@ -80,9 +106,17 @@ pub struct ClientConfig {
 /// The namespace and the name of a Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceRef {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub namespace: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
 }
 
@@ -106,14 +140,18 @@ fn lists(list: &[String], names: &[&str]) -> bool {
 fn pod_rules<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Rule>, D::Error> {
     let mut rules: Vec<Rule> = or_default(deserializer)?;
     rules.retain(|rule| {
-        lists(&rule.operations, &["CREATE", "*"]) && lists(&rule.api_groups, &["", "*"]) && rule.scope != "Cluster"
+        lists(&rule.operations, &["CREATE", "*"])
+            && lists(&rule.api_groups, &["", "*"])
+            && rule.scope != "Cluster"
     });
     let patterns: [(&str, &[&str]); 3] = [
         (PODS, &[PODS, ALL_SUBRESOURCES, "*", "*/*"]),
         (EVICTIONS, &[EVICTIONS, "*/eviction"]),
         (ALL_SUBRESOURCES, &[ALL_SUBRESOURCES, "*/*"]),
     ];
-    let matched = patterns.into_iter().filter(|(_, names)| rules.iter().any(|rule| lists(&rule.resources, names)));
+    let matched = patterns
+        .into_iter()
+        .filter(|(_, names)| rules.iter().any(|rule| lists(&rule.resources, names)));
     Ok(vec![Rule {
         api_groups: vec![String::new()],
         operations: vec!["CREATE".to_owned()],

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize, Serializer};
 pub(crate) use self::full_meta::FullMeta;
 pub use self::full_meta::SETTINGS;
 pub use self::template::{
-    HandoverSpec, Named, Probe, TemplateBody, TemplateContainer, TemplateVolume, WorkloadTemplate, WorkloadTemplateMeta,
+    HandoverSpec, Named, Probe, TemplateBody, TemplateContainer, TemplateVolume, WorkloadTemplate,
+    WorkloadTemplateMeta,
 };
 use crate::applied_fields::AppliedFields;
 use crate::meta::Meta;
@@ -50,8 +51,17 @@ impl Workload {
     /// Returns the unfinished update of a StatefulSet, or `None` if there is none or its template is unknown.
     pub fn pending_update(&self) -> Option<PendingUpdate<'_>> {
         let spec = self.spec.template.pod_spec()?;
-        let partition = self.spec.update_strategy.rolling_update.as_ref().and_then(|update| update.partition);
-        let update = PendingUpdate { revision: &self.status.update_revision, partition: partition.unwrap_or(0), spec };
+        let partition = self
+            .spec
+            .update_strategy
+            .rolling_update
+            .as_ref()
+            .and_then(|update| update.partition);
+        let update = PendingUpdate {
+            revision: &self.status.update_revision,
+            partition: partition.unwrap_or(0),
+            spec,
+        };
         (!update.revision.is_empty()).then_some(update)
     }
 }
@@ -74,16 +84,34 @@ impl Serialize for Workload {
             spec: &'a WorkloadSpec,
             status: &'a WorkloadStatus,
         }
-        let Self { metadata, generation, applied, spec, status } = self;
-        let metadata = StoredMeta { metadata, generation: *generation, applied };
-        Stored { metadata, spec, status }.serialize(serializer)
+        let Self {
+            metadata,
+            generation,
+            applied,
+            spec,
+            status,
+        } = self;
+        let metadata = StoredMeta {
+            metadata,
+            generation: *generation,
+            applied,
+        };
+        Stored {
+            metadata,
+            spec,
+            status,
+        }
+        .serialize(serializer)
     }
 }
 
 /// `spec` of a workload. The parameter is the form of the pod template, which differs while it is being read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[serde(bound(serialize = "T: Serialize + Default + PartialEq", deserialize = "T: Deserialize<'de> + Default"))]
+#[serde(bound(
+    serialize = "T: Serialize + Default + PartialEq",
+    deserialize = "T: Deserialize<'de> + Default"
+))]
 pub struct WorkloadSpec<T = WorkloadTemplate> {
     #[serde(default, skip_serializing_if = "is_default")]
     pub replicas: Option<u32>,
@@ -93,18 +121,38 @@ pub struct WorkloadSpec<T = WorkloadTemplate> {
     pub paused: Option<bool>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub progress_deadline_seconds: Option<i32>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub selector: LabelSelector,
     /// The strategy of a Deployment or a Rollout.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub strategy: Strategy,
     /// The strategy of a StatefulSet.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub update_strategy: Strategy,
     /// Empty means `OrderedReady`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub pod_management_policy: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub template: T,
 }
 
@@ -112,7 +160,12 @@ pub struct WorkloadSpec<T = WorkloadTemplate> {
 #[serde(rename_all = "camelCase")]
 pub struct Strategy {
     /// Empty means `RollingUpdate`.
-    #[serde(default, rename = "type", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        rename = "type",
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub type_: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub rolling_update: Option<RollingUpdate>,
@@ -138,22 +191,51 @@ pub struct WorkloadStatus {
     /// A string in a Rollout.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observed_generation: Option<IntOrText>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub replicas: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub updated_replicas: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub available_replicas: i32,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub conditions: Vec<WorkloadCondition>,
     /// The template hash of a Rollout's last completed revision.
-    #[serde(default, rename = "stableRS", deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        rename = "stableRS",
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub stable_hash: String,
     /// The hash of a Rollout's current template.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub current_pod_hash: String,
     /// Empty unless a StatefulSet has an unfinished update.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub update_revision: String,
     /// Only shows whether there is an update, so it is not stored.
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
@@ -168,6 +250,10 @@ pub struct WorkloadCondition {
     pub type_: String,
     #[serde(default, deserialize_with = "or_default")]
     pub status: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub reason: String,
 }

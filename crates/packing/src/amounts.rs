@@ -15,9 +15,15 @@ const MAX_UNITS: i64 = 1 << 24;
 pub(crate) struct Amounts(pub(crate) [f32; MAX_RESOURCES]);
 
 impl Amounts {
-    #[expect(clippy::needless_bitwise_bool, reason = "without branches, all resources are compared together")]
+    #[expect(
+        clippy::needless_bitwise_bool,
+        reason = "without branches, all resources are compared together"
+    )]
     pub(crate) fn fits_into(self, free: Self) -> bool {
-        self.0.iter().zip(free.0).fold(true, |fits, (amount, free)| fits & (*amount <= free))
+        self.0
+            .iter()
+            .zip(free.0)
+            .fold(true, |fits, (amount, free)| fits & (*amount <= free))
     }
 
     pub(crate) fn dot(self, other: Self) -> f32 {
@@ -72,17 +78,30 @@ impl Units {
         Self(from_fn(|resource| {
             let amount = |amounts: &[i64]| amounts.get(resource).copied().unwrap_or_default();
             let requests = || problem.classes.iter().map(|class| amount(&class.requests));
-            let offers = problem.families.iter().flat_map(|family| &family.offers).map(|offer| &offer.free);
-            let most_free = problem.nodes.iter().map(|node| &node.free).chain(offers).map(|free| amount(free)).max();
+            let offers = problem
+                .families
+                .iter()
+                .flat_map(|family| &family.offers)
+                .map(|offer| &offer.free);
+            let most_free = problem
+                .nodes
+                .iter()
+                .map(|node| &node.free)
+                .chain(offers)
+                .map(|free| amount(free))
+                .max();
             // A node with more than this, such as a virtual node, is treated as having this much.
             let most_needed = requests().max().unwrap_or_default().saturating_mul(4096);
             let divisor = requests().fold(0, greatest_common_divisor).max(1);
-            divisor * (most_free.unwrap_or_default().clamp(0, most_needed) / divisor / MAX_UNITS + 1)
+            divisor
+                * (most_free.unwrap_or_default().clamp(0, most_needed) / divisor / MAX_UNITS + 1)
         }))
     }
 
     pub(crate) fn requests(&self, requests: &[i64]) -> Amounts {
-        self.convert(requests, |amount, unit| (amount / unit + i64::from(amount % unit > 0)).min(2 * MAX_UNITS))
+        self.convert(requests, |amount, unit| {
+            (amount / unit + i64::from(amount % unit > 0)).min(2 * MAX_UNITS)
+        })
     }
 
     pub(crate) fn free(&self, free: &[i64]) -> Amounts {
@@ -90,10 +109,18 @@ impl Units {
     }
 
     fn convert(&self, amounts: &[i64], divide: impl Fn(i64, i64) -> i64) -> Amounts {
-        Amounts(from_fn(|index| amounts.get(index).map_or(0.0, |amount| divide(*amount, self.0[index]) as f32)))
+        Amounts(from_fn(|index| {
+            amounts
+                .get(index)
+                .map_or(0.0, |amount| divide(*amount, self.0[index]) as f32)
+        }))
     }
 }
 
 fn greatest_common_divisor(one: i64, other: i64) -> i64 {
-    if other == 0 { one } else { greatest_common_divisor(other, one % other) }
+    if other == 0 {
+        one
+    } else {
+        greatest_common_divisor(other, one % other)
+    }
 }

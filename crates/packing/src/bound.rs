@@ -39,7 +39,8 @@ impl Relaxation {
         let (required, optional) = (merge_equal(self.required), merge_equal(self.optional));
         let offers = merge_equal(self.offers);
         let evaluate = |prices: &mut [f64]| {
-            let worth_per_cost = |offer: &Supply| dot(prices, &offer.amounts) / offer.price.max(f64::MIN_POSITIVE);
+            let worth_per_cost =
+                |offer: &Supply| dot(prices, &offer.amounts) / offer.price.max(f64::MIN_POSITIVE);
             let excess = offers.iter().map(worth_per_cost).fold(1.0, f64::max);
             for price in &mut *prices {
                 *price /= excess;
@@ -47,18 +48,30 @@ impl Relaxation {
             let waste = |supply: &Supply| supply.price - dot(prices, &supply.amounts);
             dot(prices, &self.demand)
                 + required.iter().map(waste).sum::<f64>()
-                + optional.iter().map(|supply| waste(supply).min(0.0)).sum::<f64>()
+                + optional
+                    .iter()
+                    .map(|supply| waste(supply).min(0.0))
+                    .sum::<f64>()
         };
-        let cost: f64 = required.iter().chain(&optional).map(|supply| supply.price).sum();
+        let cost: f64 = required
+            .iter()
+            .chain(&optional)
+            .map(|supply| supply.price)
+            .sum();
         let mut prices = vec![0.0; self.demand.len()];
         let (mut bound, mut random) = (evaluate(&mut prices), Random::new());
         for _ in 0..ITERATIONS {
             // The best prices lie on narrow ridges, so steps of all lengths and directions are tried.
             let length = bound.clamp(cost / 20.0, cost.max(0.0)) / f64::from(1 << random.below(11));
             let mut trial = prices.clone();
-            for (price, demand) in trial.iter_mut().zip(&self.demand).filter(|(_, demand)| **demand > 0.0) {
+            for (price, demand) in trial
+                .iter_mut()
+                .zip(&self.demand)
+                .filter(|(_, demand)| **demand > 0.0)
+            {
                 if random.chance(0.6) {
-                    *price = (*price + length * (f64::from(random.fraction()) - 0.5) / demand).max(0.0);
+                    *price =
+                        (*price + length * (f64::from(random.fraction()) - 0.5) / demand).max(0.0);
                 }
             }
             let trial_bound = evaluate(&mut trial);
@@ -79,7 +92,13 @@ fn merge_equal(mut supplies: Vec<Supply>) -> Vec<Supply> {
     supplies.sort_by(|one, other| one.partial_cmp(other).unwrap_or(std::cmp::Ordering::Equal));
     let sum = |equal: &[Supply]| {
         let count = equal.len() as f64;
-        Supply { price: equal[0].price * count, amounts: equal[0].amounts.iter().map(|one| one * count).collect() }
+        Supply {
+            price: equal[0].price * count,
+            amounts: equal[0].amounts.iter().map(|one| one * count).collect(),
+        }
     };
-    supplies.chunk_by(|one, other| one == other).map(sum).collect()
+    supplies
+        .chunk_by(|one, other| one == other)
+        .map(sum)
+        .collect()
 }

@@ -20,5 +20,7 @@ mod zones;
 
 pub use amounts::MAX_RESOURCES;
 pub use bound::{Relaxation, Supply};
-pub use problem::{Budget, Class, Destination, Family, Group, Move, Node, Offer, Problem, Rule, Step, Topology};
+pub use problem::{
+    Budget, Class, Destination, Family, Group, Move, Node, Offer, Problem, Rule, Step, Topology,
+};
 pub use search::solve;

@@ -27,9 +27,19 @@ pub(crate) struct Memberships {
 impl Memberships {
     pub(crate) fn new(problem: &Problem) -> Self {
         let (mut entries, mut starts) = (Vec::new(), vec![0]);
-        for Class { counted_in, obeys, .. } in &problem.classes {
-            let only_obeyed = obeys.iter().filter(|group| !counted_in.contains(group)).map(|group| (*group, false));
-            for (index, is_counted) in counted_in.iter().map(|group| (*group, true)).chain(only_obeyed) {
+        for Class {
+            counted_in, obeys, ..
+        } in &problem.classes
+        {
+            let only_obeyed = obeys
+                .iter()
+                .filter(|group| !counted_in.contains(group))
+                .map(|group| (*group, false));
+            for (index, is_counted) in counted_in
+                .iter()
+                .map(|group| (*group, true))
+                .chain(only_obeyed)
+            {
                 let group = &problem.groups[index];
                 entries.push(Membership {
                     group: index,

@@ -24,11 +24,20 @@ struct Swaps<'s, 'a> {
 
 pub(crate) fn postpone_launches(state: &mut State<'_>) {
     let (problem, bins) = (state.problem, 0..state.bins.len());
-    let mut by_size: Vec<usize> = (0..state.pods.len()).filter(|pod| state.pods[*pod].destination.is_some()).collect();
+    let mut by_size: Vec<usize> = (0..state.pods.len())
+        .filter(|pod| state.pods[*pod].destination.is_some())
+        .collect();
     by_size.sort_by_key(|pod| &problem.classes[state.pods[*pod].class].requests);
     let mut ranks = vec![0; state.pods.len()];
-    by_size.iter().enumerate().for_each(|(rank, pod)| ranks[*pod] = rank);
-    let last_step = by_size.iter().map(|pod| state.step_of(*pod)).max().unwrap_or_default();
+    by_size
+        .iter()
+        .enumerate()
+        .for_each(|(rank, pod)| ranks[*pod] = rank);
+    let last_step = by_size
+        .iter()
+        .map(|pod| state.step_of(*pod))
+        .max()
+        .unwrap_or_default();
     state.commit();
     let mut swaps = Swaps {
         is_needed: bins.clone().map(|bin| !state.is_new(bin)).collect(),
@@ -40,7 +49,15 @@ pub(crate) fn postpone_launches(state: &mut State<'_>) {
     for step in 0..last_step {
         let mut launches: Vec<_> = bins
             .clone()
-            .filter_map(|bin| Some((bin, swaps.state.launch_of(bin).filter(|launch| launch.step == step)?)))
+            .filter_map(|bin| {
+                Some((
+                    bin,
+                    swaps
+                        .state
+                        .launch_of(bin)
+                        .filter(|launch| launch.step == step)?,
+                ))
+            })
             .collect();
         launches.sort_by_cached_key(|(bin, _)| swaps.arrivals_in(*bin, step).len());
         // Each node that must remain offers more pods to swap with, so the other nodes are tried again.
@@ -62,7 +79,12 @@ pub(crate) fn postpone_launches(state: &mut State<'_>) {
 
 impl Swaps<'_, '_> {
     fn arrivals_in(&self, bin: usize, step: usize) -> Vec<usize> {
-        self.state.bins[bin].arrivals.iter().copied().filter(|pod| self.state.step_of(*pod) == step).collect()
+        self.state.bins[bin]
+            .arrivals
+            .iter()
+            .copied()
+            .filter(|pod| self.state.step_of(*pod) == step)
+            .collect()
     }
 
     /// Swaps the first pods of a new node for later ones. Returns false and changes nothing if one of them must remain.
@@ -73,8 +95,13 @@ impl Swaps<'_, '_> {
             .into_iter()
             .all(|pod| self.swap_out(pod, bin) || self.swap_out_in_group(pod, bin));
         if is_free {
-            let step = self.state.bins[bin].arrivals.iter().map(|pod| self.state.step_of(*pod)).min();
-            self.state.set_launch(bin, step.map(|step| Launch { step, ..launch }));
+            let step = self.state.bins[bin]
+                .arrivals
+                .iter()
+                .map(|pod| self.state.step_of(*pod))
+                .min();
+            self.state
+                .set_launch(bin, step.map(|step| Launch { step, ..launch }));
         } else {
             self.state.undo(checkpoint);
         }
@@ -83,22 +110,34 @@ impl Swaps<'_, '_> {
 
     fn swap_out(&mut self, pod: usize, bin: usize) -> bool {
         let (rank, step, state) = (self.ranks[pod], self.state.step_of(pod), &mut *self.state);
-        let nearest = (1..=NEIGHBORS).flat_map(|distance| [rank.checked_sub(distance), Some(rank + distance)]);
-        nearest.filter_map(|rank| self.by_size.get(rank?).copied()).any(|other| {
-            let target =
-                state.pods[other].destination.filter(|bin| self.is_needed[*bin] && state.step_of(other) > step);
-            target.is_some_and(|target| swap(state, (bin, &[pod]), (target, &[other])))
-        })
+        let nearest = (1..=NEIGHBORS)
+            .flat_map(|distance| [rank.checked_sub(distance), Some(rank + distance)]);
+        nearest
+            .filter_map(|rank| self.by_size.get(rank?).copied())
+            .any(|other| {
+                let target = state.pods[other]
+                    .destination
+                    .filter(|bin| self.is_needed[*bin] && state.step_of(other) > step);
+                target.is_some_and(|target| swap(state, (bin, &[pod]), (target, &[other])))
+            })
     }
 
     /// On full nodes, few pods have exactly the right size. Swaps the pod and up to one later pod for up to two later pods.
     fn swap_out_in_group(&mut self, pod: usize, bin: usize) -> bool {
         let (step, state) = (self.state.step_of(pod), &mut *self.state);
         let later = |state: &State<'_>, bin: usize| -> Vec<usize> {
-            state.bins[bin].arrivals.iter().copied().filter(|other| state.step_of(*other) > step).collect()
+            state.bins[bin]
+                .arrivals
+                .iter()
+                .copied()
+                .filter(|other| state.step_of(*other) > step)
+                .collect()
         };
         let companions = later(state, bin);
-        for target in (0..self.is_needed.len()).rev().filter(|target| self.is_needed[*target]) {
+        for target in (0..self.is_needed.len())
+            .rev()
+            .filter(|target| self.is_needed[*target])
+        {
             let others = later(state, target);
             let tries = (companions.len() + 1) * (others.len() + 1).pow(2) / 2;
             self.group_swaps_left = self.group_swaps_left.saturating_sub(tries);
@@ -107,11 +146,16 @@ impl Swaps<'_, '_> {
             }
             let mut swap_for = |theirs: &[usize]| {
                 swap(state, (bin, &[pod]), (target, theirs))
-                    || companions.iter().any(|companion| swap(state, (bin, &[pod, *companion]), (target, theirs)))
+                    || companions
+                        .iter()
+                        .any(|companion| swap(state, (bin, &[pod, *companion]), (target, theirs)))
             };
             let mut firsts = others.iter().enumerate();
             if firsts.any(|(index, first)| {
-                swap_for(&[*first]) || others[..index].iter().any(|second| swap_for(&[*first, *second]))
+                swap_for(&[*first])
+                    || others[..index]
+                        .iter()
+                        .any(|second| swap_for(&[*first, *second]))
             }) {
                 return true;
             }
@@ -121,11 +165,19 @@ impl Swaps<'_, '_> {
 }
 
 /// Exchanges some pods of two bins. Returns false and changes nothing if that is invalid.
-fn swap(state: &mut State<'_>, (bin, ours): (usize, &[usize]), (target, theirs): (usize, &[usize])) -> bool {
-    let total =
-        |pods: &[usize]| pods.iter().map(|pod| state.requests[state.pods[*pod].class]).reduce(|sum, one| sum + one);
+fn swap(
+    state: &mut State<'_>,
+    (bin, ours): (usize, &[usize]),
+    (target, theirs): (usize, &[usize]),
+) -> bool {
+    let total = |pods: &[usize]| {
+        pods.iter()
+            .map(|pod| state.requests[state.pods[*pod].class])
+            .reduce(|sum, one| sum + one)
+    };
     let fits = total(ours).zip(total(theirs)).is_some_and(|(one, other)| {
-        one.fits_into(state.bins[target].free + other) && other.fits_into(state.bins[bin].free + one)
+        one.fits_into(state.bins[target].free + other)
+            && other.fits_into(state.bins[bin].free + one)
     });
     if !fits {
         return false;
@@ -134,10 +186,18 @@ fn swap(state: &mut State<'_>, (bin, ours): (usize, &[usize]), (target, theirs):
     for pod in ours.iter().chain(theirs) {
         state.set_destination(*pod, None);
     }
-    let mut moves = ours.iter().map(|pod| (*pod, target)).chain(theirs.iter().map(|pod| (*pod, bin)));
+    let mut moves = ours
+        .iter()
+        .map(|pod| (*pod, target))
+        .chain(theirs.iter().map(|pod| (*pod, bin)));
     let is_valid = moves.all(|(pod, bin)| {
-        let (class, step, site) = (state.pods[pod].class, state.step_of(pod), state.bins[bin].site);
-        let is_allowed = state.site_accepts(site, class) && state.rules_allow(class, step, site, Some(bin));
+        let (class, step, site) = (
+            state.pods[pod].class,
+            state.step_of(pod),
+            state.bins[bin].site,
+        );
+        let is_allowed =
+            state.site_accepts(site, class) && state.rules_allow(class, step, site, Some(bin));
         state.set_destination(pod, Some(bin));
         is_allowed
     }) && state.rules_hold_since(checkpoint);

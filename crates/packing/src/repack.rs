@@ -86,7 +86,9 @@ impl<'a> Repacker<'a> {
         self.released.clear();
         self.receivers.clear();
         self.work += 100;
-        let Some(class) = self.release_pods() else { return false };
+        let Some(class) = self.release_pods() else {
+            return false;
+        };
         if self.state.cost > max_cost {
             return false;
         }
@@ -117,12 +119,20 @@ impl<'a> Repacker<'a> {
         let class = self.any_class(first)?;
         let mut step = None;
         for index in 0..=self.random.below(MAX_EMPTIED) {
-            let Some(bin) = (if index == 0 { Some(first) } else { self.wasteful_bin(Some(class)) }) else { continue };
+            let Some(bin) = (if index == 0 {
+                Some(first)
+            } else {
+                self.wasteful_bin(Some(class))
+            }) else {
+                continue;
+            };
             if self.random.chance(CLOSE_CHANCE) && self.close(bin, &mut step) {
                 continue;
             }
             for _ in 0..MAX_RELEASED {
-                let Some(pod) = self.random.choose(&self.state.bins[bin].arrivals) else { break };
+                let Some(pod) = self.random.choose(&self.state.bins[bin].arrivals) else {
+                    break;
+                };
                 self.release(pod);
             }
             self.receivers.push(bin);
@@ -133,7 +143,8 @@ impl<'a> Repacker<'a> {
                 self.receivers.extend(self.state.pods[pod].destination);
                 self.release(pod);
             }
-            self.released.retain(|pod| self.state.pods[*pod].origin != node);
+            self.released
+                .retain(|pod| self.state.pods[*pod].origin != node);
             self.state.set_removal(node, None);
             let moves_to_other_step = self.state.step_count() > 1 && self.random.chance(0.5);
             if !(moves_to_other_step && self.close(node, &mut step)) {
@@ -157,7 +168,9 @@ impl<'a> Repacker<'a> {
             *step = state.bins[bin].step;
         } else {
             let (node, count) = (&state.problem.nodes[bin], state.step_count());
-            let first = step.filter(|_| self.random.chance(0.5)).unwrap_or_else(|| self.random.below(count));
+            let first = step
+                .filter(|_| self.random.chance(0.5))
+                .unwrap_or_else(|| self.random.below(count));
             let mut steps = (first..count).chain(0..first).take(MAX_DRAWS);
             *step = steps.find(|step| state.budgets_allow(bin, *step));
             if step.is_none() || !node.is_removable || !state.quotas_allow(&node.quota_changes) {
@@ -179,7 +192,10 @@ impl<'a> Repacker<'a> {
     /// Returns the class of a pod in the bin.
     fn any_class(&mut self, bin: usize) -> Option<usize> {
         let state = &self.state;
-        let arrival = self.random.choose(&state.bins[bin].arrivals).map(|pod| state.pods[pod].class);
+        let arrival = self
+            .random
+            .choose(&state.bins[bin].arrivals)
+            .map(|pod| state.pods[pod].class);
         arrival.or_else(|| self.random.choose(&state.problem.nodes.get(bin)?.pods))
     }
 
@@ -190,7 +206,10 @@ impl<'a> Repacker<'a> {
             class.is_none_or(|class| state.site_accepts(state.bins[*bin].site, class))
                 && (!state.bins[*bin].arrivals.is_empty() || !state.pods_of(*bin).is_empty())
         };
-        let bins = (0..MAX_DRAWS).filter_map(|_| self.random.choose(&state.open)).filter(is_suitable).take(size);
+        let bins = (0..MAX_DRAWS)
+            .filter_map(|_| self.random.choose(&state.open))
+            .filter(is_suitable)
+            .take(size);
         let efficiency = |bin: usize| {
             let bin = &state.bins[bin];
             f64::from((bin.size - bin.free).dot(self.weights)) / bin.price
@@ -201,7 +220,10 @@ impl<'a> Repacker<'a> {
     /// Returns a removed node, preferably one that accepts a class.
     fn removed_node(&mut self, class: usize) -> Option<usize> {
         let state = &self.state;
-        let origin = self.random.choose(&self.released).map(|pod| state.pods[pod].origin);
+        let origin = self
+            .random
+            .choose(&self.released)
+            .map(|pod| state.pods[pod].origin);
         origin.filter(|_| self.random.chance(0.3)).or_else(|| {
             let mut nodes = (0..MAX_DRAWS).map_while(|_| self.random.choose(&state.removed));
             nodes.find(|node| state.site_accepts(*node, class))
@@ -219,17 +241,31 @@ impl<'a> Repacker<'a> {
         }));
         self.sort_keys.sort_unstable();
         self.released.clear();
-        self.released.extend(self.sort_keys.iter().map(|key| *key as u32 as usize));
+        self.released
+            .extend(self.sort_keys.iter().map(|key| *key as u32 as usize));
         self.batches.clear();
         let (mut start, damps_size) = (0, self.random.chance(0.5));
-        for pods in self.released.chunk_by(|one, other| key(*one) == key(*other)) {
+        for pods in self
+            .released
+            .chunk_by(|one, other| key(*one) == key(*other))
+        {
             let (step, class) = key(pods[0]);
             let (requests, worth) = (state.requests[class], state.requests[class] * self.weights);
             let length = worth.dot(worth).sqrt().max(f32::MIN_POSITIVE);
-            let factor =
-                (1.0 + NOISE * self.random.fraction()) / if damps_size { (length * length.sqrt()).sqrt() } else { 1.0 };
+            let factor = (1.0 + NOISE * self.random.fraction())
+                / if damps_size {
+                    (length * length.sqrt()).sqrt()
+                } else {
+                    1.0
+                };
             let direction = (worth * self.weights).scaled(factor);
-            self.batches.push(Batch { class, step, pods: start..start + pods.len(), requests, direction });
+            self.batches.push(Batch {
+                class,
+                step,
+                pods: start..start + pods.len(),
+                requests,
+                direction,
+            });
             start += pods.len();
         }
         self.work += 20 * self.released.len();
@@ -238,17 +274,27 @@ impl<'a> Repacker<'a> {
     /// Adds random bins that have the resources for one of the pods.
     fn add_receivers(&mut self, class: usize) {
         let state = &self.state;
-        let (wanted, count) = (self.receivers.len() + 1 + self.random.below(MAX_RECEIVERS), state.open.len());
+        let (wanted, count) = (
+            self.receivers.len() + 1 + self.random.below(MAX_RECEIVERS),
+            state.open.len(),
+        );
         let start = self.random.below(count);
         for draw in 0..count.min(MAX_DRAWS) {
-            let bin = state.open[if count <= MAX_DRAWS { (start + draw) % count } else { self.random.below(count) }];
+            let bin = state.open[if count <= MAX_DRAWS {
+                (start + draw) % count
+            } else {
+                self.random.below(count)
+            }];
             let (site, free) = (state.bins[bin].site, state.bins[bin].free);
             let (class, requests) = match self.batches.get(self.random.below(self.batches.len())) {
                 Some(batch) => (batch.class, batch.requests),
                 None => (class, state.requests[class]),
             };
             self.work += 3;
-            if requests.fits_into(free) && state.site_accepts(site, class) && !self.receivers.contains(&bin) {
+            if requests.fits_into(free)
+                && state.site_accepts(site, class)
+                && !self.receivers.contains(&bin)
+            {
                 self.receivers.push(bin);
                 if self.receivers.len() == wanted {
                     break;
@@ -260,10 +306,18 @@ impl<'a> Repacker<'a> {
     /// Adds pods to a bin until none fits. Each is the pod whose requests best match what is still free.
     fn fill(&mut self, bin: usize) {
         let (state, batches) = (&mut self.state, &mut self.batches);
-        let (site, first_step) = (state.bins[bin].site, state.bins[bin].step.unwrap_or_default());
-        let may_use = |batch: &Batch| batch.step >= first_step && state.site_accepts(site, batch.class);
+        let (site, first_step) = (
+            state.bins[bin].site,
+            state.bins[bin].step.unwrap_or_default(),
+        );
+        let may_use =
+            |batch: &Batch| batch.step >= first_step && state.site_accepts(site, batch.class);
         self.candidates.clear();
-        self.candidates.extend((0..batches.len()).filter(|index| may_use(&batches[*index])).map(|index| (index, 0.0)));
+        self.candidates.extend(
+            (0..batches.len())
+                .filter(|index| may_use(&batches[*index]))
+                .map(|index| (index, 0.0)),
+        );
         self.work += batches.len();
         let mut has_bin_changed = true;
         loop {
@@ -271,16 +325,27 @@ impl<'a> Repacker<'a> {
             // With spread constraints, the rules reject most candidates. The other scores then remain valid.
             if has_bin_changed {
                 let free = state.bins[bin].free;
-                self.candidates.retain(|(index, _)| batches[*index].requests.fits_into(free));
+                self.candidates
+                    .retain(|(index, _)| batches[*index].requests.fits_into(free));
                 for (index, score) in &mut self.candidates {
                     *score = batches[*index].direction.dot(free);
                 }
             }
             let mut best = (f32::MIN, 0);
             for (position, (_, score)) in self.candidates.iter().enumerate() {
-                best = if *score > best.0 { (*score, position) } else { best };
+                best = if *score > best.0 {
+                    (*score, position)
+                } else {
+                    best
+                };
             }
-            let Some(batch) = self.candidates.get(best.1).map(|(index, _)| &mut batches[*index]) else { break };
+            let Some(batch) = self
+                .candidates
+                .get(best.1)
+                .map(|(index, _)| &mut batches[*index])
+            else {
+                break;
+            };
             let is_allowed = state.rules_allow(batch.class, batch.step, site, Some(bin));
             has_bin_changed = is_allowed;
             if is_allowed && let Some(index) = batch.pods.next() {
@@ -297,28 +362,48 @@ impl<'a> Repacker<'a> {
     fn launch(&mut self, max_cost: f64) -> Option<()> {
         let step = self.batches.first()?.step;
         let total = |batch: &Batch| batch.requests.scaled(batch.pods.len() as f32);
-        let min_cost: f32 = self.batches.iter().map(|batch| total(batch).dot(self.min_prices)).sum();
+        let min_cost: f32 = self
+            .batches
+            .iter()
+            .map(|batch| total(batch).dot(self.min_prices))
+            .sum();
         if self.state.cost + f64::from(min_cost) > max_cost {
             return None;
         }
         let in_step = self.batches.partition_point(|batch| batch.step == step);
-        let Batch { class, requests, .. } = self.batches[self.random.below(in_step)];
+        let Batch {
+            class, requests, ..
+        } = self.batches[self.random.below(in_step)];
         let (problem, state) = (self.state.problem, &mut self.state);
         let (count, first_site) = (problem.families.len(), problem.nodes.len());
         let start = self.random.below(count);
         // A stride of 1 would favor a family that follows many unsuitable ones.
-        let families = (0..8).map(|_| self.random.below(count)).chain(start..count).chain(0..start);
+        let families = (0..8)
+            .map(|_| self.random.below(count))
+            .chain(start..count)
+            .chain(0..start);
         let family = families.filter(|family| *family < count).find(|family| {
             state.site_accepts(first_site + family, class)
-                && state.offer_sizes[*family].iter().rev().any(|size| requests.fits_into(*size))
+                && state.offer_sizes[*family]
+                    .iter()
+                    .rev()
+                    .any(|size| requests.fits_into(*size))
                 && state.rules_allow(class, step, first_site + family, None)
         })?;
-        let accepted = self.batches.iter().filter(|batch| state.site_accepts(first_site + family, batch.class));
+        let accepted = self
+            .batches
+            .iter()
+            .filter(|batch| state.site_accepts(first_site + family, batch.class));
         let demand = accepted.fold(Amounts::default(), |sum, batch| sum + total(batch));
         let max_price = state.max_price(step).min(max_cost - state.cost);
         let (prefers_one_node, mut best) = (self.random.chance(0.4), None);
-        let offers = problem.families[family].offers.iter().zip(&state.offer_sizes[family]).enumerate();
-        for (index, (offer, size)) in offers.take_while(|(_, (offer, _))| offer.price <= max_price) {
+        let offers = problem.families[family]
+            .offers
+            .iter()
+            .zip(&state.offer_sizes[family])
+            .enumerate();
+        for (index, (offer, size)) in offers.take_while(|(_, (offer, _))| offer.price <= max_price)
+        {
             self.work += 3;
             if requests.fits_into(*size) && state.quotas_allow(&offer.quota_changes) {
                 let efficiency = size.min(demand).dot(self.weights) / offer.price as f32;
@@ -332,7 +417,11 @@ impl<'a> Repacker<'a> {
                 }
             }
         }
-        let bin = state.launch(Launch { family, offer: best?.1, step });
+        let bin = state.launch(Launch {
+            family,
+            offer: best?.1,
+            step,
+        });
         self.fill(bin);
         let is_used = !self.state.bins[bin].arrivals.is_empty();
         self.shrink(bin);
@@ -342,12 +431,29 @@ impl<'a> Repacker<'a> {
     /// Gives a new node the cheapest offer that its pods fit on, and launches it in the step of its first pod.
     fn shrink(&mut self, index: usize) {
         let state = &mut self.state;
-        let (Some(launch), bin) = (state.launch_of(index), &state.bins[index]) else { return };
+        let (Some(launch), bin) = (state.launch_of(index), &state.bins[index]) else {
+            return;
+        };
         let used = bin.size - bin.free;
-        let offer = state.offer_sizes[launch.family].iter().position(|size| used.fits_into(*size));
-        match bin.arrivals.iter().map(|pod| state.step_of(*pod)).min().zip(offer) {
+        let offer = state.offer_sizes[launch.family]
+            .iter()
+            .position(|size| used.fits_into(*size));
+        match bin
+            .arrivals
+            .iter()
+            .map(|pod| state.step_of(*pod))
+            .min()
+            .zip(offer)
+        {
             Some(best) if best == (launch.step, launch.offer) => {}
-            best => state.set_launch(index, best.map(|(step, offer)| Launch { offer, step, ..launch })),
+            best => state.set_launch(
+                index,
+                best.map(|(step, offer)| Launch {
+                    offer,
+                    step,
+                    ..launch
+                }),
+            ),
         }
     }
 }

@@ -23,13 +23,18 @@ const WORK_PER_CHECK: usize = 200_000;
 /// normally 1. If `has_time` returns false, the best steps so far are returned. Otherwise the result is deterministic.
 pub fn solve(problem: &Problem, effort: f64, has_time: &mut dyn FnMut() -> bool) -> Vec<Step> {
     let removable = || problem.nodes.iter().filter(|node| node.is_removable);
-    let (node_count, pod_count) = (removable().count(), removable().map(|node| node.pods.len()).sum::<usize>());
+    let (node_count, pod_count) = (
+        removable().count(),
+        removable().map(|node| node.pods.len()).sum::<usize>(),
+    );
     if pod_count == 0 {
         return Vec::new();
     }
     let state = State::new(problem);
     let prices = Prices::new(&state);
-    let mut credits: Vec<f64> = (0..state.bins.len()).map(|bin| prices.credit(&state, bin)).collect();
+    let mut credits: Vec<f64> = (0..state.bins.len())
+        .map(|bin| prices.credit(&state, bin))
+        .collect();
     let mut repacker = Repacker::new(state, prices.weights, prices.of_new_nodes);
     let total_work = (effort * total_work(node_count as f64)) as usize;
     let first_threshold = FIRST_THRESHOLD * prices.bound / node_count as f64;
@@ -49,7 +54,10 @@ pub fn solve(problem: &Problem, effort: f64, has_time: &mut dyn FnMut() -> bool)
         let is_accepted = is_packed && {
             state.changed_bins(checkpoint, &mut changed);
             credits.resize(state.bins.len(), 0.0);
-            let gain: f64 = changed.iter().map(|bin| prices.credit(state, *bin) - credits[*bin]).sum();
+            let gain: f64 = changed
+                .iter()
+                .map(|bin| prices.credit(state, *bin) - credits[*bin])
+                .sum();
             state.cost - gain <= cost + threshold && state.is_valid_since(checkpoint)
         };
         if !is_accepted {
@@ -65,7 +73,11 @@ pub fn solve(problem: &Problem, effort: f64, has_time: &mut dyn FnMut() -> bool)
         }
     }
     repacker.state.undo(0);
-    if best_cost < 0.0 { steps::finish(repacker.state) } else { Vec::new() }
+    if best_cost < 0.0 {
+        steps::finish(repacker.state)
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns the work for this many removable nodes. A small cluster gets more per node, because each node matters more.
@@ -85,24 +97,48 @@ struct Prices {
 
 impl Prices {
     fn new(state: &State<'_>) -> Self {
-        let supply = |price: f64, size: Amounts| Supply { price, amounts: size.0.map(f64::from).to_vec() };
-        let demand = state.pods.iter().fold(Amounts::default(), |sum, pod| sum + state.requests[pod.class]);
+        let supply = |price: f64, size: Amounts| Supply {
+            price,
+            amounts: size.0.map(f64::from).to_vec(),
+        };
+        let demand = state.pods.iter().fold(Amounts::default(), |sum, pod| {
+            sum + state.requests[pod.class]
+        });
         let families = state.problem.families.iter().zip(&state.offer_sizes);
         let offers = families.flat_map(|(family, sizes)| family.offers.iter().zip(sizes));
-        let removable = state.bins.iter().zip(&state.problem.nodes).filter(|(_, node)| node.is_removable);
+        let removable = state
+            .bins
+            .iter()
+            .zip(&state.problem.nodes)
+            .filter(|(_, node)| node.is_removable);
         let relaxation = Relaxation {
             demand: supply(0.0, demand).amounts,
             required: Vec::new(),
-            optional: removable.map(|(bin, _)| supply(bin.price, bin.size)).collect(),
-            offers: offers.map(|(offer, size)| supply(offer.price, *size)).collect(),
+            optional: removable
+                .map(|(bin, _)| supply(bin.price, bin.size))
+                .collect(),
+            offers: offers
+                .map(|(offer, size)| supply(offer.price, *size))
+                .collect(),
         };
         let (bound, unit_prices) = relaxation.solve();
         let unit_prices = Amounts(std::array::from_fn(|resource| unit_prices[resource] as f32));
         // A resource that is not scarce in total can still be scarce on one node.
-        let floor = Amounts(demand.0.map(|total| if total > 0.0 { MIN_WEIGHT * bound as f32 / total } else { 0.0 }));
+        let floor = Amounts(demand.0.map(|total| {
+            if total > 0.0 {
+                MIN_WEIGHT * bound as f32 / total
+            } else {
+                0.0
+            }
+        }));
         let weights = unit_prices + floor;
         let typical_requests = demand.scaled(1.0 / demand.dot(weights).max(f32::MIN_POSITIVE));
-        Self { bound, weights, of_new_nodes: unit_prices, typical_requests }
+        Self {
+            bound,
+            weights,
+            of_new_nodes: unit_prices,
+            typical_requests,
+        }
     }
 
     /// Returns a bonus for a bin's free resources. It guides the search while the cost does not change, because it is
@@ -112,9 +148,12 @@ impl Prices {
         if !state.is_open(index) {
             return 0.0;
         }
-        let resources = (0..MAX_RESOURCES).filter(|one| self.typical_requests.0[*one] > 0.0 && bin.size.0[*one] > 0.0);
+        let resources = (0..MAX_RESOURCES)
+            .filter(|one| self.typical_requests.0[*one] > 0.0 && bin.size.0[*one] > 0.0);
         let free = bin.free.dot(self.weights);
-        let usable = resources.map(|one| bin.free.0[one] / self.typical_requests.0[one]).fold(free, f32::min);
+        let usable = resources
+            .map(|one| bin.free.0[one] / self.typical_requests.0[one])
+            .fold(free, f32::min);
         // Removing an unused node must remain a gain.
         f64::from(FREE_CREDIT * usable).min(bin.price / 2.0)
     }

@@ -104,30 +104,64 @@ pub(crate) struct State<'a> {
 impl<'a> State<'a> {
     pub(crate) fn new(problem: &'a Problem) -> Self {
         let units = Units::new(problem);
-        let requests: Vec<Amounts> = problem.classes.iter().map(|class| units.requests(&class.requests)).collect();
+        let requests: Vec<Amounts> = problem
+            .classes
+            .iter()
+            .map(|class| units.requests(&class.requests))
+            .collect();
         let (mut bins, mut pods, mut first_pods) = (Vec::new(), Vec::new(), vec![0]);
         for (site, node) in problem.nodes.iter().enumerate() {
             let free = units.free(&node.free);
-            let size = node.pods.iter().fold(free, |size, class| size + requests[*class]);
-            bins.push(Bin { site, price: node.price, free, size, position: site, ..Bin::default() });
-            pods.extend(node.pods.iter().map(|class| Pod { class: *class, origin: site, destination: None }));
+            let size = node
+                .pods
+                .iter()
+                .fold(free, |size, class| size + requests[*class]);
+            bins.push(Bin {
+                site,
+                price: node.price,
+                free,
+                size,
+                position: site,
+                ..Bin::default()
+            });
+            pods.extend(node.pods.iter().map(|class| Pod {
+                class: *class,
+                origin: site,
+                destination: None,
+            }));
             first_pods.push(pods.len());
         }
         let mut zones = Vec::new();
         for (index, group) in problem.groups.iter().enumerate() {
-            zones.push(ZoneCounts::new(group, group.topology.map_or(0, |one| problem.topologies[one].domain_count)));
+            zones.push(ZoneCounts::new(
+                group,
+                group
+                    .topology
+                    .map_or(0, |one| problem.topologies[one].domain_count),
+            ));
             for (node, count) in group.counts.iter().filter(|_| group.topology.is_none()) {
                 bins[*node].counts.push((index, *count));
             }
         }
-        let step_count = problem.budgets.iter().map(|budget| budget.per_step.len()).max().unwrap_or_default().max(1);
+        let step_count = problem
+            .budgets
+            .iter()
+            .map(|budget| budget.per_step.len())
+            .max()
+            .unwrap_or_default()
+            .max(1);
         let budgets = problem.budgets.iter().map(|budget| {
             let mut per_step = budget.per_step.clone();
             per_step.resize(step_count, per_step.last().copied().unwrap_or_default());
             per_step
         });
-        let offer_sizes =
-            problem.families.iter().map(|family| family.offers.iter().map(|offer| units.free(&offer.free)).collect());
+        let offer_sizes = problem.families.iter().map(|family| {
+            family
+                .offers
+                .iter()
+                .map(|offer| units.free(&offer.free))
+                .collect()
+        });
         Self {
             problem,
             requests,
@@ -164,7 +198,9 @@ impl<'a> State<'a> {
 
     /// Returns the pods that run on a node now. A new node has none.
     pub(crate) fn pods_of(&self, node: usize) -> Range<usize> {
-        self.first_pods.get(node..node + 2).map_or(0..0, |ends| ends[0]..ends[1])
+        self.first_pods
+            .get(node..node + 2)
+            .map_or(0..0, |ends| ends[0]..ends[1])
     }
 
     /// Returns the step in which a pod of a removed node moves.
@@ -178,38 +214,71 @@ impl<'a> State<'a> {
     }
 
     pub(crate) fn budgets_allow(&self, node: usize, step: usize) -> bool {
-        self.problem.nodes[node].budgets.iter().all(|budget| self.budgets[*budget][step] > 0)
+        self.problem.nodes[node]
+            .budgets
+            .iter()
+            .all(|budget| self.budgets[*budget][step] > 0)
     }
 
     pub(crate) fn quotas_allow(&self, changes: &[(usize, i64)]) -> bool {
-        changes.iter().all(|(quota, change)| *change >= 0 || self.quotas[*quota].saturating_add(*change) >= 0)
+        changes
+            .iter()
+            .all(|(quota, change)| *change >= 0 || self.quotas[*quota].saturating_add(*change) >= 0)
     }
 
     pub(crate) fn site_accepts(&self, site: usize, class: usize) -> bool {
-        self.problem.site_sets[self.problem.classes[class].sites][site / 64] & (1 << (site % 64)) != 0
+        self.problem.site_sets[self.problem.classes[class].sites][site / 64] & (1 << (site % 64))
+            != 0
     }
 
     /// Returns whether the groups allow a pod at a site. `bin` is `None` for a node that is not launched yet.
-    pub(crate) fn rules_allow(&mut self, class: usize, step: usize, site: usize, bin: Option<usize>) -> bool {
-        self.memberships.of(class).iter().filter(|member| member.obeys).all(|member| {
-            if member.topology.is_some() {
-                let allows =
-                    |domain| self.zones[member.group].allows(step, domain, member.is_counted, &mut self.scratch);
-                return member.domain(self.problem, site).is_some_and(allows);
-            }
-            let count = bin.and_then(|bin| self.bins[bin].counts.iter().find(|(group, _)| *group == member.group));
-            count.map_or(0, |(_, count)| *count) <= member.max_others_on_node
-        })
+    pub(crate) fn rules_allow(
+        &mut self,
+        class: usize,
+        step: usize,
+        site: usize,
+        bin: Option<usize>,
+    ) -> bool {
+        self.memberships
+            .of(class)
+            .iter()
+            .filter(|member| member.obeys)
+            .all(|member| {
+                if member.topology.is_some() {
+                    let allows = |domain| {
+                        self.zones[member.group].allows(
+                            step,
+                            domain,
+                            member.is_counted,
+                            &mut self.scratch,
+                        )
+                    };
+                    return member.domain(self.problem, site).is_some_and(allows);
+                }
+                let count = bin.and_then(|bin| {
+                    self.bins[bin]
+                        .counts
+                        .iter()
+                        .find(|(group, _)| *group == member.group)
+                });
+                count.map_or(0, |(_, count)| *count) <= member.max_others_on_node
+            })
     }
 
     pub(crate) fn set_destination(&mut self, pod: usize, destination: Option<usize>) {
-        self.log.push(Undo::Destination(narrow(pod), self.pods[pod].destination.map(narrow)));
+        self.log.push(Undo::Destination(
+            narrow(pod),
+            self.pods[pod].destination.map(narrow),
+        ));
         self.apply_destination(pod, destination);
     }
 
     /// Removes or keeps an existing node. Its pods must have no destination.
     pub(crate) fn set_removal(&mut self, node: usize, step: Option<usize>) {
-        self.log.push(Undo::Removal(narrow(node), self.bins[node].step.map(narrow)));
+        self.log.push(Undo::Removal(
+            narrow(node),
+            self.bins[node].step.map(narrow),
+        ));
         self.apply_removal(node, step);
     }
 
@@ -223,13 +292,25 @@ impl<'a> State<'a> {
     }
 
     pub(crate) fn launch_of(&self, bin: usize) -> Option<Launch> {
-        let Bin { site, offer, step, .. } = self.bins[bin];
-        Some(Launch { family: site.checked_sub(self.problem.nodes.len())?, offer, step: step? })
+        let Bin {
+            site, offer, step, ..
+        } = self.bins[bin];
+        Some(Launch {
+            family: site.checked_sub(self.problem.nodes.len())?,
+            offer,
+            step: step?,
+        })
     }
 
     /// Changes a new node, or cancels it if it is empty.
     pub(crate) fn set_launch(&mut self, bin: usize, launch: Option<Launch>) {
-        let previous = self.launch_of(bin).map(|Launch { family, offer, step }| [family, offer, step].map(narrow));
+        let previous = self.launch_of(bin).map(
+            |Launch {
+                 family,
+                 offer,
+                 step,
+             }| [family, offer, step].map(narrow),
+        );
         self.log.push(Undo::Launch(narrow(bin), previous));
         self.apply_launch(bin, launch);
     }
@@ -247,11 +328,20 @@ impl<'a> State<'a> {
     pub(crate) fn undo(&mut self, checkpoint: usize) {
         while self.log.len() > checkpoint {
             match self.log.pop() {
-                Some(Undo::Destination(pod, destination)) => self.apply_destination(widen(pod), destination.map(widen)),
+                Some(Undo::Destination(pod, destination)) => {
+                    self.apply_destination(widen(pod), destination.map(widen))
+                }
                 Some(Undo::Removal(node, step)) => self.apply_removal(widen(node), step.map(widen)),
                 Some(Undo::Launch(bin, launch)) => {
                     let fields = launch.map(|fields| fields.map(widen));
-                    self.apply_launch(widen(bin), fields.map(|[family, offer, step]| Launch { family, offer, step }));
+                    self.apply_launch(
+                        widen(bin),
+                        fields.map(|[family, offer, step]| Launch {
+                            family,
+                            offer,
+                            step,
+                        }),
+                    );
                 }
                 None => {}
             }
@@ -263,7 +353,9 @@ impl<'a> State<'a> {
         bins.clear();
         for undo in &self.log[checkpoint..] {
             let bin = match *undo {
-                Undo::Destination(pod, previous) => previous.map(widen).or(self.pods[widen(pod)].destination),
+                Undo::Destination(pod, previous) => {
+                    previous.map(widen).or(self.pods[widen(pod)].destination)
+                }
                 Undo::Removal(bin, _) | Undo::Launch(bin, _) => Some(widen(bin)),
             };
             bins.extend(bin.filter(|bin| bins.last() != Some(bin)));
@@ -303,7 +395,10 @@ impl<'a> State<'a> {
                 }
                 Undo::Removal(bin, _) => {
                     groups.extend(
-                        problem.nodes[widen(bin)].pods.iter().flat_map(|one| &problem.classes[*one].counted_in),
+                        problem.nodes[widen(bin)]
+                            .pods
+                            .iter()
+                            .flat_map(|one| &problem.classes[*one].counted_in),
                     );
                 }
                 Undo::Launch(..) => {}
@@ -312,7 +407,9 @@ impl<'a> State<'a> {
         groups.retain(|group| problem.groups[*group].topology.is_some());
         groups.sort_unstable();
         groups.dedup();
-        groups.into_iter().all(|group| self.zones[group].is_valid(&mut self.scratch))
+        groups
+            .into_iter()
+            .all(|group| self.zones[group].is_valid(&mut self.scratch))
     }
 
     fn apply_destination(&mut self, pod: usize, destination: Option<usize>) {
@@ -351,15 +448,24 @@ impl<'a> State<'a> {
     }
 
     fn apply_removal(&mut self, index: usize, step: Option<usize>) {
-        let (node, previous) = (&self.problem.nodes[index], std::mem::replace(&mut self.bins[index].step, step));
+        let (node, previous) = (
+            &self.problem.nodes[index],
+            std::mem::replace(&mut self.bins[index].step, step),
+        );
         for (step, sign) in [(previous, -1), (step, 1)] {
             let Some(step) = step else { continue };
             self.charge(step, -node.price, &node.quota_changes, sign);
             self.cost += f64::from(sign) * self.problem.move_cost * node.pods.len() as f64;
             for budget in &node.budgets {
-                self.budgets[*budget][step] = self.budgets[*budget][step].saturating_add_signed(-sign);
+                self.budgets[*budget][step] =
+                    self.budgets[*budget][step].saturating_add_signed(-sign);
             }
-            for member in node.pods.iter().flat_map(|class| self.memberships.of(*class)).filter(|one| one.is_counted) {
+            for member in node
+                .pods
+                .iter()
+                .flat_map(|class| self.memberships.of(*class))
+                .filter(|one| one.is_counted)
+            {
                 if let Some(domain) = member.domain(self.problem, index) {
                     self.zones[member.group].add_count(step, domain, -sign);
                 }
@@ -375,12 +481,23 @@ impl<'a> State<'a> {
     fn apply_launch(&mut self, index: usize, launch: Option<Launch>) {
         let (problem, previous) = (self.problem, self.launch_of(index));
         for (launch, sign) in [(previous, -1), (launch, 1)] {
-            let Some(Launch { family, offer, step }) = launch else { continue };
-            let (size, details) = (self.offer_sizes[family][offer], &problem.families[family].offers[offer]);
+            let Some(Launch {
+                family,
+                offer,
+                step,
+            }) = launch
+            else {
+                continue;
+            };
+            let (size, details) = (
+                self.offer_sizes[family][offer],
+                &problem.families[family].offers[offer],
+            );
             self.charge(step, details.price, &details.quota_changes, sign);
             let bin = &mut self.bins[index];
             bin.free = bin.free + size.scaled(sign as f32);
-            (bin.site, bin.offer, bin.size, bin.price) = (problem.nodes.len() + family, offer, size, details.price);
+            (bin.site, bin.offer, bin.size, bin.price) =
+                (problem.nodes.len() + family, offer, size, details.price);
         }
         self.bins[index].step = launch.map(|launch| launch.step);
         match (previous, launch) {

@@ -9,12 +9,17 @@ use crate::state::{Launch, State};
 pub(crate) fn finish(mut state: State<'_>) -> Vec<Step> {
     let mut bins_by_step: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for (index, bin) in state.bins.iter().enumerate() {
-        bin.step.into_iter().for_each(|step| bins_by_step.entry(step).or_default().push(index));
+        bin.step
+            .into_iter()
+            .for_each(|step| bins_by_step.entry(step).or_default().push(index));
     }
     // The search scatters nodes over all steps that the budgets have.
     let mut last = 0;
     for (step, bins) in bins_by_step {
-        last = (last..step).take(2).find(|earlier| try_reschedule(&mut state, &bins, *earlier)).unwrap_or(step);
+        last = (last..step)
+            .take(2)
+            .find(|earlier| try_reschedule(&mut state, &bins, *earlier))
+            .unwrap_or(step);
     }
     postpone_launches(&mut state);
     list(&state)
@@ -31,8 +36,13 @@ fn try_reschedule(state: &mut State<'_>, bins: &[usize], step: usize) -> bool {
         if !state.budgets_allow(*bin, step) {
             return false;
         }
-        let destinations: Vec<_> = state.pods_of(*bin).map(|pod| (pod, state.pods[pod].destination)).collect();
-        state.pods_of(*bin).for_each(|pod| state.set_destination(pod, None));
+        let destinations: Vec<_> = state
+            .pods_of(*bin)
+            .map(|pod| (pod, state.pods[pod].destination))
+            .collect();
+        state
+            .pods_of(*bin)
+            .for_each(|pod| state.set_destination(pod, None));
         state.set_removal(*bin, Some(step));
         for (pod, destination) in destinations {
             state.set_destination(pod, destination);
@@ -48,20 +58,33 @@ fn try_reschedule(state: &mut State<'_>, bins: &[usize], step: usize) -> bool {
 
 fn list(state: &State<'_>) -> Vec<Step> {
     let mut steps: BTreeMap<usize, Step> = BTreeMap::new();
-    let mut launches: Vec<(usize, Launch)> =
-        (0..state.bins.len()).filter_map(|bin| Some((bin, state.launch_of(bin)?))).collect();
+    let mut launches: Vec<(usize, Launch)> = (0..state.bins.len())
+        .filter_map(|bin| Some((bin, state.launch_of(bin)?)))
+        .collect();
     launches.sort_by_key(|(_, launch)| (launch.step, launch.family, launch.offer));
     let mut destinations: Vec<Destination> = (0..state.bins.len()).map(Destination::Node).collect();
     for (number, (bin, launch)) in launches.into_iter().enumerate() {
         destinations[bin] = Destination::NewNode(number);
-        steps.entry(launch.step).or_default().launched.push((launch.family, launch.offer));
+        steps
+            .entry(launch.step)
+            .or_default()
+            .launched
+            .push((launch.family, launch.offer));
     }
     for from in 0..state.problem.nodes.len() {
-        let Some(step) = state.bins[from].step else { continue };
+        let Some(step) = state.bins[from].step else {
+            continue;
+        };
         let step = steps.entry(step).or_default();
         step.removed.push(from);
         let pods = state.pods[state.pods_of(from)].iter().enumerate();
-        step.moves.extend(pods.filter_map(|(pod, it)| Some(Move { from, pod, to: destinations[it.destination?] })));
+        step.moves.extend(pods.filter_map(|(pod, it)| {
+            Some(Move {
+                from,
+                pod,
+                to: destinations[it.destination?],
+            })
+        }));
     }
     steps.into_values().collect()
 }

@@ -24,17 +24,31 @@ pub(crate) struct ZoneCounts {
 impl ZoneCounts {
     pub(crate) fn new(group: &Group, domain_count: usize) -> Self {
         let mut initial = vec![0; domain_count];
-        for (domain, count) in group.counts.iter().filter(|(domain, _)| *domain < domain_count) {
+        for (domain, count) in group
+            .counts
+            .iter()
+            .filter(|(domain, _)| *domain < domain_count)
+        {
             initial[*domain] += count;
         }
-        Self { rule: group.rule, initial, changes: Vec::new() }
+        Self {
+            rule: group.rule,
+            initial,
+            changes: Vec::new(),
+        }
     }
 
     pub(crate) fn add_count(&mut self, step: usize, domain: usize, delta: i32) {
         self.update(step, domain, |change| change.count += delta);
     }
 
-    pub(crate) fn add_arrival(&mut self, step: usize, domain: usize, member: &Membership, delta: i32) {
+    pub(crate) fn add_arrival(
+        &mut self,
+        step: usize,
+        domain: usize,
+        member: &Membership,
+        delta: i32,
+    ) {
         self.update(step, domain, |change| {
             change.count += i32::from(member.is_counted) * delta;
             change.arrivals[usize::from(member.is_counted)] += i32::from(member.obeys) * delta;
@@ -42,9 +56,19 @@ impl ZoneCounts {
     }
 
     fn update(&mut self, step: usize, domain: usize, apply: impl FnOnce(&mut Change)) {
-        let found = self.changes.binary_search_by_key(&(step, domain), |change| (change.step, change.domain));
+        let found = self
+            .changes
+            .binary_search_by_key(&(step, domain), |change| (change.step, change.domain));
         let index = found.unwrap_or_else(|index| {
-            self.changes.insert(index, Change { step, domain, count: 0, arrivals: [0; 2] });
+            self.changes.insert(
+                index,
+                Change {
+                    step,
+                    domain,
+                    count: 0,
+                    arrivals: [0; 2],
+                },
+            );
             index
         });
         let change = &mut self.changes[index];
@@ -55,7 +79,13 @@ impl ZoneCounts {
     }
 
     /// Returns whether the rule allows one more pod in a domain during a step. `counts` is scratch space.
-    pub(crate) fn allows(&self, step: usize, domain: usize, counts_itself: bool, counts: &mut Vec<i32>) -> bool {
+    pub(crate) fn allows(
+        &self,
+        step: usize,
+        domain: usize,
+        counts_itself: bool,
+        counts: &mut Vec<i32>,
+    ) -> bool {
         counts.clone_from(&self.initial);
         for change in self.changes.iter().take_while(|change| change.step <= step) {
             counts[change.domain] += change.count;
@@ -68,20 +98,22 @@ impl ZoneCounts {
     /// be placed one at a time, starting with the domains that have the lowest count.
     pub(crate) fn is_valid(&self, counts: &mut Vec<i32>) -> bool {
         counts.clone_from(&self.initial);
-        self.changes.chunk_by(|one, other| one.step == other.step).all(|changes| {
-            for change in changes {
-                counts[change.domain] += change.count;
-            }
-            let lowest = counts.iter().copied().min().unwrap_or_default();
-            changes.iter().all(|change| {
-                let holds = |counts_itself: bool| {
-                    change.arrivals[usize::from(counts_itself)] == 0
-                        || counts[change.domain] - i32::from(counts_itself)
-                            <= self.rule.max_others(lowest, counts_itself)
-                };
-                holds(false) && holds(true)
+        self.changes
+            .chunk_by(|one, other| one.step == other.step)
+            .all(|changes| {
+                for change in changes {
+                    counts[change.domain] += change.count;
+                }
+                let lowest = counts.iter().copied().min().unwrap_or_default();
+                changes.iter().all(|change| {
+                    let holds = |counts_itself: bool| {
+                        change.arrivals[usize::from(counts_itself)] == 0
+                            || counts[change.domain] - i32::from(counts_itself)
+                                <= self.rule.max_others(lowest, counts_itself)
+                    };
+                    holds(false) && holds(true)
+                })
             })
-        })
     }
 }
 

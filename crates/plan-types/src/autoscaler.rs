@@ -23,7 +23,16 @@ pub struct AutoscalerVerdict {
 impl AutoscalerVerdict {
     /// Creates the verdict for a node that was not simulated before the deadline.
     pub fn timed_out(name: &'static str) -> Self {
-        let (reason, message) = (Some(crate::reason::Reason::NotSearched.as_str()), "the search timed out".to_owned());
-        Self { name, removes: false, reason, message, fix: None }
+        let (reason, message) = (
+            Some(crate::reason::Reason::NotSearched.as_str()),
+            "the search timed out".to_owned(),
+        );
+        Self {
+            name,
+            removes: false,
+            reason,
+            message,
+            fix: None,
+        }
     }
 }

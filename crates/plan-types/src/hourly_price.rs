@@ -24,7 +24,14 @@ impl HourlyPrice {
         // The product is rounded too, and can become a tie that the exact amount is not.
         let error = amount.mul_add(SCALE, -scaled);
         let is_false_tie = (scaled.fract().abs() - 0.5).abs() < f64::EPSILON && error != 0.0;
-        Self(if is_false_tie { scaled + 0.5_f64.copysign(error) } else { scaled }.round_ties_even() as i64)
+        Self(
+            if is_false_tie {
+                scaled + 0.5_f64.copysign(error)
+            } else {
+                scaled
+            }
+            .round_ties_even() as i64,
+        )
     }
 
     pub fn as_f64(self) -> f64 {

@@ -20,10 +20,15 @@ pub use hourly_price::HourlyPrice;
 pub use manifest_account::{ManifestAccount, NotChecked};
 pub use min_savings::MinSavings;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
-pub use plan::{CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport};
+pub use plan::{
+    CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan,
+    ReplacementReport,
+};
 pub use pools::{KeptBy, NodeOutcome, PoolSummary, Tally};
 pub use prices::{PriceSource, Prices};
 pub use reason::{Because, Reason, ReasonDetail};
-pub use savings::{BlockerReport, Change, NewNodeReport, NodeVerdict, PlanVerdict, Savings, Step, Target};
+pub use savings::{
+    BlockerReport, Change, NewNodeReport, NodeVerdict, PlanVerdict, Savings, Step, Target,
+};
 pub use unread::Unread;
 pub use warning::{Warning, WarningReason};

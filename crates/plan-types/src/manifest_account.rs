@@ -46,11 +46,21 @@ pub struct NotChecked {
 
 impl fmt::Display for NotChecked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { file, line, kind, name, .. } = self;
+        let Self {
+            file,
+            line,
+            kind,
+            name,
+            ..
+        } = self;
         match (kind.is_empty(), line) {
             (true, 1) => f.write_str(file),
             (true, _) => write!(f, "{file}:{line}"),
-            (false, _) => write!(f, "{} ({file}:{line})", format!("{kind} {name}").trim_end().escape_debug()),
+            (false, _) => write!(
+                f,
+                "{} ({file}:{line})",
+                format!("{kind} {name}").trim_end().escape_debug()
+            ),
         }
     }
 }

@@ -45,9 +45,16 @@ impl FromStr for MinSavings {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let number = |text: &str| text.trim().parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0);
+        let number = |text: &str| {
+            text.trim()
+                .parse::<f64>()
+                .ok()
+                .filter(|number| number.is_finite() && *number >= 0.0)
+        };
         let parsed = match text.trim().strip_suffix('%') {
-            Some(percent) => number(percent).filter(|percent| *percent <= 100.0).map(Self::Percent),
+            Some(percent) => number(percent)
+                .filter(|percent| *percent <= 100.0)
+                .map(Self::Percent),
             None => number(text).map(Self::PerHour),
         };
         parsed.ok_or_else(|| {

@@ -41,7 +41,11 @@ pub struct PlanOptions {
 impl PlanOptions {
     /// Returns the minimum savings that apply to the search. Karpenter's search has none.
     pub fn effective_min_savings(&self) -> MinSavings {
-        if self.search == Search::Prefixes { MinSavings::default() } else { self.min_savings }
+        if self.search == Search::Prefixes {
+            MinSavings::default()
+        } else {
+            self.min_savings
+        }
     }
 }
 

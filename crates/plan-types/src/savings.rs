@@ -54,7 +54,9 @@ pub struct Target {
 impl Target {
     /// Returns the hourly savings of all steps.
     pub fn savings_per_hour(&self) -> HourlyPrice {
-        self.cost_per_hour.now.saturating_sub(self.cost_per_hour.after)
+        self.cost_per_hour
+            .now
+            .saturating_sub(self.cost_per_hour.after)
     }
 }
 

@@ -21,13 +21,24 @@ impl Warning {
 
     /// Creates a warning. `message` consists of complete sentences.
     pub fn new(reason: WarningReason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), objects: Vec::new() }
+        Self {
+            reason,
+            message: message.into(),
+            objects: Vec::new(),
+        }
     }
 
     /// Lists the first of the affected objects.
     #[must_use]
     pub fn with_objects(self, objects: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { objects: objects.into_iter().take(Self::MAX_OBJECTS).map(Into::into).collect(), ..self }
+        Self {
+            objects: objects
+                .into_iter()
+                .take(Self::MAX_OBJECTS)
+                .map(Into::into)
+                .collect(),
+            ..self
+        }
     }
 }
 

@@ -23,7 +23,10 @@ pub(crate) struct Totals {
 pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
     let mut totals: BTreeMap<PoolId, Totals> = BTreeMap::new();
     for node in cluster.nodes.iter().filter(|node| node.has_node_object) {
-        let Some(pool) = node.pool.filter(|pool| cluster.pools[*pool].policy() == Policy::Balanced) else {
+        let Some(pool) = node
+            .pool
+            .filter(|pool| cluster.pools[*pool].policy() == Policy::Balanced)
+        else {
             continue;
         };
         let pool_totals = totals.entry(pool).or_default();
@@ -36,14 +39,18 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
 /// Returns the node's disruption cost. If the node cannot be disrupted, pods that would not move are included.
 fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod]);
-    let is_disruptable = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
+    let is_disruptable =
+        node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
     if is_disruptable
         && node.blocking_annotation.is_none()
         && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some())
     {
         return cluster.disruption_cost(node);
     }
-    1.0 + pods().filter(|pod| !pod.is_daemon()).map(|pod| pod.cost.max(0.0)).sum::<f64>()
+    1.0 + pods()
+        .filter(|pod| !pod.is_daemon())
+        .map(|pod| pod.cost.max(0.0))
+        .sum::<f64>()
 }
 
 /// Returns whether the savings justify the disruption in every `Balanced` pool of the set.
@@ -56,19 +63,35 @@ pub(crate) fn approves<'a>(
     for candidate in set {
         pools.entry(candidate.pool).or_default().push(candidate);
     }
-    let cost = |candidates: &[&Candidate]| candidates.iter().map(|one| one.price.unwrap_or(0.0)).sum::<f64>();
+    let cost = |candidates: &[&Candidate]| {
+        candidates
+            .iter()
+            .map(|one| one.price.unwrap_or(0.0))
+            .sum::<f64>()
+    };
     let total: f64 = pools.values().map(|members| cost(members)).sum();
     pools.iter().all(|(pool, pool_candidates)| {
-        let Some(totals) = totals.get(pool) else { return true };
+        let Some(totals) = totals.get(pool) else {
+            return true;
+        };
         // Savings are split among the pools in proportion to the price of their nodes.
-        let share = if total > 0.0 && pools.len() > 1 { cost(pool_candidates) / total } else { 1.0 };
-        totals.approve(savings * share, pool_candidates.iter().map(|one| one.disruption).sum())
+        let share = if total > 0.0 && pools.len() > 1 {
+            cost(pool_candidates) / total
+        } else {
+            1.0
+        };
+        totals.approve(
+            savings * share,
+            pool_candidates.iter().map(|one| one.disruption).sum(),
+        )
     })
 }
 
 /// Returns whether the candidate's pool would approve its removal in the best case, with no replacement.
 pub(crate) fn could_approve(totals: &BTreeMap<PoolId, Totals>, candidate: &Candidate) -> bool {
-    let totals = totals.get(&candidate.pool).filter(|totals| totals.cost > 0.0);
+    let totals = totals
+        .get(&candidate.pool)
+        .filter(|totals| totals.cost > 0.0);
     totals.is_none_or(|totals| totals.approve(candidate.price.unwrap_or(0.0), candidate.disruption))
 }
 

@@ -46,59 +46,104 @@ impl Command {
         set: &[usize],
     ) -> Result<Self, Refusal> {
         let candidate_at = |candidate: &usize| &context.candidates[*candidate];
-        let is_in_node_pool =
-            |candidate: &usize| context.cluster.pools[candidate_at(candidate).pool].kind == PoolKind::NodePool;
+        let is_in_node_pool = |candidate: &usize| {
+            context.cluster.pools[candidate_at(candidate).pool].kind == PoolKind::NodePool
+        };
         if context.cluster.offers.is_no_pool_ready && set.iter().any(is_in_node_pool) {
             return Err(Refusal::NoPoolIsReady);
         }
-        let nodes: Vec<NodeId> = set.iter().map(|candidate| candidate_at(candidate).node).collect();
+        let nodes: Vec<NodeId> = set
+            .iter()
+            .map(|candidate| candidate_at(candidate).node)
+            .collect();
         let fit = simulator.simulate_removal(&nodes).map_err(Refusal::Pod)?;
         let as_karpenter = context.options.search == Search::Prefixes;
         let replacement = match &fit.new_node {
-            Some(node) => Some(price::replace(context.cluster, &nodes, node, as_karpenter).map_err(Refusal::Price)?),
+            Some(node) => Some(
+                price::replace(context.cluster, &nodes, node, as_karpenter)
+                    .map_err(Refusal::Price)?,
+            ),
             None => None,
         };
-        let savings =
-            context.price(set).map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
+        let savings = context.price(set).map(|cost| {
+            cost - replacement
+                .as_ref()
+                .map_or(0.0, |replacement| replacement.price)
+        });
         if savings.is_some_and(|savings| savings <= 0.0) {
             return Err(Refusal::Price(NoReplacement::NoSavings));
         }
-        if savings.is_some_and(|savings| !balanced::approves(&context.totals, set.iter().map(candidate_at), savings)) {
+        if savings.is_some_and(|savings| {
+            !balanced::approves(&context.totals, set.iter().map(candidate_at), savings)
+        }) {
             return Err(Refusal::NotWorthDisruption);
         }
-        Ok(Self { lane: String::new(), set: set.to_vec(), fit, replacement, savings })
+        Ok(Self {
+            lane: String::new(),
+            set: set.to_vec(),
+            fit,
+            replacement,
+            savings,
+        })
     }
 
     pub(crate) fn nodes(&self, context: &PlanContext<'_>) -> Vec<NodeId> {
-        self.set.iter().map(|candidate| context.candidates[*candidate].node).collect()
+        self.set
+            .iter()
+            .map(|candidate| context.candidates[*candidate].node)
+            .collect()
     }
 
     /// Converts the command. Its replacement gets the index `new_node_index`.
     pub(crate) fn to_removal(&self, context: &PlanContext<'_>, new_node_index: usize) -> Removal {
         let nodes = self.nodes(context);
-        let new_node = self.replacement.as_ref().zip(self.fit.new_node.as_ref()).map(|(replacement, node)| NewNode {
-            replacement: replacement.clone(),
-            overheads: node.types.clone(),
-            replaces: nodes.clone(),
-        });
+        let new_node = self
+            .replacement
+            .as_ref()
+            .zip(self.fit.new_node.as_ref())
+            .map(|(replacement, node)| NewNode {
+                replacement: replacement.clone(),
+                overheads: node.types.clone(),
+                replaces: nodes.clone(),
+            });
         let to = |place: Place| match place {
             Place::Node(node) => To::Node(node),
             Place::NewNode => To::NewNode(new_node_index),
         };
-        let moves = self.fit.moves.iter().map(|(pod, place)| (*pod, to(*place))).collect();
-        Removal { nodes, moves, new_nodes: new_node.into_iter().collect() }
+        let moves = self
+            .fit
+            .moves
+            .iter()
+            .map(|(pod, place)| (*pod, to(*place)))
+            .collect();
+        Removal {
+            nodes,
+            moves,
+            new_nodes: new_node.into_iter().collect(),
+        }
     }
 
     /// Returns whether the command removes this node or moves pods to it.
     pub(crate) fn touches(&self, context: &PlanContext<'_>, node: NodeId) -> bool {
-        self.nodes(context).contains(&node) || self.fit.moves.iter().any(|(_, place)| *place == Place::Node(node))
+        self.nodes(context).contains(&node)
+            || self
+                .fit
+                .moves
+                .iter()
+                .any(|(_, place)| *place == Place::Node(node))
     }
 
     /// Returns whether both commands launch a node in the same pool with limits. Limits are only checked for one node.
     pub(crate) fn shares_limits(&self, other: &Self, cluster: &Cluster) -> bool {
-        let template = |command: &Self| command.replacement.as_ref().map(|replacement| replacement.template);
+        let template = |command: &Self| {
+            command
+                .replacement
+                .as_ref()
+                .map(|replacement| replacement.template)
+        };
         template(self) == template(other)
-            && template(self).is_some_and(|template| cluster.offers.templates[template as usize].has_limits())
+            && template(self)
+                .is_some_and(|template| cluster.offers.templates[template as usize].has_limits())
     }
 
     pub(crate) fn score(&self, context: &PlanContext<'_>) -> Score {
@@ -128,8 +173,16 @@ pub(crate) struct Score {
 impl Score {
     fn new(context: &PlanContext<'_>, set: &[usize], savings: Option<f64>) -> Self {
         let rounded = |sum: f64| (sum * PRECISION).round() as i64;
-        let disruption = rounded(set.iter().map(|candidate| context.candidates[*candidate].disruption).sum());
-        Self { savings: Reverse(savings.map(rounded)), nodes: Reverse(set.len()), disruption }
+        let disruption = rounded(
+            set.iter()
+                .map(|candidate| context.candidates[*candidate].disruption)
+                .sum(),
+        );
+        Self {
+            savings: Reverse(savings.map(rounded)),
+            nodes: Reverse(set.len()),
+            disruption,
+        }
     }
 
     /// Returns the best possible score of a set, which assumes that it needs no replacement.

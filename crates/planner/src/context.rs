@@ -24,34 +24,67 @@ pub(crate) struct PlanContext<'a> {
 }
 
 impl<'a> PlanContext<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, options: &'a PlanOptions, candidates: &'a [Candidate]) -> Self {
-        Self::for_budgets(BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Now }, candidates)
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        options: &'a PlanOptions,
+        candidates: &'a [Candidate],
+    ) -> Self {
+        Self::for_budgets(
+            BudgetQuery {
+                cluster,
+                options,
+                reason: UNDERUTILIZED,
+                horizon: Horizon::Now,
+            },
+            candidates,
+        )
     }
 
     pub(crate) fn for_budgets(query: BudgetQuery<'a>, candidates: &'a [Candidate]) -> Self {
-        let BudgetQuery { cluster, options, .. } = query;
+        let BudgetQuery {
+            cluster, options, ..
+        } = query;
         let budgets = Budgets::without(query, &cluster.selection.none());
         let limits = budgets.limit_indices(cluster, candidates);
         let totals = balanced::totals(cluster);
         let room = SpareCapacity::new(cluster, candidates);
-        Self { cluster, options, candidates, budgets, limits, totals, room }
+        Self {
+            cluster,
+            options,
+            candidates,
+            budgets,
+            limits,
+            totals,
+            room,
+        }
     }
 
     /// Returns the limits that apply to any of these candidates.
     pub(crate) fn limits_for(&self, set: &[usize]) -> Vec<&Limit> {
-        let indices: BTreeSet<usize> = set.iter().flat_map(|one| self.limits[*one].iter().copied()).collect();
-        indices.into_iter().map(|index| &self.budgets.limits()[index]).collect()
+        let indices: BTreeSet<usize> = set
+            .iter()
+            .flat_map(|one| self.limits[*one].iter().copied())
+            .collect();
+        indices
+            .into_iter()
+            .map(|index| &self.budgets.limits()[index])
+            .collect()
     }
 
     /// Returns the sorted node names of these candidates.
     pub(crate) fn names(&self, set: &[usize]) -> Vec<&'a str> {
-        let mut names: Vec<&str> = set.iter().map(|one| self.cluster.node_name(self.candidates[*one].node)).collect();
+        let mut names: Vec<&str> = set
+            .iter()
+            .map(|one| self.cluster.node_name(self.candidates[*one].node))
+            .collect();
         names.sort_unstable();
         names
     }
 
     /// Returns the total hourly price of these candidates, or `None` if any price is unknown.
     pub(crate) fn price(&self, set: &[usize]) -> Option<f64> {
-        set.iter().map(|candidate| self.candidates[*candidate].price).sum()
+        set.iter()
+            .map(|candidate| self.candidates[*candidate].price)
+            .sum()
     }
 }

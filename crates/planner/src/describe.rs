@@ -5,7 +5,8 @@ use std::slice;
 
 use belay_core::labels::{CAPACITY_TYPE, ZONE};
 use belay_plan_types::{
-    CommandReport, Excluded, HourlyPrice, LaneBudget, LaneReport, LaneResult, Obstacle, Plan, Reason, ReplacementReport,
+    CommandReport, Excluded, HourlyPrice, LaneBudget, LaneReport, LaneResult, Obstacle, Plan,
+    Reason, ReplacementReport,
 };
 use belay_simulate::ids::NodeId;
 use belay_simulate::model::requirement::Requirement;
@@ -33,10 +34,14 @@ pub(super) fn describe(
     let exhausted = lanes.iter().all(Lane::is_finished) && !is_budget_limited;
     simulator.reset();
     let max_explained = (MAX_EXPLAINED / lanes.len().max(1)).max(MIN_EXPLAINED_PER_LANE);
-    let lanes: Vec<LaneReport> =
-        lanes.into_iter().map(|lane| lane_report(context, lane, max_explained, simulator)).collect();
+    let lanes: Vec<LaneReport> = lanes
+        .into_iter()
+        .map(|lane| lane_report(context, lane, max_explained, simulator))
+        .collect();
     let diagnosis = diagnosis::diagnosis(context, &lanes, commands, candidates, simulator);
-    let mut commands = commands.iter().map(|command| command_report(context, command));
+    let mut commands = commands
+        .iter()
+        .map(|command| command_report(context, command));
     let (command, further) = (commands.next(), commands.collect());
     Plan {
         planned_for: context.cluster.now,
@@ -59,7 +64,9 @@ fn excluded_report(context: &PlanContext<'_>, node: NodeId, exclusion: &Blocker)
     let cluster = context.cluster;
     Excluded {
         node: cluster.node_name(node).to_owned(),
-        node_pool: cluster.nodes[node].pool.map(|pool| cluster.pool_name(pool).to_owned()),
+        node_pool: cluster.nodes[node]
+            .pool
+            .map(|pool| cluster.pool_name(pool).to_owned()),
         reason: exclusion.reason,
         message: exclusion.message.clone(),
     }
@@ -69,25 +76,46 @@ fn command_report(context: &PlanContext<'_>, command: &Command) -> CommandReport
     let cluster = context.cluster;
     let removal = command.to_removal(context, 0);
     CommandReport {
-        decision: if removal.new_nodes.is_empty() { "Delete" } else { "Replace" },
+        decision: if removal.new_nodes.is_empty() {
+            "Delete"
+        } else {
+            "Replace"
+        },
         lane: command.lane.clone(),
         nodes: removal.node_names(cluster),
         node_pools: removal.pool_names(cluster),
         savings_per_hour: removal.savings(cluster).map(HourlyPrice::new),
-        replacement: removal.new_nodes.first().map(|node| replacement_report(context, &node.replacement)),
-        moves: named_moves(cluster, slice::from_ref(&removal), &removal.new_node_names(cluster)),
+        replacement: removal
+            .new_nodes
+            .first()
+            .map(|node| replacement_report(context, &node.replacement)),
+        moves: named_moves(
+            cluster,
+            slice::from_ref(&removal),
+            &removal.new_node_names(cluster),
+        ),
     }
 }
 
-pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replacement) -> ReplacementReport {
+pub(super) fn replacement_report(
+    context: &PlanContext<'_>,
+    replacement: &Replacement,
+) -> ReplacementReport {
     let cluster = context.cluster;
     let pool = cluster.offers.templates[replacement.template as usize].pool;
     let values = |key: &str| {
-        let Some(key) = cluster.names.find(key) else { return Vec::new() };
+        let Some(key) = cluster.names.find(key) else {
+            return Vec::new();
+        };
         let requirement = replacement.requirements.get_or_exists(key);
-        let types = replacement.types.iter().map(|type_id| &cluster.offers.types[*type_id as usize]);
+        let types = replacement
+            .types
+            .iter()
+            .map(|type_id| &cluster.offers.types[*type_id as usize]);
         let offered = types.flat_map(|one| one.offers_for(cluster, &replacement.requirements));
-        let offered = offered.filter_map(|offer| offer.requirements.get(key)).flat_map(Requirement::values);
+        let offered = offered
+            .filter_map(|offer| offer.requirements.get(key))
+            .flat_map(Requirement::values);
         let mut values: Vec<String> = offered
             .filter(|value| requirement.allows(&cluster.names, **value))
             .map(|value| cluster.text(*value).to_owned())
@@ -96,7 +124,10 @@ pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replac
         values.dedup();
         values
     };
-    let types = replacement.types.iter().map(|id| cluster.offers.types[*id as usize].name);
+    let types = replacement
+        .types
+        .iter()
+        .map(|id| cluster.offers.types[*id as usize].name);
     ReplacementReport {
         node_pool: cluster.text(cluster.pools[pool].name).to_owned(),
         instance_types: types.map(|name| cluster.text(name).to_owned()).collect(),
@@ -137,8 +168,13 @@ fn lane_report(
     refused.sort_by_key(|(set, _)| set.len());
     for (set, refusal) in refused.into_iter().take(max_explained) {
         let obstacle = obstacle(context, set, *refusal, simulator);
-        let subject = obstacle.pod.clone().or_else(|| (set.len() == 1).then(|| obstacle.nodes[0].clone()));
-        let smallest = obstacles.entry((obstacle.reason, subject)).or_insert_with(|| obstacle.clone());
+        let subject = obstacle
+            .pod
+            .clone()
+            .or_else(|| (set.len() == 1).then(|| obstacle.nodes[0].clone()));
+        let smallest = obstacles
+            .entry((obstacle.reason, subject))
+            .or_insert_with(|| obstacle.clone());
         if (obstacle.nodes.len(), &obstacle.nodes) < (smallest.nodes.len(), &smallest.nodes) {
             *smallest = obstacle;
         }
@@ -166,16 +202,24 @@ impl Lane {
         if limits.is_empty() {
             return None;
         }
-        let removable = context.budgets.remaining().select_allowed(context, self.candidates.iter().copied()).len();
+        let removable = context
+            .budgets
+            .remaining()
+            .select_allowed(context, self.candidates.iter().copied())
+            .len();
         let because = match limits[..] {
             [limit] => limit.because(context.cluster),
             _ => limits::explain_by_pool(context.cluster, &limits),
         };
-        Some(LaneBudget { left: removable, because })
+        Some(LaneBudget {
+            left: removable,
+            because,
+        })
     }
 
     /// Returns whether a budget prevents removing all of the lane's candidates together.
     fn is_budget_limited(&self, context: &PlanContext<'_>) -> bool {
-        self.budget(context).is_some_and(|budget| budget.left < self.candidates.len())
+        self.budget(context)
+            .is_some_and(|budget| budget.left < self.candidates.len())
     }
 }

@@ -72,7 +72,10 @@ pub enum ValidationFailure {
 
 impl ValidationFailure {
     fn because(self, message: String) -> InvalidCommand {
-        InvalidCommand { reason: self, message }
+        InvalidCommand {
+            reason: self,
+            message,
+        }
     }
 }
 
@@ -92,15 +95,25 @@ pub(super) fn choose_command(
         return None;
     }
     let mut search = |only_deletes: bool| {
-        let options = PlanOptions { node_pools: pools.to_vec(), is_executed: true, only_deletes, ..options.clone() };
+        let options = PlanOptions {
+            node_pools: pools.to_vec(),
+            is_executed: true,
+            only_deletes,
+            ..options.clone()
+        };
         let candidates = candidates::find(cluster, &options).eligible;
         let context = PlanContext::new(cluster, &options, &candidates);
         let mut simulator = Simulator::new(cluster);
         simulator.set_limits(PlacementLimits::from(&options));
         let commands = best_commands(&context, &mut simulator, &mut || has_time(only_deletes));
         let is_found = !commands.is_empty();
-        let found = commands.iter().map(|command| command.to_removal(&context, 0)).filter(is_wanted);
-        let chosen = found.filter_map(|removal| executable(cluster, &options, &removal)).find(is_wanted);
+        let found = commands
+            .iter()
+            .map(|command| command.to_removal(&context, 0))
+            .filter(is_wanted);
+        let chosen = found
+            .filter_map(|removal| executable(cluster, &options, &removal))
+            .find(is_wanted);
         (is_found, chosen)
     };
     match search(false) {
@@ -115,8 +128,14 @@ pub(super) fn choose_command(
 fn executable(cluster: &Cluster, options: &PlanOptions, found: &Removal) -> Option<Removal> {
     let mut nodes = found.node_names(cluster);
     nodes.truncate(MAX_COMMAND_NODES);
-    let pool = found.new_nodes.first().map(|node| node.pool_name(cluster).to_owned());
-    let expected = pool.map_or(ExpectedReplacement::ExistingNodes, ExpectedReplacement::NewNodeIn);
+    let pool = found
+        .new_nodes
+        .first()
+        .map(|node| node.pool_name(cluster).to_owned());
+    let expected = pool.map_or(
+        ExpectedReplacement::ExistingNodes,
+        ExpectedReplacement::NewNodeIn,
+    );
     validate(cluster, options, &nodes, &expected).ok()?;
     let removal = if_removable(cluster, options, &nodes, |context, simulator, set| {
         let mut limits = PlacementLimits::from(context.options);
@@ -134,7 +153,9 @@ pub fn disregard_taint(object: &mut Object, nodes: &[String]) {
     if let Object::Node(node) = object
         && nodes.contains(&node.metadata.name)
     {
-        node.spec.taints.retain(|taint| taint.key != belay_core::taints::CONSOLIDATING);
+        node.spec
+            .taints
+            .retain(|taint| taint.key != belay_core::taints::CONSOLIDATING);
     }
 }
 
@@ -155,13 +176,23 @@ pub fn validate(
     nodes: &[String],
     expected: &ExpectedReplacement,
 ) -> Result<Option<NodeClaimNeeds>, InvalidCommand> {
-    if_removable(cluster, options, nodes, |context, simulator, set| match expected {
-        ExpectedReplacement::ExistingNodes => without_a_new_node(context, simulator, set).map(|_| None),
-        ExpectedReplacement::NewNodeIn(pool) => with_a_new_node(context, simulator, set, pool).map(Some),
-        ExpectedReplacement::PlannedNodesIn(pools) => {
-            pools.iter().try_for_each(|pool| check_can_launch(cluster, pool)).map(|()| None)
-        }
-    })
+    if_removable(
+        cluster,
+        options,
+        nodes,
+        |context, simulator, set| match expected {
+            ExpectedReplacement::ExistingNodes => {
+                without_a_new_node(context, simulator, set).map(|_| None)
+            }
+            ExpectedReplacement::NewNodeIn(pool) => {
+                with_a_new_node(context, simulator, set, pool).map(Some)
+            }
+            ExpectedReplacement::PlannedNodesIn(pools) => pools
+                .iter()
+                .try_for_each(|pool| check_can_launch(cluster, pool))
+                .map(|()| None),
+        },
+    )
 }
 
 /// Checks that the nodes are candidates and that the budgets allow removing them. Then calls `simulate` with their
@@ -173,14 +204,23 @@ fn if_removable<T>(
     simulate: impl FnOnce(&PlanContext<'_>, &mut Simulator<'_>, &[usize]) -> Result<T, InvalidCommand>,
 ) -> Result<T, InvalidCommand> {
     let (node_pools, except_nodes) = (Vec::new(), Vec::new());
-    let options = PlanOptions { node_pools, except_nodes, is_executed: true, only_deletes: false, ..options.clone() };
+    let options = PlanOptions {
+        node_pools,
+        except_nodes,
+        is_executed: true,
+        only_deletes: false,
+        ..options.clone()
+    };
     let candidates = candidates::find(cluster, &options);
-    let set: Vec<usize> =
-        nodes.iter().map(|name| candidate_index(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;
+    let set: Vec<usize> = nodes
+        .iter()
+        .map(|name| candidate_index(cluster, &options, &candidates, name))
+        .collect::<Result<_, _>>()?;
     let context = PlanContext::new(cluster, &options, &candidates.eligible);
     if !context.budgets.remaining().take_all(&context, &set) {
         let because = limits::explain_by_pool(cluster, &context.limits_for(&set));
-        let message = format!("the disruption budgets do not allow removing these nodes ({because})");
+        let message =
+            format!("the disruption budgets do not allow removing these nodes ({because})");
         return Err(ValidationFailure::NoBudget.because(message));
     }
     let mut simulator = Simulator::new(cluster);
@@ -195,18 +235,33 @@ fn candidate_index(
     candidates: &Candidates,
     name: &str,
 ) -> Result<usize, InvalidCommand> {
-    let Some(index) = candidates.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
-        let excluded = candidates.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
+    let Some(index) = candidates
+        .eligible
+        .iter()
+        .position(|one| cluster.node_name(one.node) == name)
+    else {
+        let excluded = candidates
+            .excluded
+            .iter()
+            .find(|(node, _)| cluster.node_name(*node) == name);
         let why = excluded.map_or("the node no longer exists", |(_, kept)| &kept.message);
-        return Err(ValidationFailure::NoCandidate.because(format!("node {name} can no longer be removed: {why}")));
+        return Err(ValidationFailure::NoCandidate
+            .because(format!("node {name} can no longer be removed: {why}")));
     };
     check_handed_over(cluster, options, candidates.eligible[index].pool).map(|()| index)
 }
 
-fn check_handed_over(cluster: &Cluster, options: &PlanOptions, pool: PoolId) -> Result<(), InvalidCommand> {
+fn check_handed_over(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    pool: PoolId,
+) -> Result<(), InvalidCommand> {
     let pool = [cluster.pool_name(pool).to_owned()];
     if !options.execute_node_pools.contains(&pool[0]) {
-        let message = format!("pool {} is not listed in consolidation.executeNodePools", pool[0]);
+        let message = format!(
+            "pool {} is not listed in consolidation.executeNodePools",
+            pool[0]
+        );
         return Err(ValidationFailure::NotHandedOver.because(message));
     }
     match refused_pools(cluster, &pool).pop() {
@@ -216,7 +271,9 @@ fn check_handed_over(cluster: &Cluster, options: &PlanOptions, pool: PoolId) -> 
 }
 
 fn node_ids(context: &PlanContext<'_>, set: &[usize]) -> Vec<NodeId> {
-    set.iter().map(|candidate| context.candidates[*candidate].node).collect()
+    set.iter()
+        .map(|candidate| context.candidates[*candidate].node)
+        .collect()
 }
 
 /// Returns the existing node of each moved pod, in placement order.
@@ -232,7 +289,8 @@ fn without_a_new_node(
         Place::Node(node) => Ok((pod, node)),
         Place::NewNode => {
             let pod = context.cluster.pod_name(pod);
-            Err(ValidationFailure::NoPlace.because(format!("pod {pod} does not fit on the remaining nodes")))
+            Err(ValidationFailure::NoPlace
+                .because(format!("pod {pod} does not fit on the remaining nodes")))
         }
     };
     fit.moves.into_iter().map(on_existing_node).collect()
@@ -246,13 +304,21 @@ fn with_a_new_node(
 ) -> Result<NodeClaimNeeds, InvalidCommand> {
     let command = Command::simulate(context, simulator, set)
         .map_err(|refusal| refusal_error(context, simulator, set, refusal))?;
-    let Some((node, replacement)) = command.fit.new_node.as_ref().zip(command.replacement.as_ref()) else {
-        return Err(ValidationFailure::ReplacementChanged.because("a replacement node is no longer needed".to_owned()));
+    let Some((node, replacement)) = command
+        .fit
+        .new_node
+        .as_ref()
+        .zip(command.replacement.as_ref())
+    else {
+        return Err(ValidationFailure::ReplacementChanged
+            .because("a replacement node is no longer needed".to_owned()));
     };
     let template = &context.cluster.offers.templates[replacement.template as usize];
     let actual_pool = context.cluster.pool_name(template.pool);
     if actual_pool != pool {
-        let message = format!("the replacement node would now be in NodePool {actual_pool} instead of {pool}");
+        let message = format!(
+            "the replacement node would now be in NodePool {actual_pool} instead of {pool}"
+        );
         return Err(ValidationFailure::ReplacementChanged.because(message));
     }
     check_can_launch(context.cluster, pool)?;
@@ -260,14 +326,18 @@ fn with_a_new_node(
 }
 
 fn check_can_launch(cluster: &Cluster, pool: &str) -> Result<(), InvalidCommand> {
-    match cluster.offers.templates.iter().find(|template| cluster.pool_name(template.pool) == pool) {
+    match cluster
+        .offers
+        .templates
+        .iter()
+        .find(|template| cluster.pool_name(template.pool) == pool)
+    {
         None => {
             let message = format!("NodePool {pool} no longer exists or cannot launch nodes");
             Err(ValidationFailure::ReplacementChanged.because(message))
         }
-        Some(template) if exceeds_limits(template) => {
-            Err(ValidationFailure::PoolLimits.because(format!("NodePool {pool} exceeds its spec.limits")))
-        }
+        Some(template) if exceeds_limits(template) => Err(ValidationFailure::PoolLimits
+            .because(format!("NodePool {pool} exceeds its spec.limits"))),
         Some(_) => Ok(()),
     }
 }
@@ -275,7 +345,12 @@ fn check_can_launch(cluster: &Cluster, pool: &str) -> Result<(), InvalidCommand>
 /// Returns whether the pool already exceeds its limits. Karpenter creates no NodeClaim for such a pool
 /// (`provisioner.go`, `Create`), but does not enforce that for other clients.
 fn exceeds_limits(template: &Template) -> bool {
-    template.limits.iter().map(|(_, left)| left).chain(&template.nodes_left).any(|left| *left < 0)
+    template
+        .limits
+        .iter()
+        .map(|(_, left)| left)
+        .chain(&template.nodes_left)
+        .any(|left| *left < 0)
 }
 
 fn refusal_error(

@@ -25,26 +25,43 @@ pub(super) fn is_execute_budget(budget: &Budget) -> bool {
         Some(IntOrText::Text(text)) => text == "0",
         None => false,
     };
-    let lists = |wanted: &str| budget.reasons.iter().flatten().any(|reason| reason == wanted);
-    let is_freeze = budget.schedule.is_some() || budget.duration.is_some() || (lists(EMPTY) && lists(DRIFTED));
+    let lists = |wanted: &str| {
+        budget
+            .reasons
+            .iter()
+            .flatten()
+            .any(|reason| reason == wanted)
+    };
+    let is_freeze =
+        budget.schedule.is_some() || budget.duration.is_some() || (lists(EMPTY) && lists(DRIFTED));
     is_zero && lists(UNDERUTILIZED) && !is_freeze
 }
 
 pub(super) fn has_execute_budget(pool: &Pool) -> bool {
-    pool.object.iter().flat_map(|pool| pool.spec.disruption.budgets.iter().flatten()).any(is_execute_budget)
+    pool.object
+        .iter()
+        .flat_map(|pool| pool.spec.disruption.budgets.iter().flatten())
+        .any(is_execute_budget)
 }
 
 /// Returns the pools in `names` in which Belay cannot launch a replacement. Unlike those of [`refused_pools`], their
 /// nodes can still be removed.
 pub fn pools_without_replacements(cluster: &Cluster, names: &[String]) -> Vec<RefusedPool> {
     let refusal = |name: &String| {
-        let template = cluster.offers.templates.iter().find(|template| cluster.pool_name(template.pool) == name)?;
+        let template = cluster
+            .offers
+            .templates
+            .iter()
+            .find(|template| cluster.pool_name(template.pool) == name)?;
         let cause = too_few_known_types(cluster, template)?;
         let message = format!(
             "{cause}, so Belay launches no replacement there, but still removes nodes that need none; list more \
                  types in consolidation.instanceTypes, or lower minValues"
         );
-        Some(RefusedPool { node_pool: name.clone(), message })
+        Some(RefusedPool {
+            node_pool: name.clone(),
+            message,
+        })
     };
     names.iter().filter_map(refusal).collect()
 }
@@ -52,7 +69,12 @@ pub fn pools_without_replacements(cluster: &Cluster, names: &[String]) -> Vec<Re
 /// Returns the pools in `names` from which Belay must not remove nodes.
 pub fn refused_pools(cluster: &Cluster, names: &[String]) -> Vec<RefusedPool> {
     let refusal = |name: &String| {
-        let pools = || cluster.pools.iter().filter(|pool| cluster.text(pool.name) == name);
+        let pools = || {
+            cluster
+                .pools
+                .iter()
+                .filter(|pool| cluster.text(pool.name) == name)
+        };
         let message = match pools().find(|pool| pool.object.is_some()) {
             // Karpenter launches nodes for a buffer in any NodePool (`provisioning/provisioner.go`).
             Some(pool) if has_execute_budget(pool) => format!(
@@ -71,10 +93,15 @@ pub fn refused_pools(cluster: &Cluster, names: &[String]) -> Vec<RefusedPool> {
                  consolidation.executeNodePools"
             ),
             None => {
-                format!("NodePool {name} does not exist; create it, or remove it from consolidation.executeNodePools")
+                format!(
+                    "NodePool {name} does not exist; create it, or remove it from consolidation.executeNodePools"
+                )
             }
         };
-        Some(RefusedPool { node_pool: name.clone(), message })
+        Some(RefusedPool {
+            node_pool: name.clone(),
+            message,
+        })
     };
     names.iter().filter_map(refusal).collect()
 }

@@ -52,15 +52,23 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
     let all = || (0..context.candidates.len()).collect::<Vec<_>>();
     let kind = |candidate: &usize| cluster.pools[context.candidates[*candidate].pool].kind;
     let mut lanes: Vec<(String, Vec<usize>)> = Vec::new();
-    let karpenter_candidates: Vec<usize> =
-        all().into_iter().filter(|candidate| kind(candidate) == PoolKind::NodePool).collect();
-    let has_karpenter = cluster.pools.iter().any(|pool| pool.kind == PoolKind::NodePool);
+    let karpenter_candidates: Vec<usize> = all()
+        .into_iter()
+        .filter(|candidate| kind(candidate) == PoolKind::NodePool)
+        .collect();
+    let has_karpenter = cluster
+        .pools
+        .iter()
+        .any(|pool| pool.kind == PoolKind::NodePool);
     if has_cluster_lane && has_karpenter {
         lanes.push(("Cluster".to_owned(), karpenter_candidates));
     }
-    let pools_with_nodes: BTreeSet<PoolId> = cluster.nodes.iter().filter_map(|node| node.pool).collect();
-    let is_selected =
-        |name: &str| context.options.node_pools.is_empty() || context.options.node_pools.iter().any(|one| one == name);
+    let pools_with_nodes: BTreeSet<PoolId> =
+        cluster.nodes.iter().filter_map(|node| node.pool).collect();
+    let is_selected = |name: &str| {
+        context.options.node_pools.is_empty()
+            || context.options.node_pools.iter().any(|one| one == name)
+    };
     for (pool_id, pool) in cluster.pools.iter_enumerated() {
         let name = cluster.text(pool.name);
         if !pools_with_nodes.contains(&pool_id)
@@ -69,8 +77,10 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
         {
             continue;
         }
-        let pool_candidates: Vec<usize> =
-            all().into_iter().filter(|candidate| context.candidates[*candidate].pool == pool_id).collect();
+        let pool_candidates: Vec<usize> = all()
+            .into_iter()
+            .filter(|candidate| context.candidates[*candidate].pool == pool_id)
+            .collect();
         let (pool_prefix, zone_prefix) = match pool.kind {
             PoolKind::NodePool => ("NodePool", "NodePoolAZ"),
             PoolKind::NodeGroup => ("NodeGroup", "NodeGroupAZ"),
@@ -79,21 +89,31 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
             let mut by_zone: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
             for candidate in &pool_candidates {
                 if let Some(zone) = cluster.nodes[context.candidates[*candidate].node].zone {
-                    by_zone.entry(cluster.text(zone)).or_default().push(*candidate);
+                    by_zone
+                        .entry(cluster.text(zone))
+                        .or_default()
+                        .push(*candidate);
                 }
             }
-            lanes.extend(
-                by_zone
-                    .into_iter()
-                    .map(|(zone, zone_candidates)| (format!("{zone_prefix}/{name}/{zone}"), zone_candidates)),
-            );
+            lanes.extend(by_zone.into_iter().map(|(zone, zone_candidates)| {
+                (format!("{zone_prefix}/{name}/{zone}"), zone_candidates)
+            }));
         }
         lanes.push((format!("{pool_prefix}/{name}"), pool_candidates));
     }
     let new_lane = |(place, (name, candidates)): (usize, (String, Vec<usize>))| {
         let mut search = SetSearch::new(context, &candidates);
         let upcoming = search.next(context, None);
-        Lane { name, place, search, upcoming, candidates, found: Vec::new(), sets: 0, refused: Vec::new() }
+        Lane {
+            name,
+            place,
+            search,
+            upcoming,
+            candidates,
+            found: Vec::new(),
+            sets: 0,
+            refused: Vec::new(),
+        }
     };
     lanes.into_iter().enumerate().map(new_lane).collect()
 }
@@ -110,7 +130,9 @@ impl Lane {
 
     /// Simulates the next set.
     pub(crate) fn step(&mut self, context: &PlanContext<'_>, simulator: &mut Simulator<'_>) {
-        let Some(set) = self.upcoming.take() else { return };
+        let Some(set) = self.upcoming.take() else {
+            return;
+        };
         self.sets += 1;
         match Command::simulate(context, simulator, &set) {
             Ok(mut command) => {
@@ -120,8 +142,12 @@ impl Lane {
             }
             Err(refusal) => {
                 let result = match refusal {
-                    Refusal::Pod(failure) => SetResult::Stuck(context.cluster.pods[failure.pod].node),
-                    Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
+                    Refusal::Pod(failure) => {
+                        SetResult::Stuck(context.cluster.pods[failure.pod].node)
+                    }
+                    Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => {
+                        SetResult::NotWorthIt
+                    }
                 };
                 self.search.record(context, &set, result);
                 self.record_refusal(set, refusal);
@@ -135,7 +161,9 @@ impl Lane {
             // Karpenter uses the last valid set of its search, even if another set saves more.
             self.found.clear();
         }
-        let index = self.found.partition_point(|other| other.compare(&command, context).is_lt());
+        let index = self
+            .found
+            .partition_point(|other| other.compare(&command, context).is_lt());
         self.found.insert(index, command);
         self.found.truncate(MAX_COMMANDS);
     }
@@ -184,7 +212,11 @@ pub(crate) fn search(
 }
 
 /// Returns the best command, followed by the commands that remain valid after it.
-pub(crate) fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'_>) -> Vec<Command> {
+pub(crate) fn choose(
+    context: &PlanContext<'_>,
+    lanes: &[Lane],
+    simulator: &mut Simulator<'_>,
+) -> Vec<Command> {
     let mut commands: Vec<&Command> = lanes.iter().flat_map(|lane| &lane.found).collect();
     commands.sort_by(|one, other| one.compare(other, context));
     let mut chosen: Vec<Command> = Vec::new();
@@ -204,7 +236,9 @@ pub(crate) fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut 
             continue;
         }
         if let Ok(mut valid) = Command::simulate(context, simulator, &command.set)
-            && !chosen.iter().any(|earlier| earlier.shares_limits(&valid, context.cluster))
+            && !chosen
+                .iter()
+                .any(|earlier| earlier.shares_limits(&valid, context.cluster))
         {
             valid.lane.clone_from(&command.lane);
             remaining_budget.take_all(context, &valid.set);

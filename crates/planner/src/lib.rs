@@ -32,9 +32,9 @@ mod tests;
 
 pub use blockers::by_pool;
 pub use execute::{
-    ExpectedReplacement, InvalidCommand, NextStep, OtherSteps, Placement, PlannedNode, StartedStep, StepQuery,
-    ValidationFailure, disregard_taint, eviction_pause, next_step, place, pool_load, settling_pools,
-    unread_for_commands, validate,
+    ExpectedReplacement, InvalidCommand, NextStep, OtherSteps, Placement, PlannedNode, StartedStep,
+    StepQuery, ValidationFailure, disregard_taint, eviction_pause, next_step, place, pool_load,
+    settling_pools, unread_for_commands, validate,
 };
 pub use execute_pools::{RefusedPool, pools_without_replacements, refused_pools};
 pub use moment::{next_budget_change, next_change_time};

@@ -9,9 +9,14 @@ use jiff::Timestamp;
 pub fn next_change_time(cluster: &Cluster) -> Option<Timestamp> {
     let now = cluster.now;
     let consolidate_after_ends = cluster.nodes.iter().filter_map(|node| node.settles_at);
-    let nomination_ends =
-        cluster.nodes.iter().filter_map(|node| node.nominated_for.and(now.checked_add(NOMINATION_WINDOW).ok()));
-    let do_not_disrupt_ends = cluster.pods.iter().filter_map(|pod| pod.do_not_disrupt_until);
+    let nomination_ends = cluster.nodes.iter().filter_map(|node| {
+        node.nominated_for
+            .and(now.checked_add(NOMINATION_WINDOW).ok())
+    });
+    let do_not_disrupt_ends = cluster
+        .pods
+        .iter()
+        .filter_map(|pod| pod.do_not_disrupt_until);
     next_budget_change(cluster)
         .into_iter()
         .chain(consolidate_after_ends)
@@ -25,5 +30,8 @@ pub fn next_change_time(cluster: &Cluster) -> Option<Timestamp> {
 pub fn next_budget_change(cluster: &Cluster) -> Option<Timestamp> {
     let pools = cluster.pools.iter().filter_map(|pool| pool.object.as_ref());
     let budgets = pools.flat_map(|pool| pool.spec.disruption.budgets.iter().flatten());
-    budgets.filter_map(|budget| next_window_boundary(budget, cluster.now)).filter(|moment| *moment > cluster.now).min()
+    budgets
+        .filter_map(|budget| next_window_boundary(budget, cluster.now))
+        .filter(|moment| *moment > cluster.now)
+        .min()
 }

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, KARPENTER_INITIALIZED, KARPENTER_REGISTERED, ZONE};
+use belay_core::labels::{
+    CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, KARPENTER_INITIALIZED, KARPENTER_REGISTERED, ZONE,
+};
 use belay_objects::Requirement;
 use belay_objects::quantity::format_exact;
 use belay_simulate::ids::PoolId;
@@ -35,14 +37,28 @@ pub struct NodeClaimNeeds {
     pub annotations: BTreeMap<String, String>,
 }
 
-pub(super) fn needs(context: &PlanContext<'_>, node: &NewNode, replacement: &Replacement) -> NodeClaimNeeds {
+pub(super) fn needs(
+    context: &PlanContext<'_>,
+    node: &NewNode,
+    replacement: &Replacement,
+) -> NodeClaimNeeds {
     let cluster = context.cluster;
     let report = replacement_report(context, replacement);
-    let priced = [(INSTANCE_TYPE, report.instance_types), (ZONE, report.zones), (CAPACITY_TYPE, report.capacity_types)];
+    let priced = [
+        (INSTANCE_TYPE, report.instance_types),
+        (ZONE, report.zones),
+        (CAPACITY_TYPE, report.capacity_types),
+    ];
     let (mut requirements, mut labels) = (Vec::new(), BTreeMap::new());
     for (key, values) in priced.into_iter().filter(|(_, values)| !values.is_empty()) {
-        let min_values = cluster.names.find(key).and_then(|key| replacement.requirements.get(key)?.min_values);
-        requirements.push(Requirement { min_values, ..Requirement::one_of(key, values) });
+        let min_values = cluster
+            .names
+            .find(key)
+            .and_then(|key| replacement.requirements.get(key)?.min_values);
+        requirements.push(Requirement {
+            min_values,
+            ..Requirement::one_of(key, values)
+        });
     }
     let template = &cluster.offers.templates[replacement.template as usize];
     for (name, requirement) in replacement.requirements.iter() {
@@ -51,24 +67,37 @@ pub(super) fn needs(context: &PlanContext<'_>, node: &NewNode, replacement: &Rep
         if is_omitted || requirements.iter().any(|known| known.key == key) {
             continue;
         }
-        requirements.extend(requirement.to_operators(&cluster.names).into_iter().map(|(operator, values)| {
-            Requirement {
+        requirements.extend(requirement.to_operators(&cluster.names).into_iter().map(
+            |(operator, values)| Requirement {
                 key: key.to_owned(),
                 operator: operator.to_owned(),
                 values,
                 min_values: requirement.min_values,
-            }
-        }));
+            },
+        ));
         // A NodeClaim that lacks a label of its NodePool's requirements is drifted. A pod's `NotIn` needs no label.
-        let needs_value = template.requirements.get(name).is_some() || !requirement.allows_missing();
+        let needs_value =
+            template.requirements.get(name).is_some() || !requirement.allows_missing();
         if needs_value && !is_set_at_launch(cluster, name) {
-            labels.extend(requirement.any_value(&cluster.names).map(|value| (key.to_owned(), value)));
+            labels.extend(
+                requirement
+                    .any_value(&cluster.names)
+                    .map(|value| (key.to_owned(), value)),
+            );
         }
     }
     requirements.sort_by(|one, other| one.key.cmp(&other.key));
     let drivers = Vec::from_iter(node.dra_drivers(cluster, &replacement.types));
-    let annotations = (!drivers.is_empty()).then(|| (DRA_DRIVERS.to_owned(), drivers.join(","))).into_iter().collect();
-    NodeClaimNeeds { requirements, requests: requests(cluster, node, replacement), labels, annotations }
+    let annotations = (!drivers.is_empty())
+        .then(|| (DRA_DRIVERS.to_owned(), drivers.join(",")))
+        .into_iter()
+        .collect();
+    NodeClaimNeeds {
+        requirements,
+        requests: requests(cluster, node, replacement),
+        labels,
+        annotations,
+    }
 }
 
 /// Returns whether Karpenter or the provider sets a label. A value chosen by Belay would override the real one.
@@ -80,20 +109,43 @@ fn is_set_at_launch(cluster: &Cluster, key: Name) -> bool {
 
 /// Returns whether a label's value was inferred from the pool's nodes, and no requirement could change it.
 fn is_inferred(cluster: &Cluster, pool: PoolId, key: &str) -> bool {
-    let mut listed = cluster.pools[pool].object.iter().flat_map(|object| &object.spec.template.spec.requirements);
-    well_known::source(key) == Some(Source::NodeClass) && listed.all(|requirement| requirement.key != key)
+    let mut listed = cluster.pools[pool]
+        .object
+        .iter()
+        .flat_map(|object| &object.spec.template.spec.requirements);
+    well_known::source(key) == Some(Source::NodeClass)
+        && listed.all(|requirement| requirement.key != key)
 }
 
 /// Returns the pods' requests, plus the smallest DaemonSet overhead of any of the instance types.
-fn requests(cluster: &Cluster, node: &NewNode, replacement: &Replacement) -> BTreeMap<String, String> {
+fn requests(
+    cluster: &Cluster,
+    node: &NewNode,
+    replacement: &Replacement,
+) -> BTreeMap<String, String> {
     let overheads = &cluster.offers.templates[node.template as usize].overheads;
     let amount = |(resource, requested): (usize, &i64)| {
         // Karpenter waits until the node reports each requested resource. A node never reports one that a DeviceClass backs.
-        let is_reported = !cluster.devices.class_backed.contains(&Resource(resource as u16));
-        let types = node.types.iter().filter(|(type_id, _)| replacement.types.contains(type_id));
-        let daemons = types.map(|(_, overhead_id)| overheads[*overhead_id as usize].requests[resource]).min();
-        let (name, amount) = (cluster.text(cluster.resources[resource]), requested.saturating_add(daemons?));
+        let is_reported = !cluster
+            .devices
+            .class_backed
+            .contains(&Resource(resource as u16));
+        let types = node
+            .types
+            .iter()
+            .filter(|(type_id, _)| replacement.types.contains(type_id));
+        let daemons = types
+            .map(|(_, overhead_id)| overheads[*overhead_id as usize].requests[resource])
+            .min();
+        let (name, amount) = (
+            cluster.text(cluster.resources[resource]),
+            requested.saturating_add(daemons?),
+        );
         (amount > 0 && is_reported).then(|| (name.to_owned(), format_exact(name, amount)))
     };
-    node.requests.iter().enumerate().filter_map(amount).collect()
+    node.requests
+        .iter()
+        .enumerate()
+        .filter_map(amount)
+        .collect()
 }

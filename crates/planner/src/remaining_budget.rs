@@ -10,14 +10,18 @@ pub(crate) struct RemainingBudget(Vec<u32>);
 impl RemainingBudget {
     /// Returns whether the budgets allow removing this candidate too.
     pub(crate) fn allows(&self, context: &PlanContext<'_>, candidate: usize) -> bool {
-        context.limits[candidate].iter().all(|limit| self.0[*limit] > 0)
+        context.limits[candidate]
+            .iter()
+            .all(|limit| self.0[*limit] > 0)
     }
 
     /// Charges the candidate to its budgets. Returns false and changes nothing if they do not allow it.
     pub(crate) fn take(&mut self, context: &PlanContext<'_>, candidate: usize) -> bool {
         let is_allowed = self.allows(context, candidate);
         if is_allowed {
-            context.limits[candidate].iter().for_each(|limit| self.0[*limit] -= 1);
+            context.limits[candidate]
+                .iter()
+                .for_each(|limit| self.0[*limit] -= 1);
         }
         is_allowed
     }
@@ -25,7 +29,9 @@ impl RemainingBudget {
     /// Charges all candidates to their budgets. Returns false and changes nothing if they do not allow all of them.
     pub(crate) fn take_all(&mut self, context: &PlanContext<'_>, set: &[usize]) -> bool {
         let mut remaining = self.clone();
-        let is_allowed = set.iter().all(|candidate| remaining.take(context, *candidate));
+        let is_allowed = set
+            .iter()
+            .all(|candidate| remaining.take(context, *candidate));
         if is_allowed {
             *self = remaining;
         }
@@ -38,7 +44,10 @@ impl RemainingBudget {
         context: &PlanContext<'_>,
         candidates: impl IntoIterator<Item = usize>,
     ) -> Vec<usize> {
-        candidates.into_iter().filter(|candidate| self.take(context, *candidate)).collect()
+        candidates
+            .into_iter()
+            .filter(|candidate| self.take(context, *candidate))
+            .collect()
     }
 }
 

@@ -45,24 +45,41 @@ impl NewNode {
 impl Removal {
     /// Returns the hourly price of the removed nodes, or `None` if a price is unknown.
     pub(crate) fn price(&self, cluster: &Cluster) -> Option<f64> {
-        self.nodes.iter().map(|node| cluster.nodes[*node].price).sum()
+        self.nodes
+            .iter()
+            .map(|node| cluster.nodes[*node].price)
+            .sum()
     }
 
     /// Returns the hourly savings, or `None` if a price is unknown.
     pub(crate) fn savings(&self, cluster: &Cluster) -> Option<f64> {
-        Some(self.price(cluster)? - self.new_nodes.iter().map(|node| node.replacement.price).sum::<f64>())
+        Some(
+            self.price(cluster)?
+                - self
+                    .new_nodes
+                    .iter()
+                    .map(|node| node.replacement.price)
+                    .sum::<f64>(),
+        )
     }
 
     /// Returns the sorted names of the removed nodes.
     pub(crate) fn node_names(&self, cluster: &Cluster) -> Vec<String> {
-        let mut names: Vec<String> = self.nodes.iter().map(|node| cluster.node_name(*node).to_owned()).collect();
+        let mut names: Vec<String> = self
+            .nodes
+            .iter()
+            .map(|node| cluster.node_name(*node).to_owned())
+            .collect();
         names.sort_unstable();
         names
     }
 
     /// Returns the sorted pools of the removed nodes.
     pub(crate) fn pool_names(&self, cluster: &Cluster) -> Vec<String> {
-        let pools = self.nodes.iter().filter_map(|node| cluster.nodes[*node].pool);
+        let pools = self
+            .nodes
+            .iter()
+            .filter_map(|node| cluster.nodes[*node].pool);
         let names: BTreeSet<&str> = pools.map(|pool| cluster.pool_name(pool)).collect();
         names.into_iter().map(str::to_owned).collect()
     }
@@ -72,7 +89,15 @@ impl Removal {
         let mut counts: HashMap<&str, usize> = HashMap::new();
         let pools = self.new_nodes.iter().map(|node| node.pool_name(cluster));
         pools
-            .map(|pool| new_node_name(pool, *counts.entry(pool).and_modify(|count| *count += 1).or_insert(1)))
+            .map(|pool| {
+                new_node_name(
+                    pool,
+                    *counts
+                        .entry(pool)
+                        .and_modify(|count| *count += 1)
+                        .or_insert(1),
+                )
+            })
             .collect()
     }
 }
@@ -87,13 +112,24 @@ impl To {
 }
 
 /// Returns the moves of these removals, sorted by node and pod.
-pub(crate) fn named_moves(cluster: &Cluster, removals: &[Removal], new_node_names: &[String]) -> Vec<Move> {
+pub(crate) fn named_moves(
+    cluster: &Cluster,
+    removals: &[Removal],
+    new_node_names: &[String],
+) -> Vec<Move> {
     let named = |(pod, to): &(PodId, To)| Move {
         pod: cluster.pod_name(*pod),
-        from: cluster.pods[*pod].node.map_or("", |node| cluster.node_name(node)).to_owned(),
+        from: cluster.pods[*pod]
+            .node
+            .map_or("", |node| cluster.node_name(node))
+            .to_owned(),
         to: to.name(cluster, new_node_names).to_owned(),
     };
-    let mut moves: Vec<Move> = removals.iter().flat_map(|removal| &removal.moves).map(named).collect();
+    let mut moves: Vec<Move> = removals
+        .iter()
+        .flat_map(|removal| &removal.moves)
+        .map(named)
+        .collect();
     moves.sort_by(|one, other| (&one.from, &one.pod).cmp(&(&other.from, &other.pod)));
     moves
 }

@@ -21,13 +21,28 @@ impl SpareCapacity {
     pub(crate) fn new(cluster: &Cluster, candidates: &[Candidate]) -> Self {
         let width = cluster.resources.len();
         // Each resource's maximum can come from a different instance type. This can overestimate, but never underestimates.
-        let largest_allocatable =
-            |resource: usize| cluster.offers.types.iter().map(|one| one.allocatable[resource]).max();
-        let mut total_free: Vec<i128> =
-            (0..width).map(|resource| i128::from(largest_allocatable(resource).unwrap_or_default())).collect();
-        let free = |node: NodeId| cluster.free_of(node).iter().map(|amount| i128::from((*amount).max(0)));
+        let largest_allocatable = |resource: usize| {
+            cluster
+                .offers
+                .types
+                .iter()
+                .map(|one| one.allocatable[resource])
+                .max()
+        };
+        let mut total_free: Vec<i128> = (0..width)
+            .map(|resource| i128::from(largest_allocatable(resource).unwrap_or_default()))
+            .collect();
+        let free = |node: NodeId| {
+            cluster
+                .free_of(node)
+                .iter()
+                .map(|amount| i128::from((*amount).max(0)))
+        };
         for node in cluster.nodes.ids() {
-            total_free.iter_mut().zip(free(node)).for_each(|(left, free)| *left += free);
+            total_free
+                .iter_mut()
+                .zip(free(node))
+                .for_each(|(left, free)| *left += free);
         }
         let lost = |candidate: &Candidate| {
             let mut lost: Box<[i128]> = free(candidate.node).collect();
@@ -35,17 +50,25 @@ impl SpareCapacity {
                 let pod = &cluster.pods[*pod];
                 if pod.is_movable {
                     let requests = &cluster.shape(pod).requests;
-                    requests.iter().for_each(|(resource, amount)| lost[resource.0 as usize] += i128::from(*amount));
+                    requests.iter().for_each(|(resource, amount)| {
+                        lost[resource.0 as usize] += i128::from(*amount)
+                    });
                 }
             }
             lost
         };
-        Self { total_free, lost: candidates.iter().map(lost).collect() }
+        Self {
+            total_free,
+            lost: candidates.iter().map(lost).collect(),
+        }
     }
 
     /// Returns the capacity that remains after removing these candidates.
     pub(crate) fn after_removing(&self, set: &[usize]) -> RemainingCapacity<'_> {
-        let mut remaining = RemainingCapacity { spare: self, free: self.total_free.clone() };
+        let mut remaining = RemainingCapacity {
+            spare: self,
+            free: self.total_free.clone(),
+        };
         for candidate in set {
             remaining.subtract(*candidate);
         }
@@ -63,7 +86,10 @@ pub(crate) struct RemainingCapacity<'a> {
 impl RemainingCapacity<'_> {
     /// Returns whether there is enough capacity to remove this candidate too.
     pub(crate) fn allows(&self, candidate: usize) -> bool {
-        self.free.iter().zip(&self.spare.lost[candidate]).all(|(left, lost)| left >= lost)
+        self.free
+            .iter()
+            .zip(&self.spare.lost[candidate])
+            .all(|(left, lost)| left >= lost)
     }
 
     /// Subtracts the candidate. Returns false and changes nothing if there is not enough capacity.
@@ -76,6 +102,9 @@ impl RemainingCapacity<'_> {
     }
 
     fn subtract(&mut self, candidate: usize) {
-        self.free.iter_mut().zip(&self.spare.lost[candidate]).for_each(|(left, lost)| *left -= lost);
+        self.free
+            .iter_mut()
+            .zip(&self.spare.lost[candidate])
+            .for_each(|(left, lost)| *left -= lost);
     }
 }

@@ -66,9 +66,16 @@ pub(crate) struct SetSearch {
 #[derive(Debug)]
 enum Strategy {
     /// A binary search for the longest removable prefix of a list.
-    Prefixes { order: Vec<usize>, min_len: usize, max_len: usize },
+    Prefixes {
+        order: Vec<usize>,
+        min_len: usize,
+        max_len: usize,
+    },
     /// Each candidate on its own.
-    Singles { queue: VecDeque<usize>, until_found: bool },
+    Singles {
+        queue: VecDeque<usize>,
+        until_found: bool,
+    },
     /// All subsets of a few candidates, highest possible savings first.
     All { sets: VecDeque<(Score, Vec<usize>)> },
     /// The largest set that the budgets allow, from which blocked nodes are dropped.
@@ -100,38 +107,66 @@ impl Growing {
         let first = untried.remove(anchor);
         let mut remaining_budget = context.budgets.remaining();
         remaining_budget.take(context, first);
-        Self { set: vec![first], remaining_budget, untried, step: 1, attempt: Vec::new(), failures: 0, max_failures }
+        Self {
+            set: vec![first],
+            remaining_budget,
+            untried,
+            step: 1,
+            attempt: Vec::new(),
+            failures: 0,
+            max_failures,
+        }
     }
 
     fn next(&mut self, context: &PlanContext<'_>) -> Option<Vec<usize>> {
-        let (mut budget, mut capacity) = (self.remaining_budget.clone(), context.room.after_removing(&self.set));
+        let (mut budget, mut capacity) = (
+            self.remaining_budget.clone(),
+            context.room.after_removing(&self.set),
+        );
         // Permanently drop candidates that exceed the remaining budget or capacity.
-        self.untried.retain(|candidate| budget.allows(context, *candidate) && capacity.allows(*candidate));
+        self.untried
+            .retain(|candidate| budget.allows(context, *candidate) && capacity.allows(*candidate));
         let mut try_take = |candidate: &usize| {
-            capacity.allows(*candidate) && budget.take(context, *candidate) && capacity.take(*candidate)
+            capacity.allows(*candidate)
+                && budget.take(context, *candidate)
+                && capacity.take(*candidate)
         };
-        self.attempt = self.untried.iter().copied().filter(|candidate| try_take(candidate)).take(self.step).collect();
+        self.attempt = self
+            .untried
+            .iter()
+            .copied()
+            .filter(|candidate| try_take(candidate))
+            .take(self.step)
+            .collect();
         (!self.attempt.is_empty()).then(|| [&*self.set, &*self.attempt].concat())
     }
 
     fn record(&mut self, context: &PlanContext<'_>, result: SetResult) {
         if let SetResult::Stuck(stuck_node) = result {
-            let is_stuck = |candidate: &usize| Some(context.candidates[*candidate].node) == stuck_node;
+            let is_stuck =
+                |candidate: &usize| Some(context.candidates[*candidate].node) == stuck_node;
             self.failures += 1;
-            if self.failures == self.max_failures || (self.set.len() == 1 && self.set.iter().any(is_stuck)) {
+            if self.failures == self.max_failures
+                || (self.set.len() == 1 && self.set.iter().any(is_stuck))
+            {
                 self.untried.clear();
-            } else if let Some(index) = self.untried.iter().position(|one| is_stuck(one) && self.attempt.contains(one))
+            } else if let Some(index) = self
+                .untried
+                .iter()
+                .position(|one| is_stuck(one) && self.attempt.contains(one))
             {
                 self.untried.remove(index);
             } else if self.attempt.len() > 1 {
                 self.step = self.attempt.len() / 2;
             } else {
-                self.untried.retain(|candidate| !self.attempt.contains(candidate));
+                self.untried
+                    .retain(|candidate| !self.attempt.contains(candidate));
             }
             return;
         }
         self.remaining_budget.take_all(context, &self.attempt);
-        self.untried.retain(|candidate| !self.attempt.contains(candidate));
+        self.untried
+            .retain(|candidate| !self.attempt.contains(candidate));
         self.set.append(&mut self.attempt);
         self.step *= 2;
         self.failures = 0;
@@ -141,24 +176,39 @@ impl Growing {
 impl SetSearch {
     pub(crate) fn new(context: &PlanContext<'_>, candidates: &[usize]) -> Self {
         let budget = context.budgets.remaining();
-        let within_budget = budget.clone().select_allowed(context, candidates.iter().copied());
+        let within_budget = budget
+            .clone()
+            .select_allowed(context, candidates.iter().copied());
         let mut strategies = VecDeque::from([Strategy::prefixes(within_budget)]);
         let only_prefixes = context.options.search == Search::Prefixes;
         // Skip candidates whose budget is exhausted.
-        let mut allowed: Vec<usize> =
-            candidates.iter().copied().filter(|candidate| budget.allows(context, *candidate)).collect();
+        let mut allowed: Vec<usize> = candidates
+            .iter()
+            .copied()
+            .filter(|candidate| budget.allows(context, *candidate))
+            .collect();
         if only_prefixes {
-            let could_be_approved =
-                |candidate: &usize| balanced::could_approve(&context.totals, &context.candidates[*candidate]);
-            let interleaved = interleave_pools(context, &allowed).into_iter().filter(could_be_approved).collect();
-            strategies.push_back(Strategy::Singles { queue: interleaved, until_found: true });
+            let could_be_approved = |candidate: &usize| {
+                balanced::could_approve(&context.totals, &context.candidates[*candidate])
+            };
+            let interleaved = interleave_pools(context, &allowed)
+                .into_iter()
+                .filter(could_be_approved)
+                .collect();
+            strategies.push_back(Strategy::Singles {
+                queue: interleaved,
+                until_found: true,
+            });
         } else {
-            strategies.push_back(Strategy::Singles { queue: allowed.iter().copied().collect(), until_found: false });
+            strategies.push_back(Strategy::Singles {
+                queue: allowed.iter().copied().collect(),
+                until_found: false,
+            });
             let pools = by_pool(context, &allowed);
             if pools.len() > 1 {
-                let per_pool = pools
-                    .into_iter()
-                    .map(|(_, pool_candidates)| budget.clone().select_allowed(context, pool_candidates));
+                let per_pool = pools.into_iter().map(|(_, pool_candidates)| {
+                    budget.clone().select_allowed(context, pool_candidates)
+                });
                 strategies.extend(per_pool.map(Strategy::prefixes));
             }
             if allowed.len() <= MAX_EXHAUSTIVE_CANDIDATES {
@@ -167,7 +217,11 @@ impl SetSearch {
                 strategies.extend(heuristic_strategies(context, &mut allowed));
             }
         }
-        Self { strategies, is_first: true, results: HashMap::new() }
+        Self {
+            strategies,
+            is_first: true,
+            results: HashMap::new(),
+        }
     }
 
     pub(crate) fn is_first_strategy(&self) -> bool {
@@ -175,7 +229,11 @@ impl SetSearch {
     }
 
     /// Returns the next set that has not been simulated and could beat `best`.
-    pub(crate) fn next(&mut self, context: &PlanContext<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
+    pub(crate) fn next(
+        &mut self,
+        context: &PlanContext<'_>,
+        best: Option<&Command>,
+    ) -> Option<Vec<usize>> {
         loop {
             let strategy = self.strategies.front_mut()?;
             let Some(set) = strategy.next(context, best) else {
@@ -201,7 +259,8 @@ impl SetSearch {
         }
         // Karpenter only tries single nodes if it finds no multi-node command.
         if result == SetResult::Valid && context.options.search == Search::Prefixes {
-            self.strategies.retain(|queued| !matches!(queued, Strategy::Singles { .. }));
+            self.strategies
+                .retain(|queued| !matches!(queued, Strategy::Singles { .. }));
         }
     }
 }
@@ -209,13 +268,20 @@ impl SetSearch {
 impl Strategy {
     fn prefixes(order: Vec<usize>) -> Self {
         let max_len = order.len().min(LARGEST_PREFIX);
-        Self::Prefixes { order, min_len: 2, max_len }
+        Self::Prefixes {
+            order,
+            min_len: 2,
+            max_len,
+        }
     }
 
     fn all(context: &PlanContext<'_>, candidates: &[usize]) -> Self {
         let mut sets: Vec<(Score, Vec<usize>)> = (1_u32..1 << candidates.len())
             .map(|bits| {
-                let members = candidates.iter().enumerate().filter(|(index, _)| bits & (1 << index) != 0);
+                let members = candidates
+                    .iter()
+                    .enumerate()
+                    .filter(|(index, _)| bits & (1 << index) != 0);
                 members.map(|(_, candidate)| *candidate).collect::<Vec<_>>()
             })
             .filter(|set| set.len() > 1 && context.budgets.remaining().take_all(context, set))
@@ -227,7 +293,11 @@ impl Strategy {
 
     fn next(&mut self, context: &PlanContext<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         match self {
-            Self::Prefixes { order: of, min_len: least, max_len: most } => {
+            Self::Prefixes {
+                order: of,
+                min_len: least,
+                max_len: most,
+            } => {
                 // Like Karpenter's binary search, round the midpoint down.
                 (*least <= *most).then(|| of[..=usize::midpoint(*least - 1, *most - 1)].to_vec())
             }
@@ -236,7 +306,8 @@ impl Strategy {
                 let (best_possible, set) = sets.front()?;
                 // The sets are sorted by their best possible score, so if this one cannot win, no later one can.
                 let could_beat = |best: &Command| {
-                    (*best_possible, context.names(set)) < (best.score(context), context.names(&best.set))
+                    (*best_possible, context.names(set))
+                        < (best.score(context), context.names(&best.set))
                 };
                 best.is_none_or(could_beat).then(|| set.clone())
             }
@@ -247,7 +318,11 @@ impl Strategy {
 
     fn record(&mut self, context: &PlanContext<'_>, result: SetResult) {
         match self {
-            Self::Prefixes { min_len: least, max_len: most, .. } => {
+            Self::Prefixes {
+                min_len: least,
+                max_len: most,
+                ..
+            } => {
                 let tried_len = usize::midpoint(*least - 1, *most - 1) + 1;
                 if result == SetResult::Valid {
                     *least = tried_len + 1;
@@ -255,7 +330,10 @@ impl Strategy {
                     *most = tried_len - 1;
                 }
             }
-            Self::Singles { queue: of, until_found } => {
+            Self::Singles {
+                queue: of,
+                until_found,
+            } => {
                 of.pop_front();
                 if *until_found && result == SetResult::Valid {
                     of.clear();
@@ -264,11 +342,15 @@ impl Strategy {
             Self::All { sets } => drop(sets.pop_front()),
             Self::Shrinking { set } => match result {
                 SetResult::Valid => set.clear(),
-                SetResult::Stuck(Some(node)) if set.iter().any(|one| context.candidates[*one].node == node) => {
+                SetResult::Stuck(Some(node))
+                    if set.iter().any(|one| context.candidates[*one].node == node) =>
+                {
                     set.truncate(set.len() - set.len() / SHRINK_DIVISOR);
                     set.retain(|candidate| context.candidates[*candidate].node != node);
                 }
-                SetResult::Stuck(_) | SetResult::NotWorthIt => set.truncate(set.len() - 1 - set.len() / SHRINK_DIVISOR),
+                SetResult::Stuck(_) | SetResult::NotWorthIt => {
+                    set.truncate(set.len() - 1 - set.len() / SHRINK_DIVISOR)
+                }
             },
             Self::Growing(growing) => growing.record(context, result),
         }
@@ -283,28 +365,43 @@ fn heuristic_strategies(context: &PlanContext<'_>, candidates: &mut [usize]) -> 
     // Both sorts are stable, so ties keep Karpenter's order.
     candidates.sort_by(|one, other| price(other).total_cmp(&price(one)));
     orders.push(candidates.to_vec());
-    candidates.sort_by(|one, other| candidate_at(one).disruption.total_cmp(&candidate_at(other).disruption));
+    candidates.sort_by(|one, other| {
+        candidate_at(one)
+            .disruption
+            .total_cmp(&candidate_at(other).disruption)
+    });
     orders.push(candidates.to_vec());
     let shrinking = orders.iter().map(|order| {
-        let mut set = context.budgets.remaining().select_allowed(context, order.iter().copied());
+        let mut set = context
+            .budgets
+            .remaining()
+            .select_allowed(context, order.iter().copied());
         let mut capacity = context.room.after_removing(&[]);
         set.retain(|candidate| capacity.take(*candidate));
         Strategy::Shrinking { set }
     });
     let divisor = 1 + candidates.len() / LARGE_LANE_STEP;
-    let (anchors, max_failures) = ((ANCHORS / divisor).max(1), (MAX_FAILURES_IN_A_ROW / divisor).max(1));
+    let (anchors, max_failures) = (
+        (ANCHORS / divisor).max(1),
+        (MAX_FAILURES_IN_A_ROW / divisor).max(1),
+    );
     let growing = orders.iter().flat_map(|order| {
-        (0..anchors.min(order.len()))
-            .map(move |anchor| Strategy::Growing(Growing::new(context, order, anchor, max_failures)))
+        (0..anchors.min(order.len())).map(move |anchor| {
+            Strategy::Growing(Growing::new(context, order, anchor, max_failures))
+        })
     });
     shrinking.chain(growing).collect()
 }
 
 /// Groups candidates by pool. Pools are ordered by ID, which is also name order.
 fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<usize>)> {
-    let mut pools: std::collections::BTreeMap<PoolId, Vec<usize>> = std::collections::BTreeMap::new();
+    let mut pools: std::collections::BTreeMap<PoolId, Vec<usize>> =
+        std::collections::BTreeMap::new();
     for candidate in candidates {
-        pools.entry(context.candidates[*candidate].pool).or_default().push(*candidate);
+        pools
+            .entry(context.candidates[*candidate].pool)
+            .or_default()
+            .push(*candidate);
     }
     pools.into_iter().collect()
 }
@@ -312,8 +409,16 @@ fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<
 /// Interleaves the candidates of all pools (`singlenodeconsolidation.go`, `shuffleCandidates`).
 fn interleave_pools(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<usize> {
     let pools = by_pool(context, candidates);
-    let longest = pools.iter().map(|(_, members)| members.len()).max().unwrap_or_default();
+    let longest = pools
+        .iter()
+        .map(|(_, members)| members.len())
+        .max()
+        .unwrap_or_default();
     (0..longest)
-        .flat_map(|turn| pools.iter().filter_map(move |(_, pool_candidates)| pool_candidates.get(turn).copied()))
+        .flat_map(|turn| {
+            pools
+                .iter()
+                .filter_map(move |(_, pool_candidates)| pool_candidates.get(turn).copied())
+        })
         .collect()
 }

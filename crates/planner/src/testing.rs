@@ -6,7 +6,11 @@ use proptest::test_runner::{Config, RngSeed};
 
 /// Returns a proptest configuration with a fixed seed. `PROPTEST_CASES` and `PROPTEST_RNG_SEED` override it.
 pub(crate) fn runner(cases: u32) -> Config {
-    Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..Config::with_cases(cases) }
+    Config {
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(1),
+        ..Config::with_cases(cases)
+    }
 }
 
 pub(crate) trait PlanScene {

@@ -40,11 +40,20 @@ fn interleaved_pools() -> Scene {
 /// Creates three nodes in one pool, each with one `web` pod.
 fn three_nodes() -> Scene {
     let namespace = json!({"kind": "Namespace", "metadata": {"name": "shop"}});
-    let budget = json!({"kind": "PodDisruptionBudget", "metadata": {"name": "none", "namespace": "shop"}});
-    (1..=3).fold(Scene::default().with(namespace).with(budget).pool("a", &json!({})), |scene, number| {
-        let node = format!("n{number}");
-        scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, "1", &json!({}))
-    })
+    let budget =
+        json!({"kind": "PodDisruptionBudget", "metadata": {"name": "none", "namespace": "shop"}});
+    (1..=3).fold(
+        Scene::default()
+            .with(namespace)
+            .with(budget)
+            .pool("a", &json!({})),
+        |scene, number| {
+            let node = format!("n{number}");
+            scene
+                .node(&node, "a", &json!({}))
+                .pod(&format!("web-{number}"), &node, "1", &json!({}))
+        },
+    )
 }
 
 fn do_not_disrupt() -> serde_json::Value {
@@ -60,16 +69,29 @@ fn priced(price: &str) -> serde_json::Value {
 }
 
 fn by_pool() -> PlanOptions {
-    PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }
+    PlanOptions {
+        coverage: Coverage::NodePool,
+        ..PlanOptions::default()
+    }
 }
 
 #[track_caller]
 fn assert_diagnosis_contains(plan: &Plan, expected: &str) {
-    assert!(plan.diagnosis.iter().any(|sentence| sentence.contains(expected)), "{expected}: {:#?}", plan.diagnosis);
+    assert!(
+        plan.diagnosis
+            .iter()
+            .any(|sentence| sentence.contains(expected)),
+        "{expected}: {:#?}",
+        plan.diagnosis
+    );
 }
 
 fn nodes(plan: &Plan) -> Vec<&str> {
-    plan.command.iter().flat_map(|command| &command.nodes).map(String::as_str).collect()
+    plan.command
+        .iter()
+        .flat_map(|command| &command.nodes)
+        .map(String::as_str)
+        .collect()
 }
 
 fn lane<'a>(plan: &'a Plan, name: &str) -> &'a LaneReport {
@@ -79,22 +101,42 @@ fn lane<'a>(plan: &'a Plan, name: &str) -> &'a LaneReport {
 #[test]
 fn pool_lane_finds_set_hidden_by_obstacle_in_other_pool() {
     let scene = interleaved_pools();
-    let prefixes = PlanOptions { search: Search::Prefixes, ..PlanOptions::default() };
+    let prefixes = PlanOptions {
+        search: Search::Prefixes,
+        ..PlanOptions::default()
+    };
     // Karpenter tries a1 with b1, which cannot be removed, and then single nodes.
     assert_eq!(nodes(&scene.plan(&prefixes)), ["a1"]);
-    let by_pool = PlanOptions { coverage: Coverage::NodePool, ..prefixes };
+    let by_pool = PlanOptions {
+        coverage: Coverage::NodePool,
+        ..prefixes
+    };
     let plan = scene.plan(&by_pool);
     assert_eq!(nodes(&plan), ["a1", "a2"]);
     assert_eq!(plan.command.as_ref().unwrap().lane, "NodePool/a");
     // The full search also finds the set, and leaves only the pinned node.
-    assert_eq!(nodes(&scene.plan(&PlanOptions::default())), ["a1", "a2", "b2"]);
+    assert_eq!(
+        nodes(&scene.plan(&PlanOptions::default())),
+        ["a1", "a2", "b2"]
+    );
 }
 
 #[test]
 fn unschedulable_pod_is_reported_with_reason() {
-    let plan = interleaved_pools().plan(&PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() });
-    let obstacle = lane(&plan, "NodePool/b").obstacles.iter().find(|one| one.nodes == ["b1"]).unwrap();
-    assert_eq!((obstacle.pod.as_deref(), obstacle.reason), (Some("shop/x-2"), Reason::NodeAffinity), "{obstacle:?}");
+    let plan = interleaved_pools().plan(&PlanOptions {
+        coverage: Coverage::NodePool,
+        ..PlanOptions::default()
+    });
+    let obstacle = lane(&plan, "NodePool/b")
+        .obstacles
+        .iter()
+        .find(|one| one.nodes == ["b1"])
+        .unwrap();
+    assert_eq!(
+        (obstacle.pod.as_deref(), obstacle.reason),
+        (Some("shop/x-2"), Reason::NodeAffinity),
+        "{obstacle:?}"
+    );
 }
 
 #[test]
@@ -111,15 +153,20 @@ fn removal_stops_when_remaining_nodes_are_full() {
     // Two 1.5-core pods fit on a 4-core node, so two nodes can be removed.
     let plan = scene.plan(&PlanOptions::default());
     assert_eq!(nodes(&plan).len(), 2, "{plan:?}");
-    assert_eq!(plan.command.as_ref().unwrap().savings_per_hour, Some(HourlyPrice::new(0.2)));
+    assert_eq!(
+        plan.command.as_ref().unwrap().savings_per_hour,
+        Some(HourlyPrice::new(0.2))
+    );
     assert!(plan.exhausted);
 }
 
 #[test]
 fn command_never_exceeds_disruption_budget() {
     for (candidates, budget) in [(5, 2), (6, 3)] {
-        let mut scene =
-            Scene::default().pool("a", &json!({"spec": {"disruption": {"budgets": [{"nodes": budget.to_string()}]}}}));
+        let mut scene = Scene::default().pool(
+            "a",
+            &json!({"spec": {"disruption": {"budgets": [{"nodes": budget.to_string()}]}}}),
+        );
         for number in 0..candidates {
             scene = scene.node(&format!("n{number}"), "a", &json!({})).pod(
                 &format!("web-{number}"),
@@ -129,9 +176,19 @@ fn command_never_exceeds_disruption_budget() {
             );
         }
         for search in [Search::Full, Search::Prefixes] {
-            let plan = scene.plan(&PlanOptions { search, ..PlanOptions::default() });
-            assert_eq!(nodes(&plan).len(), budget, "{candidates} candidates: {plan:?}");
-            assert!(!plan.exhausted, "a search that the budget limited must not be reported as exhausted");
+            let plan = scene.plan(&PlanOptions {
+                search,
+                ..PlanOptions::default()
+            });
+            assert_eq!(
+                nodes(&plan).len(),
+                budget,
+                "{candidates} candidates: {plan:?}"
+            );
+            assert!(
+                !plan.exhausted,
+                "a search that the budget limited must not be reported as exhausted"
+            );
         }
     }
 }
@@ -155,7 +212,10 @@ fn several_nodes_are_replaced_by_one_that_is_cheaper() {
     let command = plan.command.unwrap();
     assert_eq!(command.nodes.len(), 3, "{command:?}");
     let replacement = command.replacement.unwrap();
-    assert_eq!((command.decision, &*replacement.instance_types), ("Replace", &["m8".to_owned()][..]));
+    assert_eq!(
+        (command.decision, &*replacement.instance_types),
+        ("Replace", &["m8".to_owned()][..])
+    );
     assert_eq!(command.savings_per_hour, Some(HourlyPrice::new(0.15)));
     assert_eq!(command.moves[0].to, "a (new 1)");
 }

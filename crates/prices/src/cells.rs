@@ -9,13 +9,18 @@ pub(super) const SPOT: &str = "spot";
 
 /// Returns the letters and digits of a text, in lowercase.
 pub(super) fn normalize(text: &str) -> String {
-    text.chars().filter(|symbol| symbol.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    text.chars()
+        .filter(|symbol| symbol.is_alphanumeric())
+        .flat_map(char::to_lowercase)
+        .collect()
 }
 
 /// Returns the value of `karpenter.sh/capacity-type` for any of the usual spellings.
 pub(super) fn capacity_type(cell: &str) -> Option<&'static str> {
     match &*normalize(cell) {
-        "ondemand" | "od" | "regular" | "normal" | "standard" | "payasyougo" | "payg" => Some(ON_DEMAND),
+        "ondemand" | "od" | "regular" | "normal" | "standard" | "payasyougo" | "payg" => {
+            Some(ON_DEMAND)
+        }
         "spot" | "preemptible" => Some(SPOT),
         "reserved" => Some("reserved"),
         _ => None,
@@ -26,9 +31,13 @@ pub(super) fn capacity_type(cell: &str) -> Option<&'static str> {
 pub(super) fn is_per_resource(unit: &str) -> bool {
     let (name, has_period) = (normalize(unit), period::unit_hours(unit).is_some());
     // A business unit can have a name such as `Core Platform`.
-    ["cpu", "core", "gpu"]
-        .iter()
-        .any(|word| if has_period { name.contains(word) } else { name.trim_end_matches('s').ends_with(word) })
+    ["cpu", "core", "gpu"].iter().any(|word| {
+        if has_period {
+            name.contains(word)
+        } else {
+            name.trim_end_matches('s').ends_with(word)
+        }
+    })
 }
 
 /// Returns whether a cell specifies a Linux distribution that has no license fee.
@@ -54,12 +63,19 @@ pub(super) fn is_free_distribution(cell: &str) -> bool {
 /// Returns the name of an instance type. A spreadsheet can capitalize the lowercase names of AWS and Google Cloud.
 pub(super) fn type_name(cell: &str) -> String {
     let lowercase = cell.to_lowercase();
-    if belay_objects::InstanceType::cpus_from_name(&lowercase).is_some() { lowercase } else { cell.to_owned() }
+    if belay_objects::InstanceType::cpus_from_name(&lowercase).is_some() {
+        lowercase
+    } else {
+        cell.to_owned()
+    }
 }
 
 /// Returns whether a cell states that there is no price.
 pub(super) fn is_blank(cell: &str) -> bool {
-    matches!(&*normalize(cell), "" | "unavailable" | "na" | "none" | "null" | "nan" | "notavailable")
+    matches!(
+        &*normalize(cell),
+        "" | "unavailable" | "na" | "none" | "null" | "nan" | "notavailable"
+    )
 }
 
 /// A price as it is written.
@@ -72,25 +88,41 @@ pub(super) struct Price {
 impl Price {
     /// Parses a price such as `0.096`, `0,096 €` or `$70.08 monthly`. `hours` is the period of a price without a unit.
     pub(super) fn parse(cell: &str, hours: f64) -> Option<Self> {
-        let start = cell.find(|symbol: char| symbol.is_ascii_digit() || symbol == '.' || symbol == ',')?;
+        let start =
+            cell.find(|symbol: char| symbol.is_ascii_digit() || symbol == '.' || symbol == ',')?;
         let (before, rest) = cell.split_at(start);
-        let (number, after) = rest.split_at(rest.rfind(|symbol: char| symbol.is_ascii_digit())? + 1);
+        let (number, after) =
+            rest.split_at(rest.rfind(|symbol: char| symbol.is_ascii_digit())? + 1);
         let is_currency = |text: &str| ["", "usd", "us", "eur", "gbp"].contains(&&*normalize(text));
-        let is_scaled =
-            period::words(after).first().is_some_and(|word| ["k", "ct", "cent", "cents"].contains(&&**word));
+        let is_scaled = period::words(after)
+            .first()
+            .is_some_and(|word| ["k", "ct", "cent", "cents"].contains(&&**word));
         let is_other_amount = is_scaled || cell.contains(['%', '¢']) || is_per_resource(after);
-        if before.contains(['-', '−', '(']) || after.starts_with('-') || !is_currency(before) || is_other_amount {
+        if before.contains(['-', '−', '('])
+            || after.starts_with('-')
+            || !is_currency(before)
+            || is_other_amount
+        {
             return None;
         }
-        let hours = if is_currency(after) { hours } else { period::unit_hours(after)? };
-        Some(Self { number: number.replace([' ', '\u{a0}', '\u{202f}', '\'', '’'], ""), hours })
+        let hours = if is_currency(after) {
+            hours
+        } else {
+            period::unit_hours(after)?
+        };
+        Some(Self {
+            number: number.replace([' ', '\u{a0}', '\u{202f}', '\'', '’'], ""),
+            hours,
+        })
     }
 
     /// Returns the separator of a number such as `1.180`, which can be a decimal mark or separate thousands. An hourly
     /// price is too small for thousands.
     pub(super) fn ambiguous_separator(&self) -> Option<char> {
         ['.', ','].into_iter().find(|separator| {
-            self.hours > 1.0 && is_grouped(&self.number, *separator) && self.number.matches(*separator).count() == 1
+            self.hours > 1.0
+                && is_grouped(&self.number, *separator)
+                && self.number.matches(*separator).count() == 1
         })
     }
 
@@ -98,7 +130,13 @@ impl Price {
     pub(super) fn decimal_mark(&self) -> Option<char> {
         let last = self.number.chars().rfind(|symbol| ".,".contains(*symbol))?;
         let is_repeated = self.number.matches(last).count() > 1;
-        self.ambiguous_separator().is_none().then(|| if is_repeated { other_separator(last) } else { last })
+        self.ambiguous_separator().is_none().then(|| {
+            if is_repeated {
+                other_separator(last)
+            } else {
+                last
+            }
+        })
     }
 
     /// Returns the price per hour. `default_mark` is the decimal mark of an ambiguous number.
@@ -116,8 +154,12 @@ pub(super) fn other_separator(separator: char) -> char {
 /// Returns whether a text is a whole number whose thousands are separated by `separator`. Indian numbers have inner
 /// groups of two digits.
 fn is_grouped(text: &str, separator: char) -> bool {
-    let is_group = |group: &str| (1..=3).contains(&group.len()) && group.bytes().all(|byte| byte.is_ascii_digit());
-    let has_thousands = text.rsplit_once(separator).is_some_and(|(_, last)| last.len() == 3);
+    let is_group = |group: &str| {
+        (1..=3).contains(&group.len()) && group.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let has_thousands = text
+        .rsplit_once(separator)
+        .is_some_and(|(_, last)| last.len() == 3);
     has_thousands && !text.starts_with('0') && text.split(separator).all(is_group)
 }
 
@@ -132,15 +174,22 @@ fn decimal(text: &str, mark: char) -> Option<f64> {
 
 /// Splits a cell such as `16 GiB` into a positive number and its normalized unit.
 fn amount(cell: &str) -> Option<(f64, String)> {
-    let end = cell.find(|symbol: char| !symbol.is_ascii_digit() && !".,".contains(symbol)).unwrap_or(cell.len());
+    let end = cell
+        .find(|symbol: char| !symbol.is_ascii_digit() && !".,".contains(symbol))
+        .unwrap_or(cell.len());
     let number = decimal(&cell[..end], '.').or_else(|| decimal(&cell[..end], ','));
-    Some((number.filter(|number| *number > 0.0)?, normalize(&cell[end..])))
+    Some((
+        number.filter(|number| *number > 0.0)?,
+        normalize(&cell[end..]),
+    ))
 }
 
 /// Parses a number of vCPUs such as `4`, `4 vCPUs` or `4000m`.
 pub(super) fn cpus(cell: &str) -> Option<Quantity> {
     let (number, unit) = amount(cell)?;
-    Some(Quantity::from_milli((number * if unit == "m" { 1.0 } else { 1000.0 }) as i64))
+    Some(Quantity::from_milli(
+        (number * if unit == "m" { 1.0 } else { 1000.0 }) as i64,
+    ))
 }
 
 /// Parses an amount of memory. Providers write GB for GiB. Without a unit in the cell or in the normalized `column`
@@ -163,9 +212,18 @@ pub(super) fn memory(cell: &str, column: &str, cpus: Quantity) -> Option<Quantit
 
 /// Returns the value of `kubernetes.io/arch` that a cell mentions.
 pub(super) fn architecture(cell: &str) -> Option<&'static str> {
-    let names = [("arm64", "arm64"), ("aarch64", "arm64"), ("amd64", "amd64"), ("x8664", "amd64"), ("x64", "amd64")];
+    let names = [
+        ("arm64", "arm64"),
+        ("aarch64", "arm64"),
+        ("amd64", "amd64"),
+        ("x8664", "amd64"),
+        ("x64", "amd64"),
+    ];
     let cell = normalize(cell);
-    names.into_iter().find(|(name, _)| cell.contains(name)).map(|(_, architecture)| architecture)
+    names
+        .into_iter()
+        .find(|(name, _)| cell.contains(name))
+        .map(|(_, architecture)| architecture)
 }
 
 /// Returns how much a text looks like the name of an instance type, as opposed to a region.
@@ -175,7 +233,9 @@ pub(super) fn type_likeness(text: &str) -> u8 {
     } else if text.contains(['.', '_']) {
         2
     } else {
-        let directions = ["east", "west", "north", "south", "central", "europe", "asia"];
+        let directions = [
+            "east", "west", "north", "south", "central", "europe", "asia",
+        ];
         u8::from(!directions.iter().any(|word| text.contains(word)))
     }
 }

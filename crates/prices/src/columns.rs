@@ -35,8 +35,15 @@ const LOCATION: [&str; 9] = [
     "regionzone",
     "location",
 ];
-const CAPACITY_TYPE: [&str; 7] =
-    ["capacitytype", "lifecycle", "purchaseoption", "pricingmodel", "markettype", "market", "priority"];
+const CAPACITY_TYPE: [&str; 7] = [
+    "capacitytype",
+    "lifecycle",
+    "purchaseoption",
+    "pricingmodel",
+    "markettype",
+    "market",
+    "priority",
+];
 pub(super) const UNIT: [&str; 11] = [
     "priceunit",
     "pricingunit",
@@ -123,22 +130,36 @@ impl Columns {
         let find = |wanted: &[&str]| wanted.iter().find_map(|wanted| position(wanted));
         let name = find(&NAME)?;
         let prices = |is_spot: bool| {
-            let ranked =
-                header.iter().enumerate().filter_map(|(index, name)| Some((price_rank(name, is_spot)?, index)));
+            let ranked = header
+                .iter()
+                .enumerate()
+                .filter_map(|(index, name)| Some((price_rank(name, is_spot)?, index)));
             let mut ranked: Vec<_> = ranked.collect();
             ranked.sort_unstable();
             ranked
         };
-        let column = |(_, index): &(_, usize)| PriceColumn { index: *index, hours: period::hours(header[*index]) };
+        let column = |(_, index): &(_, usize)| PriceColumn {
+            index: *index,
+            hours: period::hours(header[*index]),
+        };
         let (regular, spot) = (prices(false), prices(true));
-        let has_period = regular.first().map(column).is_some_and(|column| column.hours.is_some());
+        let has_period = regular
+            .first()
+            .map(column)
+            .is_some_and(|column| column.hours.is_some());
         let is_memory = |name: &String| {
-            MEMORY.iter().filter_map(|start| name.strip_prefix(start)).any(|unit| MEMORY_UNITS.contains(&unit))
+            MEMORY
+                .iter()
+                .filter_map(|start| name.strip_prefix(start))
+                .any(|unit| MEMORY_UNITS.contains(&unit))
         };
         let columns = Self {
             name,
             price: regular.first().map(column),
-            rival_price: regular.get(1).filter(|(rank, _)| *rank == regular[0].0).map(|(_, index)| *index),
+            rival_price: regular
+                .get(1)
+                .filter(|(rank, _)| *rank == regular[0].0)
+                .map(|(_, index)| *index),
             spot_price: spot.first().map(column),
             locations: LOCATION.iter().filter_map(|name| position(name)).collect(),
             capacity_type: find(&CAPACITY_TYPE),
@@ -151,7 +172,10 @@ impl Columns {
             architecture: find(&["architecture", "arch"]),
             names: Vec::new(),
         };
-        columns.price.or(columns.spot_price).map(|_| Self { names, ..columns })
+        columns
+            .price
+            .or(columns.spot_price)
+            .map(|_| Self { names, ..columns })
     }
 
     /// Returns the position of the column with this normalized name.
@@ -171,17 +195,33 @@ fn price_rank(title: &str, is_spot: bool) -> Option<[bool; 6]> {
     let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
     let is_usage = |word: String| ["hours", "hrs", "usage", "uptime", "runtime"].contains(&&*word);
     let is_money = has(&["price", "cost", "usd", "eur", "rate"]) || title.contains(['$', '€', '£']);
-    let is_duration = !is_money && title.split('(').take(1).flat_map(period::words).any(is_usage);
+    let is_duration = !is_money
+        && title
+            .split('(')
+            .take(1)
+            .flat_map(period::words)
+            .any(is_usage);
     if is_duration || UNIT.contains(&&*name) {
         return None;
     }
     let is_hourly = period::hours(title).map(|hours| hours.total_cmp(&1.0).is_eq());
-    let is_named = has(&["price", "cost", "ondemand", "usd", "spot", "preemptible"]) || name == "rate";
-    if !(is_named || is_hourly.is_some()) || has(&OTHER_PRICES) || has(&["spot", "preemptible"]) != is_spot {
+    let is_named =
+        has(&["price", "cost", "ondemand", "usd", "spot", "preemptible"]) || name == "rate";
+    if !(is_named || is_hourly.is_some())
+        || has(&OTHER_PRICES)
+        || has(&["spot", "preemptible"]) != is_spot
+    {
         return None;
     }
     let is_preferred = has(&["ondemand", "retail", "average", "avg"]);
     // `GB/h` has a period too.
     let is_vague = !(is_named || is_money || name == "hourly");
-    Some([is_vague, is_hourly == Some(false), !is_preferred, is_hourly.is_none(), !has(&["usd"]), !has(&["price"])])
+    Some([
+        is_vague,
+        is_hourly == Some(false),
+        !is_preferred,
+        is_hourly.is_none(),
+        !has(&["usd"]),
+        !has(&["price"]),
+    ])
 }

@@ -13,7 +13,8 @@ use super::{InstanceType, Offering, invalid, label, line_of};
 const DEFAULT_MAX_PODS: i64 = 110;
 
 /// Valid as JSON and as YAML.
-pub(super) const EXAMPLE: &str = r#"[{"name": "m5.large", "offerings": [{"zone": "eu-west-1a", "price": 0.107}]}]"#;
+pub(super) const EXAMPLE: &str =
+    r#"[{"name": "m5.large", "offerings": [{"zone": "eu-west-1a", "price": 0.107}]}]"#;
 
 /// An offering's fields. The provider writes `Requirements`, but its `examples/instance_types.json` has `zone` and
 /// `capacityType`. Go accepts the names in either case.
@@ -35,16 +36,26 @@ pub(super) struct OfferingFields {
 impl From<OfferingFields> for Offering {
     fn from(fields: OfferingFields) -> Self {
         let mut requirements = fields.requirements.unwrap_or_default();
-        requirements.extend(fields.capacity_type.map(|value| label(CAPACITY_TYPE, &value)));
+        requirements.extend(
+            fields
+                .capacity_type
+                .map(|value| label(CAPACITY_TYPE, &value)),
+        );
         requirements.extend(fields.zone.map(|value| label(ZONE, &value)));
-        Self { price: fields.price, available: fields.available.unwrap_or(true), requirements }
+        Self {
+            price: fields.price,
+            available: fields.available.unwrap_or(true),
+            requirements,
+        }
     }
 }
 
 /// Reads a number, with or without quotes.
 fn price<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
     let value = Value::deserialize(deserializer)?;
-    let price = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
+    let price = value
+        .as_f64()
+        .or_else(|| value.as_str()?.trim().parse().ok());
     if price.is_none() && !value.is_null() {
         return Err(D::Error::custom(format!("price {value} is not a number")));
     }
@@ -52,7 +63,9 @@ fn price<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::E
 }
 
 /// Reads a list, or a map whose keys are the operating systems.
-pub(super) fn operating_systems<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+pub(super) fn operating_systems<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<String>, D::Error> {
     match Value::deserialize(deserializer)? {
         Value::Object(map) => Ok(map.into_iter().map(|(name, _)| name).collect()),
         Value::Null => Ok(Vec::new()),
@@ -61,13 +74,23 @@ pub(super) fn operating_systems<'de, D: Deserializer<'de>>(deserializer: D) -> R
 }
 
 /// Checks the types that were read from `text`, and sets their default pod limit.
-pub(super) fn validate(mut types: Vec<InstanceType>, text: &str) -> Result<Vec<InstanceType>, LineError> {
+pub(super) fn validate(
+    mut types: Vec<InstanceType>,
+    text: &str,
+) -> Result<Vec<InstanceType>, LineError> {
     for instance_type in &mut types {
         if let Some(problem) = problem(instance_type) {
             let name = &instance_type.name;
-            return Err(invalid(line_of(text, name), &format!("instance type {name:?} {problem}"), EXAMPLE));
+            return Err(invalid(
+                line_of(text, name),
+                &format!("instance type {name:?} {problem}"),
+                EXAMPLE,
+            ));
         }
-        instance_type.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(DEFAULT_MAX_PODS));
+        instance_type
+            .resources
+            .entry("pods".to_owned())
+            .or_insert(Quantity::from_units(DEFAULT_MAX_PODS));
     }
     Ok(types)
 }
@@ -75,20 +98,34 @@ pub(super) fn validate(mut types: Vec<InstanceType>, text: &str) -> Result<Vec<I
 fn problem(instance_type: &InstanceType) -> Option<String> {
     let offerings = &instance_type.offerings;
     let mut requirements = offerings.iter().flat_map(|offering| &offering.requirements);
-    let mut devices = instance_type.resource_slices.iter().flat_map(|slice| &slice.devices);
-    let mut resources = instance_type.resources.iter().chain(instance_type.allocatable.iter().flatten());
+    let mut devices = instance_type
+        .resource_slices
+        .iter()
+        .flat_map(|slice| &slice.devices);
+    let mut resources = instance_type
+        .resources
+        .iter()
+        .chain(instance_type.allocatable.iter().flatten());
     if instance_type.name.is_empty() {
         Some("has an empty name".to_owned())
     } else if let Some((resource, _)) = resources.find(|(_, amount)| **amount < Quantity::ZERO) {
         Some(format!("has a negative amount of {resource:?}"))
-    } else if offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
+    } else if offerings
+        .iter()
+        .filter_map(|offering| offering.price)
+        .any(|price| !price.is_finite() || price < 0.0)
+    {
         Some("has a negative or non-finite price".to_owned())
     } else if offerings.is_empty() {
         Some("has no offerings".to_owned())
     } else if offerings.iter().any(|offering| offering.price.is_none()) {
         Some("has an offering without a Price".to_owned())
-    } else if let Some(unsupported) = requirements.find(|requirement| requirement.operator != "In") {
-        Some(format!("has an offering with operator {:?}, but only In is supported", unsupported.operator))
+    } else if let Some(unsupported) = requirements.find(|requirement| requirement.operator != "In")
+    {
+        Some(format!(
+            "has an offering with operator {:?}, but only In is supported",
+            unsupported.operator
+        ))
     } else if devices.any(|device| device.name.is_empty()) {
         Some("has a device without a name in its resourceSlices".to_owned())
     } else {

@@ -66,20 +66,33 @@ pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
     let bytes = read_to_end(path).map_err(|error| match error.cause {
         Cause::ObjectTooLarge => {
             let limit = MAX_OBJECT_BYTES >> 20;
-            let problem = format!("a price file is limited to {limit} MiB, so keep only the cluster's region");
-            ReadError { cause: Cause::Malformed(problem), ..error }
+            let problem = format!(
+                "a price file is limited to {limit} MiB, so keep only the cluster's region"
+            );
+            ReadError {
+                cause: Cause::Malformed(problem),
+                ..error
+            }
         }
         _ => error,
     })?;
     let name = path.display().to_string();
     let is_workbook = WORKBOOK_MAGIC.iter().any(|magic| bytes.starts_with(magic));
-    if let Some(cause) = is_workbook.then_some(Cause::Workbook).or_else(|| detect_binary(&bytes)) {
+    if let Some(cause) = is_workbook
+        .then_some(Cause::Workbook)
+        .or_else(|| detect_binary(&bytes))
+    {
         return Err(LineError::from(cause).in_file(&name));
     }
     match std::str::from_utf8(&bytes) {
         Ok(text) => from_text(&name, text),
         // Excel's default encoding for CSV in western locales.
-        Err(_) => from_text(&name, &encoding_rs::WINDOWS_1252.decode_without_bom_handling(&bytes).0),
+        Err(_) => from_text(
+            &name,
+            &encoding_rs::WINDOWS_1252
+                .decode_without_bom_handling(&bytes)
+                .0,
+        ),
     }
 }
 
@@ -94,7 +107,9 @@ pub fn from_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError>
 /// Detects the format from the content, because a ConfigMap key or a pipe has no reliable extension.
 fn parse(name: &str, text: &str) -> Result<Vec<InstanceType>, LineError> {
     let mut lines = text.split(['\n', '\r']).map(str::trim);
-    let first = lines.find(|line| !line.is_empty() && !line.starts_with('#')).ok_or(Cause::Empty)?;
+    let first = lines
+        .find(|line| !line.is_empty() && !line.starts_with('#'))
+        .ok_or(Cause::Empty)?;
     if first.starts_with(['[', '{', '-']) {
         return structured::parse(text);
     }
@@ -108,31 +123,54 @@ fn parse(name: &str, text: &str) -> Result<Vec<InstanceType>, LineError> {
 
 /// Returns an error that ends with an example of valid input.
 fn invalid(line: Option<u64>, problem: &str, example: &str) -> LineError {
-    LineError { line, cause: Cause::Malformed(format!("{problem}; a valid example is {example}")) }
+    LineError {
+        line,
+        cause: Cause::Malformed(format!("{problem}; a valid example is {example}")),
+    }
 }
 
 /// Returns the number of the first line that has `name` as a whole word.
 fn line_of(text: &str, name: &str) -> Option<u64> {
     let is_separator = |symbol: char| !symbol.is_alphanumeric() && !"._-".contains(symbol);
-    (1..).zip(text.lines()).find(|(_, line)| line.split(is_separator).any(|word| word == name)).map(|(line, _)| line)
+    (1..)
+        .zip(text.lines())
+        .find(|(_, line)| line.split(is_separator).any(|word| word == name))
+        .map(|(line, _)| line)
 }
 
 fn label(key: &str, value: &str) -> Expression {
-    Expression { key: key.to_owned(), operator: "In".to_owned(), values: vec![value.to_owned()] }
+    Expression {
+        key: key.to_owned(),
+        operator: "In".to_owned(),
+        values: vec![value.to_owned()],
+    }
 }
 
 /// Converts to the simulation's type. Its requirements include the union of its offerings' requirements.
 impl From<InstanceType> for belay_objects::InstanceType {
     fn from(instance_type: InstanceType) -> Self {
-        let mut requirements = vec![Requirement::one_of(INSTANCE_TYPE, vec![instance_type.name.clone()])];
+        let mut requirements = vec![Requirement::one_of(
+            INSTANCE_TYPE,
+            vec![instance_type.name.clone()],
+        )];
         if !instance_type.architecture.is_empty() {
-            requirements.push(Requirement::one_of(ARCHITECTURE, vec![instance_type.architecture]));
+            requirements.push(Requirement::one_of(
+                ARCHITECTURE,
+                vec![instance_type.architecture],
+            ));
         }
         if !instance_type.operating_systems.is_empty() {
             requirements.push(Requirement::one_of(OS, instance_type.operating_systems));
         }
-        for offered in instance_type.offerings.iter().flat_map(|offering| &offering.requirements) {
-            match requirements.iter_mut().find(|known| known.key == offered.key) {
+        for offered in instance_type
+            .offerings
+            .iter()
+            .flat_map(|offering| &offering.requirements)
+        {
+            match requirements
+                .iter_mut()
+                .find(|known| known.key == offered.key)
+            {
                 Some(known) => {
                     for value in &offered.values {
                         if !known.values.contains(value) {
@@ -140,7 +178,9 @@ impl From<InstanceType> for belay_objects::InstanceType {
                         }
                     }
                 }
-                None => requirements.push(Requirement::one_of(&offered.key, offered.values.clone())),
+                None => {
+                    requirements.push(Requirement::one_of(&offered.key, offered.values.clone()))
+                }
             }
         }
         let offering = |offering: Offering| belay_objects::Offering {

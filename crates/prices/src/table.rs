@@ -36,7 +36,9 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn cell(&self, index: Option<usize>) -> &str {
-        index.and_then(|index| self.cells.get(index)).map_or("", |cell| cell.trim())
+        index
+            .and_then(|index| self.cells.get(index))
+            .map_or("", |cell| cell.trim())
     }
 }
 
@@ -57,10 +59,22 @@ impl Table {
     pub(super) fn into_types(self, text: &str) -> Result<Vec<InstanceType>, LineError> {
         let columns = &self.columns;
         if let Some((first, second)) = columns.price.zip(columns.rival_price) {
-            let problem = format!("columns {} and {} could both be the price", first.index + 1, second + 1);
-            return Err(invalid(None, &format!("{problem}, so name one of them on_demand_price"), self.example));
+            let problem = format!(
+                "columns {} and {} could both be the price",
+                first.index + 1,
+                second + 1
+            );
+            return Err(invalid(
+                None,
+                &format!("{problem}, so name one of them on_demand_price"),
+                self.example,
+            ));
         }
-        if columns.price.or(columns.spot_price).is_some_and(|column| self.looks_monthly(column)) {
+        if columns
+            .price
+            .or(columns.spot_price)
+            .is_some_and(|column| self.looks_monthly(column))
+        {
             let problem = "the prices are too high for an hour, so name their column price_per_month or price_per_hour";
             return Err(invalid(None, problem, self.example));
         }
@@ -69,17 +83,32 @@ impl Table {
         let mut types: BTreeMap<String, Prices<'_>> = BTreeMap::new();
         for row in &rows {
             let name = row.cell(Some(columns.name));
-            self.add_prices(row, mark, types.entry(cells::type_name(name)).or_default()).map_err(|problem| {
-                let line = row.line.or_else(|| line_of(text, name));
-                invalid(line, &format!("instance type {name:?} {problem}"), self.example)
-            })?;
+            self.add_prices(row, mark, types.entry(cells::type_name(name)).or_default())
+                .map_err(|problem| {
+                    let line = row.line.or_else(|| line_of(text, name));
+                    invalid(
+                        line,
+                        &format!("instance type {name:?} {problem}"),
+                        self.example,
+                    )
+                })?;
         }
-        let types: Vec<_> = types.into_iter().filter_map(|(name, prices)| self.instance_type(&name, &prices)).collect();
+        let types: Vec<_> = types
+            .into_iter()
+            .filter_map(|(name, prices)| self.instance_type(&name, &prices))
+            .collect();
         if types.is_empty() {
-            let os =
-                self.rows.iter().find(|row| rows.is_empty() && self.is_instance(row)).map(|row| row.cell(columns.os));
-            let cause = os.map(|os| format!(", because rows with the operating system {os:?} are skipped"));
-            let problem = format!("no Linux instance type has a price above 0{}", cause.unwrap_or_default());
+            let os = self
+                .rows
+                .iter()
+                .find(|row| rows.is_empty() && self.is_instance(row))
+                .map(|row| row.cell(columns.os));
+            let cause =
+                os.map(|os| format!(", because rows with the operating system {os:?} are skipped"));
+            let problem = format!(
+                "no Linux instance type has a price above 0{}",
+                cause.unwrap_or_default()
+            );
             return Err(invalid(None, &problem, self.example));
         }
         Ok(types)
@@ -88,39 +117,54 @@ impl Table {
     /// Returns whether a column without a period has prices that most types could not have per hour.
     pub(super) fn looks_monthly(&self, column: PriceColumn) -> bool {
         let per_cpu = self.rows.iter().filter_map(|row| {
-            let cpus = belay_objects::InstanceType::cpus_from_name(row.cell(Some(self.columns.name)))?;
+            let cpus =
+                belay_objects::InstanceType::cpus_from_name(row.cell(Some(self.columns.name)))?;
             let has_unit = period::unit_hours(row.cell(self.columns.unit)).is_some();
             let price = Price::parse(row.cell(Some(column.index)), 1.0).filter(|_| !has_unit)?;
             Some(price.per_hour('.')? / f64::from(cpus))
         });
-        let (high, low): (Vec<f64>, Vec<f64>) = per_cpu.partition(|price| *price > MAX_PRICE_PER_CPU);
+        let (high, low): (Vec<f64>, Vec<f64>) =
+            per_cpu.partition(|price| *price > MAX_PRICE_PER_CPU);
         column.hours.is_none() && high.len() > low.len()
     }
 
     /// Returns the rows for Linux. The row of a distribution is used only if its type has no row for plain Linux.
     fn linux_rows(&self) -> Vec<&Row> {
         let (name, os) = (Some(self.columns.name), self.columns.os);
-        let (mut rows, others): (Vec<&Row>, Vec<&Row>) =
-            self.rows.iter().filter(|row| self.is_instance(row)).partition(|row| {
+        let (mut rows, others): (Vec<&Row>, Vec<&Row>) = self
+            .rows
+            .iter()
+            .filter(|row| self.is_instance(row))
+            .partition(|row| {
                 let os = cells::normalize(row.cell(os));
                 os.is_empty() || os.starts_with("linux")
             });
         let names: BTreeSet<&str> = rows.iter().map(|row| row.cell(name)).collect();
-        rows.extend(
-            others
-                .into_iter()
-                .filter(|row| !names.contains(row.cell(name)) && cells::is_free_distribution(row.cell(os))),
-        );
+        rows.extend(others.into_iter().filter(|row| {
+            !names.contains(row.cell(name)) && cells::is_free_distribution(row.cell(os))
+        }));
         rows
     }
 
     /// Infers the decimal mark of numbers such as `1.180` from the other prices, or from the sizes of the types.
     fn decimal_mark(&self, rows: &[&Row]) -> Option<char> {
         let (mut marks, mut ambiguous) = (BTreeSet::new(), Vec::new());
-        for column in self.columns.price.into_iter().chain(self.columns.spot_price) {
-            for (row, price) in rows.iter().filter_map(|row| Some((*row, self.price(row, column).ok()?))) {
+        for column in self
+            .columns
+            .price
+            .into_iter()
+            .chain(self.columns.spot_price)
+        {
+            for (row, price) in rows
+                .iter()
+                .filter_map(|row| Some((*row, self.price(row, column).ok()?)))
+            {
                 marks.extend(price.decimal_mark());
-                ambiguous.extend(price.ambiguous_separator().map(|separator| (row, separator, price)));
+                ambiguous.extend(
+                    price
+                        .ambiguous_separator()
+                        .map(|separator| (row, separator, price)),
+                );
             }
         }
         if marks.len() == 1 {
@@ -136,7 +180,11 @@ impl Table {
                 return row.line.is_none().then_some('.');
             };
             let is_decimal = price.per_hour(*separator)? >= cpus * THOUSANDS_THRESHOLD;
-            Some(if is_decimal { *separator } else { cells::other_separator(*separator) })
+            Some(if is_decimal {
+                *separator
+            } else {
+                cells::other_separator(*separator)
+            })
         });
         let mut votes: BTreeSet<char> = votes.collect();
         votes.pop_first().filter(|_| votes.is_empty())
@@ -144,45 +192,68 @@ impl Table {
 
     /// Returns the vCPUs with which a row's price is compared.
     fn cpus(&self, row: &Row) -> Option<f64> {
-        belay_objects::InstanceType::general_purpose_cpus(&cells::type_name(row.cell(Some(self.columns.name))))
-            .or_else(|| Some(cells::cpus(row.cell(self.columns.cpus))?.milli() as f64 / 1000.0))
+        belay_objects::InstanceType::general_purpose_cpus(&cells::type_name(
+            row.cell(Some(self.columns.name)),
+        ))
+        .or_else(|| Some(cells::cpus(row.cell(self.columns.cpus))?.milli() as f64 / 1000.0))
     }
 
     /// Parses a row's price, with the period of its cell, its row or its column.
     fn price(&self, row: &Row, column: PriceColumn) -> Result<Price, String> {
         let (cell, unit) = (row.cell(Some(column.index)), row.cell(self.columns.unit));
         if cells::is_per_resource(unit) {
-            return Err(format!("has the unit {unit:?}, but expected the price of a whole instance"));
+            return Err(format!(
+                "has the unit {unit:?}, but expected the price of a whole instance"
+            ));
         }
         let hours = period::unit_hours(unit);
-        if hours.zip(column.hours).is_some_and(|(ours, theirs)| ours.total_cmp(&theirs).is_ne()) {
-            return Err(format!("has the unit {unit:?}, which contradicts the name of the price column"));
+        if hours
+            .zip(column.hours)
+            .is_some_and(|(ours, theirs)| ours.total_cmp(&theirs).is_ne())
+        {
+            return Err(format!(
+                "has the unit {unit:?}, which contradicts the name of the price column"
+            ));
         }
         Price::parse(cell, hours.or(column.hours).unwrap_or(1.0)).ok_or_else(|| not_a_price(cell))
     }
 
-    fn hourly_price(&self, row: &Row, column: PriceColumn, mark: Option<char>) -> Result<f64, String> {
+    fn hourly_price(
+        &self,
+        row: &Row,
+        column: PriceColumn,
+        mark: Option<char>,
+    ) -> Result<f64, String> {
         let (cell, price) = (row.cell(Some(column.index)), self.price(row, column)?);
         if mark.is_none() && price.ambiguous_separator().is_some() {
             return Err(format!(
                 "has the ambiguous price {cell:?}, so remove thousands separators or write four decimals"
             ));
         }
-        price.per_hour(mark.unwrap_or('.')).ok_or_else(|| not_a_price(cell))
+        price
+            .per_hour(mark.unwrap_or('.'))
+            .ok_or_else(|| not_a_price(cell))
     }
 
     /// Returns `false` for repeated headers, totals, and Azure's other products and terms.
     fn is_instance(&self, row: &Row) -> bool {
         let columns = &self.columns;
         let name = cells::normalize(row.cell(Some(columns.name)));
-        let is_instance = !["", "total", "sum"].contains(&&*name) && columns.names.get(columns.name) != Some(&name);
+        let is_instance = !["", "total", "sum"].contains(&&*name)
+            && columns.names.get(columns.name) != Some(&name);
         let cell = |column| row.cell(columns.position(column));
         // The filters of `pkg/providers/pricing/pricing.go` in Azure/karpenter-provider-azure.
         let is_other_azure_price = columns.position("armskuname").is_some()
             && (cell("productname").ends_with("Windows")
-                || cell("productname").replace(' ', "").contains("CloudServices")
-                || [cell("metername"), cell("skuname")].iter().any(|name| name.ends_with("Low Priority"))
-                || [cell("type"), cell("pricetype")].iter().any(|term| !["", "Consumption"].contains(term)));
+                || cell("productname")
+                    .replace(' ', "")
+                    .contains("CloudServices")
+                || [cell("metername"), cell("skuname")]
+                    .iter()
+                    .any(|name| name.ends_with("Low Priority"))
+                || [cell("type"), cell("pricetype")]
+                    .iter()
+                    .any(|term| !["", "Consumption"].contains(term)));
         is_instance && !is_other_azure_price
     }
 
@@ -191,10 +262,16 @@ impl Table {
         let columns = &self.columns;
         let stated = row.cell(columns.capacity_type);
         if !stated.is_empty() {
-            let problem = || format!("has the capacity type {stated:?}, but expected on-demand, spot or reserved");
+            let problem = || {
+                format!(
+                    "has the capacity type {stated:?}, but expected on-demand, spot or reserved"
+                )
+            };
             return cells::capacity_type(stated).map(Some).ok_or_else(problem);
         }
-        let is_spot = ["skuname", "metername"].iter().any(|name| row.cell(columns.position(name)).ends_with(" Spot"))
+        let is_spot = ["skuname", "metername"]
+            .iter()
+            .any(|name| row.cell(columns.position(name)).ends_with(" Spot"))
             || self.spot_flag(row) == Some(true);
         let is_on_demand = columns.spot_price.is_some()
             || columns.position("armskuname").is_some()
@@ -202,13 +279,18 @@ impl Table {
                 .price
                 .and_then(|column| columns.names.get(column.index))
                 .is_some_and(|name| name.contains("ondemand"));
-        Ok(if is_spot { Some(SPOT) } else { is_on_demand.then_some(ON_DEMAND) })
+        Ok(if is_spot {
+            Some(SPOT)
+        } else {
+            is_on_demand.then_some(ON_DEMAND)
+        })
     }
 
     /// Returns the cell of the spot column if it marks the row as spot or not, instead of having a price.
     fn spot_flag(&self, row: &Row) -> Option<bool> {
         let index = self.columns.spot_price?.index;
-        let is_flag_name = ["spot", "isspot", "preemptible"].contains(&&**self.columns.names.get(index)?);
+        let is_flag_name =
+            ["spot", "isspot", "preemptible"].contains(&&**self.columns.names.get(index)?);
         match &*row.cell(Some(index)).to_lowercase() {
             "true" | "yes" | "1" if is_flag_name => Some(true),
             "false" | "no" | "0" if is_flag_name => Some(false),
@@ -216,24 +298,52 @@ impl Table {
         }
     }
 
-    fn add_prices<'a>(&self, row: &'a Row, mark: Option<char>, prices: &mut Prices<'a>) -> Result<(), String> {
+    fn add_prices<'a>(
+        &self,
+        row: &'a Row,
+        mark: Option<char>,
+        prices: &mut Prices<'a>,
+    ) -> Result<(), String> {
         let columns = &self.columns;
-        if row.cells.iter().skip(columns.names.len()).any(|cell| !cell.trim().is_empty()) {
-            return Err("has more cells than the table has columns, so check for a decimal comma".to_owned());
+        if row
+            .cells
+            .iter()
+            .skip(columns.names.len())
+            .any(|cell| !cell.trim().is_empty())
+        {
+            return Err(
+                "has more cells than the table has columns, so check for a decimal comma"
+                    .to_owned(),
+            );
         }
-        let location = columns.locations.iter().map(|index| row.cell(Some(*index))).find(|cell| !cell.is_empty());
-        let location =
-            location.filter(|cell| !["*", "all", "any"].contains(cell)).map(location::label_value).unwrap_or_default();
+        let location = columns
+            .locations
+            .iter()
+            .map(|index| row.cell(Some(*index)))
+            .find(|cell| !cell.is_empty());
+        let location = location
+            .filter(|cell| !["*", "all", "any"].contains(cell))
+            .map(location::label_value)
+            .unwrap_or_default();
         let spot_price = columns.spot_price.filter(|_| self.spot_flag(row).is_none());
-        for (column, capacity_type) in [(columns.price, self.capacity_type(row)?), (spot_price, Some(SPOT))] {
-            let Some(column) = column.filter(|column| !cells::is_blank(row.cell(Some(column.index)))) else { continue };
+        for (column, capacity_type) in [
+            (columns.price, self.capacity_type(row)?),
+            (spot_price, Some(SPOT)),
+        ] {
+            let Some(column) =
+                column.filter(|column| !cells::is_blank(row.cell(Some(column.index))))
+            else {
+                continue;
+            };
             let price = self.hourly_price(row, column, mark)?;
             // Exports have 0 for a type that is not sold, which would be the cheapest replacement for every node.
             if price <= 0.0 {
                 continue;
             }
             if capacity_type.is_none_or(|name| name == ON_DEMAND)
-                && self.cpus(row).is_some_and(|cpus| price < cpus * MIN_PRICE_PER_CPU)
+                && self
+                    .cpus(row)
+                    .is_some_and(|cpus| price < cpus * MIN_PRICE_PER_CPU)
             {
                 return Err(format!(
                     "costs {price:.6} per hour, which is too low for its size, so check the period and the separators"
@@ -243,11 +353,17 @@ impl Table {
                 Entry::Vacant(entry) => drop(entry.insert((price, row))),
                 Entry::Occupied(mut entry) => {
                     let (earlier_price, earlier) = *entry.get();
-                    let tolerance = if row.cell(columns.unit) == earlier.cell(columns.unit) { 0.0 } else { ROUNDING };
+                    let tolerance = if row.cell(columns.unit) == earlier.cell(columns.unit) {
+                        0.0
+                    } else {
+                        ROUNDING
+                    };
                     // ISO 8601 times in one time zone sort like their text.
                     if row.cell(columns.time) > earlier.cell(columns.time) {
                         entry.insert((price, row));
-                    } else if columns.time.is_none() && (price - earlier_price).abs() > price * tolerance {
+                    } else if columns.time.is_none()
+                        && (price - earlier_price).abs() > price * tolerance
+                    {
                         return Err(format!(
                             "has two prices, {earlier_price} and {price}, for one region and capacity type"
                         ));
@@ -261,18 +377,35 @@ impl Table {
     fn instance_type(&self, name: &str, prices: &Prices<'_>) -> Option<InstanceType> {
         let (columns, (_, row)) = (&self.columns, prices.values().next()?);
         let size = cells::cpus(row.cell(columns.cpus)).and_then(|cpus| {
-            let memory = cells::memory(row.cell(columns.memory), columns.names.get(columns.memory?)?, cpus)?;
-            Some(Resources::from([("cpu".to_owned(), cpus), ("memory".to_owned(), memory)]))
+            let memory = cells::memory(
+                row.cell(columns.memory),
+                columns.names.get(columns.memory?)?,
+                cpus,
+            )?;
+            Some(Resources::from([
+                ("cpu".to_owned(), cpus),
+                ("memory".to_owned(), memory),
+            ]))
         });
-        let offerings = prices.iter().map(|((location, capacity_type), (price, _))| {
-            let location = (!location.is_empty()).then(|| label(REGION, location));
-            let requirements = location.into_iter().chain(capacity_type.map(|value| label(CAPACITY_TYPE, value)));
-            Offering { price: Some(*price), available: true, requirements: requirements.collect() }
-        });
+        let offerings = prices
+            .iter()
+            .map(|((location, capacity_type), (price, _))| {
+                let location = (!location.is_empty()).then(|| label(REGION, location));
+                let requirements = location
+                    .into_iter()
+                    .chain(capacity_type.map(|value| label(CAPACITY_TYPE, value)));
+                Offering {
+                    price: Some(*price),
+                    available: true,
+                    requirements: requirements.collect(),
+                }
+            });
         Some(InstanceType {
             name: name.to_owned(),
             offerings: offerings.collect(),
-            architecture: cells::architecture(row.cell(columns.architecture)).unwrap_or_default().to_owned(),
+            architecture: cells::architecture(row.cell(columns.architecture))
+                .unwrap_or_default()
+                .to_owned(),
             operating_systems: vec!["linux".to_owned()],
             resources: size.unwrap_or_default(),
             allocatable: None,

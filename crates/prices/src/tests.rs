@@ -18,20 +18,44 @@ const FILE: &str = r#"[{
 fn kwok_provider_fields_are_parsed() {
     let dir = TempDir::new();
     let types = load(&dir.write("types.json", FILE)).unwrap();
-    let [large, xlarge] = types.as_slice() else { panic!("{types:?}") };
+    let [large, xlarge] = types.as_slice() else {
+        panic!("{types:?}")
+    };
     assert_eq!((&*large.name, &*large.architecture), ("m5.large", "amd64"));
-    let zone = Expression { key: "zone".into(), operator: "In".into(), values: vec!["a".into()] };
-    let [available, unavailable] = large.offerings.as_slice() else { panic!("{large:?}") };
-    assert_eq!((available.price, available.available, &available.requirements), (Some(0.096), true, &vec![zone]));
-    assert_eq!((unavailable.price, unavailable.available), (Some(0.03), false));
+    let zone = Expression {
+        key: "zone".into(),
+        operator: "In".into(),
+        values: vec!["a".into()],
+    };
+    let [available, unavailable] = large.offerings.as_slice() else {
+        panic!("{large:?}")
+    };
+    assert_eq!(
+        (
+            available.price,
+            available.available,
+            &available.requirements
+        ),
+        (Some(0.096), true, &vec![zone])
+    );
+    assert_eq!(
+        (unavailable.price, unavailable.available),
+        (Some(0.03), false)
+    );
     assert_eq!(large.resources["memory"], Quantity::from_units(8 << 30));
-    assert_eq!(large.allocatable.as_ref().unwrap()["cpu"], Quantity::from_milli(1930));
+    assert_eq!(
+        large.allocatable.as_ref().unwrap()["cpu"],
+        Quantity::from_milli(1930)
+    );
     assert_eq!(
         (large.resources["pods"], xlarge.resources["pods"]),
         (Quantity::from_units(110), Quantity::from_units(58))
     );
     let slices = belay_objects::InstanceType::from(large.clone()).resource_slices;
-    assert_eq!((&*slices[0].driver, &*slices[0].devices[0].name), ("gpu.example.com", "gpu-0"));
+    assert_eq!(
+        (&*slices[0].driver, &*slices[0].devices[0].name),
+        ("gpu.example.com", "gpu-0")
+    );
 }
 
 #[test]
@@ -39,15 +63,39 @@ fn invalid_file_is_rejected() {
     let table = [
         ("", "input is empty"),
         ("[]", "no instance types found"),
-        (r#"{"name": "a"}"#, r#"line 1: instance type "name" has the price "a""#),
-        ("[{\"name\": \"a\"},\n{\"name\": 1}]", "line 2: invalid type: integer, expected a string"),
-        (r#"[{"name": "", "offerings": [{"Price": 1}]}]"#, "has an empty name"),
-        (r#"[{"name": "a", "offerings": [{"Price": 1}], "resources": {"cpu": "-1"}}]"#, "has a negative amount"),
-        (r#"[{"name": "a", "offerings": [{"Price": 1}], "allocatable": {"cpu": "-1"}}]"#, "has a negative amount"),
+        (
+            r#"{"name": "a"}"#,
+            r#"line 1: instance type "name" has the price "a""#,
+        ),
+        (
+            "[{\"name\": \"a\"},\n{\"name\": 1}]",
+            "line 2: invalid type: integer, expected a string",
+        ),
+        (
+            r#"[{"name": "", "offerings": [{"Price": 1}]}]"#,
+            "has an empty name",
+        ),
+        (
+            r#"[{"name": "a", "offerings": [{"Price": 1}], "resources": {"cpu": "-1"}}]"#,
+            "has a negative amount",
+        ),
+        (
+            r#"[{"name": "a", "offerings": [{"Price": 1}], "allocatable": {"cpu": "-1"}}]"#,
+            "has a negative amount",
+        ),
         (r#"[{"offerings": []}]"#, "line 1: missing field `name`"),
-        (r#"[{"name": "a", "offerings": [{"Price": -1}]}]"#, "instance type \"a\" has a negative or non-finite price"),
-        (r#"[{"name": "a", "offerings": [{"Prise": 1}]}]"#, "instance type \"a\" has an offering without a Price"),
-        (r#"[{"name": "a", "offering": [{"Price": 1}]}]"#, "instance type \"a\" has no offerings"),
+        (
+            r#"[{"name": "a", "offerings": [{"Price": -1}]}]"#,
+            "instance type \"a\" has a negative or non-finite price",
+        ),
+        (
+            r#"[{"name": "a", "offerings": [{"Prise": 1}]}]"#,
+            "instance type \"a\" has an offering without a Price",
+        ),
+        (
+            r#"[{"name": "a", "offering": [{"Price": 1}]}]"#,
+            "instance type \"a\" has no offerings",
+        ),
         (
             r#"[{"name": "a", "offerings": [{"Price": 1, "Requirements": [{"key": "b", "operator": "NotIn"}]}]}]"#,
             "with operator \"NotIn\", but only In is supported",
@@ -56,10 +104,15 @@ fn invalid_file_is_rejected() {
             r#"[{"name": "a", "offerings": [{"Price": 1}], "resourceSlices": [{"driver": "b", "devices": [{}]}]}]"#,
             "instance type \"a\" has a device without a name",
         ),
-        (r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#, "line 1: missing field `driver`"),
+        (
+            r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#,
+            "line 1: missing field `driver`",
+        ),
     ];
     for (text, expected) in table {
-        let error = load(&TempDir::new().write("types.json", text)).unwrap_err().to_string();
+        let error = load(&TempDir::new().write("types.json", text))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -67,11 +120,22 @@ fn invalid_file_is_rejected() {
 /// Lists each offering as the type's name, its labels' values and its price.
 fn offerings(file: &str, content: &str) -> String {
     let types = from_text(file, content).unwrap_or_else(|error| panic!("{content}: {error}"));
-    let lines = types.iter().flat_map(|one| one.offerings.iter().map(move |offering| (one, offering)));
+    let lines = types
+        .iter()
+        .flat_map(|one| one.offerings.iter().map(move |offering| (one, offering)));
     let lines = lines.map(|(one, offering)| {
-        let labels = offering.requirements.iter().flat_map(|label| &label.values).map(String::as_str);
+        let labels = offering
+            .requirements
+            .iter()
+            .flat_map(|label| &label.values)
+            .map(String::as_str);
         let price = format!("{:.3}", offering.price.unwrap());
-        [&*one.name].into_iter().chain(labels).chain([&*price]).collect::<Vec<_>>().join(" ")
+        [&*one.name]
+            .into_iter()
+            .chain(labels)
+            .chain([&*price])
+            .collect::<Vec<_>>()
+            .join(" ")
     });
     lines.collect::<Vec<_>>().join("; ")
 }
@@ -107,8 +171,10 @@ fn spellings_of_one_price_are_equal() {
 
 #[test]
 fn utf16_file_is_read() {
-    let bytes: Vec<u8> =
-        "\u{feff}type\tprice\r\nm5.large\t0.096\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let bytes: Vec<u8> = "\u{feff}type\tprice\r\nm5.large\t0.096\r\n"
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     let dir = TempDir::new();
     let path = dir.write("prices.txt", "");
     std::fs::write(&path, bytes).unwrap();
@@ -118,11 +184,26 @@ fn utf16_file_is_read() {
 #[test]
 fn exports_keep_location_and_capacity_type() {
     let table = [
-        ("type,region,capacity type,price\nm5.large,eu-west-1,SPOT,0.04", "m5.large eu-west-1 spot 0.040"),
-        ("type,spot,price\nm5.large,true,0.04\nm5.large,false,0.1", "m5.large on-demand 0.100; m5.large spot 0.040"),
-        ("m5.large,eu-west-1a,on_demand,0.107", "m5.large eu-west-1a on-demand 0.107"),
-        ("eastus,Standard_D2s_v5,0.096", "Standard_D2s_v5 eastus 0.096"),
-        ("eu-west-1:\n  m5.large: {spot: 0.04}", "m5.large eu-west-1 spot 0.040"),
+        (
+            "type,region,capacity type,price\nm5.large,eu-west-1,SPOT,0.04",
+            "m5.large eu-west-1 spot 0.040",
+        ),
+        (
+            "type,spot,price\nm5.large,true,0.04\nm5.large,false,0.1",
+            "m5.large on-demand 0.100; m5.large spot 0.040",
+        ),
+        (
+            "m5.large,eu-west-1a,on_demand,0.107",
+            "m5.large eu-west-1a on-demand 0.107",
+        ),
+        (
+            "eastus,Standard_D2s_v5,0.096",
+            "Standard_D2s_v5 eastus 0.096",
+        ),
+        (
+            "eu-west-1:\n  m5.large: {spot: 0.04}",
+            "m5.large eu-west-1 spot 0.040",
+        ),
         // kube-resource-report.
         ("eu-west-1,m5.large,78.1635", "m5.large eu-west-1 0.107"),
         (
@@ -161,14 +242,21 @@ fn exports_keep_location_and_capacity_type() {
 
 #[test]
 fn spot_history_gives_newest_linux_price() {
-    let rows =
-        [("Linux/UNIX", "0.03", 1), ("Linux/UNIX", "0.04", 3), ("Linux/UNIX", "0.05", 2), ("SUSE Linux", "0.1", 4)];
+    let rows = [
+        ("Linux/UNIX", "0.03", 1),
+        ("Linux/UNIX", "0.04", 3),
+        ("Linux/UNIX", "0.05", 2),
+        ("SUSE Linux", "0.1", 4),
+    ];
     let rows = rows.map(|(product, price, day)| {
         serde_json::json!({"AvailabilityZone": "eu-west-1a", "InstanceType": "m5.large", "ProductDescription": product,
             "SpotPrice": price, "Timestamp": format!("2026-01-0{day}T00:00:00+00:00")})
     });
     let history = serde_json::json!({"SpotPriceHistory": rows, "NextToken": "x"});
-    assert_eq!(offerings("history.json", &history.to_string()), "m5.large eu-west-1a spot 0.040");
+    assert_eq!(
+        offerings("history.json", &history.to_string()),
+        "m5.large eu-west-1a spot 0.040"
+    );
 }
 
 #[test]
@@ -192,32 +280,73 @@ fn azure_retail_pages_give_linux_consumption_prices() {
 #[test]
 fn size_columns_are_read() {
     for cells in ["4,16", "4 vCPUs,16.0 GiB", "4000m,16384Mi", "4,16384"] {
-        let types = from_text("prices", &format!("type,vcpu,memory,arch,price\nbig,{cells},x86_64,0.2")).unwrap();
-        let size = (types[0].resources["cpu"].units(), types[0].resources["memory"].units() >> 30);
-        assert_eq!((size, &*types[0].architecture), ((4, 16), "amd64"), "{cells}");
+        let types = from_text(
+            "prices",
+            &format!("type,vcpu,memory,arch,price\nbig,{cells},x86_64,0.2"),
+        )
+        .unwrap();
+        let size = (
+            types[0].resources["cpu"].units(),
+            types[0].resources["memory"].units() >> 30,
+        );
+        assert_eq!(
+            (size, &*types[0].architecture),
+            ((4, 16), "amd64"),
+            "{cells}"
+        );
     }
 }
 
 #[test]
 fn errors_give_line_cause_and_example() {
     let table = [
-        ("type,price\r\n\r\nm5.large,cheap\r\n", r#"line 3: instance type "m5.large" has the price "cheap""#),
-        ("type,price\nm5.large,-1", "line 2: instance type \"m5.large\" has the price \"-1\""),
-        ("type,price\nm5.large,0,096", "line 2: instance type \"m5.large\" has more cells"),
-        ("type,price\nm5.large,1\nm5.large,2", "line 3: instance type \"m5.large\" has two prices"),
-        ("type,price,market\nm5.large,1,cheap", "has the capacity type \"cheap\""),
+        (
+            "type,price\r\n\r\nm5.large,cheap\r\n",
+            r#"line 3: instance type "m5.large" has the price "cheap""#,
+        ),
+        (
+            "type,price\nm5.large,-1",
+            "line 2: instance type \"m5.large\" has the price \"-1\"",
+        ),
+        (
+            "type,price\nm5.large,0,096",
+            "line 2: instance type \"m5.large\" has more cells",
+        ),
+        (
+            "type,price\nm5.large,1\nm5.large,2",
+            "line 3: instance type \"m5.large\" has two prices",
+        ),
+        (
+            "type,price,market\nm5.large,1,cheap",
+            "has the capacity type \"cheap\"",
+        ),
         ("type,price\nm5.large,70", "too high for an hour"),
-        ("type,old price,new price\nm5.large,1,2", "columns 2 and 3 could both be the price"),
-        ("type,price\nm5.large,", "no Linux instance type has a price"),
+        (
+            "type,old price,new price\nm5.large,1,2",
+            "columns 2 and 3 could both be the price",
+        ),
+        (
+            "type,price\nm5.large,",
+            "no Linux instance type has a price",
+        ),
         (
             "type,vcpu\nm5.large,2",
             "line 1: cannot tell the instance type column and the price column in \"type, vcpu\"",
         ),
         ("m5.large,2,0.096", "line 1: cannot tell"),
-        ("a: 1\nm5.large: cheap", "line 2: instance type \"m5.large\" has the price \"cheap\""),
-        ("{\"m5.large\": 0.096,\n\"a\": [", "line 2: invalid JSON: the file ends before"),
+        (
+            "a: 1\nm5.large: cheap",
+            "line 2: instance type \"m5.large\" has the price \"cheap\"",
+        ),
+        (
+            "{\"m5.large\": 0.096,\n\"a\": [",
+            "line 2: invalid JSON: the file ends before",
+        ),
         ("- name: a\n\tofferings: []", "line 2: invalid YAML: "),
-        ("- name: a\n  offerings:\n  - Price:\n", "line 1: instance type \"a\" has an offering without a Price"),
+        (
+            "- name: a\n  offerings:\n  - Price:\n",
+            "line 1: instance type \"a\" has an offering without a Price",
+        ),
         (
             "- name: a\n  offerings:\n  - Price: 1\n    Requirements:\n    - key: b\n",
             "line 5: missing field `operator`",
@@ -225,7 +354,10 @@ fn errors_give_line_cause_and_example() {
     ];
     for (text, expected) in table {
         let error = from_text("prices", text).unwrap_err().to_string();
-        assert!(error.contains(expected) && error.contains("a valid example is"), "{text}: {error}");
+        assert!(
+            error.contains(expected) && error.contains("a valid example is"),
+            "{text}: {error}"
+        );
     }
 }
 
@@ -283,7 +415,11 @@ fn periods_and_thousands_separators_are_read() {
         "aws:\n  monthly:\n    m6i.2xlarge: 294.92",
     ];
     for content in table {
-        assert_eq!(offerings("prices", content), "m6i.2xlarge 0.404", "{content}");
+        assert_eq!(
+            offerings("prices", content),
+            "m6i.2xlarge 0.404",
+            "{content}"
+        );
     }
 }
 
@@ -292,18 +428,30 @@ fn unusual_prices_and_names_are_read() {
     let table = [
         ("type;monthly\na;73,00\nb;1.460", "a 0.100; b 2.000"),
         ("type;monthly\na;73.00\nb;7.300", "a 0.100; b 0.010"),
-        ("type;monthly\nm6i.8xlarge;1.180 €\np5.48xlarge;40.150 €", "m6i.8xlarge 1.616; p5.48xlarge 55.000"),
+        (
+            "type;monthly\nm6i.8xlarge;1.180 €\np5.48xlarge;40.150 €",
+            "m6i.8xlarge 1.616; p5.48xlarge 55.000",
+        ),
         ("type,monthly\nt3.nano,3.796", "t3.nano 0.005"),
         ("type;monthly\nm5.large;¥10,512", "m5.large 14.400"),
         ("type,price_per_hour\nm5.large,1500", "m5.large 1500.000"),
-        ("type,price\nt4g.nano,0.0003\ng6e.xlarge,1.861", "g6e.xlarge 1.861; t4g.nano 0.000"),
+        (
+            "type,price\nt4g.nano,0.0003\ng6e.xlarge,1.861",
+            "g6e.xlarge 1.861; t4g.nano 0.000",
+        ),
         ("type,spot price\nm5.large,0.0001", "m5.large spot 0.000"),
-        ("type,price\nM6i.2xlarge,0.404\nDEV1-M,0.02", "DEV1-M 0.020; m6i.2xlarge 0.404"),
+        (
+            "type,price\nM6i.2xlarge,0.404\nDEV1-M,0.02",
+            "DEV1-M 0.020; m6i.2xlarge 0.404",
+        ),
         (
             "type,os,price\na,Amazon Linux,1\nb,Ubuntu,2\nc,Ubuntu,4\nc,Linux,3\nd,Ubuntu Pro,5",
             "a 1.000; b 2.000; c 3.000",
         ),
-        ("type,region,price\na,US East (N. Virginia),1\nb,West US 2,2", "a us-east-1 1.000; b westus2 2.000"),
+        (
+            "type,region,price\na,US East (N. Virginia),1\nb,West US 2,2",
+            "a us-east-1 1.000; b westus2 2.000",
+        ),
     ];
     for (content, expected) in table {
         assert_eq!(offerings("prices", content), expected);
@@ -313,14 +461,26 @@ fn unusual_prices_and_names_are_read() {
 #[test]
 fn ambiguous_or_impossible_prices_are_rejected() {
     let table = [
-        ("type;price_per_month\nbig;1.180", "remove thousands separators"),
+        (
+            "type;price_per_month\nbig;1.180",
+            "remove thousands separators",
+        ),
         ("type,price_per_hour,unit\nm5.large,2.3,day", "contradicts"),
-        ("type,price,unit\nm5.large,0.048,vCPU-hour", "whole instance"),
+        (
+            "type,price,unit\nm5.large,0.048,vCPU-hour",
+            "whole instance",
+        ),
         ("type,price\nm5.large,0.048 per vCPU hour", "has the price"),
         ("type,price\nbig,1.2k/month", "has the price"),
-        ("type,price_per_month\nm5.large,70.08\nm6i.8xlarge,1.180", "line 3: instance type \"m6i.8xlarge\" costs"),
+        (
+            "type,price_per_month\nm5.large,70.08\nm6i.8xlarge,1.180",
+            "line 3: instance type \"m6i.8xlarge\" costs",
+        ),
         ("type,vcpu,price\nbig,64,0.0009", "too low for its size"),
-        ("type,os,price\nm5.large,RHEL,0.1", "operating system \"RHEL\""),
+        (
+            "type,os,price\nm5.large,RHEL,0.1",
+            "operating system \"RHEL\"",
+        ),
     ];
     for (text, expected) in table {
         let error = from_text("prices", text).expect_err(text).to_string();
@@ -336,8 +496,16 @@ fn excel_csv_is_read_and_workbook_is_rejected() {
         std::fs::write(&path, bytes).unwrap();
         load(&path)
     };
-    assert_eq!(load_bytes(b"type;price\r\nm5.large;0,096 \x80\r\n").unwrap()[0].offerings[0].price, Some(0.096));
+    assert_eq!(
+        load_bytes(b"type;price\r\nm5.large;0,096 \x80\r\n").unwrap()[0].offerings[0].price,
+        Some(0.096)
+    );
     for workbook in [b"PK\x03\x04\0\xff", b"\xd0\xcf\x11\xe0\0\0"] {
-        assert!(load_bytes(workbook).unwrap_err().to_string().contains("as CSV"));
+        assert!(
+            load_bytes(workbook)
+                .unwrap_err()
+                .to_string()
+                .contains("as CSV")
+        );
     }
 }

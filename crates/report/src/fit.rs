@@ -10,7 +10,8 @@ use belay_simulate::fit::{FitReport, FreshNodes, PodFit, Verdict, WorkloadReques
 
 use crate::page::{HumanReadable, Page, Row};
 use crate::words::{
-    self, MAX_ROWS, abbreviated_list, counted, first_and_count, grouped, without_name, write_omitted_count,
+    self, MAX_ROWS, abbreviated_list, counted, first_and_count, grouped, without_name,
+    write_omitted_count,
 };
 
 /// The maximum number of pod groups whose reasons are shown. Each group takes several lines.
@@ -31,15 +32,25 @@ impl HumanReadable for FitReport {
         let pools: Pools<'_> = self
             .fresh_nodes
             .iter()
-            .flat_map(|fresh| fresh.nodes.iter().map(|node| (&*node.name, &*fresh.node_pool)))
+            .flat_map(|fresh| {
+                fresh
+                    .nodes
+                    .iter()
+                    .map(|node| (&*node.name, &*fresh.node_pool))
+            })
             .collect();
         headline::write(page, self, &pools);
         stalls(page, &self.pods);
         words::warnings(page, &self.warnings);
-        let (placed, unplaced): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
+        let (placed, unplaced): (Vec<&PodFit>, Vec<&PodFit>) =
+            self.pods.iter().partition(|pod| pod.fits);
         let is_single_pod = self.pods.len() == 1;
         for (verdict, title) in UNPLACED {
-            let pods: Vec<&PodFit> = unplaced.iter().copied().filter(|pod| pod.verdict == verdict).collect();
+            let pods: Vec<&PodFit> = unplaced
+                .iter()
+                .copied()
+                .filter(|pod| pod.verdict == verdict)
+                .collect();
             reasons(page, title, &pods, is_single_pod, |pod| &pod.because);
         }
         preemptions(page, &placed);
@@ -47,7 +58,13 @@ impl HumanReadable for FitReport {
         if !is_single_pod {
             placements(page, &placed, &pools);
         }
-        reasons(page, "Existing nodes reject", &placed, is_single_pod, |pod| split_pending(pod).1);
+        reasons(
+            page,
+            "Existing nodes reject",
+            &placed,
+            is_single_pod,
+            |pod| split_pending(pod).1,
+        );
         workloads(page, &self.workloads);
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
@@ -56,12 +73,20 @@ impl HumanReadable for FitReport {
 
 /// Splits `pendingBecause` into the failures of other components, and the reasons of existing nodes.
 fn split_pending(pod: &PodFit) -> (&[Because], &[Because]) {
-    pod.pending_because.split_at(pod.pending_because.partition_point(|because| because.reason.is_stall()))
+    pod.pending_because.split_at(
+        pod.pending_because
+            .partition_point(|because| because.reason.is_stall()),
+    )
 }
 
 /// Writes the failures that keep pods Pending, each once.
 fn stalls(page: &mut Page, pods: &[PodFit]) {
-    let all = pods.iter().flat_map(|pod| split_pending(pod).0.iter().map(move |because| (pod, because)));
+    let all = pods.iter().flat_map(|pod| {
+        split_pending(pod)
+            .0
+            .iter()
+            .map(move |because| (pod, because))
+    });
     let groups = grouped(all, |(pod, because)| match because.reason {
         Reason::VolumeNotProvisioned => without_name(&because.message, &pod.pod),
         _ => because.message.clone(),
@@ -72,8 +97,14 @@ fn stalls(page: &mut Page, pods: &[PodFit]) {
     page.gap();
     page.heading("What keeps pods Pending", "");
     for (_, group) in groups.iter().take(MAX_GROUPS) {
-        let Some((pod, because)) = group.first() else { continue };
-        page.bullet(&format!("{}: {}", first_and_count(&label(pod), group.len()), because.message));
+        let Some((pod, because)) = group.first() else {
+            continue;
+        };
+        page.bullet(&format!(
+            "{}: {}",
+            first_and_count(&label(pod), group.len()),
+            because.message
+        ));
     }
     write_omitted_count(page, groups.len().saturating_sub(MAX_GROUPS), "cause");
 }
@@ -91,17 +122,38 @@ fn label(pod: &PodFit) -> String {
 }
 
 /// Writes why nodes reject pods, for the largest groups of pods that have the same reasons.
-fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_single_pod: bool, reasons_of: fn(&PodFit) -> &[Because]) {
+fn reasons(
+    page: &mut Page,
+    title: &str,
+    pods: &[&PodFit],
+    is_single_pod: bool,
+    reasons_of: fn(&PodFit) -> &[Because],
+) {
     let group_key = |pod: &&PodFit| -> Vec<_> {
-        let reason_key = |one: &Because| (one.reason, one.node_pool.clone(), without_name(&one.message, &pod.pod));
+        let reason_key = |one: &Because| {
+            (
+                one.reason,
+                one.node_pool.clone(),
+                without_name(&one.message, &pod.pod),
+            )
+        };
         reasons_of(pod).iter().map(reason_key).collect()
     };
-    let mut groups = grouped(pods.iter().copied().filter(|pod| !pod.fits || !reasons_of(pod).is_empty()), group_key);
+    let mut groups = grouped(
+        pods.iter()
+            .copied()
+            .filter(|pod| !pod.fits || !reasons_of(pod).is_empty()),
+        group_key,
+    );
     groups.sort_by_key(|(_, group)| Reverse(group.len()));
     for (_, group) in groups.iter().take(MAX_GROUPS) {
         let Some(first) = group.first() else { continue };
         page.gap();
-        let subject = if is_single_pod { "the pod".to_owned() } else { first_and_count(&label(first), group.len()) };
+        let subject = if is_single_pod {
+            "the pod".to_owned()
+        } else {
+            first_and_count(&label(first), group.len())
+        };
         page.heading(&format!("{title} {subject}"), "");
         let rows = reasons_of(first).iter().map(|cause| {
             let nodes = match (&cause.node_pool, cause.nodes, &cause.example) {
@@ -114,30 +166,58 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_single_pod: bool, 
         });
         page.table(&["REASON", "NODES"], "MESSAGE", &rows.collect::<Vec<_>>());
         if reasons_of(first).is_empty() {
-            page.line(2, "The input has no nodes, and no pool that is known to launch a suitable node.");
+            page.line(
+                2,
+                "The input has no nodes, and no pool that is known to launch a suitable node.",
+            );
         }
     }
-    let omitted: usize = groups.iter().skip(MAX_GROUPS).map(|(_, group)| group.len()).sum();
+    let omitted: usize = groups
+        .iter()
+        .skip(MAX_GROUPS)
+        .map(|(_, group)| group.len())
+        .sum();
     if omitted > 0 {
         page.gap();
-        page.heading(&format!("{title} {}", counted(omitted, "more pod")), " (see -o json)");
+        page.heading(
+            &format!("{title} {}", counted(omitted, "more pod")),
+            " (see -o json)",
+        );
     }
 }
 
 /// Writes the pods that are preempted, with one row for each preempting workload.
 fn preemptions(page: &mut Page, pods: &[&PodFit]) {
-    let groups = grouped(pods.iter().copied().filter(|pod| !pod.preempts.is_empty()), |pod| workload(&pod.pod));
+    let groups = grouped(
+        pods.iter().copied().filter(|pod| !pod.preempts.is_empty()),
+        |pod| workload(&pod.pod),
+    );
     if groups.is_empty() {
         return;
     }
     page.gap();
     page.heading("Preemptions", "");
     let rows = groups.iter().take(MAX_ROWS).filter_map(|(_, group)| {
-        let victims = group.iter().flat_map(|pod| &pod.preempts).map(String::as_str).collect();
-        Some(Row::new([first_and_count(&label(group.first()?), group.len())]).note(abbreviated_list(victims)))
+        let victims = group
+            .iter()
+            .flat_map(|pod| &pod.preempts)
+            .map(String::as_str)
+            .collect();
+        Some(
+            Row::new([first_and_count(&label(group.first()?), group.len())])
+                .note(abbreviated_list(victims)),
+        )
     });
     page.table(&["PODS"], "PREEMPTED PODS", &rows.collect::<Vec<_>>());
-    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "pod");
+    write_omitted_count(
+        page,
+        groups
+            .iter()
+            .skip(MAX_ROWS)
+            .map(|(_, group)| group.len())
+            .sum(),
+        "pod",
+    );
 }
 
 /// Writes what the pods of each manifest were taken to request.
@@ -147,19 +227,41 @@ fn workloads(page: &mut Page, all: &[WorkloadRequests]) {
     }
     page.gap();
     page.heading("Workloads", "");
-    let rows =
-        all.iter().take(MAX_ROWS).map(|WorkloadRequests { kind, namespace, name, role, pods, requests, claims }| {
-            let role = role.as_ref().map(|role| format!(" ({role})")).unwrap_or_default();
-            let amounts = requests.iter().map(|(resource, amount)| format!("{resource} {amount}"));
+    let rows = all.iter().take(MAX_ROWS).map(
+        |WorkloadRequests {
+             kind,
+             namespace,
+             name,
+             role,
+             pods,
+             requests,
+             claims,
+         }| {
+            let role = role
+                .as_ref()
+                .map(|role| format!(" ({role})"))
+                .unwrap_or_default();
+            let amounts = requests
+                .iter()
+                .map(|(resource, amount)| format!("{resource} {amount}"));
             let claims = claims.iter().map(|claim| match &claim.request {
                 Some(request) => format!("claim {} ({request})", claim.name),
                 None => format!("claim {}", claim.name),
             });
             let all: Vec<String> = amounts.chain(claims).collect();
-            let note = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
+            let note = if all.is_empty() {
+                "none".to_owned()
+            } else {
+                all.join(", ")
+            };
             Row::new([format!("{kind} {namespace}/{name}{role}"), pods.to_string()]).note(note)
-        });
-    page.table(&["WORKLOAD", "PODS"], "REQUESTS OF EACH POD", &rows.collect::<Vec<_>>());
+        },
+    );
+    page.table(
+        &["WORKLOAD", "PODS"],
+        "REQUESTS OF EACH POD",
+        &rows.collect::<Vec<_>>(),
+    );
     write_omitted_count(page, all.len().saturating_sub(MAX_ROWS), "workload");
 }
 
@@ -174,10 +276,18 @@ fn fresh_nodes(page: &mut Page, pools: &[FreshNodes]) {
         _ => abbreviated_list(names.iter().map(String::as_str).collect()),
     };
     let rows = pools.iter().map(|fresh| {
-        Row::new([fresh.node_pool.clone(), fresh.count.to_string(), listed(&fresh.zones)])
-            .note(listed(&fresh.instance_types))
+        Row::new([
+            fresh.node_pool.clone(),
+            fresh.count.to_string(),
+            listed(&fresh.zones),
+        ])
+        .note(listed(&fresh.instance_types))
     });
-    page.table(&["POOL", "NODES", "ZONES"], "INSTANCE TYPES", &rows.collect::<Vec<_>>());
+    page.table(
+        &["POOL", "NODES", "ZONES"],
+        "INSTANCE TYPES",
+        &rows.collect::<Vec<_>>(),
+    );
 }
 
 /// Writes each pod's node, or one row per workload if there are many pods.
@@ -189,33 +299,62 @@ fn placements(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     page.heading("Placements", "");
     if pods.len() <= MAX_ROWS {
         let rows = pods.iter().map(|pod| {
-            let node = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (bound)" } else { "" });
+            let node = format!(
+                "{}{}",
+                pod.on.as_deref().unwrap_or("-"),
+                if pod.bound { " (bound)" } else { "" }
+            );
             Row::new([label(pod), node]).note(words::devices(&pod.devices))
         });
         let has_devices = pods.iter().any(|pod| !pod.devices.is_empty());
-        page.table(&["POD", "NODE"], if has_devices { "DEVICES" } else { "" }, &rows.collect::<Vec<_>>());
+        page.table(
+            &["POD", "NODE"],
+            if has_devices { "DEVICES" } else { "" },
+            &rows.collect::<Vec<_>>(),
+        );
         return;
     }
-    let mut groups = grouped(pods.iter().copied(), |pod| (workload(&pod.pod), pool_of(pod, pools)));
-    groups.sort_by_key(|(_, group)| Reverse(group.len()));
-    let rows = groups.iter().take(MAX_ROWS).filter_map(|((_, pool), group)| {
-        let first = group.first()?;
-        let nodes = grouped(group, |pod| &pod.on).len();
-        let location = match pool {
-            Some(pool) => format!("{} in {pool}", counted(nodes, "new node")),
-            None => first_and_count(first.on.as_deref()?, nodes),
-        };
-        Some(Row::new([first_and_count(&label(first), group.len()), location]))
+    let mut groups = grouped(pods.iter().copied(), |pod| {
+        (workload(&pod.pod), pool_of(pod, pools))
     });
+    groups.sort_by_key(|(_, group)| Reverse(group.len()));
+    let rows = groups
+        .iter()
+        .take(MAX_ROWS)
+        .filter_map(|((_, pool), group)| {
+            let first = group.first()?;
+            let nodes = grouped(group, |pod| &pod.on).len();
+            let location = match pool {
+                Some(pool) => format!("{} in {pool}", counted(nodes, "new node")),
+                None => first_and_count(first.on.as_deref()?, nodes),
+            };
+            Some(Row::new([
+                first_and_count(&label(first), group.len()),
+                location,
+            ]))
+        });
     page.table(&["PODS", "NODES"], "", &rows.collect::<Vec<_>>());
-    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "pod");
+    write_omitted_count(
+        page,
+        groups
+            .iter()
+            .skip(MAX_ROWS)
+            .map(|(_, group)| group.len())
+            .sum(),
+        "pod",
+    );
 }
 
 /// Returns the name prefix that a workload's pods share: the name without its last segment, and without the completion
 /// index of an indexed Job.
 fn workload(pod: &str) -> &str {
-    let stem = pod.rsplit_once('-').filter(|(_, last)| !last.contains('/')).map_or(pod, |(stem, _)| stem);
-    stem.rsplit_once('-').filter(|(_, index)| index.parse::<u32>().is_ok()).map_or(stem, |(stem, _)| stem)
+    let stem = pod
+        .rsplit_once('-')
+        .filter(|(_, last)| !last.contains('/'))
+        .map_or(pod, |(stem, _)| stem);
+    stem.rsplit_once('-')
+        .filter(|(_, index)| index.parse::<u32>().is_ok())
+        .map_or(stem, |(stem, _)| stem)
 }
 
 #[cfg(test)]

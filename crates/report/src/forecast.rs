@@ -27,7 +27,10 @@ pub fn write_screen(page: &mut Page, forecast: &Forecast) {
     if let Some(hint) = summary::drain_hint(forecast) {
         page.paragraph(0, hint);
     }
-    page.paragraph(0, "Use -o wide for every finding, fix and pod, or -o html for a timeline.");
+    page.paragraph(
+        0,
+        "Use -o wide for every finding, fix and pod, or -o html for a timeline.",
+    );
     write_commands(page, forecast);
 }
 
@@ -42,9 +45,15 @@ fn has_commands(finding: &Finding) -> bool {
 
 /// Writes each command once. The fixes that start with the same comments share them.
 fn write_commands(page: &mut Page, forecast: &Forecast) {
-    let fixes = forecast.open_findings().filter(|finding| has_commands(finding));
+    let fixes = forecast
+        .open_findings()
+        .filter(|finding| has_commands(finding));
     let groups = words::grouped(fixes, |finding| {
-        finding.fix.lines().take_while(|line| line.starts_with('#')).collect::<Vec<_>>()
+        finding
+            .fix
+            .lines()
+            .take_while(|line| line.starts_with('#'))
+            .collect::<Vec<_>>()
     });
     let mut written = HashSet::new();
     for (position, (comments, findings)) in groups.into_iter().enumerate() {
@@ -52,8 +61,14 @@ fn write_commands(page: &mut Page, forecast: &Forecast) {
         if position == 0 {
             page.heading("Commands", "");
         }
-        let lines = findings.iter().flat_map(|finding| finding.fix.lines().skip(comments.len()));
-        for line in comments.iter().copied().chain(lines.filter(|line| written.insert(*line))) {
+        let lines = findings
+            .iter()
+            .flat_map(|finding| finding.fix.lines().skip(comments.len()));
+        for line in comments
+            .iter()
+            .copied()
+            .chain(lines.filter(|line| written.insert(*line)))
+        {
             page.verbatim(2, line);
         }
     }
@@ -76,7 +91,11 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
         &format!(". {}", summary::headline(forecast)),
     );
     let (other_client, warnings) = summary::warnings(forecast);
-    for line in other_client.into_iter().chain(summary::manifests(forecast)).chain([summary::overview(forecast)]) {
+    for line in other_client
+        .into_iter()
+        .chain(summary::manifests(forecast))
+        .chain([summary::overview(forecast)])
+    {
         page.paragraph(0, &line);
     }
     if let Some(line) = summary::preventable(forecast) {
@@ -93,12 +112,21 @@ fn write_findings(page: &mut Page, forecast: &Forecast, detail: Detail) {
             if let Some(dependents) = &entry.dependents {
                 page.paragraph(4, dependents);
             }
-            let Some(finding) = entry.finding.filter(|_| !entry.fix.is_empty()) else { continue };
+            let Some(finding) = entry.finding.filter(|_| !entry.fix.is_empty()) else {
+                continue;
+            };
             if detail == Detail::Collapsed && has_commands(finding) {
                 page.line(4, "Fix: see Commands at the end.");
                 continue;
             }
-            page.line(4, if finding.fix_verified { "Fix (verified):" } else { "Fix:" });
+            page.line(
+                4,
+                if finding.fix_verified {
+                    "Fix (verified):"
+                } else {
+                    "Fix:"
+                },
+            );
             for line in entry.fix {
                 page.verbatim(6, line);
             }
@@ -116,7 +144,11 @@ fn write_assumptions(page: &mut Page, forecast: &Forecast) {
 
 /// Returns the header of the column that shows the names in [`Forecast::nodes`].
 fn name_header(forecast: &Forecast) -> &'static str {
-    if summary::is_outage(forecast) { "SCENARIO" } else { "NODE" }
+    if summary::is_outage(forecast) {
+        "SCENARIO"
+    } else {
+        "NODE"
+    }
 }
 
 fn write_nodes(page: &mut Page, forecast: &Forecast) {
@@ -124,9 +156,20 @@ fn write_nodes(page: &mut Page, forecast: &Forecast) {
         return;
     }
     page.gap();
-    page.heading(if summary::is_outage(forecast) { "Scenarios" } else { "Nodes" }, "");
+    page.heading(
+        if summary::is_outage(forecast) {
+            "Scenarios"
+        } else {
+            "Nodes"
+        },
+        "",
+    );
     let rows: Vec<Row> = forecast.nodes.iter().map(node_row).collect();
-    page.table(&[name_header(forecast), "RESULT", "START", "DURATION", "PODS"], "", &rows);
+    page.table(
+        &[name_header(forecast), "RESULT", "START", "DURATION", "PODS"],
+        "",
+        &rows,
+    );
 }
 
 fn node_row(node: &NodeForecast) -> Row {
@@ -146,14 +189,28 @@ fn node_row(node: &NodeForecast) -> Row {
 }
 
 fn write_pods(page: &mut Page, forecast: &Forecast) {
-    let rows: Vec<Row> =
-        forecast.nodes.iter().flat_map(|node| node.pods.iter().map(|pod| pod_row(&node.name, pod))).collect();
+    let rows: Vec<Row> = forecast
+        .nodes
+        .iter()
+        .flat_map(|node| node.pods.iter().map(|pod| pod_row(&node.name, pod)))
+        .collect();
     if rows.is_empty() {
         return;
     }
     page.gap();
     page.heading("Pods", "");
-    page.table(&["POD", name_header(forecast), "OUTCOME", "TO", "EVICTED", "READY"], "REASON", &rows);
+    page.table(
+        &[
+            "POD",
+            name_header(forecast),
+            "OUTCOME",
+            "TO",
+            "EVICTED",
+            "READY",
+        ],
+        "REASON",
+        &rows,
+    );
 }
 
 fn pod_row(node: &str, pod: &PodForecast) -> Row {
@@ -170,5 +227,7 @@ fn pod_row(node: &str, pod: &PodForecast) -> Row {
         optional_duration(pod.evicted_seconds),
         optional_duration(pod.ready_seconds),
     ];
-    Row::new(cells).note(summary::reason(pod)).with_tone(2, tone)
+    Row::new(cells)
+        .note(summary::reason(pod))
+        .with_tone(2, tone)
 }

@@ -83,7 +83,13 @@ pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Re
         minor_warnings,
         outlooks: overview::remaining(savings),
         blockers: savings.blockers.iter().map(Finding::from_blocker).collect(),
-        notes: [overview::other_nodes(savings), overview::price_source(savings)].into_iter().flatten().collect(),
+        notes: [
+            overview::other_nodes(savings),
+            overview::price_source(savings),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
         steps,
         unchanged: unchanged::Unchanged::new(&node_states, &savings.nodes),
         kept: overview::by_reason(savings.nodes.iter()),
@@ -94,5 +100,7 @@ pub fn page(savings: &Savings, plan: &Plan, nodes: &[NodePicture]) -> askama::Re
 /// Returns the digest in Base64. It uses the TLS library's SHA-256, because the binary has no other.
 fn sha256(text: &str) -> String {
     let suite = TLS13_AES_128_GCM_SHA256.tls13();
-    suite.map(|suite| STANDARD.encode(suite.common.hash_provider.hash(text.as_bytes()))).unwrap_or_default()
+    suite
+        .map(|suite| STANDARD.encode(suite.common.hash_provider.hash(text.as_bytes())))
+        .unwrap_or_default()
 }

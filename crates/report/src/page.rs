@@ -47,19 +47,31 @@ pub struct Row {
 
 impl Row {
     pub fn new(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { cells: cells.into_iter().map(|cell| escape_invisible(&cell.into())).collect(), ..Self::default() }
+        Self {
+            cells: cells
+                .into_iter()
+                .map(|cell| escape_invisible(&cell.into()))
+                .collect(),
+            ..Self::default()
+        }
     }
 
     /// Sets the last column, which can be long.
     #[must_use]
     pub fn note(self, note: impl Into<String>) -> Self {
-        Self { note: escape_invisible(&note.into()), ..self }
+        Self {
+            note: escape_invisible(&note.into()),
+            ..self
+        }
     }
 
     /// Colors the cell at index `column`.
     #[must_use]
     pub fn with_tone(self, column: usize, tone: Tone) -> Self {
-        Self { tone: Some((column, tone)), ..self }
+        Self {
+            tone: Some((column, tone)),
+            ..self
+        }
     }
 }
 
@@ -75,7 +87,11 @@ pub struct Page {
 impl Page {
     /// Creates an empty page. Without a width, only titles, paragraphs and bullets are wrapped.
     pub fn new(width: Option<usize>, is_coloured: bool) -> Self {
-        Self { width, is_coloured, text: String::new() }
+        Self {
+            width,
+            is_coloured,
+            text: String::new(),
+        }
     }
 
     /// Returns everything written so far.
@@ -105,7 +121,13 @@ impl Page {
     pub fn verdict_paragraph(&mut self, title: &str, verdict: &str, tone: Tone, rest: &str) {
         let start = format!("{title} {verdict}");
         let max_width = self.width.map_or(TEXT_WIDTH, |width| width.min(TEXT_WIDTH));
-        for (index, line) in wrap(&format!("{start}{}", escape_invisible(rest)), Some(max_width)).iter().enumerate() {
+        for (index, line) in wrap(
+            &format!("{start}{}", escape_invisible(rest)),
+            Some(max_width),
+        )
+        .iter()
+        .enumerate()
+        {
             match line.strip_prefix(&start).filter(|_| index == 0) {
                 Some(rest) => self.verdict(title, verdict, tone, rest),
                 None => self.push(line),
@@ -152,16 +174,26 @@ impl Page {
         let head = Row::new(head.iter().copied()).note(note);
         let all = || std::iter::once(&head).chain(rows);
         let widths: Vec<usize> = (0..head.cells.len())
-            .map(|column| all().map(|row| row.cells.get(column).map_or(0, |cell| columns(cell))).max().unwrap_or(0))
+            .map(|column| {
+                all()
+                    .map(|row| row.cells.get(column).map_or(0, |cell| columns(cell)))
+                    .max()
+                    .unwrap_or(0)
+            })
             .collect();
-        let cells_width = INDENT + widths.iter().sum::<usize>() + 2 * widths.len().saturating_sub(1);
+        let cells_width =
+            INDENT + widths.iter().sum::<usize>() + 2 * widths.len().saturating_sub(1);
         let notes_width = all().map(|row| columns(&row.note)).max().unwrap_or(0);
         let fits = |width: usize| self.width.is_none_or(|terminal| width <= terminal);
         let (cells_fit, all_fits) = (fits(cells_width), fits(cells_width + 2 + notes_width));
         for row in all().skip(usize::from(!cells_fit)) {
             if cells_fit {
                 let cells = self.cells(row, &widths);
-                let note = if all_fits { format!("  {}", row.note) } else { String::new() };
+                let note = if all_fits {
+                    format!("  {}", row.note)
+                } else {
+                    String::new()
+                };
                 self.push(&format!("{:INDENT$}{cells}{note}", ""));
             } else {
                 self.stacked(INDENT, row);
@@ -174,18 +206,27 @@ impl Page {
 
     /// Writes the first cell on one line and the other cells below it.
     fn stacked(&mut self, indent: usize, row: &Row) {
-        let Some((first, rest)) = row.cells.split_first() else { return };
+        let Some((first, rest)) = row.cells.split_first() else {
+            return;
+        };
         self.line(indent, first);
         let tone = row.tone.map(|(_, tone)| tone);
         self.wrapped(2 * indent, &rest.join("  "), tone);
     }
 
     fn cells(&self, row: &Row, widths: &[usize]) -> String {
-        let cells = row.cells.iter().zip(widths).enumerate().map(|(index, (cell, width))| {
-            let tone = row.tone.and_then(|(column, tone)| (column == index).then_some(tone));
-            let filler = " ".repeat(width.saturating_sub(columns(cell)));
-            self.painted(cell, tone) + &filler
-        });
+        let cells = row
+            .cells
+            .iter()
+            .zip(widths)
+            .enumerate()
+            .map(|(index, (cell, width))| {
+                let tone = row
+                    .tone
+                    .and_then(|(column, tone)| (column == index).then_some(tone));
+                let filler = " ".repeat(width.saturating_sub(columns(cell)));
+                self.painted(cell, tone) + &filler
+            });
         cells.collect::<Vec<_>>().join("  ")
     }
 
@@ -200,9 +241,18 @@ impl Page {
     /// Writes text after `prefix`, and indents its other lines by the width of the prefix.
     fn prose(&mut self, prefix: &str, text: &str, tone: Option<Tone>) {
         let indent = columns(prefix);
-        let max_width = self.width.map_or(TEXT_WIDTH, |width| width.min(TEXT_WIDTH)).saturating_sub(indent);
-        for (index, line) in wrap(&escape_invisible(text), Some(max_width)).iter().enumerate() {
-            let (prefix, line) = (if index == 0 { prefix } else { "" }, self.painted(line, tone));
+        let max_width = self
+            .width
+            .map_or(TEXT_WIDTH, |width| width.min(TEXT_WIDTH))
+            .saturating_sub(indent);
+        for (index, line) in wrap(&escape_invisible(text), Some(max_width))
+            .iter()
+            .enumerate()
+        {
+            let (prefix, line) = (
+                if index == 0 { prefix } else { "" },
+                self.painted(line, tone),
+            );
             self.push(&format!("{prefix:indent$}{line}"));
         }
     }
@@ -247,7 +297,9 @@ fn columns(text: &str) -> usize {
 
 /// Wraps text between words into lines of at most `max_width` columns. A longer word gets its own line.
 fn wrap(text: &str, max_width: Option<usize>) -> Vec<String> {
-    let Some(limit) = max_width.filter(|room| columns(text) > *room) else { return vec![text.to_owned()] };
+    let Some(limit) = max_width.filter(|room| columns(text) > *room) else {
+        return vec![text.to_owned()];
+    };
     let mut lines = Vec::new();
     let mut line = String::new();
     for word in text.split(' ') {

@@ -2,9 +2,9 @@
 
 use belay_objects::Quantity;
 use belay_plan_types::{
-    AutoscalerVerdict, BlockerReport, Change, HourlyPrice, LaneBudget, LaneReport, LaneResult, Move, NewNodeReport,
-    NodeVerdict, Obstacle, Plan, PlanVerdict, PriceSource, Prices, Reason, Savings, Step, Target, Unread, Warning,
-    WarningReason,
+    AutoscalerVerdict, BlockerReport, Change, HourlyPrice, LaneBudget, LaneReport, LaneResult,
+    Move, NewNodeReport, NodeVerdict, Obstacle, Plan, PlanVerdict, PriceSource, Prices, Reason,
+    Savings, Step, Target, Unread, Warning, WarningReason,
 };
 use belay_simulate::{Amounts, NodePicture, PodPicture};
 
@@ -17,9 +17,25 @@ pub(super) struct Sample(pub(super) &'static str);
 impl Sample {
     pub(super) fn nodes(&self) -> Vec<NodePicture> {
         let nodes: [(&str, &str, &[PodRequests]); 9] = [
-            ("node-a", "general", &[("shop/web-1", 500, 1024), ("shop/web-2", 500, 1024), ("shop/mailer-1", 0, 64)]),
+            (
+                "node-a",
+                "general",
+                &[
+                    ("shop/web-1", 500, 1024),
+                    ("shop/web-2", 500, 1024),
+                    ("shop/mailer-1", 0, 64),
+                ],
+            ),
             ("node-b", "general", &[("shop/search-0", 1000, 2048)]),
-            ("node-c", "general", &[("shop/payments-1", 1500, 3072), ("shop/cart-1", 20, 64), ("shop/cart-2", 20, 64)]),
+            (
+                "node-c",
+                "general",
+                &[
+                    ("shop/payments-1", 1500, 3072),
+                    ("shop/cart-1", 20, 64),
+                    ("shop/cart-2", 20, 64),
+                ],
+            ),
             ("node-d", "general", &[("shop/checkout-1", 2000, 4096)]),
             ("node-e", "batch", &[("ml/train-1", 1000, 8192)]),
             ("node-f", "batch", &[("ml/train-2", 1200, 1024)]),
@@ -27,13 +43,19 @@ impl Sample {
             ("node-h", "databases", &[("shop/db-0", 2500, 12288)]),
             ("node-i", "databases", &[]),
         ];
-        nodes.into_iter().map(|(name, pool, pods)| self.node(name, pool, pods)).collect()
+        nodes
+            .into_iter()
+            .map(|(name, pool, pods)| self.node(name, pool, pods))
+            .collect()
     }
 
     fn node(&self, name: &str, pool: &str, pods: &[(&str, i64, i64)]) -> NodePicture {
         let pod = |name: &str, cpu, memory, is_node_bound| PodPicture {
             name: self.text(name),
-            requests: Amounts { cpu: Quantity::from_milli(cpu), memory: Quantity::from_units(memory << 20) },
+            requests: Amounts {
+                cpu: Quantity::from_milli(cpu),
+                memory: Quantity::from_units(memory << 20),
+            },
             is_node_bound,
         };
         let agent = pod(&format!("kube-system/agent-{name}"), 100, 128, true);
@@ -42,8 +64,15 @@ impl Sample {
             pool: Some(self.text(pool)),
             zone: Some(self.text("eu-west-1a")),
             instance_type: Some(self.text("m5.xlarge")),
-            allocatable: Amounts { cpu: Quantity::from_milli(3920), memory: Quantity::from_units(14 << 30) },
-            pods: pods.iter().map(|(name, cpu, memory)| pod(name, *cpu, *memory, false)).chain([agent]).collect(),
+            allocatable: Amounts {
+                cpu: Quantity::from_milli(3920),
+                memory: Quantity::from_units(14 << 30),
+            },
+            pods: pods
+                .iter()
+                .map(|(name, cpu, memory)| pod(name, *cpu, *memory, false))
+                .chain([agent])
+                .collect(),
         }
     }
 
@@ -52,7 +81,14 @@ impl Sample {
         let new_node = NewNodeReport {
             name: self.text("batch (new 1)"),
             node_pool: self.text("batch"),
-            instance_types: self.texts(&["m5.large", "m5a.large", "m6i.large", "m6a.large", "m7i.large", "m7a.large"]),
+            instance_types: self.texts(&[
+                "m5.large",
+                "m5a.large",
+                "m6i.large",
+                "m6a.large",
+                "m7i.large",
+                "m7a.large",
+            ]),
             zones: self.texts(&["eu-west-1a", "eu-west-1b"]),
             capacity_types: self.texts(&["on-demand"]),
         };
@@ -68,13 +104,24 @@ impl Sample {
             ("shop/web-2", "node-a", "node-d"),
             ("shop/search-0", "node-b", "node-d"),
         ];
-        let second_moves = [("ml/train-1", "node-e", "batch (new 1)"), ("ml/train-2", "node-f", "node-c")];
+        let second_moves = [
+            ("ml/train-1", "node-e", "batch (new 1)"),
+            ("ml/train-2", "node-f", "node-c"),
+        ];
         let steps = vec![
             step(&["node-a", "node-b"], Vec::new(), &first_moves, 0.384),
             step(&["node-e", "node-f"], vec![new_node], &second_moves, 0.288),
-            step(&["batch (new 1)"], Vec::new(), &[("ml/train-1", "batch (new 1)", "node-i")], 0.096),
+            step(
+                &["batch (new 1)"],
+                Vec::new(),
+                &[("ml/train-1", "batch (new 1)", "node-i")],
+                0.096,
+            ),
         ];
-        let cost_per_hour = Change { now: HourlyPrice::new(1.728), after: HourlyPrice::new(0.96) };
+        let cost_per_hour = Change {
+            now: HourlyPrice::new(1.728),
+            after: HourlyPrice::new(0.96),
+        };
         Savings {
             lacks_applications: false,
             target: Target {
@@ -85,7 +132,10 @@ impl Sample {
                 pod_moves: 7,
                 steps,
             },
-            warnings: vec![Warning::new(WarningReason::NoRequests, self.text("Pod shop/mailer-1 requests no CPU."))],
+            warnings: vec![Warning::new(
+                WarningReason::NoRequests,
+                self.text("Pod shop/mailer-1 requests no CPU."),
+            )],
             blockers: vec![BlockerReport {
                 reason: Reason::DoNotDisrupt,
                 nodes: self.texts(&["node-h"]),
@@ -132,7 +182,11 @@ impl Sample {
                 node_pool: node.pool,
                 price_per_hour: Some(HourlyPrice::new(0.192)),
                 price_source: Some(PriceSource::File),
-                verdict: if reason.is_some() { PlanVerdict::Keep } else { PlanVerdict::Remove },
+                verdict: if reason.is_some() {
+                    PlanVerdict::Keep
+                } else {
+                    PlanVerdict::Remove
+                },
                 reason,
                 message: reason.map(|_| self.text("Its pods cannot move.")),
                 autoscaler,
@@ -145,7 +199,10 @@ impl Sample {
         let lane = LaneReport {
             name: self.text("NodePool/general"),
             candidates: 4,
-            budget: Some(LaneBudget { left: 2, because: self.text("2 of 4 nodes allowed at a time (50%)") }),
+            budget: Some(LaneBudget {
+                left: 2,
+                because: self.text("2 of 4 nodes allowed at a time (50%)"),
+            }),
             result: LaneResult::NothingFound,
             sets: 7,
             searched_to_end: true,
@@ -164,7 +221,8 @@ impl Sample {
             lanes: vec![lane],
             excluded: Vec::new(),
             exhausted: false,
-            diagnosis: self.texts(&["The disruption budgets of pool general allow 2 removals at a time."]),
+            diagnosis: self
+                .texts(&["The disruption budgets of pool general allow 2 removals at a time."]),
             unread: vec![Unread {
                 kind: self.text("PodDisruptionBudget"),
                 message: self.text("cannot check whether pods can be evicted"),

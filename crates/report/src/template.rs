@@ -1,7 +1,9 @@
 //! Text output of `belay template`. The free capacity of each new node comes first, then the pods that use the rest.
 
 use belay_plan_types::Warning;
-use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
+use belay_simulate::template::{
+    NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
+};
 
 use crate::page::{HumanReadable, Page, Row, Tone};
 use crate::words::{self, MAX_ROWS, abbreviated_list, counted, grouped, write_omitted_count};
@@ -17,7 +19,15 @@ impl HumanReadable for TemplateReport {
             if index > 0 {
                 page.gap();
             }
-            template(page, node, if index == 0 { self.warnings.as_slice() } else { &[] });
+            template(
+                page,
+                node,
+                if index == 0 {
+                    self.warnings.as_slice()
+                } else {
+                    &[]
+                },
+            );
         }
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
@@ -26,16 +36,37 @@ impl HumanReadable for TemplateReport {
 
 /// Writes a template. The `warnings` follow its summary.
 fn template(page: &mut Page, node: &NodeTemplate, warnings: &[Warning]) {
-    let pool_suffix = node.node_pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
-    let type_ = node.instance_type.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+    let pool_suffix = node
+        .node_pool
+        .as_ref()
+        .map(|pool| format!(" in pool {pool}"))
+        .unwrap_or_default();
+    let type_ = node
+        .instance_type
+        .as_ref()
+        .map(|name| format!(" ({name})"))
+        .unwrap_or_default();
     page.heading(&format!("New node{pool_suffix}"), &type_);
     let mut free = vec![amounts(&node.free)];
     if !node.devices.is_empty() {
         let count = node.devices.iter().filter(|device| device.free).count();
-        free.push(format!("{count} of {}", counted(node.devices.len(), "device")));
+        free.push(format!(
+            "{count} of {}",
+            counted(node.devices.len(), "device")
+        ));
     }
     free.retain(|words| !words.is_empty());
-    page.line(2, &format!("Free:   {}", if free.is_empty() { "unknown".to_owned() } else { free.join(", ") }));
+    page.line(
+        2,
+        &format!(
+            "Free:   {}",
+            if free.is_empty() {
+                "unknown".to_owned()
+            } else {
+                free.join(", ")
+            }
+        ),
+    );
     page.line(2, &format!("From:   {}", node.from));
     if !node.taints.is_empty() {
         page.line(2, &format!("Taints: {}", taints(&node.taints)));
@@ -46,33 +77,55 @@ fn template(page: &mut Page, node: &NodeTemplate, warnings: &[Warning]) {
     if !node.differences.is_empty() {
         page.gap();
         page.line(2, "Differences between existing nodes:");
-        node.differences.iter().take(MAX_ROWS).for_each(|difference| page.line(4, difference));
-        write_omitted_count(page, node.differences.len().saturating_sub(MAX_ROWS), "difference");
+        node.differences
+            .iter()
+            .take(MAX_ROWS)
+            .for_each(|difference| page.line(4, difference));
+        write_omitted_count(
+            page,
+            node.differences.len().saturating_sub(MAX_ROWS),
+            "difference",
+        );
     }
     if !node.labels.is_empty() {
         page.gap();
         page.line(2, "Labels:");
-        node.labels.iter().take(MAX_ROWS).for_each(|(key, value)| page.line(4, &format!("{key}={value}")));
+        node.labels
+            .iter()
+            .take(MAX_ROWS)
+            .for_each(|(key, value)| page.line(4, &format!("{key}={value}")));
         write_omitted_count(page, node.labels.len().saturating_sub(MAX_ROWS), "label");
     }
     if !node.unpredictable_labels.is_empty() {
         page.gap();
         page.line(2, "Labels that cannot be predicted:");
-        node.unpredictable_labels.iter().take(MAX_ROWS).for_each(|key| page.line(4, key));
-        write_omitted_count(page, node.unpredictable_labels.len().saturating_sub(MAX_ROWS), "label");
+        node.unpredictable_labels
+            .iter()
+            .take(MAX_ROWS)
+            .for_each(|key| page.line(4, key));
+        write_omitted_count(
+            page,
+            node.unpredictable_labels.len().saturating_sub(MAX_ROWS),
+            "label",
+        );
     }
 }
 
 fn amounts<'a>(all: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
-    all.into_iter().map(|(name, amount)| format!("{name} {amount}")).collect::<Vec<_>>().join(", ")
+    all.into_iter()
+        .map(|(name, amount)| format!("{name} {amount}"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Formats taints in the syntax of `kubectl taint`.
 fn taints(all: &[TemplateTaint]) -> String {
-    let written = all.iter().map(|TemplateTaint { key, value, effect }| match &**value {
-        "" => format!("{key}:{effect}"),
-        _ => format!("{key}={value}:{effect}"),
-    });
+    let written = all
+        .iter()
+        .map(|TemplateTaint { key, value, effect }| match &**value {
+            "" => format!("{key}:{effect}"),
+            _ => format!("{key}={value}:{effect}"),
+        });
     written.collect::<Vec<_>>().join(", ")
 }
 
@@ -90,14 +143,31 @@ fn pods(page: &mut Page, pods: &[TemplatePod]) {
         };
         let row = Row::new([&pod.pod, source, requested("cpu"), requested("memory")]);
         if let Some(no_room) = &pod.because {
-            let note = format!("does not fit ({}): {}", no_room.reason.as_str(), no_room.message);
+            let note = format!(
+                "does not fit ({}): {}",
+                no_room.reason.as_str(),
+                no_room.message
+            );
             return row.note(note).with_tone(0, Tone::Bad);
         }
-        let others = pod.requests.iter().filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
+        let others = pod
+            .requests
+            .iter()
+            .filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
         let details = [amounts(others), words::devices(&pod.devices)];
-        row.note(details.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join("; "))
+        row.note(
+            details
+                .into_iter()
+                .filter(|words| !words.is_empty())
+                .collect::<Vec<_>>()
+                .join("; "),
+        )
     });
-    page.table(&["POD", "SOURCE", "CPU", "MEMORY"], "DETAILS", &rows.collect::<Vec<_>>());
+    page.table(
+        &["POD", "SOURCE", "CPU", "MEMORY"],
+        "DETAILS",
+        &rows.collect::<Vec<_>>(),
+    );
 }
 
 /// Writes the device table. Devices with the same driver and state share a row.
@@ -106,25 +176,61 @@ fn devices(page: &mut Page, devices: &[TemplateDevice]) {
         return;
     }
     page.gap();
-    let groups = grouped(devices, |device| (&device.driver, device.free, state(device)));
-    let rows = groups.iter().take(MAX_ROWS).map(|((driver, is_free, state), group)| {
-        let names = abbreviated_list(group.iter().map(|device| &*device.device).collect());
-        let (free, tone) = if *is_free { ("yes", Tone::Good) } else { ("no", Tone::Waiting) };
-        Row::new([driver, &*names, free]).note(state).with_tone(2, tone)
+    let groups = grouped(devices, |device| {
+        (&device.driver, device.free, state(device))
     });
-    page.table(&["DRIVER", "DEVICES", "FREE"], "", &rows.collect::<Vec<_>>());
-    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "device");
+    let rows = groups
+        .iter()
+        .take(MAX_ROWS)
+        .map(|((driver, is_free, state), group)| {
+            let names = abbreviated_list(group.iter().map(|device| &*device.device).collect());
+            let (free, tone) = if *is_free {
+                ("yes", Tone::Good)
+            } else {
+                ("no", Tone::Waiting)
+            };
+            Row::new([driver, &*names, free])
+                .note(state)
+                .with_tone(2, tone)
+        });
+    page.table(
+        &["DRIVER", "DEVICES", "FREE"],
+        "",
+        &rows.collect::<Vec<_>>(),
+    );
+    write_omitted_count(
+        page,
+        groups
+            .iter()
+            .skip(MAX_ROWS)
+            .map(|(_, group)| group.len())
+            .sum(),
+        "device",
+    );
 }
 
 fn state(device: &TemplateDevice) -> String {
     let parts = [
-        ("used by", abbreviated_list(device.taken_by.iter().map(String::as_str).collect())),
+        (
+            "used by",
+            abbreviated_list(device.taken_by.iter().map(String::as_str).collect()),
+        ),
         ("remaining:", amounts(&device.left)),
         ("tainted", taints(&device.taints)),
-        ("inferred", if device.inferred { "from an allocation".to_owned() } else { String::new() }),
+        (
+            "inferred",
+            if device.inferred {
+                "from an allocation".to_owned()
+            } else {
+                String::new()
+            },
+        ),
     ];
     let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
-    parts.map(|(label, value)| format!("{label} {value}")).collect::<Vec<_>>().join("; ")
+    parts
+        .map(|(label, value)| format!("{label} {value}"))
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 #[cfg(test)]

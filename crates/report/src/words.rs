@@ -31,12 +31,16 @@ pub(crate) fn number(count: usize) -> String {
 
 /// Lists the first few names and counts the rest.
 pub fn abbreviated_list(names: Vec<&str>) -> String {
-    let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, MAX_SHOWN);
+    let shown =
+        (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, MAX_SHOWN);
     list_at_most(names, shown)
 }
 
 /// Groups items by key, in order of first appearance.
-pub fn grouped<T, K: Clone + Eq + Hash>(items: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<(K, Vec<T>)> {
+pub fn grouped<T, K: Clone + Eq + Hash>(
+    items: impl IntoIterator<Item = T>,
+    key: impl Fn(&T) -> K,
+) -> Vec<(K, Vec<T>)> {
     let (mut groups, mut indices) = (Vec::new(), HashMap::new());
     for item in items {
         let index = *indices.entry(key(&item)).or_insert_with_key(|key| {
@@ -57,7 +61,10 @@ pub fn without_name(message: &str, pod: &str) -> String {
     let without_ordinals = |text: &str| {
         let mut parts = text.split('-');
         let first = parts.next().into_iter();
-        first.chain(parts.map(|part| part.trim_start_matches(is_digit))).collect::<Vec<_>>().join("-")
+        first
+            .chain(parts.map(|part| part.trim_start_matches(is_digit)))
+            .collect::<Vec<_>>()
+            .join("-")
     };
     without_ordinals(message).replace(&without_ordinals(name), "")
 }
@@ -65,16 +72,27 @@ pub fn without_name(message: &str, pod: &str) -> String {
 /// Writes how many items were omitted, if any.
 pub fn write_omitted_count(page: &mut Page, count: usize, noun: &str) {
     if count > 0 {
-        page.line(2, &format!("and {} (see -o json)", counted(count, &format!("more {noun}"))));
+        page.line(
+            2,
+            &format!(
+                "and {} (see -o json)",
+                counted(count, &format!("more {noun}"))
+            ),
+        );
     }
 }
 
 /// Formats a pod's devices, grouped by claim.
 pub fn devices(all: &[AllocatedDevice]) -> String {
-    let claims = grouped(all, |one| (&one.claim, one.admin_access)).into_iter().map(|((claim, is_admin), devices)| {
-        let names = abbreviated_list(devices.iter().map(|one| &*one.device).collect());
-        format!("claim {claim}: {names}{}", if is_admin { " (admin access)" } else { "" })
-    });
+    let claims = grouped(all, |one| (&one.claim, one.admin_access))
+        .into_iter()
+        .map(|((claim, is_admin), devices)| {
+            let names = abbreviated_list(devices.iter().map(|one| &*one.device).collect());
+            format!(
+                "claim {claim}: {names}{}",
+                if is_admin { " (admin access)" } else { "" }
+            )
+        });
     claims.collect::<Vec<_>>().join("; ")
 }
 
@@ -110,14 +128,41 @@ pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
     });
     let rows = groups.iter().take(MAX_ROWS).filter_map(|(_, group)| {
         let first = group.first()?;
-        let pods = first.pod.as_deref().map_or("-".to_owned(), |pod| first_and_count(pod, group.len()));
-        let claim = first.claim.as_ref().filter(|claim| !first.message.contains(&format!("claim {claim}")));
-        let claim = claim.map(|claim| format!("claim {claim}: ")).unwrap_or_default();
-        let row = Row::new([&*pods, first.node_pool.as_deref().unwrap_or("-"), first.reason.as_str()]);
-        Some(row.note(format!("{claim}{}", first.message)).with_tone(2, Tone::Waiting))
+        let pods = first
+            .pod
+            .as_deref()
+            .map_or("-".to_owned(), |pod| first_and_count(pod, group.len()));
+        let claim = first
+            .claim
+            .as_ref()
+            .filter(|claim| !first.message.contains(&format!("claim {claim}")));
+        let claim = claim
+            .map(|claim| format!("claim {claim}: "))
+            .unwrap_or_default();
+        let row = Row::new([
+            &*pods,
+            first.node_pool.as_deref().unwrap_or("-"),
+            first.reason.as_str(),
+        ]);
+        Some(
+            row.note(format!("{claim}{}", first.message))
+                .with_tone(2, Tone::Waiting),
+        )
     });
-    page.table(&["POD", "POOL", "REASON"], "MESSAGE", &rows.collect::<Vec<_>>());
-    write_omitted_count(page, groups.iter().skip(MAX_ROWS).map(|(_, group)| group.len()).sum(), "case");
+    page.table(
+        &["POD", "POOL", "REASON"],
+        "MESSAGE",
+        &rows.collect::<Vec<_>>(),
+    );
+    write_omitted_count(
+        page,
+        groups
+            .iter()
+            .skip(MAX_ROWS)
+            .map(|(_, group)| group.len())
+            .sum(),
+        "case",
+    );
 }
 
 /// Formats the first of `count` names, such as `web-1 and 2 more`.
@@ -130,7 +175,10 @@ pub fn unread(page: &mut Page, unread: &[Unread]) {
     if !unread.is_empty() {
         page.gap();
         page.heading("Missing from the input", "");
-        let rows: Vec<Row> = unread.iter().map(|one| Row::new([&one.kind]).note(&one.message)).collect();
+        let rows: Vec<Row> = unread
+            .iter()
+            .map(|one| Row::new([&one.kind]).note(&one.message))
+            .collect();
         page.table(&["KIND"], "EFFECT", &rows);
     }
 }

@@ -38,8 +38,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use belay_objects::{
-    DaemonSet, Event, InputContext, InputSource, InstanceType, KarpenterMetrics, Kind, Node, NodeClaim, NodePool,
-    Object, Pod, PodCondition, PodDisruptionBudget, Resources, SecurityLevel,
+    DaemonSet, Event, InputContext, InputSource, InstanceType, KarpenterMetrics, Kind, Node,
+    NodeClaim, NodePool, Object, Pod, PodCondition, PodDisruptionBudget, Resources, SecurityLevel,
 };
 use foldhash::fast::RandomState;
 
@@ -125,7 +125,9 @@ impl Builder {
             Object::Namespace(namespace) => {
                 let level = SecurityLevel::enforced_in(&namespace.metadata);
                 self.admission.security_levels.remove(&name);
-                self.admission.security_levels.extend(level.map(|level| (name.clone(), level)));
+                self.admission
+                    .security_levels
+                    .extend(level.map(|level| (name.clone(), level)));
                 let labels = labels(&mut self.names, &namespace.metadata.labels);
                 let name = self.names.intern(&name);
                 self.namespaces.insert(name, labels);
@@ -133,27 +135,57 @@ impl Builder {
             Object::NodePool(pool) => drop(self.pools.insert(name, *pool)),
             Object::NodeClaim(claim) => drop(self.claims.insert(name, *claim)),
             Object::CapacityBuffer(_) => self.capacity_buffers.extend([full_name]),
-            Object::PodDisruptionBudget(budget) => drop(self.budgets.insert(namespaced_key, budget.into())),
+            Object::PodDisruptionBudget(budget) => {
+                drop(self.budgets.insert(namespaced_key, budget.into()))
+            }
             Object::DaemonSet(set) => drop(self.daemon_sets.insert(namespaced_key, *set)),
-            Object::PersistentVolumeClaim(claim) => drop(self.storage.claims.insert(full_name, *claim)),
+            Object::PersistentVolumeClaim(claim) => {
+                drop(self.storage.claims.insert(full_name, *claim))
+            }
             Object::PersistentVolume(volume) => drop(self.storage.volumes.insert(name, *volume)),
             Object::StorageClass(class) => drop(self.storage.classes.insert(name, *class)),
             Object::CsiNode(node) => drop(self.storage.csi_nodes.insert(name, *node)),
             Object::CsiDriver(driver) => drop(self.storage.csi_drivers.insert(name, *driver)),
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
-            Object::CsiStorageCapacity(capacity) => drop(self.storage.capacities.insert(full_name, *capacity)),
+            Object::CsiStorageCapacity(capacity) => {
+                drop(self.storage.capacities.insert(full_name, *capacity))
+            }
             Object::Event(event) => self.nominations.push(*event),
             Object::LimitRange(range) => {
-                drop(self.admission.limit_ranges.entry(namespaced_key.0).or_default().insert(name, *range));
+                drop(
+                    self.admission
+                        .limit_ranges
+                        .entry(namespaced_key.0)
+                        .or_default()
+                        .insert(name, *range),
+                );
             }
             Object::ResourceQuota(quota) => {
-                drop(self.admission.quotas.entry(namespaced_key.0).or_default().insert(name, *quota));
+                drop(
+                    self.admission
+                        .quotas
+                        .entry(namespaced_key.0)
+                        .or_default()
+                        .insert(name, *quota),
+                );
             }
-            Object::RuntimeClass(class) => drop(self.admission.runtime_classes.insert(name, *class)),
-            Object::PriorityClass(class) => drop(self.admission.priority_classes.insert(name, *class)),
-            Object::ResourceSlice(slice) => drop(self.devices.slices.insert(name, self.device_interner.intern(*slice))),
-            Object::ResourceClaim(claim) => drop(self.devices.claims.insert(namespaced_key, *claim)),
-            Object::ResourceClaimTemplate(template) => drop(self.devices.templates.insert(namespaced_key, *template)),
+            Object::RuntimeClass(class) => {
+                drop(self.admission.runtime_classes.insert(name, *class))
+            }
+            Object::PriorityClass(class) => {
+                drop(self.admission.priority_classes.insert(name, *class))
+            }
+            Object::ResourceSlice(slice) => drop(
+                self.devices
+                    .slices
+                    .insert(name, self.device_interner.intern(*slice)),
+            ),
+            Object::ResourceClaim(claim) => {
+                drop(self.devices.claims.insert(namespaced_key, *claim))
+            }
+            Object::ResourceClaimTemplate(template) => {
+                drop(self.devices.templates.insert(namespaced_key, *template))
+            }
             Object::DeviceClass(class) => drop(self.devices.classes.insert(name, *class)),
             Object::DeviceTaintRule(rule) => drop(self.devices.taint_rules.insert(name, *rule)),
         }
@@ -203,7 +235,9 @@ impl Builder {
 
     /// Returns the index of a pod that has not finished.
     fn pod_index(&self, namespace: &str, name: &str) -> Option<usize> {
-        let index = *self.pod_indexes.get(&self.names.find(namespace).zip(self.names.find(name))?)?;
+        let index = *self
+            .pod_indexes
+            .get(&self.names.find(namespace).zip(self.names.find(name))?)?;
         (!self.pods[index].is_gone).then_some(index)
     }
 
@@ -218,11 +252,19 @@ impl Builder {
         self.read_kinds.insert(Kind::Pod);
         self.autoscaler_pods.observe(pod);
         let mut entry = self.entry(pod);
-        let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));
+        let key = (
+            self.names.intern(&pod.metadata.namespace),
+            self.names.intern(&pod.metadata.name),
+        );
         if let (Some(entry), Some(templates)) = (&mut entry, &mut self.admission.templates) {
             entry.template = Some(Arc::make_mut(templates).add(pod));
         }
-        match pod.status.conditions.iter().find(|condition| condition.is_unscheduled()) {
+        match pod
+            .status
+            .conditions
+            .iter()
+            .find(|condition| condition.is_unscheduled())
+        {
             Some(condition) => drop(self.unscheduled.insert(key, condition.clone())),
             None => drop(self.unscheduled.remove(&key)),
         }
@@ -240,7 +282,13 @@ impl Builder {
     fn shape(&mut self, pod: &Pod, requests: &Resources) -> u32 {
         let requests = self.requests(requests);
         let meta = &pod.metadata;
-        let shape = Shape::new(&mut self.names, &meta.namespace, &meta.labels, &pod.spec, requests);
+        let shape = Shape::new(
+            &mut self.names,
+            &meta.namespace,
+            &meta.labels,
+            &pod.spec,
+            requests,
+        );
         self.intern(shape)
     }
 
@@ -257,20 +305,29 @@ impl Builder {
     /// Returns the index of a resource, registering it on first use.
     fn resource(&mut self, name: &str) -> Resource {
         if self.resources.is_empty() {
-            self.resources = WELL_KNOWN_RESOURCES.iter().map(|name| self.names.intern(name)).collect();
+            self.resources = WELL_KNOWN_RESOURCES
+                .iter()
+                .map(|name| self.names.intern(name))
+                .collect();
         }
         let name = self.names.intern(name);
-        let index = self.resources.iter().position(|other| *other == name).unwrap_or_else(|| {
-            self.resources.push(name);
-            self.resources.len() - 1
-        });
+        let index = self
+            .resources
+            .iter()
+            .position(|other| *other == name)
+            .unwrap_or_else(|| {
+                self.resources.push(name);
+                self.resources.len() - 1
+            });
         Resource(index as u16)
     }
 
     /// Interns a pod's requests and adds one unit of the `pods` resource.
     fn requests(&mut self, requests: &Resources) -> Requests {
         let mut amounts = vec![(self.resource("pods"), 1000)];
-        let nonzero = requests.iter().filter(|(name, amount)| amount.milli() > 0 && *name != "pods");
+        let nonzero = requests
+            .iter()
+            .filter(|(name, amount)| amount.milli() > 0 && *name != "pods");
         amounts.extend(nonzero.map(|(name, amount)| (self.resource(name), amount.milli())));
         amounts.sort_unstable();
         amounts.into()

@@ -50,31 +50,64 @@ struct PodResult {
 
 impl PodResult {
     fn on_node(placement: Assignment) -> Self {
-        Self { verdict: Verdict::Fits, placement: Some(placement), ..Self::default() }
+        Self {
+            verdict: Verdict::Fits,
+            placement: Some(placement),
+            ..Self::default()
+        }
     }
 
     /// A nominated pod whose victims are gone fits like any other pod.
     fn preempting(Preemption { node, victims }: Preemption) -> Self {
-        let verdict = if victims.is_empty() { Verdict::Fits } else { Verdict::Preempts };
-        Self { verdict, victims, ..Self::on_node(Assignment::Node(node)) }
+        let verdict = if victims.is_empty() {
+            Verdict::Fits
+        } else {
+            Verdict::Preempts
+        };
+        Self {
+            verdict,
+            victims,
+            ..Self::on_node(Assignment::Node(node))
+        }
     }
 
     /// Creates the result for a pod that no node can accept.
     fn refused(verdict: Verdict, ReasonDetail { reason, message }: ReasonDetail) -> Self {
-        let because = Because { reason, nodes: None, example: None, node_pool: None, message };
-        Self { verdict, node_refusals: [because].into(), ..Self::default() }
+        let because = Because {
+            reason,
+            nodes: None,
+            example: None,
+            node_pool: None,
+            message,
+        };
+        Self {
+            verdict,
+            node_refusals: [because].into(),
+            ..Self::default()
+        }
     }
 }
 
 /// Simulates where the queried pods would be scheduled at time `now`.
-pub fn fit(mut builder: Builder, now: Timestamp, options: Options, query: FitQuery) -> Result<FitReport, NotFound> {
+pub fn fit(
+    mut builder: Builder,
+    now: Timestamp,
+    options: Options,
+    query: FitQuery,
+) -> Result<FitReport, NotFound> {
     let mut targets = builder.add_fit_targets(query)?;
     let stalls = builder.stalls(now);
     let (mut cluster, _) = builder.finish_for(Purpose::Fit, now, options);
-    cluster.real_names = targets.details.iter().map(|target| target.name.clone()).collect();
+    cluster.real_names = targets
+        .details
+        .iter()
+        .map(|target| target.name.clone())
+        .collect();
     let queue = scheduling_queue(&cluster);
     let (scheduler, results) = schedule(&cluster, &queue, &mut targets, None);
-    Ok(describe::describe(&cluster, &scheduler, &queue, &results, targets, &stalls))
+    Ok(describe::describe(
+        &cluster, &scheduler, &queue, &results, targets, &stalls,
+    ))
 }
 
 /// Admits and places the pods of `queue`. Without `spread`, each pod gets the first node that accepts it.
@@ -85,10 +118,19 @@ fn schedule<'a>(
     spread: Option<Spread<'a>>,
 ) -> (Scheduler<'a>, HashMap<PodId, PodResult>) {
     let mut results = admission::exclude_pods(cluster, queue, targets);
-    let mut run = FitRun { cluster, scheduler: Scheduler::new(cluster), spread, cached_results: HashMap::new() };
+    let mut run = FitRun {
+        cluster,
+        scheduler: Scheduler::new(cluster),
+        spread,
+        cached_results: HashMap::new(),
+    };
     // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
-    let admitted = queue.iter().copied().filter(|pod| !results.contains_key(pod));
-    let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = admitted.partition(|pod| cluster.pods[*pod].is_daemon());
+    let admitted = queue
+        .iter()
+        .copied()
+        .filter(|pod| !results.contains_key(pod));
+    let (mut waiting, others): (Vec<PodId>, Vec<PodId>) =
+        admitted.partition(|pod| cluster.pods[*pod].is_daemon());
     waiting.extend(others);
     run.scheduler.defer_node_groups();
     run.schedule_all(waiting.clone(), &mut results);
@@ -96,7 +138,10 @@ fn schedule<'a>(
     for (pod, placement) in run.scheduler.scale_up(waiting.clone()) {
         let mut result = PodResult::on_node(placement);
         if let Assignment::NewNode(_) = placement {
-            (result.verdict, result.node_refusals) = (Verdict::NeedsNewNode, Rc::clone(&results[&pod].node_refusals));
+            (result.verdict, result.node_refusals) = (
+                Verdict::NeedsNewNode,
+                Rc::clone(&results[&pod].node_refusals),
+            );
         }
         results.insert(pod, result);
     }
@@ -109,12 +154,19 @@ fn schedule<'a>(
 /// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
 /// exist yet are the newest, and their numeric suffixes are compared as numbers.
 fn scheduling_queue(cluster: &Cluster) -> Vec<PodId> {
-    let targets = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.fit_target != FitTarget::No);
+    let targets = cluster
+        .pods
+        .iter_enumerated()
+        .filter(|(_, pod)| pod.fit_target != FitTarget::No);
     let mut queue: Vec<PodId> = targets.map(|(id, _)| id).collect();
     queue.sort_by_cached_key(|pod| {
         let pod = &cluster.pods[*pod];
         let name = cluster.text(pod.name);
-        let stem = if pod.created.is_some() { name } else { name.trim_end_matches(|c: char| c.is_ascii_digit()) };
+        let stem = if pod.created.is_some() {
+            name
+        } else {
+            name.trim_end_matches(|c: char| c.is_ascii_digit())
+        };
         (
             Reverse(pod.priority),
             pod.created.unwrap_or(Timestamp::MAX),
@@ -172,9 +224,17 @@ impl FitRun<'_> {
         if let Some(blocker) = self.scheduler.blocker(pod_id) {
             let result = PodResult::refused(Verdict::DoesNotFit, blocker);
             // No further input would let a gated pod be scheduled.
-            return if pod.gate.is_some() { result } else { self.check_decidable(pod_id, result) };
+            return if pod.gate.is_some() {
+                result
+            } else {
+                self.check_decidable(pod_id, result)
+            };
         }
-        if pod.is_daemon() { self.schedule_daemon_pod(pod_id) } else { self.schedule_other_pod(pod_id) }
+        if pod.is_daemon() {
+            self.schedule_daemon_pod(pod_id)
+        } else {
+            self.schedule_other_pod(pod_id)
+        }
     }
 
     fn schedule_daemon_pod(&mut self, pod: PodId) -> PodResult {
@@ -190,24 +250,40 @@ impl FitRun<'_> {
         }
         let mut refusals = self.scheduler.node_refusals(pod);
         // A new node does not help a pod that belongs to this one.
-        for refusal in refusals
-            .iter_mut()
-            .filter(|one| one.reason == belay_plan_types::Reason::Resources && self.cluster.pods[pod].priority <= 0)
-        {
-            refusal.message.push_str("; with a higher PriorityClass, the DaemonSet can preempt other pods");
+        for refusal in refusals.iter_mut().filter(|one| {
+            one.reason == belay_plan_types::Reason::Resources
+                && self.cluster.pods[pod].priority <= 0
+        }) {
+            refusal
+                .message
+                .push_str("; with a higher PriorityClass, the DaemonSet can preempt other pods");
         }
-        self.check_decidable(pod, PodResult { node_refusals: refusals.into(), ..PodResult::default() })
+        self.check_decidable(
+            pod,
+            PodResult {
+                node_refusals: refusals.into(),
+                ..PodResult::default()
+            },
+        )
     }
 
     fn schedule_other_pod(&mut self, pod_id: PodId) -> PodResult {
         let pod = &self.cluster.pods[pod_id];
         let key = (pod.placement_key(), pod.priority, pod.may_preempt);
-        let (cached, may_fit_later) = (self.cached_results.get(&key).cloned(), self.scheduler.may_fit_later(pod_id));
-        if let Some(previous) = cached.as_ref().filter(|known| known.placement.is_none() && !may_fit_later) {
+        let (cached, may_fit_later) = (
+            self.cached_results.get(&key).cloned(),
+            self.scheduler.may_fit_later(pod_id),
+        );
+        if let Some(previous) = cached
+            .as_ref()
+            .filter(|known| known.placement.is_none() && !may_fit_later)
+        {
             return previous.clone();
         }
         let placement = match &mut self.spread {
-            Some(spread) => spread.place(&mut self.scheduler, pod_id).map(Assignment::Node),
+            Some(spread) => spread
+                .place(&mut self.scheduler, pod_id)
+                .map(Assignment::Node),
             None => self.scheduler.place_on_node(pod_id),
         };
         if let Some(placement) = placement {
@@ -226,13 +302,29 @@ impl FitRun<'_> {
         let result = match (self.scheduler.place_on_new_node(pod_id), cached) {
             (Some(placement), _) => {
                 let (verdict, placement) = (Verdict::NeedsNewNode, Some(placement));
-                PodResult { verdict, placement, node_refusals, ..PodResult::default() }
+                PodResult {
+                    verdict,
+                    placement,
+                    node_refusals,
+                    ..PodResult::default()
+                }
             }
-            (None, _) if awaits_scale_up => PodResult { node_refusals, awaits_scale_up, ..PodResult::default() },
+            (None, _) if awaits_scale_up => PodResult {
+                node_refusals,
+                awaits_scale_up,
+                ..PodResult::default()
+            },
             (None, Some(previous)) if previous.placement.is_none() => previous,
             (None, _) => {
                 let pool_refusals = self.scheduler.pool_refusals(pod_id).into();
-                self.check_decidable(pod_id, PodResult { node_refusals, pool_refusals, ..PodResult::default() })
+                self.check_decidable(
+                    pod_id,
+                    PodResult {
+                        node_refusals,
+                        pool_refusals,
+                        ..PodResult::default()
+                    },
+                )
             }
         };
         self.cached_results.insert(key, result.clone());
@@ -247,8 +339,16 @@ impl FitRun<'_> {
 
     /// Changes the verdict of an unplaced pod to `Unknown` if the input lacks what is needed to decide.
     fn check_decidable(&mut self, pod: PodId, result: PodResult) -> PodResult {
-        match self.scheduler.undecidable(pod).or_else(|| missing_kinds::for_devices(self.cluster, pod, &result)) {
-            Some(because) => PodResult { verdict: Verdict::Unknown, undecidable: Some(because), ..result },
+        match self
+            .scheduler
+            .undecidable(pod)
+            .or_else(|| missing_kinds::for_devices(self.cluster, pod, &result))
+        {
+            Some(because) => PodResult {
+                verdict: Verdict::Unknown,
+                undecidable: Some(because),
+                ..result
+            },
             None => result,
         }
     }

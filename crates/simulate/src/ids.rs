@@ -117,7 +117,9 @@ impl<I: Id, T, S: Deref<Target = [T]>> IdList<I, S> {
     where
         T: 'a,
     {
-        self.iter().enumerate().map(|(index, item)| (I::from_index(index), item))
+        self.iter()
+            .enumerate()
+            .map(|(index, item)| (I::from_index(index), item))
     }
 
     /// Returns the ID of the first item that matches.
@@ -150,13 +152,19 @@ impl<I: Id, T, S: DerefMut<Target = [T]>> IndexMut<I> for IdList<I, S> {
 
 impl<I, T> From<Vec<T>> for IdVec<I, T> {
     fn from(items: Vec<T>) -> Self {
-        Self { items, id: PhantomData }
+        Self {
+            items,
+            id: PhantomData,
+        }
     }
 }
 
 impl<I, T, S: FromIterator<T>> FromIterator<T> for IdList<I, S> {
     fn from_iter<Items: IntoIterator<Item = T>>(items: Items) -> Self {
-        Self { items: items.into_iter().collect(), id: PhantomData }
+        Self {
+            items: items.into_iter().collect(),
+            id: PhantomData,
+        }
     }
 }
 

@@ -133,7 +133,10 @@ impl Cluster {
     /// Returns Karpenter's `RescheduleDisruptionCost` (`pkg/utils/disruption/disruption.go`). An empty node costs 1.
     pub fn disruption_cost(&self, node: &Node) -> f64 {
         let pods = node.pods.iter().map(|pod| &self.pods[*pod]);
-        1.0 + pods.filter(|pod| pod.is_movable).map(|pod| pod.cost.max(0.0)).sum::<f64>()
+        1.0 + pods
+            .filter(|pod| pod.is_movable)
+            .map(|pod| pod.cost.max(0.0))
+            .sum::<f64>()
     }
 
     /// Returns a node's free resources.
@@ -163,20 +166,32 @@ impl Cluster {
     /// Like [`Self::pod_name`], but uses the real name of a pod from a manifest, such as a StatefulSet's `db-0`.
     pub(crate) fn real_pod_name(&self, pod: PodId) -> String {
         let pod = &self.pods[pod];
-        let real_name = pod.target.and_then(|target| self.real_names.get(target as usize)?.as_deref());
-        format!("{}/{}", self.text(pod.namespace), real_name.unwrap_or(self.text(pod.name)))
+        let real_name = pod
+            .target
+            .and_then(|target| self.real_names.get(target as usize)?.as_deref());
+        format!(
+            "{}/{}",
+            self.text(pod.namespace),
+            real_name.unwrap_or(self.text(pod.name))
+        )
     }
 
     /// Returns a taint that the pod does not tolerate. Prefers other effects to `PreferNoSchedule`.
     pub(crate) fn untolerated(&self, taints: &[Taint], pod: PodId) -> Option<String> {
         let tolerations = &self.shape(&self.pods[pod]).tolerations;
-        let untolerated = taints.iter().filter(|taint| !taint.is_tolerated(&self.names, tolerations));
-        untolerated.min_by_key(|taint| taint.is_preference(&self.names)).map(|taint| taint.text(&self.names))
+        let untolerated = taints
+            .iter()
+            .filter(|taint| !taint.is_tolerated(&self.names, tolerations));
+        untolerated
+            .min_by_key(|taint| taint.is_preference(&self.names))
+            .map(|taint| taint.text(&self.names))
     }
 
     /// Returns whether PersistentVolumeClaims or PersistentVolumes were not read.
     pub fn lacks_volume_kinds(&self) -> bool {
-        [Kind::PersistentVolumeClaim, Kind::PersistentVolume].iter().any(|kind| !self.read_kinds.contains(kind))
+        [Kind::PersistentVolumeClaim, Kind::PersistentVolume]
+            .iter()
+            .any(|kind| !self.read_kinds.contains(kind))
     }
 
     /// Returns the names of all NodePools and node groups.

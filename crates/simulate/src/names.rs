@@ -53,22 +53,37 @@ impl Names {
 
     /// Interns a string, or returns [`Name::NONE`] if it is empty.
     pub(crate) fn intern_nonempty(&mut self, text: &str) -> Name {
-        if text.is_empty() { Name::NONE } else { self.intern(text) }
+        if text.is_empty() {
+            Name::NONE
+        } else {
+            self.intern(text)
+        }
     }
 
     /// Looks up a string without interning it.
     pub fn find(&self, text: &str) -> Option<Name> {
-        self.shared.by_text.get(text).or_else(|| self.own.by_text.get(text)).copied()
+        self.shared
+            .by_text
+            .get(text)
+            .or_else(|| self.own.by_text.get(text))
+            .copied()
     }
 
     /// Returns all interned strings.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
-        self.shared.texts.iter().chain(&self.own.texts).map(|text| &**text)
+        self.shared
+            .texts
+            .iter()
+            .chain(&self.own.texts)
+            .map(|text| &**text)
     }
 
     /// Returns the string, which is empty for [`Name::NONE`].
     pub fn text(&self, name: Name) -> &str {
         let (index, shared) = (name.0 as usize, &self.shared.texts);
-        shared.get(index).or_else(|| self.own.texts.get(index - shared.len())).map_or("", |text| text)
+        shared
+            .get(index)
+            .or_else(|| self.own.texts.get(index - shared.len()))
+            .map_or("", |text| text)
     }
 }

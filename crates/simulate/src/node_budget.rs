@@ -34,11 +34,30 @@ pub struct PoolBudgets<'a> {
 impl<'a> PoolBudgets<'a> {
     /// Returns `None` for a node group, and for a NodePool that is not in the input.
     pub fn new(cluster: &'a Cluster, pool: PoolId) -> Option<Self> {
-        static UNSET: [Budget; 1] = [Budget { nodes: None, reasons: None, schedule: None, duration: None }];
+        static UNSET: [Budget; 1] = [Budget {
+            nodes: None,
+            reasons: None,
+            schedule: None,
+            duration: None,
+        }];
         let info = &cluster.pools[pool];
-        let object = info.object.as_ref().filter(|_| info.kind == PoolKind::NodePool)?;
-        let budgets = object.spec.disruption.budgets.as_deref().unwrap_or(&UNSET).iter().collect();
-        Some(Self { cluster, pool, budgets })
+        let object = info
+            .object
+            .as_ref()
+            .filter(|_| info.kind == PoolKind::NodePool)?;
+        let budgets = object
+            .spec
+            .disruption
+            .budgets
+            .as_deref()
+            .unwrap_or(&UNSET)
+            .iter()
+            .collect();
+        Some(Self {
+            cluster,
+            pool,
+            budgets,
+        })
     }
 
     /// Ignores the budgets for which `applies` returns false.
@@ -55,14 +74,24 @@ impl<'a> PoolBudgets<'a> {
     pub fn limit(&self, reason: &str, horizon: Horizon, count: &Count) -> Option<Limit> {
         let now = self.cluster.now;
         let opens_at = windows::next_open(&self.budgets, reason, now).filter(|time| *time > now);
-        let time = opens_at.filter(|_| horizon == Horizon::Eventually).unwrap_or(now);
+        let time = opens_at
+            .filter(|_| horizon == Horizon::Eventually)
+            .unwrap_or(now);
         let mut strictest: Option<Limit> = None;
         for budget in &self.budgets {
-            let Some(is_active) = windows::is_active(budget, time) else { return Some(self.invalid_schedule()) };
+            let Some(is_active) = windows::is_active(budget, time) else {
+                return Some(self.invalid_schedule());
+            };
             if is_active && covers(budget, reason) {
                 let mut limit = Limit::new(self.pool, &nodes_of(budget), count, "");
-                if strictest.as_ref().is_none_or(|strictest| limit.allowed < strictest.allowed) {
-                    limit.schedule = budget.schedule.as_ref().map(|schedule| format!("with the schedule {schedule:?}"));
+                if strictest
+                    .as_ref()
+                    .is_none_or(|strictest| limit.allowed < strictest.allowed)
+                {
+                    limit.schedule = budget
+                        .schedule
+                        .as_ref()
+                        .map(|schedule| format!("with the schedule {schedule:?}"));
                     limit.opens_at = opens_at.filter(|_| horizon == Horizon::Now);
                     strictest = Some(limit);
                 }

@@ -24,7 +24,9 @@ impl NodeSet {
     /// Creates the set of nodes for which `is_in` returns true.
     pub fn from_fn(node_count: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let mut set = Self::none(node_count);
-        NodeId::all(node_count).filter(|&node| is_in(node)).for_each(|node| set.insert(node));
+        NodeId::all(node_count)
+            .filter(|&node| is_in(node))
+            .for_each(|node| set.insert(node));
         set
     }
 
@@ -52,16 +54,25 @@ impl NodeSet {
     }
 
     pub fn intersect_with(&mut self, other: &Self) {
-        self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one &= other);
+        self.0
+            .iter_mut()
+            .zip(&other.0)
+            .for_each(|(one, other)| *one &= other);
     }
 
     pub(crate) fn union_with(&mut self, other: &Self) {
-        self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one |= other);
+        self.0
+            .iter_mut()
+            .zip(&other.0)
+            .for_each(|(one, other)| *one |= other);
     }
 
     /// Removes the nodes that are in `other`.
     pub(crate) fn subtract(&mut self, other: &Self) {
-        self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one &= !other);
+        self.0
+            .iter_mut()
+            .zip(&other.0)
+            .for_each(|(one, other)| *one &= !other);
     }
 
     /// Replaces the contents with those of `other`, reusing the allocation.

@@ -46,8 +46,12 @@ impl Cluster {
             cpu: Quantity::from_milli(milli_of(Resource(0))),
             memory: Quantity::from_milli(milli_of(Resource(1))),
         };
-        let to_text = |name: Option<crate::names::Name>| name.map(|name| self.text(name).to_owned());
-        let nodes = self.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object);
+        let to_text =
+            |name: Option<crate::names::Name>| name.map(|name| self.text(name).to_owned());
+        let nodes = self
+            .nodes
+            .iter_enumerated()
+            .filter(|(_, node)| node.has_node_object);
         let mut nodes: Vec<NodePicture> = nodes
             .map(|(node_id, node)| {
                 let pods = node.pods.iter().map(|pod| (*pod, &self.pods[*pod]));
@@ -69,17 +73,27 @@ impl Cluster {
                     .collect();
                 let total_requested = |resource: Resource| -> i64 {
                     let find_request = |pod: &PodId| {
-                        self.shape(&self.pods[*pod]).requests.iter().find(|(requested, _)| *requested == resource)
+                        self.shape(&self.pods[*pod])
+                            .requests
+                            .iter()
+                            .find(|(requested, _)| *requested == resource)
                     };
-                    node.pods.iter().filter_map(find_request).map(|(_, amount)| amount).sum()
+                    node.pods
+                        .iter()
+                        .filter_map(find_request)
+                        .map(|(_, amount)| amount)
+                        .sum()
                 };
                 let free = self.free_of(node_id);
                 let allocatable_of = |resource: Resource| {
-                    free.get(resource.0 as usize).map_or(0, |free| free + total_requested(resource))
+                    free.get(resource.0 as usize)
+                        .map_or(0, |free| free + total_requested(resource))
                 };
                 NodePicture {
                     name: self.text(node.name).to_owned(),
-                    pool: node.pool.map(|pool| self.text(self.pools[pool].name).to_owned()),
+                    pool: node
+                        .pool
+                        .map(|pool| self.text(self.pools[pool].name).to_owned()),
                     zone: to_text(node.zone),
                     instance_type: to_text(node.instance_type),
                     allocatable: to_amounts(&allocatable_of),

@@ -58,7 +58,9 @@ use crate::new_node::{PredictorInput, output, price};
 use crate::not_found::NotFound;
 use crate::unread::{self, QueryKind};
 
-pub use report::{NoRoom, NodeTemplate, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
+pub use report::{
+    NoRoom, NodeTemplate, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
+};
 
 pub use crate::model::daemons::PodSource;
 pub use crate::new_node::output::{AllocatedDevice, Unpredictable};
@@ -97,7 +99,10 @@ pub fn templates(
     let (mut cluster, input) = builder.finish_for(Purpose::Fit, now, options);
     let subjects: Vec<Subject> = match names {
         [] => cluster.pools.ids().map(Subject::Pool).collect(),
-        names => names.iter().map(|name| resolve_subject(&cluster, name)).collect::<Result<_, _>>()?,
+        names => names
+            .iter()
+            .map(|name| resolve_subject(&cluster, name))
+            .collect::<Result<_, _>>()?,
     };
     let predicted = predict(&mut cluster, &input, &subjects);
     let published = crate::new_node::published::PublishedDevices::new(&input.devices);
@@ -105,21 +110,45 @@ pub fn templates(
     let mut templates = Vec::new();
     for prediction in &predicted {
         let pool = prediction.pool.map(|pool| cluster.pool_name(pool));
-        unpredictable.extend(output::all_unpredictable(&cluster.names, pool, &prediction.overhead));
+        unpredictable.extend(output::all_unpredictable(
+            &cluster.names,
+            pool,
+            &prediction.overhead,
+        ));
         let differences = differences::differences(&cluster, &published, prediction);
-        templates.push(NodeTemplate { differences, ..describe::describe(&cluster, &input, prediction) });
+        templates.push(NodeTemplate {
+            differences,
+            ..describe::describe(&cluster, &input, prediction)
+        });
     }
     let mut unread = unread::unread(&cluster, QueryKind::Template);
-    unread.extend(predicted.iter().any(|one| one.allocatable.is_none()).then(unread::instance_types));
+    unread.extend(
+        predicted
+            .iter()
+            .any(|one| one.allocatable.is_none())
+            .then(unread::instance_types),
+    );
     let warnings = std::mem::take(&mut cluster.assumptions);
-    Ok(TemplateReport { warnings, templates, unpredictable: unpredictable.into_iter().collect(), unread })
+    Ok(TemplateReport {
+        warnings,
+        templates,
+        unpredictable: unpredictable.into_iter().collect(),
+        unread,
+    })
 }
 
 /// Resolves a name to a pool or, if no pool has that name, to a node.
 fn resolve_subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     let pools = cluster.pool_names();
-    let pool = cluster.pools.position(|pool| cluster.text(pool.name) == name).map(Subject::Pool);
-    let node = || cluster.nodes.position(|node| node.has_node_object && cluster.text(node.name) == name);
+    let pool = cluster
+        .pools
+        .position(|pool| cluster.text(pool.name) == name)
+        .map(Subject::Pool);
+    let node = || {
+        cluster
+            .nodes
+            .position(|node| node.has_node_object && cluster.text(node.name) == name)
+    };
     pool.or_else(|| node().map(Subject::Node)).ok_or_else(|| {
         let known = match pools.len() {
             0 => "no pools were found (see --group-label)".to_owned(),
@@ -133,26 +162,60 @@ fn resolve_subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     })
 }
 
-fn predict(cluster: &mut Cluster, input: &PredictorInput, subjects: &[Subject]) -> Vec<PredictedNode> {
-    let sources: Vec<Source> = subjects.iter().filter_map(|subject| source(cluster, *subject)).collect();
+fn predict(
+    cluster: &mut Cluster,
+    input: &PredictorInput,
+    subjects: &[Subject],
+) -> Vec<PredictedNode> {
+    let sources: Vec<Source> = subjects
+        .iter()
+        .filter_map(|subject| source(cluster, *subject))
+        .collect();
     let mut predictor = Predictor::new(cluster, input);
     let predicted = sources.into_iter().map(|source| {
-        let Source { pool, reference: model, launch: of_pool } = source;
+        let Source {
+            pool,
+            reference: model,
+            launch: of_pool,
+        } = source;
         let stem = pool.map(|pool| predictor.pools[pool].name);
-        let stem = stem.or_else(|| Some(predictor.nodes[model.as_ref()?.node].name)).unwrap_or(Name::NONE);
+        let stem = stem
+            .or_else(|| Some(predictor.nodes[model.as_ref()?.node].name))
+            .unwrap_or(Name::NONE);
         let name = output::new_node_name(predictor.names.text(stem), 1);
         let name = predictor.names.intern(&name);
         let (names, nodes) = (&mut *predictor.names, predictor.nodes);
         let node_pool = pool.and_then(|pool| predictor.pools[pool].object.as_ref());
-        let taints = node_pool
-            .map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::from_object(names, taint)).collect());
-        let taints = taints.or_else(|| Some(model.as_ref()?.taints(names, nodes))).unwrap_or_default();
-        let static_pods = model.as_ref().map(|model| predictor.static_pods(model)).unwrap_or_default();
+        let taints = node_pool.map(|pool| {
+            pool.spec
+                .template
+                .spec
+                .taints
+                .iter()
+                .map(|taint| Taint::from_object(names, taint))
+                .collect()
+        });
+        let taints = taints
+            .or_else(|| Some(model.as_ref()?.taints(names, nodes)))
+            .unwrap_or_default();
+        let static_pods = model
+            .as_ref()
+            .map(|model| predictor.static_pods(model))
+            .unwrap_or_default();
         let (model, mut labels, instance_type, allocatable) = match (of_pool, model) {
-            (Some(of_pool), _) => (None, of_pool.labels.into_vec(), of_pool.instance_type, of_pool.allocatable),
+            (Some(of_pool), _) => (
+                None,
+                of_pool.labels.into_vec(),
+                of_pool.instance_type,
+                of_pool.allocatable,
+            ),
             (None, model) => {
-                let (node, allocatable) = (model.as_ref()?.node, predictor.allocatable(model.as_ref()?));
-                let labels = model.as_ref()?.labels(predictor.names, nodes, name).into_vec();
+                let (node, allocatable) =
+                    (model.as_ref()?.node, predictor.allocatable(model.as_ref()?));
+                let labels = model
+                    .as_ref()?
+                    .labels(predictor.names, nodes, name)
+                    .into_vec();
                 (model, labels, nodes[node].instance_type, Some(allocatable))
             }
         };
@@ -160,16 +223,37 @@ fn predict(cluster: &mut Cluster, input: &PredictorInput, subjects: &[Subject]) 
         labels.retain(|(key, _)| *key != host);
         labels.push((host, name));
         labels.sort_unstable();
-        let varying_labels =
-            model.as_ref().map(|model| model.varying_labels(predictor.names, nodes)).unwrap_or_default();
-        let node_spec = NewNodeSpec { name, labels: without_optional(&labels, &varying_labels), taints };
+        let varying_labels = model
+            .as_ref()
+            .map(|model| model.varying_labels(predictor.names, nodes))
+            .unwrap_or_default();
+        let node_spec = NewNodeSpec {
+            name,
+            labels: without_optional(&labels, &varying_labels),
+            taints,
+        };
         let machine = predictor.machine(model.as_ref(), instance_type);
         let unlimited = vec![i64::MAX; predictor.resources.len()];
         let matches = |names: &Names, term: &[Expression]| node_spec.matches(names, term);
-        let empty = EmptyNode { allocatable: allocatable.as_deref().unwrap_or(&unlimited), machine, matches: &matches };
-        let overhead =
-            predictor.place_daemons(&empty, &static_pods, &predictor.daemon_sets(&node_spec, model.as_ref()));
-        Some(PredictedNode { pool, reference: model, instance_type, node_spec, varying_labels, allocatable, overhead })
+        let empty = EmptyNode {
+            allocatable: allocatable.as_deref().unwrap_or(&unlimited),
+            machine,
+            matches: &matches,
+        };
+        let overhead = predictor.place_daemons(
+            &empty,
+            &static_pods,
+            &predictor.daemon_sets(&node_spec, model.as_ref()),
+        );
+        Some(PredictedNode {
+            pool,
+            reference: model,
+            instance_type,
+            node_spec,
+            varying_labels,
+            allocatable,
+            overhead,
+        })
     });
     predicted.flatten().collect()
 }
@@ -193,21 +277,40 @@ fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
     let pool_id = match subject {
         Subject::Node(node) => {
             let pool = cluster.nodes[node].pool;
-            let others = pool.and_then(|pool| ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool));
-            let others = others.into_iter().flat_map(|model| model.peers).filter(|other| *other != node);
+            let others =
+                pool.and_then(|pool| ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool));
+            let others = others
+                .into_iter()
+                .flat_map(|model| model.peers)
+                .filter(|other| *other != node);
             let others = others.filter(|other| cluster.nodes[*other].is_healthy());
-            let reference = ReferenceNode { node, peers: [node].into_iter().chain(others).collect() };
-            return Some(Source { pool, reference: Some(reference), launch: None });
+            let reference = ReferenceNode {
+                node,
+                peers: [node].into_iter().chain(others).collect(),
+            };
+            return Some(Source {
+                pool,
+                reference: Some(reference),
+                launch: None,
+            });
         }
         Subject::Pool(id) => id,
     };
     let reference_node = ReferenceNode::for_pool(&cluster.names, &cluster.nodes, pool_id);
-    let all_templates = cluster.offers.templates.iter().chain(&cluster.offers.without_types);
-    let template = all_templates.into_iter().find(|template| template.pool == pool_id && !template.is_node_group);
-    let launch = template.map(|template| first_launched(cluster, template)).filter(|of_pool| match &reference_node {
-        Some(model) => !cluster.nodes[model.node].is_healthy() && of_pool.allocatable.is_some(),
-        None => true,
-    });
+    let all_templates = cluster
+        .offers
+        .templates
+        .iter()
+        .chain(&cluster.offers.without_types);
+    let template = all_templates
+        .into_iter()
+        .find(|template| template.pool == pool_id && !template.is_node_group);
+    let launch = template
+        .map(|template| first_launched(cluster, template))
+        .filter(|of_pool| match &reference_node {
+            Some(model) => !cluster.nodes[model.node].is_healthy() && of_pool.allocatable.is_some(),
+            None => true,
+        });
     (reference_node.is_some() || launch.is_some()).then_some(Source {
         pool: Some(pool_id),
         reference: reference_node,
@@ -222,24 +325,38 @@ fn first_launched(cluster: &Cluster, template: &Template) -> NodePoolLaunch {
     price::sort_by_price(cluster, &template.requirements, &mut types);
     let unplaced_daemons = |number: &&u32| {
         let entries = template.types.iter().filter(|(other, _)| other == *number);
-        let pods = entries.flat_map(|(_, overhead_id)| &template.overheads[*overhead_id as usize].pods);
-        pods.filter(|(_, outcome)| !outcome.uses_resources()).count()
+        let pods =
+            entries.flat_map(|(_, overhead_id)| &template.overheads[*overhead_id as usize].pods);
+        pods.filter(|(_, outcome)| !outcome.uses_resources())
+            .count()
     };
-    let chosen = types.iter().min_by_key(unplaced_daemons).map(|number| type_of(*number));
+    let chosen = types
+        .iter()
+        .min_by_key(unplaced_daemons)
+        .map(|number| type_of(*number));
     let mut combined: Requirements = template.requirements.clone();
     if let Some(chosen) = chosen {
         let price = |offer: &&crate::model::offers::Offer| offer.price.unwrap_or(f64::MAX);
-        let offer =
-            chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
+        let offer = chosen
+            .offers_for(cluster, &template.requirements)
+            .min_by(|one, other| price(one).total_cmp(&price(other)));
         combined.add_all(&cluster.names, &chosen.requirements);
         if let Some(offer) = offer {
             combined.add_all(&cluster.names, &offer.requirements);
         }
     }
-    let listed = combined.iter().filter(|(_, requirement)| requirement.is_listed());
-    let first = |values: &[Name]| values.iter().copied().min_by_key(|value| cluster.text(*value));
-    let mut labels: Vec<_> =
-        listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
+    let listed = combined
+        .iter()
+        .filter(|(_, requirement)| requirement.is_listed());
+    let first = |values: &[Name]| {
+        values
+            .iter()
+            .copied()
+            .min_by_key(|value| cluster.text(*value))
+    };
+    let mut labels: Vec<_> = listed
+        .filter_map(|(key, requirement)| Some((key, first(requirement.values())?)))
+        .collect();
     // Every kubelet sets the OS label, and DaemonSets select on it. Assume Linux if the pool does not specify an OS.
     let os = cluster.names.find(OS).zip(cluster.names.find("linux"));
     labels.extend(os.filter(|(key, _)| combined.get(*key).is_none()));

@@ -27,7 +27,11 @@ use crate::template::{TemplateReport, templates};
 /// `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-simulate`.
 #[cfg(test)]
 pub(crate) fn runner(cases: u32) -> Config {
-    Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..Config::with_cases(cases) }
+    Config {
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(1),
+        ..Config::with_cases(cases)
+    }
 }
 
 /// The current time in tests.
@@ -68,13 +72,20 @@ impl Scene {
 
     /// Removes all objects of these kinds.
     pub fn without(mut self, kinds: &[&str]) -> Self {
-        self.objects.retain(|object| !kinds.iter().any(|kind| object["kind"] == *kind));
+        self.objects
+            .retain(|object| !kinds.iter().any(|kind| object["kind"] == *kind));
         self
     }
 
     /// Merges `overrides` into the last object with this name.
     pub fn change(mut self, name: &str, overrides: &Value) -> Self {
-        merge(self.objects.iter_mut().rfind(|object| object["metadata"]["name"] == name).unwrap(), overrides);
+        merge(
+            self.objects
+                .iter_mut()
+                .rfind(|object| object["metadata"]["name"] == name)
+                .unwrap(),
+            overrides,
+        );
         self
     }
 
@@ -121,7 +132,9 @@ impl Scene {
     pub fn group_node(self, name: &str, group: &str, overrides: &Value) -> Self {
         let mut scene = self.node(name, "", overrides);
         scene.objects.pop();
-        let labels = scene.objects.last_mut().unwrap()["metadata"]["labels"].as_object_mut().unwrap();
+        let labels = scene.objects.last_mut().unwrap()["metadata"]["labels"]
+            .as_object_mut()
+            .unwrap();
         labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
         labels.insert("eks.amazonaws.com/nodegroup".to_owned(), group.into());
         scene
@@ -148,33 +161,45 @@ impl Scene {
             "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}});
         (1..=count).fold(self, |scene, number| {
             let name = format!("{name}-{number}");
-            scene.pod(&name, "", cpu, overrides).change(&name, &unscheduled)
+            scene
+                .pod(&name, "", cpu, overrides)
+                .change(&name, &unscheduled)
         })
     }
 
     /// Adds a DaemonSet, and merges `overrides` into its pod spec.
     pub fn daemon_set(self, name: &str, cpu: &str, overrides: &Value) -> Self {
-        let mut spec = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]});
+        let mut spec =
+            json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]});
         merge(&mut spec, overrides);
-        self.with(json!({"kind": "DaemonSet", "metadata": {"name": name, "namespace": "shop"},
-            "spec": {"template": {"metadata": {"labels": {"app": name}}, "spec": spec}}}))
+        self.with(
+            json!({"kind": "DaemonSet", "metadata": {"name": name, "namespace": "shop"},
+            "spec": {"template": {"metadata": {"labels": {"app": name}}, "spec": spec}}}),
+        )
     }
 
     /// Adds a running DaemonSet pod named `SET-NODE`.
     pub fn daemon_pod(self, set: &str, node: &str, cpu: &str, overrides: &Value) -> Self {
-        let (name, owner) =
-            (format!("{set}-{node}"), json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": set}]));
-        self.pod(&name, node, cpu, overrides).change(&name, &json!({"metadata": {"ownerReferences": owner}}))
+        let (name, owner) = (
+            format!("{set}-{node}"),
+            json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": set}]),
+        );
+        self.pod(&name, node, cpu, overrides)
+            .change(&name, &json!({"metadata": {"ownerReferences": owner}}))
     }
 
     /// Adds an instance type with on-demand offerings in these zones.
     pub fn offer(mut self, name: &str, cpu: i64, price: f64, zones: &[&str]) -> Self {
-        let requirement_in =
-            |key: &str, values: &[&str]| belay_objects::Requirement::one_of(key, values.iter().copied());
+        let requirement_in = |key: &str, values: &[&str]| {
+            belay_objects::Requirement::one_of(key, values.iter().copied())
+        };
         let amounts = |cpu: i64| {
             BTreeMap::from([
                 ("cpu".to_owned(), belay_objects::Quantity::from_units(cpu)),
-                ("memory".to_owned(), belay_objects::Quantity::from_units(cpu * (4 << 30))),
+                (
+                    "memory".to_owned(),
+                    belay_objects::Quantity::from_units(cpu * (4 << 30)),
+                ),
                 ("pods".to_owned(), belay_objects::Quantity::from_units(110)),
             ])
         };
@@ -207,8 +232,12 @@ impl Scene {
     pub fn shuffled(&self, mut seed: u64) -> Self {
         let mut shuffled = self.clone();
         for index in (1..shuffled.objects.len()).rev() {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            shuffled.objects.swap(index, (seed >> 33) as usize % (index + 1));
+            seed = seed
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
+            shuffled
+                .objects
+                .swap(index, (seed >> 33) as usize % (index + 1));
         }
         shuffled
     }
@@ -244,6 +273,9 @@ impl Scene {
 
 /// Deserializes an object according to its `kind`.
 pub fn object_of(value: &Value) -> Object {
-    let kind = Kind::ALL.iter().find(|kind| value["kind"] == kind.name()).unwrap();
+    let kind = Kind::ALL
+        .iter()
+        .find(|kind| value["kind"] == kind.name())
+        .unwrap();
     kind.deserialize(value).unwrap()
 }

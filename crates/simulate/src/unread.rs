@@ -26,8 +26,13 @@ pub fn unread(cluster: &Cluster, query: QueryKind) -> Vec<Unread> {
         QueryKind::Fit | QueryKind::Template => new_node_rows(cluster),
         QueryKind::Drain => drain_rows(cluster),
     };
-    let rows = query_rows.into_iter().chain(placement_rows(cluster, query)).chain(device_rows(cluster, query));
-    let mut rows: Vec<Row> = rows.filter(|(kind, matters, _)| *matters && !cluster.read_kinds.contains(kind)).collect();
+    let rows = query_rows
+        .into_iter()
+        .chain(placement_rows(cluster, query))
+        .chain(device_rows(cluster, query));
+    let mut rows: Vec<Row> = rows
+        .filter(|(kind, matters, _)| *matters && !cluster.read_kinds.contains(kind))
+        .collect();
     // List the least important kinds last.
     rows.sort_by_key(|(kind, ..)| match kind {
         Kind::Event => 1,
@@ -35,18 +40,27 @@ pub fn unread(cluster: &Cluster, query: QueryKind) -> Vec<Unread> {
         _ => 0,
     });
     rows.into_iter()
-        .map(|(kind, _, message)| Unread { kind: kind.name().to_owned(), message: message.to_owned() })
+        .map(|(kind, _, message)| Unread {
+            kind: kind.name().to_owned(),
+            message: message.to_owned(),
+        })
         .collect()
 }
 
 /// Returns the entry for missing instance type information.
 pub(crate) fn instance_types() -> Unread {
     let message = "the capacity and devices of NodePools without nodes are unknown; pass --instance-types FILE";
-    Unread { kind: "InstanceType".to_owned(), message: message.to_owned() }
+    Unread {
+        kind: "InstanceType".to_owned(),
+        message: message.to_owned(),
+    }
 }
 
 fn has_karpenter(cluster: &Cluster) -> bool {
-    cluster.pools.iter().any(|pool| pool.kind == PoolKind::NodePool)
+    cluster
+        .pools
+        .iter()
+        .any(|pool| pool.kind == PoolKind::NodePool)
 }
 
 fn plan_rows(cluster: &Cluster) -> Vec<Row> {
@@ -59,10 +73,26 @@ fn plan_rows(cluster: &Cluster) -> Vec<Row> {
             has_karpenter,
             "NodePool budgets, policies, limits and requirements are unknown, so no replacement nodes are considered",
         ),
-        (Kind::NodeClaim, has_karpenter, "consolidateAfter is not checked"),
-        (Kind::PodDisruptionBudget, true, "evictions are not checked against PodDisruptionBudgets"),
-        (Kind::DaemonSet, true, "no capacity is reserved for DaemonSet pods that are not running yet"),
-        (Kind::Event, has_karpenter, "nodes that Karpenter recently nominated for pending pods are not detected"),
+        (
+            Kind::NodeClaim,
+            has_karpenter,
+            "consolidateAfter is not checked",
+        ),
+        (
+            Kind::PodDisruptionBudget,
+            true,
+            "evictions are not checked against PodDisruptionBudgets",
+        ),
+        (
+            Kind::DaemonSet,
+            true,
+            "no capacity is reserved for DaemonSet pods that are not running yet",
+        ),
+        (
+            Kind::Event,
+            has_karpenter,
+            "nodes that Karpenter recently nominated for pending pods are not detected",
+        ),
     ]
 }
 
@@ -71,11 +101,26 @@ fn drain_rows(cluster: &Cluster) -> Vec<Row> {
     // Few dumps have these kinds, so only a failed list is reported.
     let if_failed = |kind, message| (kind, cluster.source.list_error(kind).is_some(), message);
     vec![
-        if_failed(Kind::ResourceQuota, "replacement pods are not checked against ResourceQuotas"),
-        if_failed(Kind::LimitRange, "replacement pods are not checked against LimitRanges"),
-        if_failed(Kind::Namespace, "replacement pods are not checked against Pod Security levels"),
-        if_failed(Kind::PriorityClass, "the PriorityClass of each replacement pod is assumed to exist"),
-        if_failed(Kind::RuntimeClass, "the RuntimeClass of each replacement pod is assumed to exist"),
+        if_failed(
+            Kind::ResourceQuota,
+            "replacement pods are not checked against ResourceQuotas",
+        ),
+        if_failed(
+            Kind::LimitRange,
+            "replacement pods are not checked against LimitRanges",
+        ),
+        if_failed(
+            Kind::Namespace,
+            "replacement pods are not checked against Pod Security levels",
+        ),
+        if_failed(
+            Kind::PriorityClass,
+            "the PriorityClass of each replacement pod is assumed to exist",
+        ),
+        if_failed(
+            Kind::RuntimeClass,
+            "the RuntimeClass of each replacement pod is assumed to exist",
+        ),
     ]
 }
 
@@ -83,22 +128,39 @@ fn new_node_rows(cluster: &Cluster) -> Vec<Row> {
     let has_karpenter = has_karpenter(cluster);
     let admitted = |kind, message| (kind, cluster.admission_kinds.contains(&kind), message);
     vec![
-        (Kind::Node, true, "new nodes are predicted from NodePools only"),
+        (
+            Kind::Node,
+            true,
+            "new nodes are predicted from NodePools only",
+        ),
         (Kind::Pod, true, "every node is treated as empty"),
         (
             Kind::NodePool,
             has_karpenter,
             "new nodes are assumed to match the newest node of their NodePool, and NodePool limits are not checked",
         ),
-        (Kind::NodeClaim, has_karpenter, "drifted nodes and nodes that are still launching are not detected"),
+        (
+            Kind::NodeClaim,
+            has_karpenter,
+            "drifted nodes and nodes that are still launching are not detected",
+        ),
         (
             Kind::DaemonSet,
             true,
             "new nodes are assumed to run only the same DaemonSet pods as their pool's reference node",
         ),
-        admitted(Kind::LimitRange, "default resource requests are not applied to new pods"),
-        admitted(Kind::ResourceQuota, "new pods are not checked against the cluster's ResourceQuotas"),
-        admitted(Kind::RuntimeClass, "RuntimeClass overhead and scheduling constraints are not applied to new pods"),
+        admitted(
+            Kind::LimitRange,
+            "default resource requests are not applied to new pods",
+        ),
+        admitted(
+            Kind::ResourceQuota,
+            "new pods are not checked against the cluster's ResourceQuotas",
+        ),
+        admitted(
+            Kind::RuntimeClass,
+            "RuntimeClass overhead and scheduling constraints are not applied to new pods",
+        ),
         admitted(Kind::PriorityClass, "the priority of new pods is unknown"),
     ]
 }
@@ -109,11 +171,17 @@ fn placement_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
         QueryKind::Fit => pod.fit_target != crate::model::FitTarget::No,
         QueryKind::Template => false,
     };
-    let has_volumes = cluster.pods.iter().filter(is_placed).any(|pod| pod.volumes.is_some());
+    let has_volumes = cluster
+        .pods
+        .iter()
+        .filter(is_placed)
+        .any(|pod| pod.volumes.is_some());
     let has_selectors = query != QueryKind::Template
         && cluster.shapes.iter().any(|shape| {
             let terms = shape.affinity.iter().chain(&shape.anti_affinity);
-            terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
+            terms
+                .into_iter()
+                .any(|term| term.selector.namespace_selector.is_some())
         });
     let [without_claims, without_volumes, without_classes] = match query {
         QueryKind::Plan => [
@@ -136,7 +204,11 @@ fn placement_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
         (Kind::PersistentVolumeClaim, has_volumes, without_claims),
         (Kind::PersistentVolume, has_volumes, without_volumes),
         (Kind::StorageClass, has_volumes, without_classes),
-        (Kind::CsiNode, has_volumes, "volume attachment limits are not checked"),
+        (
+            Kind::CsiNode,
+            has_volumes,
+            "volume attachment limits are not checked",
+        ),
         (
             Kind::Namespace,
             has_selectors,
@@ -148,8 +220,14 @@ fn placement_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
 
 fn device_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
     let pod_claim_names = cluster.pods.iter().flat_map(|pod| &pod.claim_names);
-    let claim_names: Vec<&ClaimName> =
-        pod_claim_names.chain(cluster.daemons.iter().flat_map(|daemon| &daemon.claim_names)).collect();
+    let claim_names: Vec<&ClaimName> = pod_claim_names
+        .chain(
+            cluster
+                .daemons
+                .iter()
+                .flat_map(|daemon| &daemon.claim_names),
+        )
+        .collect();
     let has_claims = !claim_names.is_empty() || !cluster.devices.pod_claims.is_empty();
     let has_classes = cluster.read_kinds.contains(&Kind::DeviceClass);
     vec![
@@ -158,7 +236,11 @@ fn device_rows(cluster: &Cluster, query: QueryKind) -> Vec<Row> {
             has_claims || (query == QueryKind::Template && has_classes),
             "nodes are assumed to have no devices",
         ),
-        (Kind::DeviceClass, has_claims, "no ResourceClaim can be allocated"),
+        (
+            Kind::DeviceClass,
+            has_claims,
+            "no ResourceClaim can be allocated",
+        ),
         (
             Kind::ResourceClaim,
             claim_names.iter().any(|one| one.claim.is_some()),

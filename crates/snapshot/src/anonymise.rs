@@ -26,7 +26,11 @@ use super::store::{Entry, Store};
 use super::{Cause, Cluster, Header, ReadError};
 
 /// The namespace and the PriorityClasses that every cluster has. The simulation has rules for them.
-const SYSTEM_NAMES: [&str; 3] = [SYSTEM_NAMESPACE, "system-cluster-critical", "system-node-critical"];
+const SYSTEM_NAMES: [&str; 3] = [
+    SYSTEM_NAMESPACE,
+    "system-cluster-critical",
+    "system-node-critical",
+];
 
 /// A mapping from names to pseudonyms. The first pass over the cluster only collects the names.
 #[derive(Default)]
@@ -47,7 +51,11 @@ impl Names {
 
     /// Replaces each name in a list.
     fn list(&mut self, names: &str, separator: &str) -> String {
-        names.split(separator).map(|name| self.name(name)).collect::<Vec<_>>().join(separator)
+        names
+            .split(separator)
+            .map(|name| self.name(name))
+            .collect::<Vec<_>>()
+            .join(separator)
     }
 
     fn assign_pseudonyms(&mut self) {
@@ -83,7 +91,8 @@ impl Cluster {
         related::renamed(&self.related, &mut names)?;
         let for_forecast = self.related.is_enabled;
         for configuration in &self.info.configurations {
-            configuration::renamed(configuration, for_forecast, &mut names).map_err(Cause::Malformed)?;
+            configuration::renamed(configuration, for_forecast, &mut names)
+                .map_err(Cause::Malformed)?;
         }
         if let Some(status) = &self.info.autoscaler_status {
             autoscaler::renamed_status(status, &mut names);
@@ -96,8 +105,8 @@ impl Cluster {
             *status = autoscaler::renamed_status(status, &mut names);
         }
         for configuration in &mut self.info.configurations {
-            *configuration =
-                configuration::renamed(configuration, for_forecast, &mut names).map_err(Cause::Malformed)?;
+            *configuration = configuration::renamed(configuration, for_forecast, &mut names)
+                .map_err(Cause::Malformed)?;
         }
         self.related = related::renamed(&self.related, &mut names)?;
         let mut renamed: Store = Store::default();
@@ -111,15 +120,26 @@ impl Cluster {
                 claim.rename(kind, &mut object, &mut names);
             }
             let text = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
-            renamed.add(Entry::new(kind, &object.to_string(), text("namespace"), text("name")))?;
+            renamed.add(Entry::new(
+                kind,
+                &object.to_string(),
+                text("namespace"),
+                text("name"),
+            ))?;
         }
         renamed.sort_and_dedup();
         self.objects = renamed;
         let header = self.info.header.get_or_insert_with(|| Header::new(None));
         header.anonymised = true;
-        header.server_version = header.server_version.as_deref().and_then(fields::plain_version);
+        header.server_version = header
+            .server_version
+            .as_deref()
+            .and_then(fields::plain_version);
         // The API server's error messages include the user name.
-        header.unread.iter_mut().for_each(|unread| "could not be read".clone_into(&mut unread.message));
+        header
+            .unread
+            .iter_mut()
+            .for_each(|unread| "could not be read".clone_into(&mut unread.message));
         Ok(())
     }
 }

@@ -25,7 +25,10 @@ impl Format {
     /// of a POSIX or GNU header (tar(5)). A V7 header has only a checksum.
     pub(super) fn detect(prefix: &[u8]) -> Option<Self> {
         let tar_magic = prefix.get(257..).unwrap_or_default();
-        if tar_magic.starts_with(b"ustar\0") || tar_magic.starts_with(b"ustar  \0") || has_tar_checksum(prefix) {
+        if tar_magic.starts_with(b"ustar\0")
+            || tar_magic.starts_with(b"ustar  \0")
+            || has_tar_checksum(prefix)
+        {
             Some(Self::Tar)
         } else {
             prefix.starts_with(b"PK\x03\x04").then_some(Self::Zip)
@@ -34,12 +37,15 @@ impl Format {
 }
 
 fn has_tar_checksum(prefix: &[u8]) -> bool {
-    prefix.get(..SIGNATURE_BYTES).filter(|bytes| bytes.contains(&0)).is_some_and(|bytes| {
-        let mut header = tar::Header::from_byte_slice(bytes).clone();
-        let stated = header.cksum().ok();
-        header.set_cksum();
-        stated == header.cksum().ok()
-    })
+    prefix
+        .get(..SIGNATURE_BYTES)
+        .filter(|bytes| bytes.contains(&0))
+        .is_some_and(|bytes| {
+            let mut header = tar::Header::from_byte_slice(bytes).clone();
+            let stated = header.cksum().ok();
+            header.set_cksum();
+            stated == header.cksum().ok()
+        })
 }
 
 /// A member of an archive.
@@ -61,7 +67,12 @@ pub(super) fn read_tar(input: impl Read, on_member: &mut OnMember<'_>) -> Result
     let input = map_reads(input, |result| {
         let counted = result.map_err(Cause::from_read_error).and_then(|count| {
             let too_large = || Cause::Archive("a tar header is too large".to_owned());
-            allowance.set(allowance.get().checked_sub(count as u64).ok_or_else(too_large)?);
+            allowance.set(
+                allowance
+                    .get()
+                    .checked_sub(count as u64)
+                    .ok_or_else(too_large)?,
+            );
             has_ended.set(count == 0);
             Ok(count)
         });
@@ -84,13 +95,21 @@ pub(super) fn read_tar(input: impl Read, on_member: &mut OnMember<'_>) -> Result
         let entry_type = entry.header().entry_type();
         let is_file = entry_type.is_file();
         // The size of a sparse entry includes holes that are not stored.
-        let stored_bytes = if is_file { entry.size() } else { entry.header().entry_size().unwrap_or_default() };
+        let stored_bytes = if is_file {
+            entry.size()
+        } else {
+            entry.header().entry_size().unwrap_or_default()
+        };
         allowance.set(stored_bytes.saturating_add(limits::MAX_TAR_HEADER_BYTES));
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         if is_file && is_supported_member(&path) {
             on_member(&path, Member::File(Ok(&mut entry)))?;
         } else if !entry_type.is_dir() && !entry_type.is_pax_global_extensions() {
-            let finding = if is_file { unsupported::file(&path, || Some(entry)) } else { unsupported::link(&path) };
+            let finding = if is_file {
+                unsupported::file(&path, || Some(entry))
+            } else {
+                unsupported::link(&path)
+            };
             finding.map_or(Ok(()), |finding| on_member(&path, Member::Skipped(finding)))?;
         }
     }
@@ -110,7 +129,10 @@ pub(super) fn read_tar(input: impl Read, on_member: &mut OnMember<'_>) -> Result
 
 /// Shortens an error of the tar reader, which can quote binary data.
 fn first_words(message: &str) -> String {
-    message.chars().take_while(|character| *character == ' ' || character.is_ascii_alphanumeric()).collect()
+    message
+        .chars()
+        .take_while(|character| *character == ' ' || character.is_ascii_alphanumeric())
+        .collect()
 }
 
 /// Calls `on_member` for each relevant member of a ZIP archive. `limit` must be for the archive's size.
@@ -123,8 +145,15 @@ pub(super) fn read_zip(
     let to_cause = |error: zip::result::ZipError| Cause::Archive(error.to_string());
     let mut archive = zip::ZipArchive::new(BufReader::new(file)).map_err(to_cause)?;
     // Some Windows tools separate directories with a backslash.
-    let paths: Vec<_> = archive.file_names_raw().map(|path| String::from_utf8_lossy(path).replace('\\', "/")).collect();
-    for (index, path) in paths.iter().enumerate().filter(|(_, path)| unsupported::is_relevant(path)) {
+    let paths: Vec<_> = archive
+        .file_names_raw()
+        .map(|path| String::from_utf8_lossy(path).replace('\\', "/"))
+        .collect();
+    for (index, path) in paths
+        .iter()
+        .enumerate()
+        .filter(|(_, path)| unsupported::is_relevant(path))
+    {
         let finding = match archive.by_index(index) {
             Ok(member) if member.is_dir() => None,
             Ok(member) if member.is_symlink() => unsupported::link(path),

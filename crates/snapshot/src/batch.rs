@@ -50,7 +50,13 @@ impl Batch {
     pub(super) fn add(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) {
         let start = self.text.len();
         self.text.push_str(text);
-        self.items.push(Item { start, end: self.text.len(), syntax, read_as, line });
+        self.items.push(Item {
+            start,
+            end: self.text.len(),
+            syntax,
+            read_as,
+            line,
+        });
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -59,14 +65,22 @@ impl Batch {
 
     /// Decodes and clears the batch. Returns the objects in input order.
     pub(super) fn read(&mut self) -> Vec<Decoded> {
-        let cores =
-            if self.text.len() < BATCH_BYTES / 8 { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
+        let cores = if self.text.len() < BATCH_BYTES / 8 {
+            1
+        } else {
+            thread::available_parallelism().map_or(1, NonZero::get)
+        };
         let text = self.text.as_str();
         let mut parts = self.items.chunks(self.items.len().div_ceil(cores).max(1));
         let first = parts.next().unwrap_or_default();
         let result = thread::scope(|scope| {
             let workers: Vec<_> = parts
-                .map(|part| (part, thread::Builder::new().spawn_scoped(scope, || read_part(text, part))))
+                .map(|part| {
+                    (
+                        part,
+                        thread::Builder::new().spawn_scoped(scope, || read_part(text, part)),
+                    )
+                })
                 .collect();
             let mut decoded = read_part(text, first);
             for (part, spawned) in workers {
@@ -94,7 +108,11 @@ fn read_part(text: &str, items: &[Item]) -> Vec<Decoded> {
     // Replicas are adjacent and have the same references, so one copy is enough.
     for decoded in &mut all {
         if let Decoded::Object(_, references @ Some(_)) = decoded {
-            if *references == latest { *references = None } else { latest.clone_from(references) }
+            if *references == latest {
+                *references = None
+            } else {
+                latest.clone_from(references)
+            }
         }
     }
     all
@@ -108,8 +126,11 @@ pub(super) fn decode_for_storage(
     line: u64,
     replicas: &mut ReplicaEncoder,
 ) -> Option<Decoded> {
-    try_decode(text, syntax, read_as, line, replicas)
-        .unwrap_or_else(|error| Some(Decoded::Unreadable(Box::new(Unreadable::object(text, syntax, read_as, error)))))
+    try_decode(text, syntax, read_as, line, replicas).unwrap_or_else(|error| {
+        Some(Decoded::Unreadable(Box::new(Unreadable::object(
+            text, syntax, read_as, error,
+        ))))
+    })
 }
 
 fn try_decode(
@@ -119,14 +140,21 @@ fn try_decode(
     line: u64,
     replicas: &mut ReplicaEncoder,
 ) -> Result<Option<Decoded>, LineError> {
-    use super::decode::Parsed::{AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Object, Related};
+    use super::decode::Parsed::{
+        AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Object, Related,
+    };
     let parsed = decode(text, syntax, read_as)
-        .or_else(|error| with_integers(text).and_then(|json| decode(&json, Syntax::Flow, read_as).ok()).ok_or(error))
+        .or_else(|error| {
+            with_integers(text)
+                .and_then(|json| decode(&json, Syntax::Flow, read_as).ok())
+                .ok_or(error)
+        })
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     Ok(match parsed {
         Some(Object(mut object)) => {
             let references = References::take_from(&mut object).map(Box::new);
-            let entry = Entry::from_object(object, replicas).map_err(|cause| LineError::at(line, cause))?;
+            let entry =
+                Entry::from_object(object, replicas).map_err(|cause| LineError::at(line, cause))?;
             Some(Decoded::Object(entry, references))
         }
         Some(Related(entry)) => Some(Decoded::Related(entry)),

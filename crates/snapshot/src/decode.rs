@@ -71,9 +71,9 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
     let mut type_meta = TypeMeta::default();
     // The visitor aborts with an error as soon as both are known.
     let read_to_end = match syntax {
-        Syntax::Flow => {
-            TypeMetaVisitor(&mut type_meta).deserialize(&mut serde_json::Deserializer::from_str(text)).is_ok()
-        }
+        Syntax::Flow => TypeMetaVisitor(&mut type_meta)
+            .deserialize(&mut serde_json::Deserializer::from_str(text))
+            .is_ok(),
         Syntax::Block => plain::read(text, TypeMetaVisitor(&mut type_meta)).is_ok(),
     };
     if read_to_end || type_meta.is_complete() {
@@ -91,16 +91,26 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
 fn leading_type(text: &str) -> Option<TypeMeta> {
     fn value<'a>(text: &'a str, key: &str) -> Option<(&'a str, &'a str)> {
         let text = text.strip_prefix(key)?;
-        text.split_at_checked(text.bytes().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?)
+        text.split_at_checked(
+            text.bytes()
+                .position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?,
+        )
     }
     let (api_version, rest) = value(text, r#"{"apiVersion":""#)?;
     let (kind, rest) = value(rest, r#"","kind":""#)?;
-    let type_meta = TypeMeta { api_version: api_version.to_owned(), kind: kind.to_owned() };
+    let type_meta = TypeMeta {
+        api_version: api_version.to_owned(),
+        kind: kind.to_owned(),
+    };
     (rest.starts_with('"') && type_meta.is_complete()).then_some(type_meta)
 }
 
 /// Decodes an object according to `read_as`. Returns `None` if the object is ignored.
-pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Parsed>, (u64, Cause)> {
+pub(super) fn decode(
+    text: &str,
+    syntax: Syntax,
+    read_as: ReadAs,
+) -> Result<Option<Parsed>, (u64, Cause)> {
     let to_cause = |wrong: Malformed| (wrong.line, wrong.flaw.into());
     match read_as {
         ReadAs::Object(kind, upgrade) => {
@@ -112,8 +122,11 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
             Ok(is_relevant.then_some(Parsed::Object(object)))
         }
         ReadAs::Related(kind) => {
-            let object = read_with(text, syntax, kind, || kind.read_json(text)).map_err(to_cause)?;
-            Ok(related::to_entry(kind, &object).map_err(|cause| (1, cause))?.map(Parsed::Related))
+            let object =
+                read_with(text, syntax, kind, || kind.read_json(text)).map_err(to_cause)?;
+            Ok(related::to_entry(kind, &object)
+                .map_err(|cause| (1, cause))?
+                .map(Parsed::Related))
         }
         ReadAs::ConfigMap => config_map(text, syntax).map_err(to_cause),
         ReadAs::Header => {
@@ -121,7 +134,9 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
             if format > FORMAT {
                 return Err((1, Cause::UnsupportedFormat(format)));
             }
-            Ok(Some(Parsed::Header(read(text, syntax, of_type()).map_err(to_cause)?)))
+            Ok(Some(Parsed::Header(
+                read(text, syntax, of_type()).map_err(to_cause)?,
+            )))
         }
         ReadAs::Status => {
             let Status { message } = read(text, syntax, of_type()).map_err(to_cause)?;
@@ -139,7 +154,9 @@ pub(super) fn with_integers(text: &str) -> Option<String> {
             Value::Array(items) => items.iter_mut().map(convert).sum(),
             Value::Object(fields) => fields.values_mut().map(convert).sum(),
             _ => {
-                let Some(integer) = whole_float(value) else { return 0 };
+                let Some(integer) = whole_float(value) else {
+                    return 0;
+                };
                 *value = integer.into();
                 1
             }
@@ -151,7 +168,12 @@ pub(super) fn with_integers(text: &str) -> Option<String> {
 
 /// Returns the value of a number such as `2.0`, which kubectl reads as an integer.
 pub fn whole_float(value: &Value) -> Option<i64> {
-    value.as_f64().filter(|_| value.is_f64())?.to_string().parse().ok()
+    value
+        .as_f64()
+        .filter(|_| value.is_f64())?
+        .to_string()
+        .parse()
+        .ok()
 }
 
 #[derive(Deserialize)]
@@ -186,13 +208,23 @@ fn config_map(text: &str, syntax: Syntax) -> Result<Option<Parsed>, Malformed> {
     }
     let WithData { mut data } = read(text, syntax, of_type())?;
     if is_priorities {
-        return Ok(data.remove(priorities::KEY).map(Parsed::AutoscalerPriorities));
+        return Ok(data
+            .remove(priorities::KEY)
+            .map(Parsed::AutoscalerPriorities));
     }
     if is_status {
         return Ok(data.remove(STATUS_KEY).map(Parsed::AutoscalerStatus));
     }
-    let Meta { namespace, name, .. } = metadata;
-    Ok(data.remove(CONFIG_KEY).map(|text| Parsed::Configuration(Configuration { namespace, name, text })))
+    let Meta {
+        namespace, name, ..
+    } = metadata;
+    Ok(data.remove(CONFIG_KEY).map(|text| {
+        Parsed::Configuration(Configuration {
+            namespace,
+            name,
+            text,
+        })
+    }))
 }
 
 /// Returns a seed that deserializes `T`.

@@ -27,7 +27,10 @@ const CLOSING_LINE: &[u8] = b"Cluster info dumped to ";
 pub(super) fn read_file(mut text: Text<'_>, collector: &mut Collector) -> Result<bool, LineError> {
     collector.file = FileState::default();
     let is_empty = text.byte(archive::SIGNATURE_BYTES)?.is_none()
-        && text.rest().split(u8::is_ascii_whitespace).all(|word| matches!(word, b"" | b"---"));
+        && text
+            .rest()
+            .split(u8::is_ascii_whitespace)
+            .all(|word| matches!(word, b"" | b"---"));
     if let Some(cause) = stray_lines::detect_binary(text.rest()) {
         return Err(cause.into());
     }
@@ -41,9 +44,12 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
         let section = next_section(text, collector);
         let (first_line, consumed) = (text.line(), text.consumed());
         let result = match section {
-            Err(error @ LineError { cause: Cause::StrayLine, .. })
-                if !collector.reads_manifests() && stray_lines::is_harmless(text.rest()) =>
-            {
+            Err(
+                error @ LineError {
+                    cause: Cause::StrayLine,
+                    ..
+                },
+            ) if !collector.reads_manifests() && stray_lines::is_harmless(text.rest()) => {
                 skip_to_document(text, first_line + 1)?;
                 if text.line() <= first_line + 1 {
                     collector.file.stray_line.get_or_insert(error);
@@ -53,15 +59,15 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
                 continue;
             }
             Ok(None) => return Ok(()),
-            Ok(Some(Section::Document(syntax))) => {
-                read_document(text, collector, syntax).and_then(|()| ensure_separator(text, collector))
-            }
+            Ok(Some(Section::Document(syntax))) => read_document(text, collector, syntax)
+                .and_then(|()| ensure_separator(text, collector)),
             Ok(Some(Section::Log)) => skip_log(text),
             Err(error) => Err(error),
         };
         // A section that consumes nothing, such as a final `-`, would be read forever.
         let is_stalled = text.consumed() == consumed;
-        let stall = || is_stalled.then(|| LineError::at(first_line, Cause::Truncated("a document")));
+        let stall =
+            || is_stalled.then(|| LineError::at(first_line, Cause::Truncated("a document")));
         if let Some(error) = result.err().or_else(stall) {
             let resume_line = error.line.unwrap_or_default().max(first_line + 1);
             collector.skip(error.into())?;
@@ -74,17 +80,31 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
 fn ensure_separator(text: &Text<'_>, collector: &Collector) -> Result<(), LineError> {
     if collector.reads_all_manifests() && block::first_key(text.rest()).is_some() {
         let problem = "the separator `---` is missing before this line, so kubectl ignores the previous object";
-        return Err(LineError::at(text.line(), Cause::InvalidManifest(problem.to_owned())));
+        return Err(LineError::at(
+            text.line(),
+            Cause::InvalidManifest(problem.to_owned()),
+        ));
     }
     Ok(())
 }
 
 /// Advances to the first line from `min_line` that can start a document, a list item or a log.
 fn skip_to_document(text: &mut Text<'_>, min_line: u64) -> Result<(), Cause> {
-    const STARTS: [&[u8]; 7] = [b"{", b"[", b"---", b"- ", b"apiVersion:", b"kind:", LOG_START];
+    const STARTS: [&[u8]; 7] = [
+        b"{",
+        b"[",
+        b"---",
+        b"- ",
+        b"apiVersion:",
+        b"kind:",
+        LOG_START,
+    ];
     loop {
         let end = text.line_end(0)?;
-        if end == 0 || (text.line() >= min_line && STARTS.iter().any(|start| text.rest().starts_with(start))) {
+        if end == 0
+            || (text.line() >= min_line
+                && STARTS.iter().any(|start| text.rest().starts_with(start)))
+        {
             return Ok(());
         }
         text.advance(end);
@@ -98,25 +118,37 @@ enum Section {
 }
 
 /// Advances to the first brace or first line of the next document or log.
-fn next_section(text: &mut Text<'_>, collector: &mut Collector) -> Result<Option<Section>, LineError> {
+fn next_section(
+    text: &mut Text<'_>,
+    collector: &mut Collector,
+) -> Result<Option<Section>, LineError> {
     loop {
         let mut offset = 0;
-        while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace()) {
+        while text
+            .byte(offset)?
+            .is_some_and(|byte| byte.is_ascii_whitespace())
+        {
             offset += 1;
         }
         if let Some(b'{' | b'[') = text.byte(offset)? {
             text.advance(offset);
             return Ok(Some(Section::Document(Syntax::Flow)));
         }
-        let line_start =
-            text.rest()[..offset].iter().rposition(|byte| *byte == b'\n').map_or(0, |line_feed| line_feed + 1);
+        let line_start = text.rest()[..offset]
+            .iter()
+            .rposition(|byte| *byte == b'\n')
+            .map_or(0, |line_feed| line_feed + 1);
         text.advance(line_start);
         let indent = offset - line_start;
-        let Some(first) = text.byte(indent)? else { return Ok(None) };
+        let Some(first) = text.byte(indent)? else {
+            return Ok(None);
+        };
         if first == 0 {
             return Err(LineError::at(text.line(), Cause::Nul));
         }
-        let end = text.line_end(indent).map_err(|cause| LineError::at(text.line(), cause))?;
+        let end = text
+            .line_end(indent)
+            .map_err(|cause| LineError::at(text.line(), cause))?;
         let line = text.rest()[indent..end].trim_ascii_end();
         if line.starts_with(LOG_START) {
             return Ok(Some(Section::Log));
@@ -141,7 +173,11 @@ fn next_section(text: &mut Text<'_>, collector: &mut Collector) -> Result<Option
 }
 
 /// Reads a document item by item. Falls back to the full parser if items cannot be parsed separately, as with aliases.
-fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
+fn read_document(
+    text: &mut Text<'_>,
+    collector: &mut Collector,
+    syntax: Syntax,
+) -> Result<(), LineError> {
     let read_by_item = match syntax {
         Syntax::Flow => flow::document,
         Syntax::Block => block::document,
@@ -155,7 +191,9 @@ fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax)
         // The scanner misreads a brace or quote inside an unquoted scalar.
         Err(Cause::Truncated(_)) => syntax == Syntax::Flow,
         // kubectl accepts a value in quotes or brackets that continues on an unindented line, which can have any text.
-        Err(Cause::StrayLine | Cause::Html | Cause::Table | Cause::Failure(_)) => syntax == Syntax::Block,
+        Err(Cause::StrayLine | Cause::Html | Cause::Table | Cause::Failure(_)) => {
+            syntax == Syntax::Block
+        }
         Err(_) => false,
     };
     let may_retry = collector.file.full_parser_failures < limits::MAX_FULL_PARSER_FAILURES;
@@ -163,10 +201,15 @@ fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax)
         return result;
     }
     if !text.rewind() {
-        let alias =
-            collector.errors_since(mark).chain(result.as_ref().err()).find(|error| matches!(error.cause, Cause::Alias));
+        let alias = collector
+            .errors_since(mark)
+            .chain(result.as_ref().err())
+            .find(|error| matches!(error.cause, Cause::Alias));
         return match alias {
-            Some(error) => Err(LineError { line: error.line, cause: Cause::DocumentTooLarge }),
+            Some(error) => Err(LineError {
+                line: error.line,
+                cause: Cause::DocumentTooLarge,
+            }),
             None => result,
         };
     }
@@ -193,14 +236,22 @@ fn read_document(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax)
 }
 
 /// Reads an entire document with the full YAML parser.
-fn read_with_full_parser(text: &mut Text<'_>, collector: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
+fn read_with_full_parser(
+    text: &mut Text<'_>,
+    collector: &mut Collector,
+    syntax: Syntax,
+) -> Result<(), LineError> {
     let (line, end) = (text.line(), block::document_end(text)?);
-    let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| LineError::at(line, Cause::Encoding))?;
+    let document = std::str::from_utf8(&text.rest()[..end])
+        .map_err(|_| LineError::at(line, Cause::Encoding))?;
     let mut list = ListReader::new(collector, Syntax::Flow, line, &TypeMeta::default());
     let mut rest = None;
     let mut item_error = None;
     let result = full_yaml::document(document, &mut |part| match part {
-        Part::Item(json) => list.item(json.as_bytes(), line).map_err(|error| item_error = Some(error)).is_ok(),
+        Part::Item(json) => list
+            .item(json.as_bytes(), line)
+            .map_err(|error| item_error = Some(error))
+            .is_ok(),
         Part::Rest { json, has_items } => {
             rest = Some((json.to_owned(), has_items));
             true
@@ -233,7 +284,11 @@ fn skip_log(text: &mut Text<'_>) -> Result<(), LineError> {
     let line = text.line();
     let end = text.line_end(0)?;
     let start_marker = text.rest()[..end].trim_ascii_end().to_vec();
-    let end_marker = [b"==== END", start_marker.get(b"==== START".len()..).unwrap_or_default()].concat();
+    let end_marker = [
+        b"==== END",
+        start_marker.get(b"==== START".len()..).unwrap_or_default(),
+    ]
+    .concat();
     text.advance(end);
     loop {
         if let Some(offset) = memmem::find(text.rest(), &end_marker) {

@@ -19,7 +19,9 @@ pub fn deserialize_erased<'de, D: Deserializer<'de>, S: DeserializeSeed<'de>>(
     seed: S,
 ) -> Result<S::Value, D::Error> {
     let mut slot = Slot::new(seed);
-    erase(parser, &mut |value| slot.fill(|seed| seed.deserialize(value)))?;
+    erase(parser, &mut |value| {
+        slot.fill(|seed| seed.deserialize(value))
+    })?;
     slot.output.ok_or_else(|| Error::unpaired_call().convert())
 }
 
@@ -31,11 +33,16 @@ struct Slot<Input, Output> {
 
 impl<Input, Output> Slot<Input, Output> {
     fn new(input: Input) -> Self {
-        Self { input: Some(input), output: None }
+        Self {
+            input: Some(input),
+            output: None,
+        }
     }
 
     fn fill(&mut self, read: impl FnOnce(Input) -> Result<Output, Error>) -> Result<(), Error> {
-        let Some(input) = self.input.take() else { return Err(Error::unpaired_call()) };
+        let Some(input) = self.input.take() else {
+            return Err(Error::unpaired_call());
+        };
         self.output = Some(read(input)?);
         Ok(())
     }
@@ -49,7 +56,9 @@ impl<'de> Erased<'_, 'de> {
         visit: fn(Token<'_, 'de>, V) -> Result<V::Value, Error>,
     ) -> Result<V::Value, Error> {
         let mut slot = Slot::new(visitor);
-        (self.0)(hint, &mut |token| slot.fill(|visitor| visit(token, visitor)))?;
+        (self.0)(hint, &mut |token| {
+            slot.fill(|visitor| visit(token, visitor))
+        })?;
         slot.output.ok_or_else(Error::unpaired_call)
     }
 }
@@ -108,10 +117,14 @@ impl<'de> Deserializer<'de> for Erased<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.read(Hint::Struct(name, fields), visitor, |token, visitor| match token {
-            Token::Map(entries) => visitor.visit_map(entries),
-            other => Err(invalid_type(&other, &visitor)),
-        })
+        self.read(
+            Hint::Struct(name, fields),
+            visitor,
+            |token, visitor| match token {
+                Token::Map(entries) => visitor.visit_map(entries),
+                other => Err(invalid_type(&other, &visitor)),
+            },
+        )
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -129,7 +142,11 @@ impl<'de> Deserializer<'de> for Erased<'_, 'de> {
         })
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -148,7 +165,11 @@ impl<'de> Deserializer<'de> for Erased<'_, 'de> {
 }
 
 impl<'de> Collection<'_, 'de> {
-    fn read<S: DeserializeSeed<'de>>(&mut self, part: Part, seed: S) -> Result<Option<S::Value>, Error> {
+    fn read<S: DeserializeSeed<'de>>(
+        &mut self,
+        part: Part,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
         let mut slot = Slot::new(seed);
         (self.0)(part, &mut |value| slot.fill(|seed| seed.deserialize(value)))?;
         Ok(slot.output)
@@ -158,7 +179,10 @@ impl<'de> Collection<'_, 'de> {
 impl<'de> SeqAccess<'de> for Collection<'_, 'de> {
     type Error = Error;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
         self.read(Part::Value, seed)
     }
 }
@@ -166,11 +190,15 @@ impl<'de> SeqAccess<'de> for Collection<'_, 'de> {
 impl<'de> MapAccess<'de> for Collection<'_, 'de> {
     type Error = Error;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
         self.read(Part::Key, seed)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        self.read(Part::Value, seed)?.ok_or_else(Error::unpaired_call)
+        self.read(Part::Value, seed)?
+            .ok_or_else(Error::unpaired_call)
     }
 }

@@ -251,15 +251,21 @@ impl Cause {
 
     /// Returns whether this error in one file of a directory or an archive also stops reading the other files.
     pub(super) fn rejects_all_input(&self) -> bool {
-        matches!(self, Self::CompressionRatio | Self::StoreFull | Self::TooManyDevices | Self::UnsupportedFormat(_))
+        matches!(
+            self,
+            Self::CompressionRatio
+                | Self::StoreFull
+                | Self::TooManyDevices
+                | Self::UnsupportedFormat(_)
+        )
     }
 
     /// Classifies an error from a reader that may be decompressing, by the error kinds that decompression returns.
     pub(super) fn from_read_error(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-                Self::Gzip(error)
-            }
+            io::ErrorKind::InvalidInput
+            | io::ErrorKind::InvalidData
+            | io::ErrorKind::UnexpectedEof => Self::Gzip(error),
             io::ErrorKind::FileTooLarge => Self::CompressionRatio,
             _ => Self::Io(error),
         }
@@ -275,11 +281,18 @@ pub struct LineError {
 
 impl LineError {
     pub fn at(line: u64, cause: Cause) -> Self {
-        Self { line: Some(line), cause }
+        Self {
+            line: Some(line),
+            cause,
+        }
     }
 
     pub fn in_file(self, file: &str) -> ReadError {
-        ReadError { file: file.to_owned(), line: self.line, cause: self.cause }
+        ReadError {
+            file: file.to_owned(),
+            line: self.line,
+            cause: self.cause,
+        }
     }
 }
 
@@ -299,7 +312,10 @@ pub struct Malformed {
 
 impl Malformed {
     pub fn new(line: u64, message: &str) -> Self {
-        Self { line, flaw: Flaw::Other(without_value(message)) }
+        Self {
+            line,
+            flaw: Flaw::Other(without_value(message)),
+        }
     }
 }
 

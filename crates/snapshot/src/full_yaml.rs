@@ -54,21 +54,39 @@ fn to_malformed(error: &Error, text: &str) -> Malformed {
         cause = error;
     }
     let message = match cause {
-        Error::Budget { breach: BudgetBreach::Aliases { .. }, .. } | Error::UnknownAnchor { .. } => {
-            return Malformed { line, flaw: Flaw::Alias };
+        Error::Budget {
+            breach: BudgetBreach::Aliases { .. },
+            ..
         }
-        Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => {
+        | Error::UnknownAnchor { .. } => {
+            return Malformed {
+                line,
+                flaw: Flaw::Alias,
+            };
+        }
+        Error::Budget {
+            breach: BudgetBreach::Depth { .. },
+            ..
+        } => {
             format!("values are nested more than {MAX_DEPTH} levels deep")
         }
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
-            return Malformed { line, flaw: Flaw::ExpansionTooLarge };
+            return Malformed {
+                line,
+                flaw: Flaw::ExpansionTooLarge,
+            };
         }
         cause => UserMessageFormatter.format_message(cause).into_owned(),
     };
     let message = message.lines().next().unwrap_or_default();
-    let message = message.rsplit_once(" at line ").map_or(message, |(message, _)| message);
+    let message = message
+        .rsplit_once(" at line ")
+        .map_or(message, |(message, _)| message);
     if message.ends_with("did not find expected key") {
-        Malformed { line, flaw: Flaw::MissingKey }
+        Malformed {
+            line,
+            flaw: Flaw::MissingKey,
+        }
     } else {
         Malformed::new(line, message)
     }
@@ -76,7 +94,9 @@ fn to_malformed(error: &Error, text: &str) -> Malformed {
 
 /// Returns a message if the failing line has a no-break space or is indented with a tab.
 fn whitespace_problem(text: &str, line: u64) -> Option<&'static str> {
-    let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
+    let line = text
+        .lines()
+        .nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let indent = line.len() - line.trim_start().len();
     if line.contains('\u{a0}') {
         Some("found a no-break space (U+00A0) instead of a space, possibly copied from a web page")
@@ -98,7 +118,10 @@ pub fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::
 }
 
 /// Like [`read`], but calls the parser through a trait object, so that it is compiled only once for all types.
-pub fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
+pub fn read_erased<'de, S: DeserializeSeed<'de>>(
+    text: &'de str,
+    seed: S,
+) -> Result<S::Value, Malformed> {
     serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(0), |deserializer| {
         deserialize_erased(deserializer, seed).map_err(serde::de::Error::custom)
     })
@@ -107,11 +130,17 @@ pub fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Res
 
 /// The starts of the parser's messages that address Rust programmers, and what [`read`] reports for the same errors.
 const FOR_USERS: [(&str, &str); 5] = [
-    ("invalid u32", "invalid number (a whole number, 0 or greater, expected)"),
+    (
+        "invalid u32",
+        "invalid number (a whole number, 0 or greater, expected)",
+    ),
     ("invalid i32", "invalid number (a whole number expected)"),
     ("invalid i64", "invalid number (a whole number expected)"),
     ("cannot deserialize null", "null is not allowed here"),
-    ("invalid boolean", "invalid boolean (true or false expected)"),
+    (
+        "invalid boolean",
+        "invalid boolean (true or false expected)",
+    ),
 ];
 
 /// Recovers the cause of an error that the trait object has turned into a string.
@@ -126,8 +155,16 @@ fn recover(error: &str, text: &str) -> Malformed {
         Err(syntax) if line.is_none_or(|line| syntax.line <= line) => syntax,
         _ => {
             let line = line.unwrap_or(1);
-            let for_users = FOR_USERS.iter().find(|(start, _)| message.starts_with(start)).map(|(_, text)| *text);
-            Malformed::new(line, whitespace_problem(text, line).or(for_users).unwrap_or(message))
+            let for_users = FOR_USERS
+                .iter()
+                .find(|(start, _)| message.starts_with(start))
+                .map(|(_, text)| *text);
+            Malformed::new(
+                line,
+                whitespace_problem(text, line)
+                    .or(for_users)
+                    .unwrap_or(message),
+            )
         }
     }
 }
@@ -142,15 +179,31 @@ fn split_location(message: &str) -> Option<(&str, u64)> {
 
 /// Parses an entire document and calls `on_part` with each list item as JSON, then with the rest of the document.
 /// Parsing stops if `on_part` returns `false`.
-pub(super) fn document(text: &str, on_part: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
+pub(super) fn document(
+    text: &str,
+    on_part: &mut dyn FnMut(Part<'_>) -> bool,
+) -> Result<(), Malformed> {
     let mut is_too_large = false;
-    let document = Document { on_part, remaining_bytes: MAX_EXPANDED_BYTES, is_too_large: &mut is_too_large };
-    serde_saphyr::with_deserializer_from_str_with_options(text, parser_options(usize::MAX), |deserializer| {
-        document.deserialize(deserializer)
-    })
+    let document = Document {
+        on_part,
+        remaining_bytes: MAX_EXPANDED_BYTES,
+        is_too_large: &mut is_too_large,
+    };
+    serde_saphyr::with_deserializer_from_str_with_options(
+        text,
+        parser_options(usize::MAX),
+        |deserializer| document.deserialize(deserializer),
+    )
     .map_err(|error| {
         let malformed = to_malformed(&error, text);
-        if is_too_large { Malformed { flaw: Flaw::ExpansionTooLarge, ..malformed } } else { malformed }
+        if is_too_large {
+            Malformed {
+                flaw: Flaw::ExpansionTooLarge,
+                ..malformed
+            }
+        } else {
+            malformed
+        }
     })
 }
 
@@ -171,7 +224,11 @@ struct Document<'a> {
 
 impl Document<'_> {
     fn emit<E: serde::de::Error>(&mut self, part: Part<'_>) -> Result<(), E> {
-        if (self.on_part)(part) { Ok(()) } else { Err(E::custom("")) }
+        if (self.on_part)(part) {
+            Ok(())
+        } else {
+            Err(E::custom(""))
+        }
     }
 
     /// Records whether `json` exceeds the size limit of one object.
@@ -182,8 +239,10 @@ impl Document<'_> {
     /// Subtracts the size of `json` from the expansion limit.
     fn charge<E: serde::de::Error>(&mut self, json: &str) -> Result<(), E> {
         *self.is_too_large = json.len() > self.remaining_bytes;
-        self.remaining_bytes =
-            self.remaining_bytes.checked_sub(json.len()).ok_or_else(|| E::custom(EXPANSION_TOO_LARGE))?;
+        self.remaining_bytes = self
+            .remaining_bytes
+            .checked_sub(json.len())
+            .ok_or_else(|| E::custom(EXPANSION_TOO_LARGE))?;
         Ok(())
     }
 }
@@ -206,7 +265,10 @@ impl<'de> Visitor<'de> for Document<'_> {
     /// Reads a top-level sequence as a list without `apiVersion` and `kind`.
     fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<(), A::Error> {
         Items(&mut self).visit_seq(items)?;
-        self.emit(Part::Rest { json: "{}", has_items: true })
+        self.emit(Part::Rest {
+            json: "{}",
+            has_items: true,
+        })
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
@@ -222,11 +284,15 @@ impl<'de> Visitor<'de> for Document<'_> {
             }
             push(&mut json, &key).inspect_err(|_| self.record_size(&json))?;
             json.push(':');
-            map.next_value_seed(Json(&mut json)).inspect_err(|_| self.record_size(&json))?;
+            map.next_value_seed(Json(&mut json))
+                .inspect_err(|_| self.record_size(&json))?;
         }
         json.push('}');
         self.charge(&json)?;
-        self.emit(Part::Rest { json: &json, has_items })
+        self.emit(Part::Rest {
+            json: &json,
+            has_items,
+        })
     }
 }
 
@@ -255,7 +321,11 @@ impl<'de> Visitor<'de> for Items<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let mut json = String::new();
-        while items.next_element_seed(Json(&mut json)).inspect_err(|_| self.0.record_size(&json))?.is_some() {
+        while items
+            .next_element_seed(Json(&mut json))
+            .inspect_err(|_| self.0.record_size(&json))?
+            .is_some()
+        {
             self.0.charge(&json)?;
             self.0.emit(Part::Item(&json))?;
             json.clear();
@@ -267,9 +337,16 @@ impl<'de> Visitor<'de> for Items<'_, '_> {
 /// A visitor that writes any value as JSON.
 struct Json<'a>(&'a mut String);
 
-fn push<E: serde::de::Error>(json: &mut String, value: &(impl Serialize + ?Sized)) -> Result<(), E> {
+fn push<E: serde::de::Error>(
+    json: &mut String,
+    value: &(impl Serialize + ?Sized),
+) -> Result<(), E> {
     json.push_str(&serde_json::to_string(value).map_err(E::custom)?);
-    if json.len() > limits::MAX_OBJECT_BYTES { Err(E::custom(EXPANSION_TOO_LARGE)) } else { Ok(()) }
+    if json.len() > limits::MAX_OBJECT_BYTES {
+        Err(E::custom(EXPANSION_TOO_LARGE))
+    } else {
+        Ok(())
+    }
 }
 
 impl<'de> DeserializeSeed<'de> for Json<'_> {

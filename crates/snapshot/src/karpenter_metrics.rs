@@ -17,7 +17,8 @@ use super::source::Source;
 pub const KIND: &str = "KarpenterMetrics";
 
 /// The error for text that contains no Karpenter metric.
-pub const NO_METRICS: &str = "no Karpenter metrics found; expected the output of Karpenter's /metrics endpoint";
+pub const NO_METRICS: &str =
+    "no Karpenter metrics found; expected the output of Karpenter's /metrics endpoint";
 
 /// Reads a file that contains the output of Karpenter's `/metrics` endpoint.
 ///
@@ -29,10 +30,14 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
         while text.byte(0)?.is_some() {
             let end = text.line_end(0)?;
             let line = text.rest().get(..end).unwrap_or_default();
-            samples.add_line(line).map_err(|problem| LineError::at(text.line(), Cause::Malformed(problem)))?;
+            samples
+                .add_line(line)
+                .map_err(|problem| LineError::at(text.line(), Cause::Malformed(problem)))?;
             text.advance(end);
         }
-        samples.0.ok_or_else(|| LineError::from(Cause::Malformed(NO_METRICS.to_owned())))
+        samples
+            .0
+            .ok_or_else(|| LineError::from(Cause::Malformed(NO_METRICS.to_owned())))
     };
     read_metrics().map_err(|error: LineError| error.in_file(&path.display().to_string()))
 }
@@ -53,7 +58,9 @@ impl Samples {
     /// Reads one line, including its line feed.
     pub fn add_line(&mut self, line: &[u8]) -> Result<(), String> {
         let has_line_feed = line.ends_with(b"\n");
-        let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else { return Ok(()) };
+        let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else {
+            return Ok(());
+        };
         let metrics = self.0.get_or_insert_default();
         let line = String::from_utf8_lossy(line);
         let (name, rest) = line.split_at(line.find(['{', ' ']).unwrap_or(line.len()));
@@ -67,23 +74,35 @@ impl Samples {
             "voluntary_disruption_queue_failures_total" => {
                 |totals, metric| metric.add_to(&mut totals.failures.failed_launches)
             }
-            "cloudprovider_instance_type_cpu_cores" => {
-                |totals, metric| metric.instance_type(totals).map(|reported| reported.cpu_cores = metric.value as u32)
-            }
-            "cloudprovider_instance_type_memory_bytes" => |totals, metric| {
-                metric.instance_type(totals).map(|reported| reported.memory_bytes = metric.value as u64)
+            "cloudprovider_instance_type_cpu_cores" => |totals, metric| {
+                metric
+                    .instance_type(totals)
+                    .map(|reported| reported.cpu_cores = metric.value as u32)
             },
-            "cloudprovider_instance_type_offering_available" => {
-                |totals, metric| metric.offering(totals).map(|offering| offering.available = metric.value > 0.0)
-            }
+            "cloudprovider_instance_type_memory_bytes" => |totals, metric| {
+                metric
+                    .instance_type(totals)
+                    .map(|reported| reported.memory_bytes = metric.value as u64)
+            },
+            "cloudprovider_instance_type_offering_available" => |totals, metric| {
+                metric
+                    .offering(totals)
+                    .map(|offering| offering.available = metric.value > 0.0)
+            },
             // Karpenter reports 0 if the price is unknown.
             "cloudprovider_instance_type_offering_price_estimate" => |totals, metric| {
-                metric.offering(totals).map(|offering| offering.price = (metric.value > 0.0).then_some(metric.value))
+                metric
+                    .offering(totals)
+                    .map(|offering| offering.price = (metric.value > 0.0).then_some(metric.value))
             },
             _ => return Ok(()),
         };
-        let recorded = Sample::parse(rest).filter(|_| has_line_feed).and_then(|sample| record(metrics, &sample));
-        recorded.ok_or_else(|| format!("invalid sample of karpenter_{name}: missing label, value or trailing newline"))
+        let recorded = Sample::parse(rest)
+            .filter(|_| has_line_feed)
+            .and_then(|sample| record(metrics, &sample));
+        recorded.ok_or_else(|| {
+            format!("invalid sample of karpenter_{name}: missing label, value or trailing newline")
+        })
     }
 }
 
@@ -96,12 +115,22 @@ struct Sample<'a> {
 impl<'a> Sample<'a> {
     fn parse(text: &'a str) -> Option<Self> {
         let (labels, rest) = text.strip_prefix('{')?.rsplit_once('}')?;
-        let value = rest.split_whitespace().next()?.parse().ok().filter(|value: &f64| value.is_finite())?;
+        let value = rest
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()
+            .filter(|value: &f64| value.is_finite())?;
         Some(Self { labels, value })
     }
 
     fn label(&self, key: &str) -> Option<&'a str> {
-        self.labels.split(',').find_map(|pair| pair.trim().strip_prefix(key)?.strip_prefix("=\"")?.strip_suffix('"'))
+        self.labels.split(',').find_map(|pair| {
+            pair.trim()
+                .strip_prefix(key)?
+                .strip_prefix("=\"")?
+                .strip_suffix('"')
+        })
     }
 
     /// Adds the value to `count` for single-node and multi-node consolidation, which move pods as Belay's plans do.
@@ -114,11 +143,24 @@ impl<'a> Sample<'a> {
     }
 
     fn instance_type<'m>(&self, metrics: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedType> {
-        Some(metrics.instance_types.entry(self.label("instance_type")?.to_owned()).or_default())
+        Some(
+            metrics
+                .instance_types
+                .entry(self.label("instance_type")?.to_owned())
+                .or_default(),
+        )
     }
 
     fn offering<'m>(&self, metrics: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedOffering> {
-        let zone_offerings = self.instance_type(metrics)?.offerings.entry(self.label("zone")?.to_owned()).or_default();
-        Some(zone_offerings.entry(self.label("capacity_type")?.to_owned()).or_default())
+        let zone_offerings = self
+            .instance_type(metrics)?
+            .offerings
+            .entry(self.label("zone")?.to_owned())
+            .or_default();
+        Some(
+            zone_offerings
+                .entry(self.label("capacity_type")?.to_owned())
+                .or_default(),
+        )
     }
 }

@@ -45,7 +45,11 @@ pub(super) enum ReadAs {
 
 impl std::fmt::Display for TypeMeta {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "kind {:?} in apiVersion {:?}", self.kind, self.api_version)
+        write!(
+            f,
+            "kind {:?} in apiVersion {:?}",
+            self.kind, self.api_version
+        )
     }
 }
 
@@ -62,7 +66,9 @@ impl TypeMeta {
 
     /// Returns the API group, which is empty for the core group.
     pub fn group(&self) -> &str {
-        self.api_version.split_once('/').map_or("", |(group, _)| group)
+        self.api_version
+            .split_once('/')
+            .map_or("", |(group, _)| group)
     }
 
     /// Returns the kind if the planner reads it.
@@ -89,8 +95,17 @@ impl TypeMeta {
             // DaemonSets were in this group before apps/v1.
             ("extensions", "DaemonSet") => ReadAs::Object(Kind::DaemonSet, None),
             // These versions predate structured parameters, and use the same kind names for different objects.
-            _ if matches!(&*self.api_version, "resource.k8s.io/v1alpha1" | "resource.k8s.io/v1alpha2") => ReadAs::Other,
-            (group, name) => match Kind::ALL.iter().find(|kind| kind.name() == name && kind.group() == group) {
+            _ if matches!(
+                &*self.api_version,
+                "resource.k8s.io/v1alpha1" | "resource.k8s.io/v1alpha2"
+            ) =>
+            {
+                ReadAs::Other
+            }
+            (group, name) => match Kind::ALL
+                .iter()
+                .find(|kind| kind.name() == name && kind.group() == group)
+            {
                 Some(kind) => ReadAs::Object(*kind, upgrade(&self.api_version, *kind)),
                 None if name.ends_with("List") => ReadAs::List,
                 None => ReadAs::Other,
@@ -100,8 +115,14 @@ impl TypeMeta {
 
     /// Returns the item type of a typed list such as `PodList`.
     pub(super) fn items(&self) -> Option<Self> {
-        let kind = self.kind.strip_suffix("List").filter(|kind| !kind.is_empty())?;
-        Some(Self { api_version: self.api_version.clone(), kind: kind.to_owned() })
+        let kind = self
+            .kind
+            .strip_suffix("List")
+            .filter(|kind| !kind.is_empty())?;
+        Some(Self {
+            api_version: self.api_version.clone(),
+            kind: kind.to_owned(),
+        })
     }
 }
 
@@ -118,7 +139,10 @@ fn upgrade(api_version: &str, kind: Kind) -> Option<fn(&mut Object)> {
 /// (`pkg/apis/policy/v1beta1/conversion.go` in Kubernetes).
 fn select_nothing(object: &mut Object) {
     if let Object::PodDisruptionBudget(budget) = object {
-        budget.spec.selector.take_if(|selector| *selector == <_>::default());
+        budget
+            .spec
+            .selector
+            .take_if(|selector| *selector == <_>::default());
     }
 }
 

@@ -20,10 +20,13 @@ const BUNDLE_RESOURCES: [(&str, bool); 7] = [
 /// which a must-gather runs.
 pub(super) fn partial_dump(path: &str) -> Option<Finding> {
     let path = normalized(path);
-    if path.ends_with("/insights-operator/gathers.json") || path.contains("/config/clusteroperator/") {
+    if path.ends_with("/insights-operator/gathers.json")
+        || path.contains("/config/clusteroperator/")
+    {
         Some(Finding::InsightsArchive)
     } else {
-        path.contains("/cluster-scoped-resources/").then_some(Finding::MustGather)
+        path.contains("/cluster-scoped-resources/")
+            .then_some(Finding::MustGather)
     }
 }
 
@@ -31,8 +34,13 @@ pub(super) fn partial_dump(path: &str) -> Option<Finding> {
 /// resource is essential (`pkg/collect/cluster_resources.go` in troubleshoot).
 pub(super) fn collection_error(path: &str) -> Option<bool> {
     let path = normalized(path);
-    let (_, resource) = path.strip_suffix("-errors.json")?.rsplit_once("/cluster-resources/")?;
-    BUNDLE_RESOURCES.iter().find(|(name, _)| *name == resource).map(|(_, is_essential)| *is_essential)
+    let (_, resource) = path
+        .strip_suffix("-errors.json")?
+        .rsplit_once("/cluster-resources/")?;
+    BUNDLE_RESOURCES
+        .iter()
+        .find(|(name, _)| *name == resource)
+        .map(|(_, is_essential)| *is_essential)
 }
 
 fn normalized(path: &str) -> String {

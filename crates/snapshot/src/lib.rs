@@ -96,13 +96,19 @@ impl InputInfo {
     /// Sets Karpenter's metrics, replacing any earlier metrics or read failure.
     pub fn set_karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
         let header = self.header.get_or_insert_with(|| Header::new(None));
-        header.unread.retain(|unread| unread.kind != karpenter_metrics::KIND);
+        header
+            .unread
+            .retain(|unread| unread.kind != karpenter_metrics::KIND);
         header.karpenter_metrics = Some(metrics);
     }
 
     /// Returns the `PartialInput` and `UnreadableObject` warnings about the input, the most serious first.
     pub fn input_warnings(&self) -> Vec<Warning> {
-        let mut warnings: Vec<Warning> = self.input_warnings.iter().map(InputWarning::to_warning).collect();
+        let mut warnings: Vec<Warning> = self
+            .input_warnings
+            .iter()
+            .map(InputWarning::to_warning)
+            .collect();
         warnings.sort_by_key(|warning| warning.reason);
         warnings
     }
@@ -113,7 +119,11 @@ impl InputInfo {
             "the input has no Nodes, Pods or other kinds that Belay uses; create a cluster dump with `belay snapshot`"
                 .to_owned()
         });
-        self.conflict.as_ref().map(ToString::to_string).into_iter().chain(no_objects)
+        self.conflict
+            .as_ref()
+            .map(ToString::to_string)
+            .into_iter()
+            .chain(no_objects)
     }
 }
 
@@ -175,8 +185,14 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
-    pub fn read_except(sources: &[Source], ignore: &mut Ignore, progress: &Progress) -> Result<Self, ReadError> {
-        ClusterReader::new(progress.clone()).with_related().read_all(sources, ignore)
+    pub fn read_except(
+        sources: &[Source],
+        ignore: &mut Ignore,
+        progress: &Progress,
+    ) -> Result<Self, ReadError> {
+        ClusterReader::new(progress.clone())
+            .with_related()
+            .read_all(sources, ignore)
     }
 
     /// Reads the objects from a reader. `name` identifies the input in errors.
@@ -195,10 +211,20 @@ impl Cluster {
     /// Fails if the cluster exceeds the size limit.
     pub fn from_objects(objects: &[Object]) -> Result<Self, Cause> {
         let read = RelatedKind::ALL.map(|kind| kind.name().to_owned()).into();
-        let forecast = ForecastHeader { read, has_security_contexts: true, ..ForecastHeader::default() };
-        let read = Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect();
-        let mut cluster =
-            Lists::default().finish(Header { read, forecast: Some(Box::new(forecast)), ..Header::new(None) });
+        let forecast = ForecastHeader {
+            read,
+            has_security_contexts: true,
+            ..ForecastHeader::default()
+        };
+        let read = Kind::ALL
+            .iter()
+            .map(|kind| kind.name().to_owned())
+            .collect();
+        let mut cluster = Lists::default().finish(Header {
+            read,
+            forecast: Some(Box::new(forecast)),
+            ..Header::new(None)
+        });
         cluster.update(&[], objects)?;
         Ok(cluster)
     }
@@ -216,7 +242,9 @@ impl Cluster {
         }
         let related_conflict = collector.related.store.sort_and_dedup();
         let conflict = collector.store.sort_and_dedup().or(related_conflict);
-        collector.related.match_references(std::mem::take(&mut collector.references));
+        collector
+            .related
+            .match_references(std::mem::take(&mut collector.references));
         let Collector {
             store,
             related,
@@ -241,15 +269,25 @@ impl Cluster {
             autoscaler_status,
             autoscaler_priorities,
         };
-        Self { info, related, objects: store }
+        Self {
+            info,
+            related,
+            objects: store,
+        }
     }
 
     /// Stores the warnings that depend on namespace names. Call it before [`Cluster::anonymised`], because the planner
     /// cannot derive them from replaced names.
     pub fn store_namespace_warnings(&mut self) {
-        let namespaces = || self.objects.names(Kind::Pod).map(|(namespace, _)| namespace);
+        let namespaces = || {
+            self.objects
+                .names(Kind::Pod)
+                .map(|(namespace, _)| namespace)
+        };
         let is_openshift = |namespace: &str| namespace.starts_with("openshift");
-        if namespaces().any(is_openshift) && namespaces().all(|name| is_openshift(name) || name.starts_with("kube-")) {
+        if namespaces().any(is_openshift)
+            && namespaces().all(|name| is_openshift(name) || name.starts_with("kube-"))
+        {
             let mut findings = Findings::default();
             findings.add(Finding::PlatformPodsOnly);
             self.info.input_warnings.extend(findings.into_warnings());
@@ -261,13 +299,16 @@ impl Cluster {
     /// # Errors
     /// Fails if the cluster exceeds the size limit.
     pub fn update(&mut self, removed: &[Pod], objects: &[Object]) -> Result<(), Cause> {
-        let removed = removed.iter().map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
+        let removed = removed
+            .iter()
+            .map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
         let (mut replicas, mut references) = (ReplicaEncoder::default(), BTreeSet::new());
         let entries = objects.iter().cloned().map(|mut object| {
             references.extend(References::take_from(&mut object));
             Entry::from_object(object, &mut replicas)
         });
-        self.objects.update(removed, entries.collect::<Result<_, _>>()?)?;
+        self.objects
+            .update(removed, entries.collect::<Result<_, _>>()?)?;
         self.related.match_references(references);
         Ok(())
     }
@@ -277,25 +318,53 @@ impl Cluster {
     /// # Errors
     /// Fails only if Belay has a bug.
     pub fn remove(&mut self, objects: &[Object]) -> Result<(), Cause> {
-        let keys =
-            objects.iter().map(|object| (object.kind(), &*object.metadata().namespace, &*object.metadata().name));
-        if objects.is_empty() { Ok(()) } else { self.objects.update(keys, Vec::new()) }
+        let keys = objects.iter().map(|object| {
+            (
+                object.kind(),
+                &*object.metadata().namespace,
+                &*object.metadata().name,
+            )
+        });
+        if objects.is_empty() {
+            Ok(())
+        } else {
+            self.objects.update(keys, Vec::new())
+        }
     }
 
     /// Returns whether the cluster has this Namespace, or a pod or workload in it. Many dumps omit the Namespaces.
     pub fn has_namespace(&self, name: &str) -> bool {
-        let has_object = |kind| self.objects.names(kind).any(|(namespace, _)| namespace == name);
-        let has_workload = |kind| self.related.workloads(kind).any(|workload| workload.metadata.namespace == name);
-        self.objects.names(Kind::Namespace).any(|(_, namespace)| namespace == name)
+        let has_object = |kind| {
+            self.objects
+                .names(kind)
+                .any(|(namespace, _)| namespace == name)
+        };
+        let has_workload = |kind| {
+            self.related
+                .workloads(kind)
+                .any(|workload| workload.metadata.namespace == name)
+        };
+        self.objects
+            .names(Kind::Namespace)
+            .any(|(_, namespace)| namespace == name)
             || [Kind::Pod, Kind::DaemonSet].into_iter().any(has_object)
-            || [RelatedKind::Deployment, RelatedKind::StatefulSet, RelatedKind::Rollout].into_iter().any(has_workload)
+            || [
+                RelatedKind::Deployment,
+                RelatedKind::StatefulSet,
+                RelatedKind::Rollout,
+            ]
+            .into_iter()
+            .any(has_workload)
     }
 
     /// Returns the objects whose kind, namespace and name are selected.
     ///
     /// # Errors
     /// Fails only if Belay has a bug.
-    pub fn select(&self, is_selected: impl Fn(Kind, &str, &str) -> bool) -> Result<Vec<Object>, Cause> {
+    pub fn select(
+        &self,
+        is_selected: impl Fn(Kind, &str, &str) -> bool,
+    ) -> Result<Vec<Object>, Cause> {
         self.objects.select(is_selected)
     }
 
@@ -304,10 +373,18 @@ impl Cluster {
     /// # Errors
     /// Fails only if Belay has a bug.
     pub fn pods(&self, is_selected: impl Fn(&str, &str) -> bool) -> Result<Vec<Pod>, Cause> {
-        let objects = self.objects.select(|kind, namespace, name| kind == Kind::Pod && is_selected(namespace, name))?;
+        let objects = self
+            .objects
+            .select(|kind, namespace, name| kind == Kind::Pod && is_selected(namespace, name))?;
         Ok(objects
             .into_iter()
-            .filter_map(|object| if let Object::Pod(pod) = object { Some(*pod) } else { None })
+            .filter_map(|object| {
+                if let Object::Pod(pod) = object {
+                    Some(*pod)
+                } else {
+                    None
+                }
+            })
             .collect())
     }
 
@@ -324,6 +401,8 @@ impl Cluster {
     /// # Errors
     /// Fails only if Belay has a bug.
     pub fn visit_objects(self, visit: &mut dyn FnMut(Cow<'_, Object>)) -> Result<(), ReadError> {
-        self.objects.visit(visit).map_err(|cause| LineError::from(cause).in_file("the input"))
+        self.objects
+            .visit(visit)
+            .map_err(|cause| LineError::from(cause).in_file("the input"))
     }
 }

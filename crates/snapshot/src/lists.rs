@@ -46,9 +46,13 @@ impl List {
     /// Adds the objects of a page, and returns the token for the next page if there is one. An item that cannot be
     /// parsed becomes a warning.
     pub fn add_page(&mut self, json: &str) -> Result<Option<String>, ReadError> {
-        let page: Page<'_> = serde_json::from_str(json)
-            .map_err(|error| LineError::from(Cause::Malformed(error.to_string())).in_file(SOURCE))?;
-        let list = TypeMeta { api_version: page.api_version, kind: page.kind };
+        let page: Page<'_> = serde_json::from_str(json).map_err(|error| {
+            LineError::from(Cause::Malformed(error.to_string())).in_file(SOURCE)
+        })?;
+        let list = TypeMeta {
+            api_version: page.api_version,
+            kind: page.kind,
+        };
         let read_as = list.items().unwrap_or_default().read_with_related_as();
         let mut batch = Batch::default();
         for item in page.items.iter().flatten() {
@@ -66,12 +70,19 @@ pub struct Lists(Collector);
 impl Lists {
     /// Adds a complete list.
     pub fn add(&mut self, list: List) -> Result<(), ReadError> {
-        list.0.into_iter().try_for_each(|object| self.0.add(object)).map_err(|error| error.in_file(SOURCE))
+        list.0
+            .into_iter()
+            .try_for_each(|object| self.0.add(object))
+            .map_err(|error| error.in_file(SOURCE))
     }
 
     /// Returns the namespaces of the pods whose name contains `text`.
     pub fn namespaces_of_pods(&self, text: &str) -> BTreeSet<String> {
-        let pods = self.0.store.names(Kind::Pod).filter(|(_, name)| name.contains(text));
+        let pods = self
+            .0
+            .store
+            .names(Kind::Pod)
+            .filter(|(_, name)| name.contains(text));
         pods.map(|(namespace, _)| namespace.to_owned()).collect()
     }
 
@@ -82,7 +93,10 @@ impl Lists {
 
     /// Records why the StatefulSets could not be listed, if no other related kind is read.
     pub fn set_stateful_sets_error(&mut self, message: String) {
-        self.0.related.header.unread = vec![Unread { kind: RelatedKind::StatefulSet.name().to_owned(), message }];
+        self.0.related.header.unread = vec![Unread {
+            kind: RelatedKind::StatefulSet.name().to_owned(),
+            message,
+        }];
     }
 
     /// Returns the snapshot with this header.

@@ -28,7 +28,8 @@ pub trait FromManifest: Any + Send + Sized {
     fn check_type(type_meta: &TypeMeta) -> Result<(), Cause>;
 
     /// Reads an object that starts at `line`.
-    fn read(type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<Self, LineError>;
+    fn read(type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64)
+    -> Result<Self, LineError>;
 
     fn set_file(&mut self, name: String);
 }
@@ -64,19 +65,28 @@ impl<M: FromManifest> ManifestFiles<M> {
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
-    pub fn read(sources: &[Source], ignore: &mut Ignore, purpose: Purpose) -> Result<Self, ReadError> {
+    pub fn read(
+        sources: &[Source],
+        ignore: &mut Ignore,
+        purpose: Purpose,
+    ) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
         let (mut collector, mut findings) = (collector::<M>(purpose), Findings::default());
         let mut results = Vec::new();
         for source in sources {
             let (before, mut skipped) = (collector.manifests.len(), Vec::new());
             let files = match source.files(ignore, &mut skipped) {
-                Err(ReadError { cause: Cause::NoFile, .. }) if purpose == Purpose::Check => Vec::new(),
+                Err(ReadError {
+                    cause: Cause::NoFile,
+                    ..
+                }) if purpose == Purpose::Check => Vec::new(),
                 result => result?,
             };
             unsupported::report(&skipped, &mut findings);
-            let mut unread: Vec<_> =
-                skipped.iter().map(|path| (path.display().to_string(), UnreadFile::from_skipped(path))).collect();
+            let mut unread: Vec<_> = skipped
+                .iter()
+                .map(|path| (path.display().to_string(), UnreadFile::from_skipped(path)))
+                .collect();
             for file in &files {
                 let why = match read_objects::<M>(file, purpose, &mut collector)
                     .map_err(|error| error.in_file(&file.name()))?
@@ -91,14 +101,20 @@ impl<M: FromManifest> ManifestFiles<M> {
             results.push((collector.manifests.len() - before, unread));
         }
         let mut objects = into_objects(collector);
-        let sources = sources.iter().zip(results).map(|(source, (count, unread_files))| ManifestSource {
-            name: source.name(),
-            objects: objects.by_ref().take(count).collect(),
-            unread_files,
-        });
+        let sources = sources
+            .iter()
+            .zip(results)
+            .map(|(source, (count, unread_files))| ManifestSource {
+                name: source.name(),
+                objects: objects.by_ref().take(count).collect(),
+                unread_files,
+            });
         Ok(Self {
             sources: sources.collect(),
-            warnings: findings.into_warnings().map(|one| one.to_warning()).collect(),
+            warnings: findings
+                .into_warnings()
+                .map(|one| one.to_warning())
+                .collect(),
         })
     }
 
@@ -109,7 +125,9 @@ impl<M: FromManifest> ManifestFiles<M> {
     pub fn read_stream(name: &str, input: impl std::io::Read) -> Result<Vec<M>, ReadError> {
         let mut collector = collector::<M>(Purpose::Fit);
         let opened = open_text(input).map_err(LineError::from);
-        opened.and_then(|text| read_text(text, false, &mut collector)).map_err(|error| error.in_file(name))?;
+        opened
+            .and_then(|text| read_text(text, false, &mut collector))
+            .map_err(|error| error.in_file(name))?;
         Ok(into_objects(collector).collect())
     }
 }
@@ -125,7 +143,11 @@ fn collector<M: FromManifest>(purpose: Purpose) -> Collector {
 }
 
 fn into_objects<M: FromManifest>(collector: Collector) -> impl Iterator<Item = M> {
-    collector.manifests.into_iter().filter_map(|object| object.downcast().ok()).map(|object| *object)
+    collector
+        .manifests
+        .into_iter()
+        .filter_map(|object| object.downcast().ok())
+        .map(|object| *object)
 }
 
 /// Adds the objects of a file to `collector`, or returns why it provides none.
@@ -135,7 +157,11 @@ fn read_objects<M: FromManifest>(
     collector: &mut Collector,
 ) -> Result<Option<UnreadFile>, LineError> {
     let text = file.open()?;
-    if let Some(why) = file.path().and_then(UnreadFile::from_name).filter(|_| purpose != Purpose::Fit) {
+    if let Some(why) = file
+        .path()
+        .and_then(UnreadFile::from_name)
+        .filter(|_| purpose != Purpose::Fit)
+    {
         return Ok(Some(why));
     }
     let first = collector.manifests.len();
@@ -143,27 +169,39 @@ fn read_objects<M: FromManifest>(
         Ok(has_content) => has_content,
         Err(error) => {
             collector.manifests.truncate(first);
-            let error = if file.is_helm_template() { Cause::HelmTemplate.into() } else { error };
+            let error = if file.is_helm_template() {
+                Cause::HelmTemplate.into()
+            } else {
+                error
+            };
             return UnreadFile::from_error(file, &error.cause)
                 .filter(|_| purpose == Purpose::Check)
                 .map(Some)
                 .ok_or_else(|| without_quote(error));
         }
     };
-    for object in collector.manifests.iter_mut().skip(first).filter_map(|object| object.downcast_mut::<M>()) {
+    for object in collector
+        .manifests
+        .iter_mut()
+        .skip(first)
+        .filter_map(|object| object.downcast_mut::<M>())
+    {
         object.set_file(file.name());
     }
-    Ok((collector.manifests.len() == first).then_some(if has_content {
-        UnreadFile::NoDocuments
-    } else {
-        UnreadFile::Empty
-    }))
+    Ok(
+        (collector.manifests.len() == first).then_some(if has_content {
+            UnreadFile::NoDocuments
+        } else {
+            UnreadFile::Empty
+        }),
+    )
 }
 
 /// The error message of a tool that renders manifests can quote a secret.
 fn without_quote(mut error: LineError) -> LineError {
     if let Cause::Failure(_) = error.cause {
-        error.cause = Cause::Malformed("input contains an error message instead of objects".to_owned());
+        error.cause =
+            Cause::Malformed("input contains an error message instead of objects".to_owned());
     }
     error
 }
@@ -171,10 +209,19 @@ fn without_quote(mut error: LineError) -> LineError {
 /// Reads one file, and returns `false` if it is empty.
 /// A file in a directory can be empty or contain any well-formed text, but a file that the user
 /// specified must contain objects.
-fn read_text(text: Text<'_>, in_directory: bool, collector: &mut Collector) -> Result<bool, LineError> {
+fn read_text(
+    text: Text<'_>,
+    in_directory: bool,
+    collector: &mut Collector,
+) -> Result<bool, LineError> {
     let has_content = read_file(text, collector)?;
     if in_directory || collector.file.objects > 0 {
         return Ok(has_content);
     }
-    Err(if has_content { Cause::NoKind } else { Cause::Empty }.into())
+    Err(if has_content {
+        Cause::NoKind
+    } else {
+        Cause::Empty
+    }
+    .into())
 }

@@ -26,7 +26,13 @@ pub mod full_yaml {
 pub fn read_to_end(path: &Path) -> Result<Vec<u8>, ReadError> {
     Source::Path(path.to_owned())
         .read_to_end()
-        .and_then(|bytes| if bytes.trim_ascii().is_empty() { Err(Cause::Empty) } else { Ok(bytes) })
+        .and_then(|bytes| {
+            if bytes.trim_ascii().is_empty() {
+                Err(Cause::Empty)
+            } else {
+                Ok(bytes)
+            }
+        })
         .map_err(|cause| LineError::from(cause).in_file(&path.display().to_string()))
 }
 

@@ -40,14 +40,24 @@ impl de::Error for NeedsFullParser {
 }
 
 /// Parses text that is a single map or list.
-pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, NeedsFullParser> {
+pub(super) fn read<'de, S: DeserializeSeed<'de>>(
+    text: &'de str,
+    seed: S,
+) -> Result<S::Value, NeedsFullParser> {
     if has_lone_return(text.as_bytes()) {
         return Err(NeedsFullParser);
     }
     let mut lines = Lines::new(text);
-    let value =
-        seed.deserialize(Node { lines: &mut lines, min_indent: 0, position: Position::Below { is_value: false } })?;
-    if lines.line.is_some() { Err(NeedsFullParser) } else { Ok(value) }
+    let value = seed.deserialize(Node {
+        lines: &mut lines,
+        min_indent: 0,
+        position: Position::Below { is_value: false },
+    })?;
+    if lines.line.is_some() {
+        Err(NeedsFullParser)
+    } else {
+        Ok(value)
+    }
 }
 
 /// Returns whether the text has a carriage return without a line feed, which YAML also treats as a line break.
@@ -91,30 +101,46 @@ impl<'de> Node<'_, 'de> {
             let shape = match text {
                 "{}" => Shape::Map { indent: EMPTY },
                 "[]" => Shape::List { indent: EMPTY },
-                "|" | "|-" | "|+" => Shape::Scalar(Scalar::literal(text, self.lines.literal(self.min_indent))),
+                "|" | "|-" | "|+" => {
+                    Shape::Scalar(Scalar::literal(text, self.lines.literal(self.min_indent)))
+                }
                 _ => Shape::Scalar(Scalar::parse(text)?),
             };
             self.lines.next()?;
             // An indented next line would continue the scalar, which is not supported.
-            return if self.current_line().is_some() { Err(NeedsFullParser) } else { Ok(shape) };
+            return if self.current_line().is_some() {
+                Err(NeedsFullParser)
+            } else {
+                Ok(shape)
+            };
         }
         if let Position::Below { is_value } = self.position {
             self.lines.next()?;
             match self.lines.line {
-                Some(line) if is_value && line.indent + 1 == self.min_indent && is_item(line.text) => {
-                    return Ok(Shape::List { indent: line.indent });
+                Some(line)
+                    if is_value && line.indent + 1 == self.min_indent && is_item(line.text) =>
+                {
+                    return Ok(Shape::List {
+                        indent: line.indent,
+                    });
                 }
                 _ if self.current_line().is_none() => return Ok(Shape::Scalar(Scalar::Null)),
                 _ => {}
             }
         }
         let Line { indent, text } = self.current_line().ok_or(NeedsFullParser)?;
-        Ok(if is_item(text) { Shape::List { indent } } else { Shape::Map { indent } })
+        Ok(if is_item(text) {
+            Shape::List { indent }
+        } else {
+            Shape::Map { indent }
+        })
     }
 
     /// Returns the current line if it belongs to the value.
     fn current_line(&self) -> Option<Line<'de>> {
-        self.lines.line.filter(|line| line.indent >= self.min_indent)
+        self.lines
+            .line
+            .filter(|line| line.indent >= self.min_indent)
     }
 
     fn scalar(mut self) -> Result<Scalar<'de>, NeedsFullParser> {
@@ -126,7 +152,9 @@ impl<'de> Node<'_, 'de> {
 
     fn skip(self) -> Result<(), NeedsFullParser> {
         let is_list = matches!(self.position, Position::Below { is_value: true });
-        if matches!(self.position, Position::Here) && self.current_line().is_none_or(|line| is_item(line.text)) {
+        if matches!(self.position, Position::Here)
+            && self.current_line().is_none_or(|line| is_item(line.text))
+        {
             return Err(NeedsFullParser);
         }
         if let Position::Inline(text) = self.position {
@@ -164,8 +192,15 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
     fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match self.shape()? {
             Shape::Scalar(scalar) => scalar.visit(visitor),
-            Shape::Map { indent } => visitor.visit_map(Entries { lines: self.lines, indent, value: "" }),
-            Shape::List { indent } => visitor.visit_seq(Items { lines: self.lines, indent }),
+            Shape::Map { indent } => visitor.visit_map(Entries {
+                lines: self.lines,
+                indent,
+                value: "",
+            }),
+            Shape::List { indent } => visitor.visit_seq(Items {
+                lines: self.lines,
+                indent,
+            }),
         }
     }
 
@@ -177,13 +212,24 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value, NeedsFullParser> {
         // People also write `[]` for an empty struct, as in `affinity: []`.
-        let (Shape::Map { indent } | Shape::List { indent: indent @ EMPTY }) = self.shape()? else {
+        let (Shape::Map { indent }
+        | Shape::List {
+            indent: indent @ EMPTY,
+        }) = self.shape()?
+        else {
             return Err(NeedsFullParser);
         };
-        visitor.visit_map(Entries { lines: self.lines, indent, value: "" })
+        visitor.visit_map(Entries {
+            lines: self.lines,
+            indent,
+            value: "",
+        })
     }
 
-    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, NeedsFullParser> {
+    fn deserialize_option<V: Visitor<'de>>(
+        mut self,
+        visitor: V,
+    ) -> Result<V::Value, NeedsFullParser> {
         match self.position {
             Position::Inline("null" | "~") => {
                 self.scalar()?;
@@ -193,7 +239,11 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
                 Shape::Scalar(_) => visitor.visit_none(),
                 Shape::Map { indent } | Shape::List { indent } => {
                     let min_indent = self.min_indent.min(indent);
-                    visitor.visit_some(Node { lines: self.lines, min_indent, position: Position::Here })
+                    visitor.visit_some(Node {
+                        lines: self.lines,
+                        min_indent,
+                        position: Position::Here,
+                    })
                 }
             },
             _ => visitor.visit_some(self),
@@ -226,7 +276,10 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(
+        self,
+        visitor: V,
+    ) -> Result<V::Value, NeedsFullParser> {
         self.skip()?;
         visitor.visit_unit()
     }
@@ -247,20 +300,36 @@ struct Entries<'a, 'de> {
 impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     type Error = NeedsFullParser;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, NeedsFullParser> {
-        let Some(line) = self.lines.line.filter(|line| line.indent >= self.indent) else { return Ok(None) };
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, NeedsFullParser> {
+        let Some(line) = self.lines.line.filter(|line| line.indent >= self.indent) else {
+            return Ok(None);
+        };
         if line.indent > self.indent {
             return Err(NeedsFullParser);
         }
         let (key, value) = entry(line.text)?.ok_or(NeedsFullParser)?;
         self.value = value;
-        seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
+        seed.deserialize(BorrowedStrDeserializer::new(key))
+            .map(Some)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, NeedsFullParser> {
-        let position =
-            if self.value.is_empty() { Position::Below { is_value: true } } else { Position::Inline(self.value) };
-        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position })
+    fn next_value_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<S::Value, NeedsFullParser> {
+        let position = if self.value.is_empty() {
+            Position::Below { is_value: true }
+        } else {
+            Position::Inline(self.value)
+        };
+        seed.deserialize(Node {
+            lines: self.lines,
+            min_indent: self.indent + 1,
+            position,
+        })
     }
 }
 
@@ -273,9 +342,14 @@ struct Items<'a, 'de> {
 impl<'de> SeqAccess<'de> for Items<'_, 'de> {
     type Error = NeedsFullParser;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, NeedsFullParser> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, NeedsFullParser> {
         let line = self.lines.line.filter(|line| line.indent >= self.indent);
-        let Some(Line { indent, text }) = line.filter(|line| line.indent > self.indent || is_item(line.text)) else {
+        let Some(Line { indent, text }) =
+            line.filter(|line| line.indent > self.indent || is_item(line.text))
+        else {
             return Ok(None);
         };
         if indent > self.indent {
@@ -285,11 +359,19 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
         let position = if after_dash.is_empty() {
             Position::Below { is_value: false }
         } else if is_item(after_dash) || entry(after_dash)?.is_some() {
-            self.lines.line = Some(Line { indent: indent + text.len() - after_dash.len(), text: after_dash });
+            self.lines.line = Some(Line {
+                indent: indent + text.len() - after_dash.len(),
+                text: after_dash,
+            });
             Position::Here
         } else {
             Position::Inline(after_dash)
         };
-        seed.deserialize(Node { lines: self.lines, min_indent: self.indent + 1, position }).map(Some)
+        seed.deserialize(Node {
+            lines: self.lines,
+            min_indent: self.indent + 1,
+            position,
+        })
+        .map(Some)
     }
 }

@@ -31,7 +31,10 @@ pub(super) struct ClusterReader {
 
 impl ClusterReader {
     pub(super) fn new(progress: Progress) -> Self {
-        Self { progress, ..Self::default() }
+        Self {
+            progress,
+            ..Self::default()
+        }
     }
 
     /// Makes the reader keep the objects that only a forecast reads.
@@ -41,9 +44,15 @@ impl ClusterReader {
     }
 
     /// Reads all sources, and returns the cluster.
-    pub(super) fn read_all(mut self, sources: &[Source], ignore: &mut Ignore) -> Result<Cluster, ReadError> {
+    pub(super) fn read_all(
+        mut self,
+        sources: &[Source],
+        ignore: &mut Ignore,
+    ) -> Result<Cluster, ReadError> {
         Source::ensure_stdin_once(sources)?;
-        sources.iter().try_for_each(|source| self.read_source(source, ignore))?;
+        sources
+            .iter()
+            .try_for_each(|source| self.read_source(source, ignore))?;
         self.finish()
     }
 
@@ -58,9 +67,12 @@ impl ClusterReader {
             let result = if file.in_directory {
                 let limit = RatioLimit::default();
                 let input = input.map(|input| limit.count_input(input, &self.progress));
-                self.read_member(&name, input, &limit).map_err(LineError::from)
+                self.read_member(&name, input, &limit)
+                    .map_err(LineError::from)
             } else {
-                input.map_err(LineError::from).and_then(|input| self.read_named(&name, input, file.path()))
+                input
+                    .map_err(LineError::from)
+                    .and_then(|input| self.read_named(&name, input, file.path()))
             };
             result.map_err(|error| error.in_file(&name))?;
         }
@@ -70,13 +82,17 @@ impl ClusterReader {
     /// Reads a stream as one source.
     pub(super) fn read_stream(&mut self, name: &str, input: impl Read) -> Result<(), ReadError> {
         let stored = self.collector.store.len();
-        self.read_named(name, Box::new(input), None).map_err(|error| error.in_file(name))?;
+        self.read_named(name, Box::new(input), None)
+            .map_err(|error| error.in_file(name))?;
         self.end_source(stored)
     }
 
     /// Fails if a file was unreadable and the store still has only `stored` objects.
     fn end_source(&mut self, stored: usize) -> Result<(), ReadError> {
-        self.file_error.take().filter(|_| self.collector.store.len() == stored).map_or(Ok(()), Err)
+        self.file_error
+            .take()
+            .filter(|_| self.collector.store.len() == stored)
+            .map_or(Ok(()), Err)
     }
 
     /// Returns the cluster. Fails if all objects were unreadable.
@@ -88,11 +104,21 @@ impl ClusterReader {
     }
 
     /// Reads a file that the user specified, which can be an archive.
-    fn read_named(&mut self, name: &str, input: Box<dyn Read + '_>, path: Option<&Path>) -> Result<(), LineError> {
+    fn read_named(
+        &mut self,
+        name: &str,
+        input: Box<dyn Read + '_>,
+        path: Option<&Path>,
+    ) -> Result<(), LineError> {
         let (limit, is_truncated) = (RatioLimit::default(), Cell::new(false));
         let input = limit.decompress(limit.count_input(input, &self.progress))?;
-        let (prefix, input) = stream::peek(stream::until_truncation(input, &is_truncated), archive::SIGNATURE_BYTES)?;
-        let Some(format) = Format::detect(&prefix) else { return self.read_text(name, input, false, &is_truncated) };
+        let (prefix, input) = stream::peek(
+            stream::until_truncation(input, &is_truncated),
+            archive::SIGNATURE_BYTES,
+        )?;
+        let Some(format) = Format::detect(&prefix) else {
+            return self.read_text(name, input, false, &is_truncated);
+        };
 
         // The index of a ZIP archive is at its end, so it must be a regular file.
         let zip = match (format, path.filter(|path| path.is_file())) {
@@ -117,7 +143,9 @@ impl ClusterReader {
             Ok(())
         };
         let is_complete = match zip {
-            Some(file) => archive::read_zip(file, &limit, &progress, &mut on_member).map(|()| true)?,
+            Some(file) => {
+                archive::read_zip(file, &limit, &progress, &mut on_member).map(|()| true)?
+            }
             None => archive::read_tar(input, &mut on_member)?,
         };
         if !is_complete {
@@ -131,7 +159,12 @@ impl ClusterReader {
     }
 
     /// Reads a file of a directory or an archive. Fails only if the entire input must be rejected.
-    fn read_member(&mut self, name: &str, input: Result<impl Read, Cause>, limit: &RatioLimit) -> Result<(), Cause> {
+    fn read_member(
+        &mut self,
+        name: &str,
+        input: Result<impl Read, Cause>,
+        limit: &RatioLimit,
+    ) -> Result<(), Cause> {
         if let Some(finding) = layout::partial_dump(name) {
             self.findings.add(finding);
         }
@@ -140,9 +173,16 @@ impl ClusterReader {
             return Ok(());
         }
         let (mark, is_truncated) = (self.collector.mark(), Cell::new(false));
-        let input = input.and_then(|input| limit.decompress(input)).map_err(LineError::from);
+        let input = input
+            .and_then(|input| limit.decompress(input))
+            .map_err(LineError::from);
         let result = input.and_then(|input| {
-            self.read_text(name, stream::until_truncation(input, &is_truncated), true, &is_truncated)
+            self.read_text(
+                name,
+                stream::until_truncation(input, &is_truncated),
+                true,
+                &is_truncated,
+            )
         });
         match result {
             Err(error) if error.cause.rejects_all_input() => return Err(error.cause),
@@ -177,7 +217,12 @@ impl ClusterReader {
             && state.stray_line.is_none()
             && skipped.truncation.is_none();
         if !is_member && is_intact && state.objects == 0 {
-            return Err(if has_content { Cause::NoKind } else { Cause::Empty }.into());
+            return Err(if has_content {
+                Cause::NoKind
+            } else {
+                Cause::Empty
+            }
+            .into());
         }
         if is_intact && !has_content {
             self.findings.add_empty_file(name);
@@ -192,16 +237,30 @@ impl ClusterReader {
         if let Some((_, error)) = skipped.objects.into_iter().next() {
             self.object_error.get_or_insert(error.in_file(name));
         }
-        if let Some(error) = state.stray_line.take_if(|_| state.objects > 0 && skipped.text.is_none()) {
-            self.findings.describe_file(Finding::UnreadableFile, name, Some(&error));
+        if let Some(error) = state
+            .stray_line
+            .take_if(|_| state.objects > 0 && skipped.text.is_none())
+        {
+            self.findings
+                .describe_file(Finding::UnreadableFile, name, Some(&error));
             self.file_error.get_or_insert(error.in_file(name));
         }
-        let message = state.message_line.map(|line| LineError::at(line, Cause::Malformed(NOT_AN_OBJECT.to_owned())));
+        let message = state
+            .message_line
+            .map(|line| LineError::at(line, Cause::Malformed(NOT_AN_OBJECT.to_owned())));
         if let Some(error) = state.stray_line.or(skipped.text).or(message) {
             self.add_file_error(Finding::UnreadableFile, name, error);
         }
         if let Some(error) = skipped.truncation {
-            self.add_file_error(if has_objects { Finding::Truncated } else { Finding::UnreadableFile }, name, error);
+            self.add_file_error(
+                if has_objects {
+                    Finding::Truncated
+                } else {
+                    Finding::UnreadableFile
+                },
+                name,
+                error,
+            );
         }
         Ok(())
     }

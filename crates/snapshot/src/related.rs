@@ -1,7 +1,8 @@
 //! Stores the objects that the scheduler does not read. Only the StatefulSets are read for every command.
 
 use belay_objects::{
-    EvictionHold, HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service, WebhookConfiguration, Workload,
+    EvictionHold, HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service,
+    WebhookConfiguration, Workload,
 };
 
 use super::error::Cause;
@@ -39,33 +40,69 @@ impl Related {
     }
 
     pub fn workloads(&self, kind: RelatedKind) -> impl Iterator<Item = Workload> {
-        self.objects(kind)
-            .filter_map(|object| if let RelatedObject::Workload(one) = object { Some(*one) } else { None })
+        self.objects(kind).filter_map(|object| {
+            if let RelatedObject::Workload(one) = object {
+                Some(*one)
+            } else {
+                None
+            }
+        })
     }
 
     pub fn scalers(&self, kind: RelatedKind) -> impl Iterator<Item = Scaler> {
-        self.objects(kind).filter_map(|object| if let RelatedObject::Scaler(one) = object { Some(*one) } else { None })
+        self.objects(kind).filter_map(|object| {
+            if let RelatedObject::Scaler(one) = object {
+                Some(*one)
+            } else {
+                None
+            }
+        })
     }
 
     pub fn services(&self) -> impl Iterator<Item = Service> {
-        self.objects(RelatedKind::Service)
-            .filter_map(|object| if let RelatedObject::Service(one) = object { Some(*one) } else { None })
+        self.objects(RelatedKind::Service).filter_map(|object| {
+            if let RelatedObject::Service(one) = object {
+                Some(*one)
+            } else {
+                None
+            }
+        })
     }
 
-    pub fn webhook_configurations(&self, kind: RelatedKind) -> impl Iterator<Item = WebhookConfiguration> {
-        self.objects(kind)
-            .filter_map(|object| if let RelatedObject::WebhookConfiguration(one) = object { Some(*one) } else { None })
+    pub fn webhook_configurations(
+        &self,
+        kind: RelatedKind,
+    ) -> impl Iterator<Item = WebhookConfiguration> {
+        self.objects(kind).filter_map(|object| {
+            if let RelatedObject::WebhookConfiguration(one) = object {
+                Some(*one)
+            } else {
+                None
+            }
+        })
     }
 
     pub fn policies(&self) -> impl Iterator<Item = HandoverPolicy> {
         self.objects(RelatedKind::HandoverPolicy)
-            .filter_map(|object| if let RelatedObject::Policy(one) = object { Some(*one) } else { None })
+            .filter_map(|object| {
+                if let RelatedObject::Policy(one) = object {
+                    Some(*one)
+                } else {
+                    None
+                }
+            })
     }
 
     /// Returns the EvictionHolds that have not completed.
     pub fn holds(&self) -> impl Iterator<Item = EvictionHold> {
         self.objects(RelatedKind::EvictionHold)
-            .filter_map(|object| if let RelatedObject::Hold(one) = object { Some(*one) } else { None })
+            .filter_map(|object| {
+                if let RelatedObject::Hold(one) = object {
+                    Some(*one)
+                } else {
+                    None
+                }
+            })
     }
 
     /// Deletes the `removed` objects, and then adds or replaces `objects`.
@@ -77,12 +114,18 @@ impl Related {
         removed: &[(RelatedKind, RelatedObject)],
         objects: &[(RelatedKind, RelatedObject)],
     ) -> Result<(), Cause> {
-        let entries = objects.iter().filter_map(|(kind, object)| to_entry(*kind, object).transpose());
-        let replaced = removed
+        let entries = objects
             .iter()
-            .chain(objects)
-            .map(|(kind, object)| (*kind, &*object.metadata().namespace, &*object.metadata().name));
-        self.store.update(replaced, entries.collect::<Result<_, _>>()?)
+            .filter_map(|(kind, object)| to_entry(*kind, object).transpose());
+        let replaced = removed.iter().chain(objects).map(|(kind, object)| {
+            (
+                *kind,
+                &*object.metadata().namespace,
+                &*object.metadata().name,
+            )
+        });
+        self.store
+            .update(replaced, entries.collect::<Result<_, _>>()?)
     }
 
     /// Returns whether the kind was read. For a kind with no objects, this needs a header or an empty typed list.
@@ -94,18 +137,26 @@ impl Related {
         if !self.has_read(kind) {
             self.header.read.insert(kind.name().to_owned());
         }
-        self.header.unread.retain(|unread| unread.kind != kind.name());
+        self.header
+            .unread
+            .retain(|unread| unread.kind != kind.name());
     }
 
     /// Merges the `forecast` field of a snapshot's header.
     pub(crate) fn add_snapshot(&mut self, header: Option<ForecastHeader>) {
         self.has_old_snapshot |= header.is_none();
-        let ForecastHeader { read, mut unread, busy_pods, has_security_contexts, used_services } =
-            header.unwrap_or_default();
+        let ForecastHeader {
+            read,
+            mut unread,
+            busy_pods,
+            has_security_contexts,
+            used_services,
+        } = header.unwrap_or_default();
         self.lacks_security_contexts |= !has_security_contexts;
         if !self.is_enabled {
             unread.retain(|unread| {
-                unread.kind == RelatedKind::StatefulSet.name() && !self.has_read(RelatedKind::StatefulSet)
+                unread.kind == RelatedKind::StatefulSet.name()
+                    && !self.has_read(RelatedKind::StatefulSet)
             });
             self.header.unread = unread;
             return;
@@ -113,24 +164,35 @@ impl Related {
         let merged = &mut self.header;
         merged.read.extend(read);
         // The last snapshot wins, so that repeating a header cannot grow the lists.
-        merged.unread = unread.into_iter().filter(|unread| !merged.read.contains(&unread.kind)).collect();
+        merged.unread = unread
+            .into_iter()
+            .filter(|unread| !merged.read.contains(&unread.kind))
+            .collect();
         merged.busy_pods = busy_pods;
         merged.used_services = used_services;
     }
 
     /// Returns the `forecast` field for a new snapshot, or `None` if that snapshot will lack what a forecast needs.
     pub(crate) fn snapshot_header(&self) -> Option<ForecastHeader> {
-        (self.is_enabled && !self.has_old_snapshot)
-            .then(|| ForecastHeader { has_security_contexts: !self.lacks_security_contexts, ..self.header.clone() })
+        (self.is_enabled && !self.has_old_snapshot).then(|| ForecastHeader {
+            has_security_contexts: !self.lacks_security_contexts,
+            ..self.header.clone()
+        })
     }
 }
 
 /// Converts an object to its stored form. Returns `None` for a ReplicaSet that is scaled to zero, and for a
 /// completed EvictionHold.
-pub(super) fn to_entry(kind: RelatedKind, object: &RelatedObject) -> Result<Option<Entry<RelatedKind>>, Cause> {
+pub(super) fn to_entry(
+    kind: RelatedKind,
+    object: &RelatedObject,
+) -> Result<Option<Entry<RelatedKind>>, Cause> {
     let metadata = object.metadata();
     if metadata.name.is_empty() {
-        let message = format!("{} has no metadata.name, which is required in a cluster dump", kind.name());
+        let message = format!(
+            "{} has no metadata.name, which is required in a cluster dump",
+            kind.name()
+        );
         return Err(Cause::Malformed(message));
     }
     let is_history = match object {
@@ -141,7 +203,12 @@ pub(super) fn to_entry(kind: RelatedKind, object: &RelatedObject) -> Result<Opti
     if is_history {
         return Ok(None);
     }
-    let json = object.to_json().map_err(|error| Cause::Malformed(error.to_string()))?;
+    let json = object
+        .to_json()
+        .map_err(|error| Cause::Malformed(error.to_string()))?;
     let entry = Entry::uncompressed(kind, &json, &metadata.namespace, &metadata.name);
-    Ok(Some(entry.with_recency(metadata.creation_timestamp, &metadata.resource_version)))
+    Ok(Some(entry.with_recency(
+        metadata.creation_timestamp,
+        &metadata.resource_version,
+    )))
 }

@@ -18,9 +18,17 @@ pub(crate) struct References {
 impl References {
     /// Moves the references out of a pod, if it has any.
     pub(crate) fn take_from(object: &mut Object) -> Option<Self> {
-        let Object::Pod(pod) = object else { return None };
-        let containers = pod.spec.containers.iter_mut().chain(&mut pod.spec.init_containers);
-        let digests: Vec<_> = containers.flat_map(|container| take(&mut container.services)).collect();
+        let Object::Pod(pod) = object else {
+            return None;
+        };
+        let containers = pod
+            .spec
+            .containers
+            .iter_mut()
+            .chain(&mut pod.spec.init_containers);
+        let digests: Vec<_> = containers
+            .flat_map(|container| take(&mut container.services))
+            .collect();
         let meta = &pod.metadata;
         (!digests.is_empty()).then(|| Self {
             namespace: meta.namespace.clone(),
@@ -32,14 +40,21 @@ impl References {
 
 /// Identifies the pods of one controller within their namespace. A trimmed dump can lack the UIDs.
 fn client(pod: &Meta) -> &str {
-    let (uid, name) = pod.controller().map_or((&pod.uid, &pod.name), |owner| (&owner.uid, &owner.name));
+    let (uid, name) = pod
+        .controller()
+        .map_or((&pod.uid, &pod.name), |owner| (&owner.uid, &owner.name));
     if uid.is_empty() { name } else { uid }
 }
 
 impl Related {
     /// Returns the Services that the environment values or arguments of a pod or of its replicas refer to.
     pub fn services_used_by(&self, pod: &Meta) -> impl Iterator<Item = &ServiceRef> {
-        self.header.used_services.get(&pod.namespace).and_then(|clients| clients.get(client(pod))).into_iter().flatten()
+        self.header
+            .used_services
+            .get(&pod.namespace)
+            .and_then(|clients| clients.get(client(pod)))
+            .into_iter()
+            .flatten()
     }
 
     pub(crate) fn match_references(&mut self, all: BTreeSet<References>) {
@@ -52,14 +67,30 @@ impl Related {
             services.insert((None, ServiceDigest::qualified(name, namespace)), service);
             services.insert((Some(namespace), ServiceDigest::local(name)), service);
         }
-        for References { namespace, client, digests } in all {
-            let keys = digests.into_iter().flat_map(|digest| [(None, digest), (Some(&*namespace), digest)]);
+        for References {
+            namespace,
+            client,
+            digests,
+        } in all
+        {
+            let keys = digests
+                .into_iter()
+                .flat_map(|digest| [(None, digest), (Some(&*namespace), digest)]);
             let matched: Vec<_> = keys
                 .filter_map(|key| services.get(&key))
-                .map(|&(namespace, name)| ServiceRef { namespace: namespace.to_owned(), name: name.to_owned() })
+                .map(|&(namespace, name)| ServiceRef {
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                })
                 .collect();
             if !matched.is_empty() {
-                self.header.used_services.entry(namespace).or_default().entry(client).or_default().extend(matched);
+                self.header
+                    .used_services
+                    .entry(namespace)
+                    .or_default()
+                    .entry(client)
+                    .or_default()
+                    .extend(matched);
             }
         }
     }

@@ -52,20 +52,34 @@ struct Status {
 
 /// Returns the kind that the object's fields identify, if any.
 pub(super) fn infer_kind(text: &str, syntax: Syntax) -> Option<Kind> {
-    let Shape { metadata, spec, status, provisioner } = read(text, syntax, PhantomData::<Shape>).ok()?;
+    let Shape {
+        metadata,
+        spec,
+        status,
+        provisioner,
+    } = read(text, syntax, PhantomData::<Shape>).ok()?;
     metadata.name?;
     let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
     let evidence = [
         (Kind::Pod, spec.containers),
         (Kind::Node, status.allocatable.or(status.node_info)),
         (Kind::DaemonSet, status.desired_number_scheduled),
-        (Kind::PodDisruptionBudget, spec.selector.and(spec.min_available.or(spec.max_unavailable))),
+        (
+            Kind::PodDisruptionBudget,
+            spec.selector
+                .and(spec.min_available.or(spec.max_unavailable)),
+        ),
         (Kind::PersistentVolume, spec.access_modes.and(spec.capacity)),
-        (Kind::PersistentVolumeClaim, spec.access_modes.and(spec.resources)),
+        (
+            Kind::PersistentVolumeClaim,
+            spec.access_modes.and(spec.resources),
+        ),
         (Kind::StorageClass, provisioner),
         (Kind::LimitRange, spec.limits),
         (Kind::ResourceQuota, spec.hard),
         (Kind::Namespace, spec.finalizers),
     ];
-    evidence.into_iter().find_map(|(kind, field)| field.map(|_| kind))
+    evidence
+        .into_iter()
+        .find_map(|(kind, field)| field.map(|_| kind))
 }

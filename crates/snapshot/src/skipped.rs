@@ -42,17 +42,31 @@ impl Unreadable {
             _ => "list item",
         };
         let object = match read(text, syntax, PhantomData::<Named>).map(|named| named.metadata) {
-            Ok(Name { name, namespace: Some(namespace) }) => format!("{kind} {namespace}/{name}"),
-            Ok(Name { name, namespace: None }) => format!("{kind} {name}"),
+            Ok(Name {
+                name,
+                namespace: Some(namespace),
+            }) => format!("{kind} {namespace}/{name}"),
+            Ok(Name {
+                name,
+                namespace: None,
+            }) => format!("{kind} {name}"),
             Err(_) => kind.to_owned(),
         };
-        Self { object: Some(object), error, is_syntax_error: !is_well_formed(text) }
+        Self {
+            object: Some(object),
+            error,
+            is_syntax_error: !is_well_formed(text),
+        }
     }
 }
 
 impl From<LineError> for Unreadable {
     fn from(error: LineError) -> Self {
-        Self { object: None, error, is_syntax_error: false }
+        Self {
+            object: None,
+            error,
+            is_syntax_error: false,
+        }
     }
 }
 
@@ -84,7 +98,14 @@ pub(super) struct Mark {
 }
 
 impl Skipped {
-    pub(super) fn add(&mut self, Unreadable { object, error, is_syntax_error }: Unreadable) {
+    pub(super) fn add(
+        &mut self,
+        Unreadable {
+            object,
+            error,
+            is_syntax_error,
+        }: Unreadable,
+    ) {
         self.syntax_errors += usize::from(is_syntax_error);
         match object {
             Some(object) => {
@@ -95,7 +116,11 @@ impl Skipped {
             }
             None => {
                 let is_truncation = matches!(error.cause, Cause::Truncated(_));
-                let first = if is_truncation { &mut self.truncation } else { &mut self.text };
+                let first = if is_truncation {
+                    &mut self.truncation
+                } else {
+                    &mut self.text
+                };
                 first.get_or_insert(error);
             }
         }
@@ -116,7 +141,10 @@ impl Skipped {
 
     /// Returns the errors of the first objects that were skipped after `mark`.
     pub(super) fn errors_since(&self, mark: Mark) -> impl Iterator<Item = &LineError> {
-        self.objects.iter().skip(mark.object_count).map(|(_, error)| error)
+        self.objects
+            .iter()
+            .skip(mark.object_count)
+            .map(|(_, error)| error)
     }
 
     /// Forgets everything that was added after `mark`.

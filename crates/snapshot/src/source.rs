@@ -30,7 +30,11 @@ pub enum Source {
 impl From<PathBuf> for Source {
     /// Treats `-` as standard input, as kubectl does.
     fn from(path: PathBuf) -> Self {
-        if path.as_os_str() == "-" { Self::Stdin } else { Self::Path(path) }
+        if path.as_os_str() == "-" {
+            Self::Stdin
+        } else {
+            Self::Path(path)
+        }
     }
 }
 
@@ -46,8 +50,16 @@ pub(super) struct InputFile {
 impl Source {
     /// Fails if standard input is specified more than once.
     pub(super) fn ensure_stdin_once(sources: &[Self]) -> Result<(), ReadError> {
-        let is_repeated = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
-        if is_repeated { Err(LineError::from(Cause::StdinRepeated).in_file(STDIN)) } else { Ok(()) }
+        let is_repeated = sources
+            .iter()
+            .filter(|source| **source == Self::Stdin)
+            .count()
+            > 1;
+        if is_repeated {
+            Err(LineError::from(Cause::StdinRepeated).in_file(STDIN))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether `path` is an existing file with a supported extension.
@@ -66,8 +78,16 @@ impl Source {
     /// Opens a source that is not a directory.
     pub(super) fn open(self) -> Result<Text<'static>, Cause> {
         match self {
-            Self::Path(path) => InputFile { path: Some(path), in_directory: false }.open(),
-            Self::Stdin => InputFile { path: None, in_directory: false }.open(),
+            Self::Path(path) => InputFile {
+                path: Some(path),
+                in_directory: false,
+            }
+            .open(),
+            Self::Stdin => InputFile {
+                path: None,
+                in_directory: false,
+            }
+            .open(),
         }
     }
 
@@ -78,10 +98,22 @@ impl Source {
     }
 
     /// Lists the source's files. Files in a directory are sorted by name. Adds all other entries to `skipped`.
-    pub(super) fn files(&self, ignore: &mut Ignore, skipped: &mut Vec<PathBuf>) -> Result<Vec<InputFile>, ReadError> {
-        let Self::Path(path) = self else { return Ok(vec![InputFile { path: None, in_directory: false }]) };
+    pub(super) fn files(
+        &self,
+        ignore: &mut Ignore,
+        skipped: &mut Vec<PathBuf>,
+    ) -> Result<Vec<InputFile>, ReadError> {
+        let Self::Path(path) = self else {
+            return Ok(vec![InputFile {
+                path: None,
+                in_directory: false,
+            }]);
+        };
         if !path.is_dir() {
-            return Ok(vec![InputFile { path: Some(path.clone()), in_directory: false }]);
+            return Ok(vec![InputFile {
+                path: Some(path.clone()),
+                in_directory: false,
+            }]);
         }
         let mut files = Vec::new();
         walk(path, ignore, &mut files, skipped)?;
@@ -100,7 +132,9 @@ fn walk(
     files: &mut Vec<InputFile>,
     skipped: &mut Vec<PathBuf>,
 ) -> Result<(), ReadError> {
-    let read_error = |error: io::Error| LineError::from(Cause::Io(error)).in_file(&directory.display().to_string());
+    let read_error = |error: io::Error| {
+        LineError::from(Cause::Io(error)).in_file(&directory.display().to_string())
+    };
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = entries.map_err(read_error)?;
     entries.sort_by_key(fs::DirEntry::file_name);
@@ -115,7 +149,10 @@ fn walk(
         } else if entry.file_type().map_err(read_error)?.is_dir() {
             walk(&path, ignore, files, skipped)?;
         } else if has_supported_extension(&name) && path.is_file() {
-            files.push(InputFile { path: Some(path), in_directory: true });
+            files.push(InputFile {
+                path: Some(path),
+                in_directory: true,
+            });
         } else {
             skipped.push(path);
         }
@@ -129,7 +166,8 @@ pub(super) fn is_supported_member(path: &str) -> bool {
 }
 
 fn is_hidden(path: &str) -> bool {
-    path.split('/').any(|name| name.starts_with('.') && !matches!(name, "." | ".."))
+    path.split('/')
+        .any(|name| name.starts_with('.') && !matches!(name, "." | ".."))
 }
 
 fn has_supported_extension(name: &str) -> bool {
@@ -140,7 +178,9 @@ fn has_supported_extension(name: &str) -> bool {
 impl InputFile {
     /// Returns the name to use in messages.
     pub(super) fn name(&self) -> String {
-        self.path.as_ref().map_or_else(|| STDIN.to_owned(), |path| path.display().to_string())
+        self.path
+            .as_ref()
+            .map_or_else(|| STDIN.to_owned(), |path| path.display().to_string())
     }
 
     pub(super) fn path(&self) -> Option<&Path> {
@@ -150,8 +190,9 @@ impl InputFile {
     /// Returns whether the file is in the `templates` directory of a Helm chart.
     pub(super) fn is_helm_template(&self) -> bool {
         let mut directories = self.path.iter().flat_map(|path| path.ancestors());
-        directories
-            .any(|directory| directory.ends_with("templates") && directory.with_file_name("Chart.yaml").is_file())
+        directories.any(|directory| {
+            directory.ends_with("templates") && directory.with_file_name("Chart.yaml").is_file()
+        })
     }
 
     pub(super) fn open(&self) -> Result<Text<'static>, Cause> {
@@ -160,7 +201,9 @@ impl InputFile {
 
     /// Opens the file without decompressing or decoding it.
     pub(super) fn open_bytes(&self) -> Result<Box<dyn Read>, Cause> {
-        let Some(path) = &self.path else { return Ok(Box::new(io::stdin().lock())) };
+        let Some(path) = &self.path else {
+            return Ok(Box::new(io::stdin().lock()));
+        };
         let file = File::open(path)?;
         if file.metadata()?.len() >= limits::MAX_FILE_BYTES {
             return Err(Cause::FileTooLarge);

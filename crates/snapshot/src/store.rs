@@ -38,7 +38,11 @@ pub(super) struct Store<K = Kind> {
 
 impl<K> Default for Store<K> {
     fn default() -> Self {
-        Self { entries: Vec::new(), bytes: 0, devices: 0 }
+        Self {
+            entries: Vec::new(),
+            bytes: 0,
+            devices: 0,
+        }
     }
 }
 
@@ -66,9 +70,14 @@ pub(super) struct Entry<K = Kind> {
 }
 
 impl Entry {
-    pub(super) fn from_object(mut object: Object, replicas: &mut ReplicaEncoder) -> Result<Self, Cause> {
+    pub(super) fn from_object(
+        mut object: Object,
+        replicas: &mut ReplicaEncoder,
+    ) -> Result<Self, Cause> {
         let (json, common) = match &mut object {
-            Object::Pod(pod) => replicas.encode(pod).map(|(own, common)| (own, Some(common))),
+            Object::Pod(pod) => replicas
+                .encode(pod)
+                .map(|(own, common)| (own, Some(common))),
             other => other.to_json().map(|json| (json, None)),
         }
         .map_err(malformed)?;
@@ -80,15 +89,30 @@ impl Entry {
             )));
         }
         let entry = Self::new(object.kind(), &json, &metadata.namespace, &metadata.name);
-        let devices = if let Object::ResourceSlice(slice) = &object { slice.spec.devices.len() } else { 0 };
-        Ok(Self { common, devices, ..entry.with_recency(metadata.creation_timestamp, &metadata.resource_version) })
+        let devices = if let Object::ResourceSlice(slice) = &object {
+            slice.spec.devices.len()
+        } else {
+            0
+        };
+        Ok(Self {
+            common,
+            devices,
+            ..entry.with_recency(metadata.creation_timestamp, &metadata.resource_version)
+        })
     }
 
     /// Creates an entry from an object's JSON.
     pub(super) fn new(kind: Kind, text: &str, namespace: &str, name: &str) -> Self {
-        let compressed = if kind == Kind::ResourceSlice { Compressed::new(text) } else { None };
+        let compressed = if kind == Kind::ResourceSlice {
+            Compressed::new(text)
+        } else {
+            None
+        };
         let text = if compressed.is_some() { "" } else { text };
-        Self { compressed, ..Self::uncompressed(kind, text, namespace, name) }
+        Self {
+            compressed,
+            ..Self::uncompressed(kind, text, namespace, name)
+        }
     }
 
     fn object<'a>(&self, replicas: &'a mut ReplicaDecoder) -> Result<Cow<'a, Object>, Cause> {
@@ -125,8 +149,16 @@ impl<K: StoredKind> Entry<K> {
     }
 
     /// Sets the metadata that shows which of two copies of the object is newer.
-    pub(super) fn with_recency(self, created: Option<jiff::Timestamp>, resource_version: &str) -> Self {
-        Self { created: created.map(jiff::Timestamp::as_second), version: resource_version.parse().ok(), ..self }
+    pub(super) fn with_recency(
+        self,
+        created: Option<jiff::Timestamp>,
+        resource_version: &str,
+    ) -> Self {
+        Self {
+            created: created.map(jiff::Timestamp::as_second),
+            version: resource_version.parse().ok(),
+            ..self
+        }
     }
 
     pub(super) fn kind(&self) -> K {
@@ -155,9 +187,13 @@ impl<K: StoredKind> Entry<K> {
 
     /// Compares two versions of an object. The newer one is greater. They are equal if the metadata cannot decide.
     fn cmp_recency(&self, other: &Self) -> Ordering {
-        let compare =
-            |mine: Option<u64>, other: Option<u64>| mine.zip(other).map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
-        let created = self.created.zip(other.created).map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
+        let compare = |mine: Option<u64>, other: Option<u64>| {
+            mine.zip(other).map_or(Ordering::Equal, |(a, b)| a.cmp(&b))
+        };
+        let created = self
+            .created
+            .zip(other.created)
+            .map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
         created.then_with(|| compare(self.version, other.version))
     }
 }
@@ -175,7 +211,10 @@ impl fmt::Display for VersionConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { objects, first } = self;
         match objects {
-            1 => write!(f, "{first} appears more than once with different content; using the last occurrence"),
+            1 => write!(
+                f,
+                "{first} appears more than once with different content; using the last occurrence"
+            ),
             _ => write!(
                 f,
                 "{objects} objects, including {first}, appear more than once with different content; using the last \
@@ -212,22 +251,37 @@ impl<K: StoredKind> Store<K> {
         if self.devices > limits::MAX_DEVICES {
             return Err(Cause::TooManyDevices);
         }
-        if self.bytes > limits::MAX_STORE_BYTES { Err(Cause::StoreFull) } else { Ok(()) }
+        if self.bytes > limits::MAX_STORE_BYTES {
+            Err(Cause::StoreFull)
+        } else {
+            Ok(())
+        }
     }
 
     /// Sorts the entries and keeps the newest version of each object, or the last one read if that is unknown.
     pub(super) fn sort_and_dedup(&mut self) -> Option<VersionConflict> {
-        self.entries.sort_by(|entry, other| entry.sort_key().cmp(&other.sort_key()));
+        self.entries
+            .sort_by(|entry, other| entry.sort_key().cmp(&other.sort_key()));
         let mut conflict: Option<VersionConflict> = None;
         self.entries.dedup_by(|later, kept| {
             if later.sort_key() != kept.sort_key() {
                 return false;
             }
             let recency = later.cmp_recency(kept);
-            if recency == Ordering::Equal && (later.json(), &later.common) != (kept.json(), &kept.common) {
-                let name = kept.key.trim_start_matches(SEPARATOR).replace(SEPARATOR, "/");
+            if recency == Ordering::Equal
+                && (later.json(), &later.common) != (kept.json(), &kept.common)
+            {
+                let name = kept
+                    .key
+                    .trim_start_matches(SEPARATOR)
+                    .replace(SEPARATOR, "/");
                 let first = || format!("{} {name}", kept.kind.as_str());
-                conflict.get_or_insert_with(|| VersionConflict { objects: 0, first: first() }).objects += 1;
+                conflict
+                    .get_or_insert_with(|| VersionConflict {
+                        objects: 0,
+                        first: first(),
+                    })
+                    .objects += 1;
             }
             if recency != Ordering::Less {
                 std::mem::swap(later, kept);
@@ -243,8 +297,9 @@ impl<K: StoredKind> Store<K> {
         removed: impl Iterator<Item = (K, &'a str, &'a str)>,
         entries: Vec<Entry<K>>,
     ) -> Result<(), Cause> {
-        let removed: Vec<(K, String)> =
-            removed.map(|(kind, namespace, name)| (kind, format!("{namespace}{SEPARATOR}{name}"))).collect();
+        let removed: Vec<(K, String)> = removed
+            .map(|(kind, namespace, name)| (kind, format!("{namespace}{SEPARATOR}{name}")))
+            .collect();
         let keys: BTreeSet<(K, &str)> = removed
             .iter()
             .map(|(kind, name)| (*kind, name.as_str()))
@@ -252,7 +307,9 @@ impl<K: StoredKind> Store<K> {
             .collect();
         let mut kept = std::mem::take(self).entries;
         kept.retain(|entry| !keys.contains(&entry.sort_key()));
-        kept.into_iter().chain(entries).try_for_each(|entry| self.add(entry))?;
+        kept.into_iter()
+            .chain(entries)
+            .try_for_each(|entry| self.add(entry))?;
         self.sort_and_dedup();
         Ok(())
     }
@@ -269,28 +326,42 @@ impl Store {
     /// Returns the kind and JSON of each object.
     pub(super) fn lines(&self) -> impl Iterator<Item = Result<(Kind, String), Cause>> {
         let mut replicas = ReplicaDecoder::default();
-        self.entries.iter().map(move |entry| entry.line(&mut replicas))
+        self.entries
+            .iter()
+            .map(move |entry| entry.line(&mut replicas))
     }
 
     /// Like `lines`, but frees each entry as it is returned.
     pub(super) fn into_lines(self) -> impl Iterator<Item = Result<(Kind, String), Cause>> {
         let mut replicas = ReplicaDecoder::default();
-        self.entries.into_iter().map(move |entry| entry.line(&mut replicas))
+        self.entries
+            .into_iter()
+            .map(move |entry| entry.line(&mut replicas))
     }
 
     /// Returns the objects whose kind, namespace and name are selected.
-    pub(super) fn select(&self, is_selected: impl Fn(Kind, &str, &str) -> bool) -> Result<Vec<Object>, Cause> {
+    pub(super) fn select(
+        &self,
+        is_selected: impl Fn(Kind, &str, &str) -> bool,
+    ) -> Result<Vec<Object>, Cause> {
         let selected = self.entries.iter().filter(|entry| {
-            entry.key.split_once(SEPARATOR).is_some_and(|(namespace, name)| is_selected(entry.kind, namespace, name))
+            entry
+                .key
+                .split_once(SEPARATOR)
+                .is_some_and(|(namespace, name)| is_selected(entry.kind, namespace, name))
         });
         let mut replicas = ReplicaDecoder::default();
-        selected.map(|entry| entry.object(&mut replicas).map(Cow::into_owned)).collect()
+        selected
+            .map(|entry| entry.object(&mut replicas).map(Cow::into_owned))
+            .collect()
     }
 
     /// Deserializes the objects one at a time, and frees each entry after its visit.
     pub(super) fn visit(self, visit: &mut dyn FnMut(Cow<'_, Object>)) -> Result<(), Cause> {
         let mut replicas = ReplicaDecoder::default();
-        self.entries.into_iter().try_for_each(|entry| entry.object(&mut replicas).map(&mut *visit))
+        self.entries
+            .into_iter()
+            .try_for_each(|entry| entry.object(&mut replicas).map(&mut *visit))
     }
 }
 

@@ -28,28 +28,43 @@ const FAILURES: [&str; 8] = [
 
 /// Returns an error if the first bytes of a file show that it is not text.
 pub fn detect_binary(prefix: &[u8]) -> Option<Cause> {
-    if COMPRESSION_MAGIC.iter().any(|magic| prefix.starts_with(magic)) || Format::detect(prefix).is_some() {
+    if COMPRESSION_MAGIC
+        .iter()
+        .any(|magic| prefix.starts_with(magic))
+        || Format::detect(prefix).is_some()
+    {
         return Some(Cause::UnsupportedArchive);
     }
     if prefix.starts_with(&GZIP) {
-        return Some(Cause::Archive("it is compressed with gzip twice".to_owned()));
+        return Some(Cause::Archive(
+            "it is compressed with gzip twice".to_owned(),
+        ));
     }
     if has_colored_key(prefix.get(..SIGNATURE_BYTES).unwrap_or(prefix)) {
         return Some(Cause::ColorCodes);
     }
-    let nuls = prefix.iter().take(EXCERPT_CHARS).filter(|byte| **byte == 0).count();
+    let nuls = prefix
+        .iter()
+        .take(EXCERPT_CHARS)
+        .filter(|byte| **byte == 0)
+        .count();
     (nuls > 0).then_some(Cause::Nul)
 }
 
 /// Returns whether a terminal escape sequence follows an object's first key. A colored shell prompt is only a stray line.
 fn has_colored_key(prefix: &[u8]) -> bool {
-    ["apiVersion\x1b[", "apiVersion\"\x1b["].iter().any(|key| memchr::memmem::find(prefix, key.as_bytes()).is_some())
+    ["apiVersion\x1b[", "apiVersion\"\x1b["]
+        .iter()
+        .any(|key| memchr::memmem::find(prefix, key.as_bytes()).is_some())
 }
 
 /// Returns an error if an unindented line cannot be an entry of an object.
 pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     // Fast path: most lines are ordinary entries.
-    let word = line.split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
+    let word = line
+        .split(|byte| !byte.is_ascii_alphanumeric())
+        .next()
+        .unwrap_or_default();
     let is_entry = line.get(word.len()) == Some(&b':') && !word.is_empty();
     if is_entry && !matches!(word, b"Warning" | b"Error" | b"error" | b"bash" | b"sh") {
         return None;
@@ -65,7 +80,11 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
     if let Some(start) = FAILURES.iter().find(|failure| text.starts_with(**failure)) {
         // The errors of Helm and of shells can quote a secret.
         let is_from_kubectl = !matches!(*start, "Error: " | "bash: " | "sh: ");
-        return Some(Cause::Failure(if is_from_kubectl { excerpt(text) } else { format!("{start}…") }));
+        return Some(Cause::Failure(if is_from_kubectl {
+            excerpt(text)
+        } else {
+            format!("{start}…")
+        }));
     }
     if text.starts_with("Warning: ") || is_log(text) {
         return Some(Cause::StrayLine);
@@ -83,26 +102,39 @@ pub(super) fn check_line(line: &[u8]) -> Option<Cause> {
         return Some(Cause::Table);
     }
     let is_entry = text.contains(": ") || text.ends_with(':');
-    let is_prompt = ["kubectl ", "oc ", "cat "].iter().any(|command| text.contains(command)) || text.starts_with("$ ");
+    let is_prompt = ["kubectl ", "oc ", "cat "]
+        .iter()
+        .any(|command| text.contains(command))
+        || text.starts_with("$ ");
     (is_prompt || !is_entry).then_some(Cause::StrayLine)
 }
 
 /// Returns whether the full parser has read a stray line, such as `error: forbidden`, as an entry of this JSON object.
 pub(super) fn has_stray_key(json: &str) -> bool {
     let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
-    entries.keys().any(|key| check_line(format!("{key}: value").as_bytes()).is_some())
+    entries
+        .keys()
+        .any(|key| check_line(format!("{key}: value").as_bytes()).is_some())
 }
 
 /// Returns whether the text starts with a warning or a shell prompt. Any other stray line can mean that an export failed.
 pub(super) fn is_harmless(text: &[u8]) -> bool {
-    let line = String::from_utf8_lossy(text.split(|byte| *byte == b'\n').next().unwrap_or_default());
+    let line =
+        String::from_utf8_lossy(text.split(|byte| *byte == b'\n').next().unwrap_or_default());
     let is_prompt = line.contains(" get ") || line.trim_end().ends_with('$');
-    if is_log(&line) { line.starts_with(['I', 'W']) } else { line.starts_with("Warning: ") || is_prompt }
+    if is_log(&line) {
+        line.starts_with(['I', 'W'])
+    } else {
+        line.starts_with("Warning: ") || is_prompt
+    }
 }
 
 /// Returns whether the line is a table header, such as `NAME   STATUS   ROLES`.
 fn is_table(text: &str) -> bool {
-    let is_column_title = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase() || b"-()".contains(&byte));
+    let is_column_title = |word: &str| {
+        word.bytes()
+            .all(|byte| byte.is_ascii_uppercase() || b"-()".contains(&byte))
+    };
     let mut words = text.split_whitespace();
     matches!(words.next(), Some("NAME" | "NAMESPACE" | "LAST")) && words.all(is_column_title)
 }

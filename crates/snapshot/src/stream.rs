@@ -51,7 +51,10 @@ struct Sizes {
 impl RatioLimit {
     /// Creates the limit for a file whose size is known.
     pub(super) fn for_size(bytes: u64) -> Self {
-        Self(Rc::new(Sizes { input: Cell::new(bytes), ..Sizes::default() }))
+        Self(Rc::new(Sizes {
+            input: Cell::new(bytes),
+            ..Sizes::default()
+        }))
     }
 
     /// Returns a reader that counts the bytes of the input file.
@@ -72,7 +75,9 @@ impl RatioLimit {
             let count = result?;
             let total = sizes.decompressed.get() + count as u64;
             sizes.decompressed.set(total);
-            if total > limits::RATIO_CHECK_MIN_BYTES && total / limits::MAX_COMPRESSION_RATIO > sizes.input.get() {
+            if total > limits::RATIO_CHECK_MIN_BYTES
+                && total / limits::MAX_COMPRESSION_RATIO > sizes.input.get()
+            {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
             Ok(count)
@@ -80,10 +85,15 @@ impl RatioLimit {
     }
 
     /// Decompresses the input if it is gzip.
-    pub(super) fn decompress<'a>(&self, input: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Cause> {
+    pub(super) fn decompress<'a>(
+        &self,
+        input: impl Read + 'a,
+    ) -> Result<Box<dyn Read + 'a>, Cause> {
         let (prefix, input) = peek(input, GZIP.len())?;
         if prefix == GZIP {
-            Ok(Box::new(self.limit_output(MultiGzDecoder::new(BufReader::with_capacity(GZIP_BUFFER_BYTES, input)))))
+            Ok(Box::new(self.limit_output(MultiGzDecoder::new(
+                BufReader::with_capacity(GZIP_BUFFER_BYTES, input),
+            ))))
         } else {
             Ok(Box::new(input))
         }
@@ -106,7 +116,11 @@ pub(super) struct MapReads<R, F> {
 
 impl<R: Read, F: FnMut(io::Result<usize>) -> io::Result<usize>> Read for MapReads<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if buffer.is_empty() { Ok(0) } else { (self.map)(self.input.read(buffer)) }
+        if buffer.is_empty() {
+            Ok(0)
+        } else {
+            (self.map)(self.input.read(buffer))
+        }
     }
 }
 
@@ -135,12 +149,23 @@ pub(super) fn decode<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
         Some(Utf16::BigEndian) => UTF_16BE,
         None => return Ok(Text::new(input)),
     };
-    Ok(Text::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).build(input)))
+    Ok(Text::new(
+        DecodeReaderBytesBuilder::new()
+            .encoding(Some(encoding))
+            .build(input),
+    ))
 }
 
 /// Returns up to `length` leading bytes, and a reader for the entire input.
-pub(super) fn peek<R: Read>(mut input: R, length: usize) -> Result<(Vec<u8>, impl Read + use<R>), Cause> {
+pub(super) fn peek<R: Read>(
+    mut input: R,
+    length: usize,
+) -> Result<(Vec<u8>, impl Read + use<R>), Cause> {
     let mut prefix = Vec::with_capacity(length);
-    input.by_ref().take(length as u64).read_to_end(&mut prefix).map_err(Cause::from_read_error)?;
+    input
+        .by_ref()
+        .take(length as u64)
+        .read_to_end(&mut prefix)
+        .map_err(Cause::from_read_error)?;
     Ok((prefix.clone(), Cursor::new(prefix).chain(input)))
 }

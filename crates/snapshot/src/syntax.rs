@@ -22,7 +22,9 @@ pub fn read<'de, S: DeserializeSeed<'de> + Copy>(
     syntax: Syntax,
     seed: S,
 ) -> Result<S::Value, Malformed> {
-    read_with(text, syntax, seed, || seed.deserialize(&mut serde_json::Deserializer::from_str(text)))
+    read_with(text, syntax, seed, || {
+        seed.deserialize(&mut serde_json::Deserializer::from_str(text))
+    })
 }
 
 /// Like [`read`], but reuses the JSON deserializers that `belay-objects` has compiled.
@@ -42,7 +44,9 @@ pub(super) fn read_with<'de, S: DeserializeSeed<'de> + Copy>(
     read_json().or_else(|error| {
         let json_error = || {
             let message = error.to_string();
-            let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
+            let message = message
+                .rsplit_once(" at line ")
+                .map_or(message.as_str(), |(message, _)| message);
             Malformed::new(error.line().max(1) as u64, message)
         };
         // After a JSON syntax error, try flow-style YAML, which `kubectl get -o kyaml` writes.

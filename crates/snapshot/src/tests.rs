@@ -15,9 +15,13 @@ use belay_testing::TempDir;
 use super::*;
 
 fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, InputInfo), String> {
-    let sources: Vec<Source> = paths.iter().map(|path| Source::from(path.to_path_buf())).collect();
+    let sources: Vec<Source> = paths
+        .iter()
+        .map(|path| Source::from(path.to_path_buf()))
+        .collect();
     let mut objects = Vec::new();
-    let info = read(&sources, &mut |object| objects.push(object)).map_err(|error| error.to_string())?;
+    let info =
+        read(&sources, &mut |object| objects.push(object)).map_err(|error| error.to_string())?;
     Ok((objects, info))
 }
 
@@ -33,7 +37,11 @@ fn read_bytes(name: &str, bytes: &[u8]) -> Result<(Vec<Object>, InputInfo), Stri
 fn names(objects: &[Object]) -> Vec<String> {
     let name = |object: &Object| match &*object.metadata().namespace {
         "" => format!("{} {}", object.kind().name(), object.metadata().name),
-        namespace => format!("{} {namespace}/{}", object.kind().name(), object.metadata().name),
+        namespace => format!(
+            "{} {namespace}/{}",
+            object.kind().name(),
+            object.metadata().name
+        ),
     };
     objects.iter().map(name).collect()
 }

@@ -68,7 +68,9 @@ impl<'a> Text<'a> {
         if self.ended {
             return Ok(false);
         }
-        let is_too_long = self.checkpoint.is_some_and(|(at, _)| self.buffer.len() - at > limits::MAX_DOCUMENT_BYTES);
+        let is_too_long = self
+            .checkpoint
+            .is_some_and(|(at, _)| self.buffer.len() - at > limits::MAX_DOCUMENT_BYTES);
         if is_too_long {
             self.checkpoint = None;
         }
@@ -98,7 +100,11 @@ impl<'a> Text<'a> {
     /// joined with `cat` have a mark before each document.
     fn read_chunk(&mut self) -> io::Result<usize> {
         let start = self.buffer.len();
-        let mut count = self.input.by_ref().take(CHUNK).read_to_end(&mut self.buffer)?;
+        let mut count = self
+            .input
+            .by_ref()
+            .take(CHUNK)
+            .read_to_end(&mut self.buffer)?;
         for length in 1..BYTE_ORDER_MARK.len() {
             if self.buffer[start..].ends_with(&BYTE_ORDER_MARK[..length]) {
                 count += self.input.by_ref().take(1).read_to_end(&mut self.buffer)?;
@@ -137,7 +143,11 @@ impl<'a> Text<'a> {
     pub(super) fn line_end(&mut self, offset: usize) -> Result<usize, Cause> {
         let mut searched = offset;
         loop {
-            if let Some(position) = self.rest().get(searched..).and_then(|rest| memchr(b'\n', rest)) {
+            if let Some(position) = self
+                .rest()
+                .get(searched..)
+                .and_then(|rest| memchr(b'\n', rest))
+            {
                 return Ok(searched + position + 1);
             }
             searched = self.rest().len();
@@ -161,7 +171,9 @@ impl<'a> Text<'a> {
 
     /// Returns to the checkpoint. Returns `false` if it was discarded because the document is too large.
     pub(super) fn rewind(&mut self) -> bool {
-        let Some((position, line)) = self.checkpoint.take() else { return false };
+        let Some((position, line)) = self.checkpoint.take() else {
+            return false;
+        };
         (self.position, self.line) = (position, line);
         true
     }

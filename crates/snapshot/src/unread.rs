@@ -9,21 +9,36 @@ use super::{Cluster, InputInfo, header};
 impl Cluster {
     /// Returns the inputs that could not be read, including the related kinds.
     pub fn unread(&self) -> impl Iterator<Item = &header::Unread> {
-        self.related.header.unread.iter().chain(self.info.header.iter().flat_map(|header| &header.unread))
+        self.related
+            .header
+            .unread
+            .iter()
+            .chain(self.info.header.iter().flat_map(|header| &header.unread))
     }
 }
 
 impl InputInfo {
     /// Returns whether the kind was read. For a kind with no objects, this needs a header or an empty typed list.
     pub fn has_read(&self, kind: Kind) -> bool {
-        self.kinds.contains(&kind) || self.header.as_ref().is_some_and(|header| header.has_read(kind))
+        self.kinds.contains(&kind)
+            || self
+                .header
+                .as_ref()
+                .is_some_and(|header| header.has_read(kind))
     }
 
     /// Returns the kinds that were read and how, Karpenter's metrics and Cluster Autoscaler's status.
     pub fn context(&self) -> InputContext {
-        let karpenter_metrics = self.header.as_ref().and_then(|header| header.karpenter_metrics.clone());
+        let karpenter_metrics = self
+            .header
+            .as_ref()
+            .and_then(|header| header.karpenter_metrics.clone());
         InputContext {
-            read_kinds: Kind::ALL.iter().copied().filter(|kind| self.has_read(*kind)).collect(),
+            read_kinds: Kind::ALL
+                .iter()
+                .copied()
+                .filter(|kind| self.has_read(*kind))
+                .collect(),
             source: self.source(),
             karpenter_metrics: karpenter_metrics.unwrap_or_default(),
             autoscaler_status: self.autoscaler_status.clone(),
@@ -38,29 +53,49 @@ impl InputInfo {
 
     fn source(&self) -> InputSource {
         // Only Belay's own read of a cluster records a time, and it lists all namespaces.
-        let has_time = self.header.as_ref().is_some_and(|header| header.taken_at.is_some());
-        let unread = Kind::ALL.iter().copied().filter(|kind| !self.has_read(*kind));
+        let has_time = self
+            .header
+            .as_ref()
+            .is_some_and(|header| header.taken_at.is_some());
+        let unread = Kind::ALL
+            .iter()
+            .copied()
+            .filter(|kind| !self.has_read(*kind));
         InputSource {
             is_dump: self.kinds.contains(&Kind::Pod) && !has_time,
-            has_incomplete_file: self.input_warnings.iter().any(InputWarning::is_known_incomplete),
+            has_incomplete_file: self
+                .input_warnings
+                .iter()
+                .any(InputWarning::is_known_incomplete),
             has_old_snapshot: self.has_old_snapshot,
-            failed_lists: unread.filter_map(|kind| Some((kind, self.why_unread(kind.name())?.to_owned()))).collect(),
+            failed_lists: unread
+                .filter_map(|kind| Some((kind, self.why_unread(kind.name())?.to_owned())))
+                .collect(),
         }
     }
 
     /// Returns the default options for the input's Kubernetes version.
     pub fn options(&self) -> Options {
-        let kubernetes_version = self.header.as_ref().and_then(|header| header.server_version.as_deref()?.parse().ok());
-        Options { kubernetes_version, ..Options::default() }
+        let kubernetes_version = self
+            .header
+            .as_ref()
+            .and_then(|header| header.server_version.as_deref()?.parse().ok());
+        Options {
+            kubernetes_version,
+            ..Options::default()
+        }
     }
 
     /// Appends the reason, if known, to each entry in `unread`. `other_inputs` lists inputs that are not planner kinds,
     /// each with a message about its effect. They are added to `unread` if the header reports them as not read.
     pub fn add_unread_reasons(&self, other_inputs: &[(&str, &str)], unread: &mut Vec<Unread>) {
-        let unread_inputs = other_inputs.iter().filter(|(kind, _)| self.why_unread(kind).is_some());
-        unread.extend(
-            unread_inputs.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }),
-        );
+        let unread_inputs = other_inputs
+            .iter()
+            .filter(|(kind, _)| self.why_unread(kind).is_some());
+        unread.extend(unread_inputs.map(|&(kind, message)| Unread {
+            kind: kind.to_owned(),
+            message: message.to_owned(),
+        }));
         for unread in unread {
             if let Some(reason) = self.why_unread(&unread.kind) {
                 unread.message = format!("{} ({reason})", unread.message);
@@ -71,6 +106,9 @@ impl InputInfo {
     /// Returns the reason why `kind` was not read, if known.
     pub fn why_unread(&self, kind: &str) -> Option<&str> {
         let unread = self.header.iter().flat_map(|header| &header.unread);
-        unread.into_iter().find(|unread| unread.kind == kind).map(|unread| unread.message.as_str())
+        unread
+            .into_iter()
+            .find(|unread| unread.kind == kind)
+            .map(|unread| unread.message.as_str())
     }
 }

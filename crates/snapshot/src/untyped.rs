@@ -10,8 +10,10 @@ use crate::full_yaml;
 const MAX_MESSAGE_BYTES: usize = 16 << 10;
 
 /// The keys with which programs and HTTP APIs introduce an error.
-const ERROR_KEYS: [&str; 12] =
-    ["bash", "code", "detail", "error", "errors", "fatal", "message", "panic", "sh", "usage", "warning", "zsh"];
+const ERROR_KEYS: [&str; 12] = [
+    "bash", "code", "detail", "error", "errors", "fatal", "message", "panic", "sh", "usage",
+    "warning", "zsh",
+];
 
 /// Returns whether the document has the form of data, such as Helm values: its keys are identifiers, and it is either
 /// nested or has no sentence. Otherwise it can be an error message, or the start of an object.
@@ -23,9 +25,12 @@ pub fn is_unrelated_data(text: &str) -> bool {
         Ok(Value::Object(fields)) => fields,
         other => return other.is_ok_and(|value| !is_sentence(&value)),
     };
-    let is_identifier =
-        |key: &String| !key.contains(' ') && key != "apiVersion" && !ERROR_KEYS.contains(&&*key.to_lowercase());
-    let is_nested = fields.values().any(|value| value.is_object() || value.is_array());
+    let is_identifier = |key: &String| {
+        !key.contains(' ') && key != "apiVersion" && !ERROR_KEYS.contains(&&*key.to_lowercase())
+    };
+    let is_nested = fields
+        .values()
+        .any(|value| value.is_object() || value.is_array());
     fields.keys().all(is_identifier) && (is_nested || !fields.values().any(is_sentence))
 }
 

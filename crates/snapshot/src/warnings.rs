@@ -25,13 +25,28 @@ const ESSENTIAL_KINDS: [&str; 9] = [
 ];
 
 fn known_kinds() -> impl Iterator<Item = &'static str> {
-    Kind::ALL.iter().map(|known| known.name()).chain(RelatedKind::ALL.map(RelatedKind::name)).chain(["ConfigMap"])
+    Kind::ALL
+        .iter()
+        .map(|known| known.name())
+        .chain(RelatedKind::ALL.map(RelatedKind::name))
+        .chain(["ConfigMap"])
 }
 
 /// Returns the kind that a file such as `nodepools.yaml` is named after.
 fn kind_of_file(file: &str) -> Option<&'static str> {
-    let stem = std::path::Path::new(file).file_name()?.to_str()?.split('.').next()?.to_lowercase().replace("ies", "y");
-    known_kinds().find(|kind| matches!(stem.strip_prefix(&kind.to_lowercase()), Some("" | "s" | "es")))
+    let stem = std::path::Path::new(file)
+        .file_name()?
+        .to_str()?
+        .split('.')
+        .next()?
+        .to_lowercase()
+        .replace("ies", "y");
+    known_kinds().find(|kind| {
+        matches!(
+            stem.strip_prefix(&kind.to_lowercase()),
+            Some("" | "s" | "es")
+        )
+    })
 }
 
 /// An object whose kind is unknown can be essential.
@@ -56,7 +71,11 @@ pub struct InputWarning {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     objects: Vec<String>,
     /// A file was not read completely, an essential object cannot be parsed, or a list of nodes, pods or PodDisruptionBudgets failed.
-    #[serde(default, rename = "knownIncomplete", skip_serializing_if = "std::ops::Not::not")]
+    #[serde(
+        default,
+        rename = "knownIncomplete",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
     is_known_incomplete: bool,
 }
 
@@ -71,7 +90,11 @@ enum Reason {
 impl InputWarning {
     /// Returns the warning without the names of files and objects, and without quoted input.
     pub(super) fn without_names(self) -> Self {
-        Self { detail: String::new(), objects: Vec::new(), ..self }
+        Self {
+            detail: String::new(),
+            objects: Vec::new(),
+            ..self
+        }
     }
 
     pub(super) fn is_known_incomplete(&self) -> bool {
@@ -83,7 +106,11 @@ impl InputWarning {
             Reason::UnreadableObject => WarningReason::UnreadableObject,
             Reason::PartialInput => WarningReason::PartialInput,
         };
-        Warning::new(reason, format!("{} {}", self.summary, self.detail).trim_end()).with_objects(&self.objects)
+        Warning::new(
+            reason,
+            format!("{} {}", self.summary, self.detail).trim_end(),
+        )
+        .with_objects(&self.objects)
     }
 }
 
@@ -111,7 +138,13 @@ pub(super) enum Finding {
 
 impl Finding {
     fn summary(self, count: usize) -> String {
-        let counted = |one: &str, many: &str| if count == 1 { format!("1 {one}") } else { format!("{count} {many}") };
+        let counted = |one: &str, many: &str| {
+            if count == 1 {
+                format!("1 {one}")
+            } else {
+                format!("{count} {many}")
+            }
+        };
         match self {
             Self::MustGather => "The input is a must-gather, which by default contains only the platform's pods, so \
                 nodes look emptier than they are. Run `belay snapshot` against the cluster for a complete input."
@@ -184,21 +217,35 @@ impl Findings {
     /// Records a finding about a file. Objects can be missing, unless the file was read to its end.
     pub(super) fn add_file(&mut self, finding: Finding, file: &str, error: Option<&LineError>) {
         self.describe_file(finding, file, error);
-        self.0.entry(finding).or_default().is_known_incomplete |= finding != Finding::NoFinalNewline;
+        self.0.entry(finding).or_default().is_known_incomplete |=
+            finding != Finding::NoFinalNewline;
     }
 
     /// Records an empty file. kubectl also leaves one if the cluster lacks the CRD, so its name can show that it is harmless.
     pub(super) fn add_empty_file(&mut self, file: &str) {
-        let is_needed = |kind| is_essential(kind) || kind == RelatedKind::HorizontalPodAutoscaler.name();
+        let is_needed =
+            |kind| is_essential(kind) || kind == RelatedKind::HorizontalPodAutoscaler.name();
         self.describe_file(Finding::EmptyFile, file, None);
-        self.0.entry(Finding::EmptyFile).or_default().is_known_incomplete |= kind_of_file(file).is_none_or(is_needed);
+        self.0
+            .entry(Finding::EmptyFile)
+            .or_default()
+            .is_known_incomplete |= kind_of_file(file).is_none_or(is_needed);
     }
 
     /// Records a finding about a file whose objects were all read.
-    pub(super) fn describe_file(&mut self, finding: Finding, file: &str, error: Option<&LineError>) {
+    pub(super) fn describe_file(
+        &mut self,
+        finding: Finding,
+        file: &str,
+        error: Option<&LineError>,
+    ) {
         let description = match error {
             Some(error) if finding == Finding::Truncated => location(file, error),
-            Some(error) => format!("{}: {}", location(file, error), error.cause.problem_and_advice().0),
+            Some(error) => format!(
+                "{}: {}",
+                location(file, error),
+                error.cause.problem_and_advice().0
+            ),
             None => file.to_owned(),
         };
         self.add_example(finding, file, &description);
@@ -207,13 +254,18 @@ impl Findings {
     /// Records a support bundle's error file. `is_essential` is set if no result holds without the resource.
     pub(super) fn add_collection_error(&mut self, file: &str, is_essential: bool) {
         self.add_example(Finding::CollectionError, file, file);
-        self.0.entry(Finding::CollectionError).or_default().is_known_incomplete |= is_essential;
+        self.0
+            .entry(Finding::CollectionError)
+            .or_default()
+            .is_known_incomplete |= is_essential;
     }
 
     /// Records the unreadable objects of a file, or of the live cluster if `file` is `None`.
     pub(super) fn add_objects(&mut self, file: Option<&str>, skipped: &Skipped) {
         for (object, error) in &skipped.objects {
-            let place = file.map(|file| format!(" ({})", location(file, error))).unwrap_or_default();
+            let place = file
+                .map(|file| format!(" ({})", location(file, error)))
+                .unwrap_or_default();
             self.add_example(
                 Finding::UnreadableObject,
                 object,
@@ -222,7 +274,10 @@ impl Findings {
         }
         if let Some(tally) = self.0.get_mut(&Finding::UnreadableObject) {
             let unnamed = skipped.object_count - skipped.objects.len();
-            let mut kinds = skipped.objects.iter().filter_map(|(object, _)| object.split(' ').next());
+            let mut kinds = skipped
+                .objects
+                .iter()
+                .filter_map(|(object, _)| object.split(' ').next());
             tally.count += unnamed;
             tally.is_known_incomplete |= unnamed > 0 || kinds.any(is_essential);
         }
@@ -232,7 +287,9 @@ impl Findings {
         let tally = self.0.entry(finding).or_default();
         tally.count += 1;
         if tally.examples.len() < limits::MAX_NAMES_PER_WARNING {
-            tally.examples.push((shortened(name), shortened(description)));
+            tally
+                .examples
+                .push((shortened(name), shortened(description)));
         }
     }
 
@@ -242,31 +299,55 @@ impl Findings {
         if self.0.contains_key(&Finding::InsightsArchive) {
             self.0.remove(&Finding::MustGather);
         }
-        self.0.into_iter().map(|(finding, Tally { count, examples, is_known_incomplete })| {
-            let is_unreadable = matches!(finding, Finding::UnreadableObject | Finding::UnreadableFile);
-            let described: Vec<&str> = examples.iter().take(MAX_DETAILS).map(|(_, text)| text.as_str()).collect();
-            let detail = match count - described.len() {
-                _ if described.is_empty() => String::new(),
-                0 => format!("See {}.", described.join("; ")),
-                others => format!("See {}; {}.", described.join("; "), and_more(others)),
-            };
-            InputWarning {
-                reason: if is_unreadable { Reason::UnreadableObject } else { Reason::PartialInput },
-                summary: finding.summary(count),
-                detail,
-                objects: examples.into_iter().map(|(name, _)| name).collect(),
-                is_known_incomplete,
-            }
-        })
+        self.0.into_iter().map(
+            |(
+                finding,
+                Tally {
+                    count,
+                    examples,
+                    is_known_incomplete,
+                },
+            )| {
+                let is_unreadable =
+                    matches!(finding, Finding::UnreadableObject | Finding::UnreadableFile);
+                let described: Vec<&str> = examples
+                    .iter()
+                    .take(MAX_DETAILS)
+                    .map(|(_, text)| text.as_str())
+                    .collect();
+                let detail = match count - described.len() {
+                    _ if described.is_empty() => String::new(),
+                    0 => format!("See {}.", described.join("; ")),
+                    others => format!("See {}; {}.", described.join("; "), and_more(others)),
+                };
+                InputWarning {
+                    reason: if is_unreadable {
+                        Reason::UnreadableObject
+                    } else {
+                        Reason::PartialInput
+                    },
+                    summary: finding.summary(count),
+                    detail,
+                    objects: examples.into_iter().map(|(name, _)| name).collect(),
+                    is_known_incomplete,
+                }
+            },
+        )
     }
 }
 
 fn location(file: &str, error: &LineError) -> String {
-    error.line.map_or_else(|| file.to_owned(), |line| format!("{file}, line {line}"))
+    error
+        .line
+        .map_or_else(|| file.to_owned(), |line| format!("{file}, line {line}"))
 }
 
 fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MAX_DETAIL_CHARS).and_then(|(end, _)| text.get(..end)) {
+    match text
+        .char_indices()
+        .nth(MAX_DETAIL_CHARS)
+        .and_then(|(end, _)| text.get(..end))
+    {
         Some(start) => format!("{start}…"),
         None => text.to_owned(),
     }

@@ -21,9 +21,15 @@ impl InputInfo {
                 header.read.push(kind.to_owned());
             }
         }
-        header.unread.retain(|unread| !header.read.contains(&unread.kind));
+        header
+            .unread
+            .retain(|unread| !header.read.contains(&unread.kind));
         for warning in self.input_warnings.iter().cloned() {
-            let warning = if header.anonymised { warning.without_names() } else { warning };
+            let warning = if header.anonymised {
+                warning.without_names()
+            } else {
+                warning
+            };
             if !header.warnings.contains(&warning) {
                 header.warnings.push(warning);
             }
@@ -41,12 +47,22 @@ impl Cluster {
         write!(out, "{{\"apiVersion\":\"v1\",\"kind\":\"List\",\"items\":[")?;
         let mut comma = "";
         let mut write_item = |api_version: &str, kind: &str, json: &str| {
-            let result = write!(out, "{comma}\n{{\"apiVersion\":\"{api_version}\",\"kind\":\"{kind}\",");
+            let result = write!(
+                out,
+                "{comma}\n{{\"apiVersion\":\"{api_version}\",\"kind\":\"{kind}\","
+            );
             comma = ",";
             result.and_then(|()| out.write_all(json.get(1..).unwrap_or_default().as_bytes()))
         };
-        let snapshot_header = Header { forecast: self.related.snapshot_header().map(Box::new), ..self.info.header() };
-        write_item(BELAY_V1ALPHA1, super::kinds::HEADER_KIND, &to_json(&snapshot_header)?)?;
+        let snapshot_header = Header {
+            forecast: self.related.snapshot_header().map(Box::new),
+            ..self.info.header()
+        };
+        write_item(
+            BELAY_V1ALPHA1,
+            super::kinds::HEADER_KIND,
+            &to_json(&snapshot_header)?,
+        )?;
         for configuration in &self.info.configurations {
             let metadata = json!({"name": configuration.name, "namespace": configuration.namespace, "labels": {PART_OF_LABEL.0: PART_OF_LABEL.1}});
             write_item(
@@ -57,11 +73,19 @@ impl Cluster {
         }
         let autoscaler = [
             (AUTOSCALER_STATUS, STATUS_KEY, &self.info.autoscaler_status),
-            (priorities::CONFIG_MAP, priorities::KEY, &self.info.autoscaler_priorities),
+            (
+                priorities::CONFIG_MAP,
+                priorities::KEY,
+                &self.info.autoscaler_priorities,
+            ),
         ];
         for (name, key, text) in autoscaler.into_iter().filter(|(_, _, text)| text.is_some()) {
             let metadata = json!({"name": name, "namespace": "kube-system"});
-            write_item("v1", "ConfigMap", &to_json(&json!({"metadata": metadata, "data": {key: text}}))?)?;
+            write_item(
+                "v1",
+                "ConfigMap",
+                &to_json(&json!({"metadata": metadata, "data": {key: text}}))?,
+            )?;
         }
         for line in self.objects.lines() {
             let (kind, json) = line.map_err(|cause| io::Error::other(cause.to_string()))?;
@@ -80,5 +104,9 @@ fn to_json(value: &impl Serialize) -> io::Result<String> {
 
 /// Returns the kind's v1 API version. The stored fields have the same meaning in every supported version.
 fn api_version(kind: Kind) -> String {
-    if kind.group().is_empty() { "v1".to_owned() } else { format!("{}/v1", kind.group()) }
+    if kind.group().is_empty() {
+        "v1".to_owned()
+    } else {
+        format!("{}/v1", kind.group())
+    }
 }

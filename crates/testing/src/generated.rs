@@ -13,7 +13,11 @@ pub fn assert_generated(file: impl AsRef<Path>, expected: &str) {
         return std::fs::write(&path, expected).expect("failed to write the generated file");
     }
     let saved = std::fs::read_to_string(&path).unwrap_or_default();
-    let line = expected.lines().zip(saved.lines()).take_while(|(expected, saved)| expected == saved).count();
+    let line = expected
+        .lines()
+        .zip(saved.lines())
+        .take_while(|(expected, saved)| expected == saved)
+        .count();
     assert!(
         expected == saved,
         "{} is out of date; rerun the test with {UPDATE}=1 and review the diff. Line {} is now: {}",

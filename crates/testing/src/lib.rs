@@ -1,6 +1,10 @@
 //! Helpers for the tests of all crates.
 
-#![expect(clippy::expect_used, clippy::missing_panics_doc, reason = "only tests call this code")]
+#![expect(
+    clippy::expect_used,
+    clippy::missing_panics_doc,
+    reason = "only tests call this code"
+)]
 
 pub mod chance;
 pub mod generated;
@@ -10,7 +14,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Returns the root directory of the repository.
 pub fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in crates/")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("this crate is in crates/")
 }
 
 /// A temporary directory that is removed when the value is dropped.
@@ -18,7 +25,10 @@ pub struct TempDir(PathBuf);
 
 impl TempDir {
     /// Creates an empty directory.
-    #[expect(clippy::new_without_default, reason = "a default value should not create a directory")]
+    #[expect(
+        clippy::new_without_default,
+        reason = "a default value should not create a directory"
+    )]
     pub fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);

@@ -69,7 +69,10 @@ pub(super) async fn until(
 }
 
 /// Waits for a connection slot. If all slots are in use, requests that an idle connection close.
-async fn acquire_slot(slots: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaphorePermit, Error> {
+async fn acquire_slot(
+    slots: &Arc<Semaphore>,
+    shared: &Shared,
+) -> Result<OwnedSemaphorePermit, Error> {
     if let Ok(permit) = Arc::clone(slots).try_acquire_owned() {
         return Ok(permit);
     }
@@ -93,5 +96,8 @@ async fn acquire_slot(slots: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSe
 
 /// Returns whether the error affects only the connection being accepted, and not the next one (accept(2)).
 fn is_connection_error(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused)
+    matches!(
+        error.kind(),
+        ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused
+    )
 }

@@ -50,7 +50,9 @@ pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Re
     // Responses are small and latency-sensitive. If the socket is already closed, the next read reports it.
     let _ = stream.set_nodelay(true);
     let slot = shared.connections.register();
-    let Some(tls) = shared.tls.clone() else { return serve(&shared, &slot, stream, false, phase).await };
+    let Some(tls) = shared.tls.clone() else {
+        return serve(&shared, &slot, stream, false, phase).await;
+    };
     let mut abort_phase = phase.clone();
     let handshake = timeout(shared.options.handshake_timeout, handshake(&tls, stream));
     let finished = tokio::select! {
@@ -78,22 +80,37 @@ pub(super) async fn run(shared: Arc<Shared>, stream: TcpStream, phase: watch::Re
 }
 
 /// Performs the TLS handshake. On failure, returns the reason as a metric label value.
-async fn handshake(tls: &TlsAcceptor, stream: TcpStream) -> Result<TlsStream<BufReader<TcpStream>>, &'static str> {
-    tls.accept(BufReader::with_capacity(READ_BUFFER_SIZE, stream)).await.map_err(|error| {
-        let reason = handshake_failure(&error);
-        tracing::debug!(%error, reason, "TLS handshake failed");
-        reason
-    })
+async fn handshake(
+    tls: &TlsAcceptor,
+    stream: TcpStream,
+) -> Result<TlsStream<BufReader<TcpStream>>, &'static str> {
+    tls.accept(BufReader::with_capacity(READ_BUFFER_SIZE, stream))
+        .await
+        .map_err(|error| {
+            let reason = handshake_failure(&error);
+            tracing::debug!(%error, reason, "TLS handshake failed");
+            reason
+        })
 }
 
 fn handshake_failure(error: &io::Error) -> &'static str {
     use rustls::AlertDescription as Alert;
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+    match error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>())
+    {
         Some(rustls::Error::AlertReceived(
-            Alert::UnknownCA | Alert::BadCertificate | Alert::CertificateUnknown | Alert::CertificateExpired,
+            Alert::UnknownCA
+            | Alert::BadCertificate
+            | Alert::CertificateUnknown
+            | Alert::CertificateExpired,
         )) => PEER_REFUSED,
-        Some(rustls::Error::General(reason)) if reason.contains("no server certificate chain") => "NoCertificate",
-        Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_)) => CLIENT_REJECTED,
+        Some(rustls::Error::General(reason)) if reason.contains("no server certificate chain") => {
+            "NoCertificate"
+        }
+        Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_)) => {
+            CLIENT_REJECTED
+        }
         Some(_) => "Protocol",
         None => "PeerClosed",
     }
@@ -128,7 +145,11 @@ async fn serve<S>(
     let builder = builder(shared, is_h2);
     let mut connection = pin!(builder.serve_connection(io, service));
     let (mut shutdown_phase, mut abort_phase) = (phase.clone(), phase);
-    let shut_down_at = if is_h2 { Phase::Lingering } else { Phase::Closing };
+    let shut_down_at = if is_h2 {
+        Phase::Lingering
+    } else {
+        Phase::Closing
+    };
     let mut is_shutting_down = false;
     let idle_timeout = shared.options.idle_timeout;
     let mut idle = interval_at(Instant::now() + idle_timeout, idle_timeout);
@@ -177,13 +198,29 @@ async fn serve<S>(
 /// Configures hyper for the protocol negotiated in the handshake. hyper's own protocol detection has no timeout.
 fn builder(shared: &Shared, is_h2: bool) -> Builder<TokioExecutor> {
     let builder = Builder::new(TokioExecutor::new());
-    let mut builder = if is_h2 { builder.http2_only() } else { builder.http1_only() };
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(shared.options.idle_timeout).max_buf_size(MAX_HEAD);
-    builder.http2().timer(TokioTimer::new()).keep_alive_interval(PING.0).keep_alive_timeout(PING.1);
+    let mut builder = if is_h2 {
+        builder.http2_only()
+    } else {
+        builder.http1_only()
+    };
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(shared.options.idle_timeout)
+        .max_buf_size(MAX_HEAD);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING.0)
+        .keep_alive_timeout(PING.1);
     builder
 }
 
-async fn shutdown_requested(phase: &mut watch::Receiver<Phase>, target: Phase, activity: &Activity) {
+async fn shutdown_requested(
+    phase: &mut watch::Receiver<Phase>,
+    target: Phase,
+    activity: &Activity,
+) {
     reached(phase, target).await;
     activity.wait_for_first_request().await;
 }
@@ -197,5 +234,7 @@ async fn reached(phase: &mut watch::Receiver<Phase>, target: Phase) {
 
 fn count_aborted(shared: &Shared, requests: usize) {
     shared.aborted_connections.fetch_add(1, Ordering::Relaxed);
-    shared.aborted_requests.fetch_add(requests, Ordering::Relaxed);
+    shared
+        .aborted_requests
+        .fetch_add(requests, Ordering::Relaxed);
 }

@@ -40,8 +40,19 @@ impl Connections {
     pub(super) fn register(&self) -> ConnectionSlot<'_> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (activity, close) = (Arc::new(Activity::default()), Arc::new(Notify::new()));
-        self.members.lock().insert(id, Member { activity: Arc::clone(&activity), close: Arc::clone(&close) });
-        ConnectionSlot { connections: self, id, activity, close }
+        self.members.lock().insert(
+            id,
+            Member {
+                activity: Arc::clone(&activity),
+                close: Arc::clone(&close),
+            },
+        );
+        ConnectionSlot {
+            connections: self,
+            id,
+            activity,
+            close,
+        }
     }
 
     /// Requests that one connection close if it has been idle for `idle_for`. Returns false if there is none.
@@ -51,10 +62,15 @@ impl Connections {
     pub(super) fn close_one_idle(&self, idle_for: Duration) -> bool {
         let now = Instant::now();
         let members = self.members.lock();
-        let idle = members.values().filter_map(|member| Some((member.activity.idle_since()?, member)));
-        let best_candidate = idle.min_by_key(|(since, member)| (member.activity.heads() > 0, *since));
+        let idle = members
+            .values()
+            .filter_map(|member| Some((member.activity.idle_since()?, member)));
+        let best_candidate =
+            idle.min_by_key(|(since, member)| (member.activity.heads() > 0, *since));
         let closable = best_candidate.filter(|(since, _)| now.duration_since(*since) >= idle_for);
-        closable.inspect(|(_, member)| member.close.notify_one()).is_some()
+        closable
+            .inspect(|(_, member)| member.close.notify_one())
+            .is_some()
     }
 }
 

@@ -92,12 +92,23 @@ pub(super) struct HeadTimer<S> {
 
 impl<S> HeadTimer<S> {
     pub(super) fn new(stream: S, limit: Option<Duration>, activity: Arc<Activity>) -> Self {
-        Self { stream, limit, activity, heads: 0, deadline: None, timer: None }
+        Self {
+            stream,
+            limit,
+            activity,
+            heads: 0,
+            deadline: None,
+            timer: None,
+        }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);
         let Some(limit) = self.limit else { return read };
@@ -111,9 +122,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
         }
         match read {
             Poll::Pending => {
-                let Some(deadline) = self.deadline else { return Poll::Pending };
-                ready!(self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(cx));
-                Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "timed out reading the request headers")))
+                let Some(deadline) = self.deadline else {
+                    return Poll::Pending;
+                };
+                ready!(
+                    self.timer
+                        .get_or_insert_with(|| Box::pin(sleep_until(deadline)))
+                        .as_mut()
+                        .poll(cx)
+                );
+                Poll::Ready(Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "timed out reading the request headers",
+                )))
             }
             Poll::Ready(Ok(())) if buf.filled().len() > before => {
                 self.deadline.get_or_insert_with(|| Instant::now() + limit);
@@ -125,7 +146,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for HeadTimer<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 

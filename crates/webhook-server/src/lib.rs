@@ -192,7 +192,10 @@ impl Server {
     /// Sets the handler for requests that were fully read but got no response from the router. It should be fast and
     /// infallible. If it panics, the server responds with HTTP 500.
     #[must_use]
-    pub fn fallback(mut self, handler: impl Fn(Unserved<'_>) -> Response + Send + Sync + 'static) -> Self {
+    pub fn fallback(
+        mut self,
+        handler: impl Fn(Unserved<'_>) -> Response + Send + Sync + 'static,
+    ) -> Self {
         self.fallback = Some(Arc::new(handler));
         self
     }
@@ -207,13 +210,23 @@ impl Server {
     /// Serves until `terminate` is canceled, and then shuts down within [`linger`](Options::linger) plus
     /// [`drain`](Options::drain) plus one second. The caller must fail its readiness check when `terminate` is canceled.
     /// Socket errors do not stop the server.
-    pub fn serve(self, listener: TcpListener, terminate: CancellationToken) -> BoxFuture<'static, ShutdownReport> {
+    pub fn serve(
+        self,
+        listener: TcpListener,
+        terminate: CancellationToken,
+    ) -> BoxFuture<'static, ShutdownReport> {
         // An unboxed future is compiled in the calling crate, which the image optimizes for size.
         Box::pin(self.run(listener, terminate))
     }
 
     async fn run(self, listener: TcpListener, terminate: CancellationToken) -> ShutdownReport {
-        let Self { tls, router, options, fallback, telemetry } = self;
+        let Self {
+            tls,
+            router,
+            options,
+            fallback,
+            telemetry,
+        } = self;
         let (linger, drain) = (options.linger, options.drain);
         let shared = Arc::new(Shared {
             in_flight: Semaphore::new(options.max_in_flight),

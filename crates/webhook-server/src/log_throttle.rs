@@ -22,7 +22,8 @@ impl LogThrottle {
     pub fn is_due(&self) -> bool {
         let now = Instant::now();
         let mut last_logged = self.0.lock();
-        let is_due = last_logged.is_none_or(|logged_at| now.duration_since(logged_at) >= MIN_INTERVAL);
+        let is_due =
+            last_logged.is_none_or(|logged_at| now.duration_since(logged_at) >= MIN_INTERVAL);
         if is_due {
             *last_logged = Some(now);
         }

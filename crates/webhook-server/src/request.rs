@@ -69,12 +69,18 @@ enum BodyError {
 
 /// Returns the response of the router or the fallback. Responds with 413 if the body is too large, 408 if it is too slow,
 /// 400 if it is truncated, and 503 if there is no memory for it.
-pub(super) async fn answer(shared: &Shared, activity: &Activity, request: Request<Incoming>) -> Response {
+pub(super) async fn answer(
+    shared: &Shared,
+    activity: &Activity,
+    request: Request<Incoming>,
+) -> Response {
     let _active = activity.begin();
     let has_connection_header = request.version() <= Version::HTTP_11;
     let mut response = respond(shared, request).await;
     if has_connection_header && shared.shutting_down.load(Ordering::Relaxed) {
-        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response
 }
@@ -86,7 +92,11 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let (parts, incoming) = request.into_parts();
     let may_wait = parts.version <= Version::HTTP_11;
     let body_deadline = deadline + shared.options.late_body_grace;
-    let read = with_deadline(body_deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
+    let read = with_deadline(
+        body_deadline,
+        pin!(read(shared, incoming, permit.is_ok(), may_wait)),
+    )
+    .await;
     let (body, _reservation) = match read.unwrap_or(Err(BodyError::Slow)) {
         Ok(read) => read,
         Err(error) => return reject_body(shared, &error),
@@ -95,10 +105,18 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
     let fallback_answer = |reason: UnservedReason| {
         shared.telemetry.unserved(reason.name());
-        let Some(fallback) = &shared.fallback else { return default_fallback(shared, reason) };
-        let unserved = Unserved { reason, uri: &uri, content_type: content_type.as_ref(), body: &body };
-        catch_unwind(AssertUnwindSafe(|| fallback(unserved)))
-            .unwrap_or_else(|_| text_response(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"))
+        let Some(fallback) = &shared.fallback else {
+            return default_fallback(shared, reason);
+        };
+        let unserved = Unserved {
+            reason,
+            uri: &uri,
+            content_type: content_type.as_ref(),
+            body: &body,
+        };
+        catch_unwind(AssertUnwindSafe(|| fallback(unserved))).unwrap_or_else(|_| {
+            text_response(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error")
+        })
     };
     if permit.is_err() {
         return fallback_answer(UnservedReason::Overloaded);
@@ -115,7 +133,10 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
 }
 
 /// Works like [`timeout_at`], but sets no timer if the future is immediately ready, as most bodies and responses are.
-async fn with_deadline<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -> Result<T, Elapsed> {
+async fn with_deadline<T>(
+    deadline: Instant,
+    mut work: Pin<&mut impl Future<Output = T>>,
+) -> Result<T, Elapsed> {
     match poll_immediate(work.as_mut()).await {
         Some(done) => Ok(done),
         None => timeout_at(deadline, work).await,
@@ -134,7 +155,12 @@ enum BodyMemory<'a> {
 impl<'a> BodyMemory<'a> {
     /// Reserves `expected` bytes, or the body limit if the size is unknown. Reserving incrementally could deadlock, with
     /// each body holding a part and waiting for the rest. Returns `None` if the budget is exhausted and `may_wait` is false.
-    async fn reserve(shared: &'a Shared, expected: Option<usize>, is_in_flight: bool, may_wait: bool) -> Option<Self> {
+    async fn reserve(
+        shared: &'a Shared,
+        expected: Option<usize>,
+        is_in_flight: bool,
+        may_wait: bool,
+    ) -> Option<Self> {
         let limit = shared.options.body_limit;
         if is_in_flight && expected.is_some_and(|bytes| bytes <= SMALL_BODY) {
             return Some(Self::Exempt);
@@ -161,7 +187,10 @@ async fn read(
     may_wait: bool,
 ) -> Result<(Bytes, BodyMemory<'_>), BodyError> {
     let limit = shared.options.body_limit;
-    let expected = incoming.size_hint().exact().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    let expected = incoming
+        .size_hint()
+        .exact()
+        .map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     if expected.is_some_and(|bytes| bytes > limit.saturating_mul(DISCARD_FACTOR)) {
         return Err(BodyError::TooLarge);
     }
@@ -171,7 +200,9 @@ async fn read(
     };
     let (mut size, mut body) = (0_usize, BodyBuffer::default());
     while let Some(frame) = incoming.frame().await {
-        let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() else { continue };
+        let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() else {
+            continue;
+        };
         size += data.len();
         if size > limit.saturating_mul(DISCARD_FACTOR) {
             return Err(BodyError::TooLarge);
@@ -220,12 +251,26 @@ pub(super) fn kibibytes(bytes: usize) -> u32 {
 
 fn reject_body(shared: &Shared, error: &BodyError) -> Response {
     let (reason, status, text) = match error {
-        BodyError::TooLarge => ("TooLarge", StatusCode::PAYLOAD_TOO_LARGE, "the body is too large"),
-        BodyError::BudgetExhausted => {
-            ("NoRoom", StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests with large bodies")
-        }
-        BodyError::Slow => ("SlowBody", StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
-        BodyError::Broken => ("BrokenBody", StatusCode::BAD_REQUEST, "the body is incomplete or malformed"),
+        BodyError::TooLarge => (
+            "TooLarge",
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "the body is too large",
+        ),
+        BodyError::BudgetExhausted => (
+            "NoRoom",
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many concurrent requests with large bodies",
+        ),
+        BodyError::Slow => (
+            "SlowBody",
+            StatusCode::REQUEST_TIMEOUT,
+            "timed out reading the body",
+        ),
+        BodyError::Broken => (
+            "BrokenBody",
+            StatusCode::BAD_REQUEST,
+            "the body is incomplete or malformed",
+        ),
     };
     shared.telemetry.unserved(reason);
     text_response(shared, status, text)
@@ -234,11 +279,19 @@ fn reject_body(shared: &Shared, error: &BodyError) -> Response {
 /// Returns the response to use if no fallback is set.
 fn default_fallback(shared: &Shared, reason: UnservedReason) -> Response {
     match reason {
-        UnservedReason::Overloaded => {
-            text_response(shared, StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests")
+        UnservedReason::Overloaded => text_response(
+            shared,
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many concurrent requests",
+        ),
+        UnservedReason::Panicked => {
+            text_response(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error")
         }
-        UnservedReason::Panicked => text_response(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"),
-        UnservedReason::TimedOut => text_response(shared, StatusCode::SERVICE_UNAVAILABLE, "the handler timed out"),
+        UnservedReason::TimedOut => text_response(
+            shared,
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the handler timed out",
+        ),
     }
 }
 

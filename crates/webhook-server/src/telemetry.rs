@@ -28,7 +28,11 @@ impl Telemetry {
     /// Creates the metrics and registers them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let telemetry = Self::default();
-        registry.register("webhook_connections", "Open connections to the webhook", telemetry.connections.clone());
+        registry.register(
+            "webhook_connections",
+            "Open connections to the webhook",
+            telemetry.connections.clone(),
+        );
         registry.register(
             "webhook_accept_failures",
             "Failures to accept a connection, for example because the process ran out of file descriptors",
@@ -51,11 +55,23 @@ impl Telemetry {
             telemetry.unserved.clone(),
         );
         // Initialize the series that alerts use to 0. `increase()` misses the first increment of a new series.
-        telemetry.handshake_failures.get_or_create(&Reason { reason: PEER_REFUSED }).inc_by(0);
-        for reason in
-            [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut].map(UnservedReason::name)
+        telemetry
+            .handshake_failures
+            .get_or_create(&Reason {
+                reason: PEER_REFUSED,
+            })
+            .inc_by(0);
+        for reason in [
+            UnservedReason::Overloaded,
+            UnservedReason::Panicked,
+            UnservedReason::TimedOut,
+        ]
+        .map(UnservedReason::name)
         {
-            telemetry.unserved.get_or_create(&Reason { reason }).inc_by(0);
+            telemetry
+                .unserved
+                .get_or_create(&Reason { reason })
+                .inc_by(0);
         }
         telemetry
     }
@@ -78,7 +94,9 @@ impl Telemetry {
 
     /// Returns the number of failed handshakes with this reason.
     pub fn handshake_failure_count(&self, reason: &'static str) -> u64 {
-        self.handshake_failures.get_or_create(&Reason { reason }).get()
+        self.handshake_failures
+            .get_or_create(&Reason { reason })
+            .get()
     }
 
     /// Counts a connection as open until the guard is dropped.
@@ -96,7 +114,9 @@ impl Telemetry {
     }
 
     pub(super) fn handshake_failed(&self, reason: &'static str) {
-        self.handshake_failures.get_or_create(&Reason { reason }).inc();
+        self.handshake_failures
+            .get_or_create(&Reason { reason })
+            .inc();
     }
 
     pub(super) fn unserved(&self, reason: &'static str) {

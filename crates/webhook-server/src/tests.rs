@@ -1,6 +1,9 @@
 //! Tests of the server with real sockets and TLS.
 
-#[allow(dead_code, reason = "the helpers are shared with other crates' tests, and not all are used here")]
+#[allow(
+    dead_code,
+    reason = "the helpers are shared with other crates' tests, and not all are used here"
+)]
 mod child;
 mod descriptors;
 mod faults;

@@ -57,8 +57,18 @@ pub struct BindingState {
 impl BindingState {
     /// Creates the state from the cost cache and the health of its watches.
     pub fn new(costs: DeletionCostCache, health: Vec<Health>, exclusions: CostExclusions) -> Self {
-        let (reads, cache_queue) = (Semaphore::new(MAX_CONCURRENT_READS), tokio::sync::Mutex::default());
-        Self { costs, health, left_out: exclusions, reads, cache_queue, backoff_until: Mutex::default() }
+        let (reads, cache_queue) = (
+            Semaphore::new(MAX_CONCURRENT_READS),
+            tokio::sync::Mutex::default(),
+        );
+        Self {
+            costs,
+            health,
+            left_out: exclusions,
+            reads,
+            cache_queue,
+            backoff_until: Mutex::default(),
+        }
     }
 
     /// Runs a closure on the cache without blocking other requests. The cache may be busy ranking nodes, and a ReplicaSet
@@ -70,12 +80,18 @@ impl BindingState {
 
     /// Returns whether every watch has synced and has no persistent error.
     fn is_cache_healthy(&self) -> bool {
-        self.health.iter().all(|health| health.is_synced() && health.persistent_error().is_none())
+        self.health
+            .iter()
+            .all(|health| health.is_synced() && health.persistent_error().is_none())
     }
 
     /// Reads a pod from the API server. Returns `None` if it does not exist or cannot be read in time.
     async fn read(&self, live: &LiveReader, namespace: &str, name: &str) -> Option<PodSubset> {
-        if self.backoff_until.lock().is_some_and(|until| Instant::now() < until) {
+        if self
+            .backoff_until
+            .lock()
+            .is_some_and(|until| Instant::now() < until)
+        {
             return None;
         }
         let _permit = self.reads.try_acquire().ok()?;
@@ -109,7 +125,8 @@ pub(super) struct Binding<'a> {
 impl Binding<'_> {
     /// Returns the name of the node, or `None` if the target is of another kind.
     pub(super) fn node(&self) -> Option<&str> {
-        matches!(self.target.kind.as_deref(), None | Some("" | "Node")).then_some(&*self.target.name)
+        matches!(self.target.kind.as_deref(), None | Some("" | "Node"))
+            .then_some(&*self.target.name)
     }
 }
 
@@ -135,7 +152,10 @@ struct Target<'a> {
 /// Handles the review of a Binding.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
     let patch = cost_patch(handlers, request).await.and_then(encode);
-    AdmissionResponse { patch, ..AdmissionResponse::default() }
+    AdmissionResponse {
+        patch,
+        ..AdmissionResponse::default()
+    }
 }
 
 async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOperation>> {
@@ -144,13 +164,19 @@ async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Ad
         return None;
     }
     let binding: Binding<'_> = serde_json::from_str(request.object?.get()).ok()?;
-    let (namespace, name, node) = (request.namespace.as_deref()?, request.name.as_deref()?, binding.node()?);
+    let (namespace, name, node) = (
+        request.namespace.as_deref()?,
+        request.name.as_deref()?,
+        binding.node()?,
+    );
     // A pod that is not cached yet could belong to any ReplicaSet.
     let may_need_cost = |cluster: &Cluster| {
         let known = cluster.known_set_of(namespace, name);
         known.is_none_or(|set| set.is_some_and(|set| cluster.may_have_value(set, node)))
     };
-    if state.left_out.rules.excludes(namespace) || !state.with_costs(|costs| costs.read(may_need_cost)).await {
+    if state.left_out.rules.excludes(namespace)
+        || !state.with_costs(|costs| costs.read(may_need_cost)).await
+    {
         return None;
     }
     let pod = state.read(handlers.live.as_ref()?, namespace, name).await?;
@@ -159,17 +185,30 @@ async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Ad
     let conflicts = |precondition: Option<&str>, actual: &str| {
         precondition.is_some_and(|asked| !asked.is_empty() && asked != actual)
     };
-    let Meta { uid, resource_version, .. } = &binding.metadata;
-    if conflicts(uid.as_deref(), &known.pod.uid) || conflicts(resource_version.as_deref(), &known.resource_version) {
+    let Meta {
+        uid,
+        resource_version,
+        ..
+    } = &binding.metadata;
+    if conflicts(uid.as_deref(), &known.pod.uid)
+        || conflicts(resource_version.as_deref(), &known.resource_version)
+    {
         return None;
     }
     let is_dry_run = request.dry_run == Some(true);
     // Compute and record the cost under one lock, so that concurrent binds account for each other.
     let decide = |cluster: &mut Cluster| {
-        let value = cluster.value_at_bind(&known.pod, node, now).filter(|_| has_annotation_capacity(&pod.metadata));
+        let value = cluster
+            .value_at_bind(&known.pod, node, now)
+            .filter(|_| has_annotation_capacity(&pod.metadata));
         let operations = value.and_then(|value| patch(&known, &binding.metadata, value));
         if !is_dry_run {
-            cluster.assume(&known.pod, node, value.filter(|_| operations.is_some()), now);
+            cluster.assume(
+                &known.pod,
+                node,
+                value.filter(|_| operations.is_some()),
+                now,
+            );
         }
         operations
     };
@@ -183,13 +222,20 @@ async fn cost_patch(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Ad
 /// Builds the patch for the Binding. Returns `None` if the pod already has a cost or the Binding has these annotations.
 fn patch(known: &KnownPod, binding: &Meta<'_>, value: i32) -> Option<Vec<AddOperation>> {
     let annotations = bind_annotations(value, known.managed.as_deref());
-    let is_on_binding = |key: &str| binding.annotations.as_ref().is_some_and(|existing| existing.contains_key(key));
+    let is_on_binding = |key: &str| {
+        binding
+            .annotations
+            .as_ref()
+            .is_some_and(|existing| existing.contains_key(key))
+    };
     if known.present.is_some() || annotations.keys().any(|key| is_on_binding(key)) {
         return None;
     }
     let version = add_to_metadata(&["resourceVersion"], json!(known.resource_version));
     let map = add_to_metadata(&["annotations"], json!({}));
     let map = binding.annotations.is_none().then_some(map);
-    let values = annotations.into_iter().map(|(key, value)| add_to_metadata(&["annotations", key], json!(value)));
+    let values = annotations
+        .into_iter()
+        .map(|(key, value)| add_to_metadata(&["annotations", key], json!(value)));
     Some([version].into_iter().chain(map).chain(values).collect())
 }

@@ -22,12 +22,18 @@ use belay_cluster::project::busy::MIRROR_ANNOTATION;
 
 /// Handles the review of a pod creation.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
-    let Some(pod) = parse_pod(request) else { return AdmissionResponse::default() };
-    let Some(rule_index) = matching_rule(handlers, &pod.metadata) else { return AdmissionResponse::default() };
+    let Some(pod) = parse_pod(request) else {
+        return AdmissionResponse::default();
+    };
+    let Some(rule_index) = matching_rule(handlers, &pod.metadata) else {
+        return AdmissionResponse::default();
+    };
     let is_not_dry_run = request.dry_run != Some(true);
     let hints = initial_hints(handlers, rule_index, &pod)
         .filter(|hints| !hints.is_empty() && has_annotation_capacity(&pod.metadata));
-    let mut operations = hints.map(|hints| patch(&pod.metadata, &hints)).unwrap_or_default();
+    let mut operations = hints
+        .map(|hints| patch(&pod.metadata, &hints))
+        .unwrap_or_default();
     if !operations.is_empty() && is_not_dry_run {
         handlers.metrics.hints_added_on_create();
     }
@@ -40,7 +46,10 @@ pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
     if operations.is_empty() {
         return AdmissionResponse::default();
     }
-    AdmissionResponse { patch: encode(operations), ..AdmissionResponse::default() }
+    AdmissionResponse {
+        patch: encode(operations),
+        ..AdmissionResponse::default()
+    }
 }
 
 /// Returns the index of the first busy rule that selects the pod.
@@ -51,13 +60,19 @@ pub(super) fn matching_rule(handlers: &Handlers, pod: &ObjectMeta) -> Option<usi
     }
     let no_labels = BTreeMap::new();
     let labels = pod.labels.as_ref().unwrap_or(&no_labels);
-    handlers.selects.iter().position(|selects| selects.matches(namespace, labels))
+    handlers
+        .selects
+        .iter()
+        .position(|selects| selects.matches(namespace, labels))
 }
 
 /// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
 fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
-    let is_mirror =
-        pod.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION));
+    let is_mirror = pod
+        .metadata
+        .annotations
+        .as_ref()
+        .is_some_and(|annotations| annotations.contains_key(MIRROR_ANNOTATION));
     if is_mirror || !handlers.supports_responders() {
         return None;
     }
@@ -77,16 +92,18 @@ fn parse_pod(request: &Request<'_>) -> Option<DynamicObject> {
     is_named.then_some(pod)
 }
 
-fn initial_hints(handlers: &Handlers, rule_index: usize, pod: &DynamicObject) -> Option<BTreeMap<Key, String>> {
+fn initial_hints(
+    handlers: &Handlers,
+    rule_index: usize,
+    pod: &DynamicObject,
+) -> Option<BTreeMap<Key, String>> {
     let rule = handlers.index.rules().get(rule_index)?;
     // A pod whose name is not generated yet has no linked pods, and its owner's state cannot refer to it by name.
     let now = handlers.clock.now().wall;
     let pod = project::busy::pod(pod, rule, now);
-    Some(
-        handlers
-            .index
-            .owner_of_new_pod(rule, &pod, |owner| create::first_hints(rule, &StateInputs::new(&pod, owner), now)),
-    )
+    Some(handlers.index.owner_of_new_pod(rule, &pod, |owner| {
+        create::first_hints(rule, &StateInputs::new(&pod, owner), now)
+    }))
 }
 
 /// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
@@ -95,7 +112,10 @@ const MAX_EXISTING_ANNOTATION_BYTES: usize = 252 << 10;
 
 pub(super) fn has_annotation_capacity(meta: &ObjectMeta) -> bool {
     let annotations = meta.annotations.iter().flatten();
-    annotations.map(|(key, value)| key.len() + value.len()).sum::<usize>() <= MAX_EXISTING_ANNOTATION_BYTES
+    annotations
+        .map(|(key, value)| key.len() + value.len())
+        .sum::<usize>()
+        <= MAX_EXISTING_ANNOTATION_BYTES
 }
 
 /// Builds the patch that adds `hints`. It creates `labels` and `annotations` if they are missing or null.
@@ -104,10 +124,17 @@ fn patch(meta: &ObjectMeta, hints: &BTreeMap<Key, String>) -> Vec<AddOperation> 
         Key::Label(_) => "labels",
         Key::Annotation(_) => "annotations",
     };
-    let present = [("labels", meta.labels.is_some()), ("annotations", meta.annotations.is_some())];
+    let present = [
+        ("labels", meta.labels.is_some()),
+        ("annotations", meta.annotations.is_some()),
+    ];
     let used: BTreeSet<_> = hints.keys().map(field).collect();
-    let missing = present.iter().filter(|(name, present)| !present && used.contains(name));
+    let missing = present
+        .iter()
+        .filter(|(name, present)| !present && used.contains(name));
     let maps = missing.map(|(name, _)| add_to_metadata(&[name], json!({})));
-    let values = hints.iter().map(|(key, value)| add_to_metadata(&[field(key), key.name()], json!(value)));
+    let values = hints
+        .iter()
+        .map(|(key, value)| add_to_metadata(&[field(key), key.name()], json!(value)));
     maps.chain(values).collect()
 }

@@ -27,11 +27,21 @@ struct Meta {
 /// Echoes a probe's nonce in a warning, and allows any other request without a warning. A replica with a failing
 /// watch responds with the error instead, which fails the probe.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
-    let eviction: ProbeEviction =
-        request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
+    let eviction: ProbeEviction = request
+        .object
+        .and_then(|object| serde_json::from_str(object.get()).ok())
+        .unwrap_or_default();
     let nonce_annotation = eviction.metadata.annotations.get(ANNOTATION);
     let echo = nonce_annotation.and_then(|nonce| echo(nonce, &handlers.replica));
-    let outdated = |error| format!("belay: the cache of {} {STALE_CACHE}: {error}", handlers.replica);
+    let outdated = |error| {
+        format!(
+            "belay: the cache of {} {STALE_CACHE}: {error}",
+            handlers.replica
+        )
+    };
     let warning = echo.map(|echo| handlers.stale_error().map_or(echo, outdated));
-    AdmissionResponse { warnings: warning.into_iter().collect(), ..AdmissionResponse::default() }
+    AdmissionResponse {
+        warnings: warning.into_iter().collect(),
+        ..AdmissionResponse::default()
+    }
 }

@@ -41,18 +41,36 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
 
 /// Handles the review immediately, as if each read from the API server had timed out. Returns `None` if the cache has not
 /// synced.
-pub(super) fn answer_from_cache(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> Option<AdmissionResponse> {
+pub(super) fn answer_from_cache(
+    handlers: &Handlers,
+    request: &Request<'_>,
+    entry: Entry,
+) -> Option<AdmissionResponse> {
     answer_after(handlers, request, entry, Duration::MAX).now_or_never()
 }
 
 /// Handles a review that has already used `waited` of its time for reads.
-async fn answer_after(handlers: &Handlers, request: &Request<'_>, entry: Entry, waited: Duration) -> AdmissionResponse {
-    let eviction: Eviction<'_> =
-        request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
+async fn answer_after(
+    handlers: &Handlers,
+    request: &Request<'_>,
+    entry: Entry,
+    waited: Duration,
+) -> AdmissionResponse {
+    let eviction: Eviction<'_> = request
+        .object
+        .and_then(|object| serde_json::from_str(object.get()).ok())
+        .unwrap_or_default();
     let meta = eviction.metadata.as_ref();
-    let name = request.name.as_deref().or(meta.and_then(|meta| meta.name.as_deref())).unwrap_or_default();
-    let namespace =
-        request.namespace.as_deref().or(meta.and_then(|meta| meta.namespace.as_deref())).unwrap_or_default();
+    let name = request
+        .name
+        .as_deref()
+        .or(meta.and_then(|meta| meta.name.as_deref()))
+        .unwrap_or_default();
+    let namespace = request
+        .namespace
+        .as_deref()
+        .or(meta.and_then(|meta| meta.namespace.as_deref()))
+        .unwrap_or_default();
     let hold_request = hold::Request {
         namespace,
         name,
@@ -67,19 +85,49 @@ async fn answer_after(handlers: &Handlers, request: &Request<'_>, entry: Entry, 
         watch::synced_within(&handlers.health, READ_TIMEOUT).await;
     }
     let settings = handlers.settings.load_full();
-    let live = || handlers.live.as_ref().map(|live| live.with_elapsed(waited.saturating_add(started.elapsed())));
-    let is_policy_unseen = unseen_policy::is_cache_behind(handlers, &settings, &hold_request, live().as_ref()).await;
+    let live = || {
+        handlers
+            .live
+            .as_ref()
+            .map(|live| live.with_elapsed(waited.saturating_add(started.elapsed())))
+    };
+    let is_policy_unseen =
+        unseen_policy::is_cache_behind(handlers, &settings, &hold_request, live().as_ref()).await;
     let by_rule = check_busy_rule(handlers, entry, &settings, &hold_request, live().as_ref()).await;
-    let pinned_check = pinned::hold_if_pinned(handlers, &settings, &hold_request, &by_rule, live().as_ref()).await;
+    let pinned_check = pinned::hold_if_pinned(
+        handlers,
+        &settings,
+        &hold_request,
+        &by_rule,
+        live().as_ref(),
+    )
+    .await;
     let pinned_warning = pinned_check.as_ref().err().cloned();
     let verdict = eviction::decide(by_rule, || match pinned_check {
-        Ok(Some(held)) => Some(hold::Decision { answer: Decided::Hold(held), memory: None, record: None }),
+        Ok(Some(held)) => Some(hold::Decision {
+            answer: Decided::Hold(held),
+            memory: None,
+            record: None,
+        }),
         Ok(None) | Err(_) => check_policy(handlers, entry, &settings, &hold_request),
     });
     if verdict.is_decided_by_rule {
-        handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
-            extend_drain(handlers, &settings, &hold_request, facts, &mut handlers.victims.lock(), handlers.clock.now());
-        });
+        handlers.index.with_eviction_facts(
+            namespace,
+            name,
+            &settings.default_policy,
+            true,
+            |facts| {
+                extend_drain(
+                    handlers,
+                    &settings,
+                    &hold_request,
+                    facts,
+                    &mut handlers.victims.lock(),
+                    handlers.clock.now(),
+                );
+            },
+        );
     }
     let live_check = stale_cache::hold_if_stale(
         handlers,
@@ -95,12 +143,16 @@ async fn answer_after(handlers: &Handlers, request: &Request<'_>, entry: Entry, 
     let unseen_hold_warning = stale_cache::unseen_hold_warning(handlers, &verdict.answer);
     let mut response = verdict
         .answer_to(&hold_request, live_check.unwrap_or_default())
-        .map_or_else(AdmissionResponse::default, |answer| reply(handlers, entry, &hold_request, answer));
+        .map_or_else(AdmissionResponse::default, |answer| {
+            reply(handlers, entry, &hold_request, answer)
+        });
     if entry == Entry::First {
         if let Some(warning) = unseen_hold_warning {
             response.warnings = vec![warning];
         }
-        response.warnings.extend(read_warning.into_iter().chain(pinned_warning));
+        response
+            .warnings
+            .extend(read_warning.into_iter().chain(pinned_warning));
     }
     response
 }
@@ -117,8 +169,18 @@ async fn check_busy_rule(
         return BusyRuleResult::NotSynced;
     }
     let (index, health) = (&handlers.index, &handlers.rule_health);
-    let query = BusyRuleCheck { index, health, live, rules: &settings.rules, now: handlers.clock.now().wall };
-    query.evaluate(request, |facts| decide(handlers, entry, settings, request, facts)).await
+    let query = BusyRuleCheck {
+        index,
+        health,
+        live,
+        rules: &settings.rules,
+        now: handlers.clock.now().wall,
+    };
+    query
+        .evaluate(request, |facts| {
+            decide(handlers, entry, settings, request, facts)
+        })
+        .await
 }
 
 fn decide(
@@ -131,9 +193,18 @@ fn decide(
     let now = handlers.clock.now();
     let mut memory = handlers.busy_victims.lock();
     let uid = &facts.state_inputs.pod.uid;
-    let step = busy_eviction::decide(request, &settings.rules, facts, memory.get(uid).as_ref(), now);
+    let step = busy_eviction::decide(
+        request,
+        &settings.rules,
+        facts,
+        memory.get(uid).as_ref(),
+        now,
+    );
     if let Step::Decided(decision) = &step {
-        if let Some(updated) = decision.memory.filter(|_| entry == Entry::First || decision.release().is_none()) {
+        if let Some(updated) = decision
+            .memory
+            .filter(|_| entry == Entry::First || decision.release().is_none())
+        {
             memory.put(uid, updated);
         }
         if let Some(spec) = &decision.record {
@@ -155,25 +226,40 @@ fn check_policy(
     }
     let (namespace, name) = (request.namespace, request.name);
     let now = handlers.clock.now();
-    let decision =
-        handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
+    let decision = handlers.index.with_eviction_facts(
+        namespace,
+        name,
+        &settings.default_policy,
+        handlers.is_synced(),
+        |facts| {
             let mut memory = handlers.victims.lock();
             let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
-            let mut decision = hold::decide(request, &settings.rules, facts, remembered.as_ref(), now);
-            let Some(victim) = facts.victim else { return decision };
+            let mut decision =
+                hold::decide(request, &settings.rules, facts, remembered.as_ref(), now);
+            let Some(victim) = facts.victim else {
+                return decision;
+            };
             match decision.record.take() {
-                Some(spec) => handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec),
+                Some(spec) => {
+                    handlers
+                        .recorder
+                        .replace(namespace, facts.hold.map(HoldView::object), spec)
+                }
                 None => extend_drain(handlers, settings, request, facts, &mut memory, now),
             }
             if let Some(updated) = decision.memory {
                 let was_released = remembered.is_some_and(|memory| memory.released);
                 memory.put(
                     &victim.uid,
-                    LocalHoldState { released: updated.released && (entry == Entry::First || was_released), ..updated },
+                    LocalHoldState {
+                        released: updated.released && (entry == Entry::First || was_released),
+                        ..updated
+                    },
                 );
             }
             decision
-        });
+        },
+    );
     Some(decision)
 }
 
@@ -187,34 +273,67 @@ fn extend_drain(
     memory: &mut PodMemoryGuard<'_, LocalHoldState>,
     now: Moment,
 ) {
-    let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else { return };
+    let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else {
+        return;
+    };
     if request.dry_run || victim.terminating || request.uid.is_some_and(|uid| uid != &*victim.uid) {
         return;
     }
     let (remembered, abandon_after) = (memory.get(&victim.uid), settings.rules.abandon_after);
-    let drain = Drain::current(&victim.uid, remembered.as_ref(), facts.hold, workload.deployment, abandon_after, now);
+    let drain = Drain::current(
+        &victim.uid,
+        remembered.as_ref(),
+        facts.hold,
+        workload.deployment,
+        abandon_after,
+        now,
+    );
     if let Some(state) = drain.memory {
-        memory.put(&victim.uid, LocalHoldState { last: now.uptime, ..state });
+        memory.put(
+            &victim.uid,
+            LocalHoldState {
+                last: now.uptime,
+                ..state
+            },
+        );
     }
-    if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
+    if let Some(hold) = drain
+        .hold
+        .filter(|hold| hold.status.phase != Phase::Completed)
+    {
         handlers.recorder.record_retry(hold, now);
     }
 }
 
-fn reply(handlers: &Handlers, entry: Entry, request: &hold::Request<'_>, answer: Decided) -> AdmissionResponse {
+fn reply(
+    handlers: &Handlers,
+    entry: Entry,
+    request: &hold::Request<'_>,
+    answer: Decided,
+) -> AdmissionResponse {
     let (namespace, name) = (request.namespace, request.name);
     match answer {
         Decided::Allow(_) if entry == Entry::Standby => AdmissionResponse::default(),
-        Decided::Hold(held) if entry == Entry::Standby => deny(held, Pace::after(None, Duration::ZERO), request),
+        Decided::Hold(held) if entry == Entry::Standby => {
+            deny(held, Pace::after(None, Duration::ZERO), request)
+        }
         Decided::Allow(allowed) => {
-            handlers.metrics.eviction_reviewed("Allow", allowed.reason());
+            handlers
+                .metrics
+                .eviction_reviewed("Allow", allowed.reason());
             tracing::debug!(%namespace, pod = %name, reason = allowed.reason(), "eviction allowed");
-            AdmissionResponse { warnings: allowed.warning().into_iter().collect(), ..AdmissionResponse::default() }
+            AdmissionResponse {
+                warnings: allowed.warning().into_iter().collect(),
+                ..AdmissionResponse::default()
+            }
         }
         Decided::Hold(held) => {
             handlers.metrics.eviction_reviewed("Hold", held.reason);
             tracing::debug!(%namespace, pod = %name, reason = held.reason, "eviction held");
-            let (key, mut paces) = ([namespace, name, request.evictor].join("/"), handlers.paces.lock());
+            let (key, mut paces) = (
+                [namespace, name, request.evictor].join("/"),
+                handlers.paces.lock(),
+            );
             let pace = Pace::after(paces.get(&key), handlers.clock.now().uptime);
             paces.put(&key, pace);
             deny(held, pace, request)
@@ -223,7 +342,17 @@ fn reply(handlers: &Handlers, entry: Entry, request: &hold::Request<'_>, answer:
 }
 
 fn deny(held: Held, pace: Pace, request: &hold::Request<'_>) -> AdmissionResponse {
-    let retry_after_seconds = held.retry_after_seconds.or_else(|| pace.retry_after_seconds(request.evictor));
-    let denial = Denial { message: held.message, cause: held.reason, awaited: held.awaited, retry_after_seconds };
-    AdmissionResponse { denial: Some(denial), ..AdmissionResponse::default() }
+    let retry_after_seconds = held
+        .retry_after_seconds
+        .or_else(|| pace.retry_after_seconds(request.evictor));
+    let denial = Denial {
+        message: held.message,
+        cause: held.reason,
+        awaited: held.awaited,
+        retry_after_seconds,
+    };
+    AdmissionResponse {
+        denial: Some(denial),
+        ..AdmissionResponse::default()
+    }
 }

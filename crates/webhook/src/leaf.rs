@@ -90,7 +90,10 @@ impl Refresh {
         Self {
             new_certificate: switched,
             ca_validity,
-            error: error.map(|error| RefreshError { effect: Effect::NotRenewed, error }),
+            error: error.map(|error| RefreshError {
+                effect: Effect::NotRenewed,
+                error,
+            }),
         }
     }
 }
@@ -113,15 +116,26 @@ impl ServingLeaf {
     fn new(trust: Trust, source: Source, metrics: Arc<Metrics>) -> Self {
         let provider = match source {
             Source::Own(request) => Provider::Own(Box::new(Replica::new(request))),
-            Source::Files(directory, names) => Provider::Files(directory, MountedReplica::new(names)),
+            Source::Files(directory, names) => {
+                Provider::Files(directory, MountedReplica::new(names))
+            }
         };
-        Self { state: Arc::new(Mutex::new(State { provider, last_error: None })), trust, metrics }
+        Self {
+            state: Arc::new(Mutex::new(State {
+                provider,
+                last_error: None,
+            })),
+            trust,
+            metrics,
+        }
     }
 
     /// Checks that the API server will trust the served certificate.
     pub fn ready(&self) -> Result<(), String> {
         self.trust.ready()?;
-        self.state.lock().ready(&self.trust.live_bundles(), Clock::wall())
+        self.state
+            .lock()
+            .ready(&self.trust.live_bundles(), Clock::wall())
     }
 
     async fn run(self, resolver: Arc<CertResolver>, stop: CancellationToken) {
@@ -143,11 +157,17 @@ impl ServingLeaf {
         let refresh = state.provider.refresh(&self.trust, now);
         if let Some((certified, validity)) = refresh.new_certificate {
             resolver.set_certified(certified);
-            self.metrics.certificate_validity(Role::Leaf, Some(validity));
+            self.metrics
+                .certificate_validity(Role::Leaf, Some(validity));
             tracing::info!(not_after = %validity.not_after, "serving certificate switched");
         }
-        self.metrics.certificate_validity(Role::Authority, refresh.ca_validity);
-        if let Some(error) = refresh.error.as_ref().filter(|&found| state.last_error.as_ref() != Some(found)) {
+        self.metrics
+            .certificate_validity(Role::Authority, refresh.ca_validity);
+        if let Some(error) = refresh
+            .error
+            .as_ref()
+            .filter(|&found| state.last_error.as_ref() != Some(found))
+        {
             error.log();
             if matches!(state.provider, Provider::Files(..)) {
                 self.metrics.certificate_files_refused();
@@ -212,21 +232,45 @@ impl Provider {
             Self::Own(replica) => {
                 let (secret, secret_error) = match trust.secret().transpose() {
                     Ok(secret) => (secret, None),
-                    Err(error) => (None, Some(RefreshError { effect: Effect::LastValidCa, error })),
+                    Err(error) => (
+                        None,
+                        Some(RefreshError {
+                            effect: Effect::LastValidCa,
+                            error,
+                        }),
+                    ),
                 };
-                let ca_validity = secret.as_ref().map(|secret| secret.active().certificate().validity);
+                let ca_validity = secret
+                    .as_ref()
+                    .map(|secret| secret.active().certificate().validity);
                 let tick = replica.tick(secret.as_ref(), &trust.live_bundles(), now);
-                let refresh = Refresh::new(tick, |leaf| (leaf.certified(), leaf.validity()), ca_validity);
-                Refresh { error: refresh.error.or(secret_error), ..refresh }
+                let refresh = Refresh::new(
+                    tick,
+                    |leaf| (leaf.certified(), leaf.validity()),
+                    ca_validity,
+                );
+                Refresh {
+                    error: refresh.error.or(secret_error),
+                    ..refresh
+                }
             }
             Self::Files(directory, mounted) => {
                 let files = mounted::read_files(directory).map_err(|error| error.to_string());
-                let cas = files.as_ref().ok().and_then(|files| external::parse_cas(&files.authorities, now).ok());
+                let cas = files
+                    .as_ref()
+                    .ok()
+                    .and_then(|files| external::parse_cas(&files.authorities, now).ok());
                 let ca_validity = cas.as_deref().and_then(external::longest_validity);
                 let tick = files.and_then(|files| {
-                    mounted.tick(&files, &trust.live_bundles(), now).map_err(|error| error.to_string())
+                    mounted
+                        .tick(&files, &trust.live_bundles(), now)
+                        .map_err(|error| error.to_string())
                 });
-                Refresh::new(tick, |pair| (pair.certified(), pair.validity()), ca_validity)
+                Refresh::new(
+                    tick,
+                    |pair| (pair.certified(), pair.validity()),
+                    ca_validity,
+                )
             }
         };
         if let Some(error) = refresh.error.as_mut().filter(|_| !self.has_certificate()) {

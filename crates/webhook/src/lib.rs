@@ -118,7 +118,12 @@ pub struct Handlers {
 impl Handlers {
     /// Creates handlers that use only `index`. They have no in-memory state, no watches to wait for and no API server, and
     /// deletion costs and steering are disabled.
-    pub fn new(index: Index, settings: Arc<ArcSwap<Settings>>, recorder: Recorder, metrics: Arc<Metrics>) -> Self {
+    pub fn new(
+        index: Index,
+        settings: Arc<ArcSwap<Settings>>,
+        recorder: Recorder,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         Self {
             index,
             health: Vec::new(),
@@ -148,7 +153,10 @@ impl Handlers {
 
     /// Returns a one-line error if a watch has failed since it synced, so that the cache may be out of date.
     pub fn stale_error(&self) -> Option<String> {
-        self.health.iter().chain(&self.rule_health.pods).find_map(Health::stale_error)
+        self.health
+            .iter()
+            .chain(&self.rule_health.pods)
+            .find_map(Health::stale_error)
     }
 
     /// Returns whether the API server serves the lifecycle API, so that a new pod can list eviction responders.
@@ -175,8 +183,15 @@ enum Endpoint {
 }
 
 impl Endpoint {
-    const ALL: [Self; 7] =
-        [Self::Eviction, Self::Standby, Self::Canary, Self::Pods, Self::Busy, Self::Bindings, Self::Steering];
+    const ALL: [Self; 7] = [
+        Self::Eviction,
+        Self::Standby,
+        Self::Canary,
+        Self::Pods,
+        Self::Busy,
+        Self::Bindings,
+        Self::Steering,
+    ];
 
     fn path(self) -> &'static str {
         match self {
@@ -206,19 +221,29 @@ impl Endpoint {
 
 /// Builds the router for all endpoints.
 pub fn router(handlers: Arc<Handlers>) -> Router {
-    Endpoint::ALL.into_iter().fold(Router::new(), move |routes, endpoint| {
-        let seconds = handlers.metrics.review_seconds(endpoint.path());
-        let route = Arc::new(Route { handlers: Arc::clone(&handlers), endpoint, seconds });
-        let handler = async move |IsJson(is_json): IsJson, body: Bytes| {
-            let may_take_long = route.may_take_long(&body);
-            let mut response = pin!(respond(&route, is_json, &body));
-            poll_fn(|cx| {
-                if may_take_long { without_blocking(|| response.as_mut().poll(cx)) } else { response.as_mut().poll(cx) }
-            })
-            .await
-        };
-        routes.route(endpoint.path(), post(handler))
-    })
+    Endpoint::ALL
+        .into_iter()
+        .fold(Router::new(), move |routes, endpoint| {
+            let seconds = handlers.metrics.review_seconds(endpoint.path());
+            let route = Arc::new(Route {
+                handlers: Arc::clone(&handlers),
+                endpoint,
+                seconds,
+            });
+            let handler = async move |IsJson(is_json): IsJson, body: Bytes| {
+                let may_take_long = route.may_take_long(&body);
+                let mut response = pin!(respond(&route, is_json, &body));
+                poll_fn(|cx| {
+                    if may_take_long {
+                        without_blocking(|| response.as_mut().poll(cx))
+                    } else {
+                        response.as_mut().poll(cx)
+                    }
+                })
+                .await
+            };
+            routes.route(endpoint.path(), post(handler))
+        })
 }
 
 /// An endpoint and its state.
@@ -233,7 +258,10 @@ impl Route {
     /// Returns whether the request may occupy a thread for milliseconds, because its body is large or busy rule expressions
     /// must be evaluated. The bindings handler covers its own slow steps, because it mostly waits for the API server.
     fn may_take_long(&self, body: &[u8]) -> bool {
-        let evaluates_rules = matches!(self.endpoint, Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy);
+        let evaluates_rules = matches!(
+            self.endpoint,
+            Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy
+        );
         body.len() > LARGE_BODY || evaluates_rules && !self.handlers.index.rules().is_empty()
     }
 }
@@ -249,14 +277,25 @@ impl<S: Sync> FromRequestParts<S> for IsJson {
     }
 }
 
-async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, body: &[u8]) -> Response {
+async fn respond(
+    Route {
+        handlers,
+        endpoint,
+        seconds,
+    }: &Route,
+    is_json: bool,
+    body: &[u8],
+) -> Response {
     let started = Instant::now();
     if !is_json {
         return bad_request("the content type must be application/json");
     }
     let record_latency = || seconds.observe(started.elapsed().as_secs_f64());
     if let Endpoint::Pods = endpoint
-        && let Some(Review { api_version, request: Some(request) }) = Review::parse_with_object(body)
+        && let Some(Review {
+            api_version,
+            request: Some(request),
+        }) = Review::parse_with_object(body)
     {
         let answer = pods::answer(handlers, &request);
         record_latency();
@@ -266,7 +305,9 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
         Ok(review) => review,
         Err(error) => return bad_request(&format!("the body is not an AdmissionReview: {error}")),
     };
-    let Some(request) = &review.request else { return bad_request("the AdmissionReview has no request") };
+    let Some(request) = &review.request else {
+        return bad_request("the AdmissionReview has no request");
+    };
     // Without the box, every request would allocate and copy a future as large as the largest of any endpoint.
     let answer = Box::pin(endpoint.answer(handlers, request)).await;
     record_latency();
@@ -276,7 +317,9 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
     let mut response = reply(&answer, review.api_version.as_deref(), &request.uid);
     if matches!(endpoint, Endpoint::Canary) {
         // The Service selects a replica per connection. If the API server kept this one, every probe would arrive here.
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        response
+            .headers_mut()
+            .insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response
 }
@@ -287,7 +330,11 @@ pub fn fallback(handlers: Arc<Handlers>) -> impl Fn(Unserved<'_>) -> Response + 
     move |unserved| {
         let from_cache = || {
             let entry = match unserved.uri.path() {
-                _ if unserved.reason == UnservedReason::Panicked || !is_json(unserved.content_type) => return None,
+                _ if unserved.reason == UnservedReason::Panicked
+                    || !is_json(unserved.content_type) =>
+                {
+                    return None;
+                }
                 EVICTION_PATH => eviction::Entry::First,
                 STANDBY_PATH => eviction::Entry::Standby,
                 _ => return None,
@@ -311,7 +358,9 @@ pub fn fail_open(unserved: Unserved<'_>) -> Response {
         Ok(review) => review,
         Err(error) => return bad_request(&format!("the body is not an AdmissionReview: {error}")),
     };
-    let Some(request) = &review.request else { return bad_request("the AdmissionReview has no request") };
+    let Some(request) = &review.request else {
+        return bad_request("the AdmissionReview has no request");
+    };
     let reason = match unserved.reason {
         UnservedReason::Overloaded => "the webhook is overloaded",
         UnservedReason::Panicked => "internal error (see the webhook's logs)",
@@ -319,7 +368,9 @@ pub fn fail_open(unserved: Unserved<'_>) -> Response {
     };
     let api_version = review.api_version.as_deref();
     reply(
-        &AdmissionResponse::allow_with_warning(format!("belay: {reason}; request allowed without checks")),
+        &AdmissionResponse::allow_with_warning(format!(
+            "belay: {reason}; request allowed without checks"
+        )),
         api_version,
         &request.uid,
     )
@@ -328,7 +379,10 @@ pub fn fail_open(unserved: Unserved<'_>) -> Response {
 fn reply(answer: &AdmissionResponse, api_version: Option<&str>, uid: &str) -> Response {
     let bytes = answer.encode(api_version, uid);
     let mut response = Response::new(bytes.into());
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response.headers_mut().insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/json"),
+    );
     response
 }
 
@@ -358,7 +412,11 @@ fn bad_request(problem: &str) -> Response {
 /// Returns the limits of the webhook's server.
 pub fn server_options() -> Options {
     // The API server waits 3 seconds for an eviction's review. On a starved node, the body can take over a second.
-    Options { name: "belay", late_body_grace: Duration::from_secs(2), ..Options::default() }
+    Options {
+        name: "belay",
+        late_body_grace: Duration::from_secs(2),
+        ..Options::default()
+    }
 }
 
 /// Builds the runtime that serves requests.

@@ -74,7 +74,9 @@ pub struct PodMemory<M> {
 
 impl<M> Default for PodMemory<M> {
     fn default() -> Self {
-        Self { by_uid: Mutex::default() }
+        Self {
+            by_uid: Mutex::default(),
+        }
     }
 }
 
@@ -86,7 +88,9 @@ pub struct PodMemoryGuard<'a, M> {
 
 impl<M> PodMemory<M> {
     pub fn lock(&self) -> PodMemoryGuard<'_, M> {
-        PodMemoryGuard { by_uid: self.by_uid.lock() }
+        PodMemoryGuard {
+            by_uid: self.by_uid.lock(),
+        }
     }
 }
 
@@ -104,7 +108,10 @@ impl<M: Aged> PodMemoryGuard<'_, M> {
         if self.by_uid.len() >= CAPACITY {
             let mut first_seen: Vec<_> = self.by_uid.values().map(Aged::first).collect();
             first_seen.sort_unstable();
-            let median = first_seen.get(first_seen.len() / 2).copied().unwrap_or_default();
+            let median = first_seen
+                .get(first_seen.len() / 2)
+                .copied()
+                .unwrap_or_default();
             self.by_uid.retain(|_, memory| memory.first() > median);
         }
         self.by_uid.insert(uid.into(), memory);

@@ -108,18 +108,29 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionR
     if !settings.hold_enabled || !handlers.is_synced() {
         return AdmissionResponse::default();
     }
-    let Some(pod) = &request.object else { return AdmissionResponse::default() };
+    let Some(pod) = &request.object else {
+        return AdmissionResponse::default();
+    };
     let responder = responder(handlers, &settings, request, pod).map(PatchOperation::Add);
     if responder.is_some() && request.dry_run != Some(true) {
         handlers.metrics.responder_added();
     }
     let nodes = nodes_to_avoid(handlers, request, pod);
     let ignores_held_pods = nodes.is_some() && settings.default_policy.settings.can_mark_pods();
-    let spread = ignores_held_pods.then(|| spread_without_held_pods(pod)).flatten().unwrap_or_default();
-    let others: Vec<_> = spread.into_iter().map(PatchOperation::Add).chain(responder).collect();
+    let spread = ignores_held_pods
+        .then(|| spread_without_held_pods(pod))
+        .flatten()
+        .unwrap_or_default();
+    let others: Vec<_> = spread
+        .into_iter()
+        .map(PatchOperation::Add)
+        .chain(responder)
+        .collect();
     let nodes = nodes.unwrap_or_default();
     let own_affinity = (!nodes.is_empty()).then(|| own_affinity(pod)).flatten();
-    let affinity = own_affinity.as_ref().and_then(|own| node_affinity::patch(&nodes, own));
+    let affinity = own_affinity
+        .as_ref()
+        .and_then(|own| node_affinity::patch(&nodes, own));
     if affinity.is_some() {
         handlers.metrics.affinity_added();
     }
@@ -136,12 +147,18 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> AdmissionR
         json.push(b']');
         json
     });
-    AdmissionResponse { patch, ..AdmissionResponse::default() }
+    AdmissionResponse {
+        patch,
+        ..AdmissionResponse::default()
+    }
 }
 
 impl Pod<'_> {
     fn is_mirror(&self) -> bool {
-        self.metadata.annotations.as_ref().is_some_and(|annotations| annotations.mirror.is_some())
+        self.metadata
+            .annotations
+            .as_ref()
+            .is_some_and(|annotations| annotations.mirror.is_some())
     }
 
     /// Returns the qualified name of the pod's workload.
@@ -153,21 +170,35 @@ impl Pod<'_> {
 }
 
 /// Returns the held pod's node and other nodes that are being removed, or `None` if no handover is in progress.
-fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<String>> {
+fn nodes_to_avoid(
+    handlers: &Handlers,
+    request: &Request<'_, Pod<'_>>,
+    pod: &Pod<'_>,
+) -> Option<Vec<String>> {
     if pod.is_mirror() || pod.spec.as_ref()?.node_name.is_some() {
         return None;
     }
-    handlers.index.with_new_pod_holds(request.namespace.as_deref()?, &pod.workload()?, node_affinity::nodes_to_avoid)
+    handlers.index.with_new_pod_holds(
+        request.namespace.as_deref()?,
+        &pod.workload()?,
+        node_affinity::nodes_to_avoid,
+    )
 }
 
 /// Returns the pod's `spec.affinity`, which is null if it is unset, or `None` if it cannot be parsed.
 fn own_affinity(pod: &Pod<'_>) -> Option<Value> {
-    pod.spec.as_ref()?.affinity.map_or(Some(Value::Null), |raw| serde_json::from_str(raw.get()).ok())
+    pod.spec
+        .as_ref()?
+        .affinity
+        .map_or(Some(Value::Null), |raw| {
+            serde_json::from_str(raw.get()).ok()
+        })
 }
 
 /// Returns the operations that exclude held pods from the pod's topology spread, or `None` if it has no constraints.
 fn spread_without_held_pods(pod: &Pod<'_>) -> Option<Vec<AddOperation>> {
-    let constraints: Vec<Value> = serde_json::from_str(pod.spec.as_ref()?.topology_spread?.get()).ok()?;
+    let constraints: Vec<Value> =
+        serde_json::from_str(pod.spec.as_ref()?.topology_spread?.get()).ok()?;
     Some(topology_spread::ignore_held_pods(&constraints))
 }
 
@@ -181,13 +212,26 @@ fn responder(
     if !handlers.supports_responders() || pod.is_mirror() {
         return None;
     }
-    let namespace = request.namespace.as_deref().filter(|namespace| !settings.rules.excludes(namespace))?;
-    if !handlers.index.protects_new_pod(namespace, &pod.workload()?, &settings.default_policy) {
+    let namespace = request
+        .namespace
+        .as_deref()
+        .filter(|namespace| !settings.rules.excludes(namespace))?;
+    if !handlers
+        .index
+        .protects_new_pod(namespace, &pod.workload()?, &settings.default_policy)
+    {
         return None;
     }
-    let read = |raw: Option<&RawValue>| raw.map(|raw| serde_json::from_str::<Value>(raw.get())).transpose().ok();
+    let read = |raw: Option<&RawValue>| {
+        raw.map(|raw| serde_json::from_str::<Value>(raw.get()))
+            .transpose()
+            .ok()
+    };
     let spec = pod.spec.as_ref()?;
-    let (responders, group) = (read(spec.eviction_responders)?, read(spec.scheduling_group)?);
+    let (responders, group) = (
+        read(spec.eviction_responders)?,
+        read(spec.scheduling_group)?,
+    );
     lifecycle::entry(responders.as_ref(), group.as_ref())
 }
 
@@ -199,7 +243,10 @@ pub(super) fn encode(additions: Vec<AddOperation>) -> Option<Vec<u8>> {
 
 /// Returns an operation that adds `value` at the path `keys` under `metadata`.
 pub(super) fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
-    AddOperation { path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()), value }
+    AddOperation {
+        path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()),
+        value,
+    }
 }
 
 #[cfg(test)]

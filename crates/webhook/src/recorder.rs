@@ -37,7 +37,11 @@ use belay_cluster::tasks::Tasks;
 const QUEUE_CAPACITY: usize = 1024;
 
 /// Delays before the second, third and fourth attempt. They fit in the 30 seconds that an unrecorded hold lasts.
-const RETRIES: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
+const RETRIES: [Duration; 3] = [
+    Duration::from_millis(250),
+    Duration::from_secs(1),
+    Duration::from_secs(4),
+];
 
 /// Timeout of one attempt. The retries must fit in the grace period of an unrecorded hold.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,7 +79,11 @@ pub(super) enum Operation {
     /// Creates a hold. First deletes the hold of an earlier drain that has the same name, if one is given.
     CreateHold(Box<HoldSpec>, Option<ObjectRef>),
     /// Sets the hold's `status.lastRequestedAt`.
-    SetLastRequestedAt { name: String, uid: String, at: Timestamp },
+    SetLastRequestedAt {
+        name: String,
+        uid: String,
+        at: Timestamp,
+    },
 }
 
 /// The deduplication key: the pod's UID and the hold reason, or the hold's UID.
@@ -155,13 +163,20 @@ impl Recorder {
     /// Queues an update of the hold's `status.lastRequestedAt`. Does not block. Updates are limited to one per
     /// [`STATUS_UPDATE_INTERVAL`] across all replicas, provided that this replica's cache shows the others' writes.
     pub fn record_retry(&self, hold: &HoldView, now: Moment) {
-        self.pending_requests.lock().insert(PodKey::new(&hold.namespace, &hold.spec.victim_name), now.wall);
+        self.pending_requests.lock().insert(
+            PodKey::new(&hold.namespace, &hold.spec.victim_name),
+            now.wall,
+        );
         self.update_if_due(hold, now.wall, now);
     }
 
     /// Periodically writes request times that no later request has flushed, until `stop` is canceled.
     pub async fn flush_periodically(self, index: Index, clock: Clock, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(FLUSH_INTERVAL)).await.is_some() {
+        while stop
+            .run_until_cancelled(tokio::time::sleep(FLUSH_INTERVAL))
+            .await
+            .is_some()
+        {
             self.flush_retries(&index, clock.now());
         }
     }
@@ -169,12 +184,20 @@ impl Recorder {
     pub(super) fn flush_retries(&self, index: &Index, now: Moment) {
         let pending = std::mem::take(&mut *self.pending_requests.lock());
         for (pod, requested_at) in pending {
-            let is_still_pending =
-                index.with_eviction_facts(&pod.namespace, &pod.name, &DefaultPolicy::default(), true, |facts| {
+            let is_still_pending = index.with_eviction_facts(
+                &pod.namespace,
+                &pod.name,
+                &DefaultPolicy::default(),
+                true,
+                |facts| {
                     let is_pod_active = facts.victim.is_some_and(|victim| !victim.terminating);
                     let is_status_outdated = |hold: &&HoldView| {
                         requested_at.as_second()
-                            > hold.status.last_requested_at.unwrap_or(hold.spec.requested_at).as_second()
+                            > hold
+                                .status
+                                .last_requested_at
+                                .unwrap_or(hold.spec.requested_at)
+                                .as_second()
                     };
                     facts
                         .hold
@@ -182,31 +205,45 @@ impl Recorder {
                         .filter(|_| is_pod_active)
                         .map(|hold| self.update_if_due(hold, requested_at, now))
                         .is_some()
-                });
+                },
+            );
             if is_still_pending {
-                self.pending_requests.lock().entry(pod).or_insert(requested_at);
+                self.pending_requests
+                    .lock()
+                    .entry(pod)
+                    .or_insert(requested_at);
             }
         }
     }
 
     fn update_if_due(&self, hold: &HoldView, requested_at: Timestamp, now: Moment) {
         // A hold that started without an eviction request has a `requestedAt` that is not the time of a request.
-        let first_request = (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
+        let first_request =
+            (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
         let last_recorded = hold.status.last_requested_at.max(first_request);
-        if last_recorded.is_some_and(|recorded| now.wall.duration_since(recorded) < STATUS_UPDATE_INTERVAL) {
+        if last_recorded
+            .is_some_and(|recorded| now.wall.duration_since(recorded) < STATUS_UPDATE_INTERVAL)
+        {
             return;
         }
         let mut last_updates = self.last_updates.lock();
-        let is_recent =
-            |update: LastUpdate| now.uptime.saturating_sub(update.0) < STATUS_UPDATE_INTERVAL.unsigned_abs();
+        let is_recent = |update: LastUpdate| {
+            now.uptime.saturating_sub(update.0) < STATUS_UPDATE_INTERVAL.unsigned_abs()
+        };
         if last_updates.get(&hold.uid).is_some_and(is_recent) {
             return;
         }
         last_updates.put(&hold.uid, LastUpdate(now.uptime));
         drop(last_updates);
-        let operation =
-            Operation::SetLastRequestedAt { name: hold.name.clone(), uid: hold.uid.clone(), at: requested_at };
-        self.enqueue(Entry { namespace: hold.namespace.clone(), operation });
+        let operation = Operation::SetLastRequestedAt {
+            name: hold.name.clone(),
+            uid: hold.uid.clone(),
+            at: requested_at,
+        };
+        self.enqueue(Entry {
+            namespace: hold.namespace.clone(),
+            operation,
+        });
     }
 
     fn enqueue(&self, entry: Entry) {
@@ -242,10 +279,16 @@ impl Writer {
             let Some(entry) = entry else { return };
             self.rate.take().await;
             let result = write_with_retries(&self.client, &entry).await;
-            self.metrics.hold_recorded(result.as_ref().map_or_else(ApplyError::label, |outcome| outcome.label()));
+            self.metrics.hold_recorded(
+                result
+                    .as_ref()
+                    .map_or_else(ApplyError::label, |outcome| outcome.label()),
+            );
             match &entry.operation {
                 Operation::CreateHold(spec, _) => log_hold_write(&entry.namespace, spec, &result),
-                Operation::SetLastRequestedAt { name, .. } => log_request_write(&entry.namespace, name, &result),
+                Operation::SetLastRequestedAt { name, .. } => {
+                    log_request_write(&entry.namespace, name, &result)
+                }
             }
             self.queued.lock().remove(&entry.key());
         }
@@ -331,16 +374,34 @@ async fn write(client: &Client, entry: &Entry) -> Result<WriteOutcome, ApplyErro
     let namespace = &entry.namespace;
     match &entry.operation {
         Operation::CreateHold(spec, earlier) => {
-            let object = holds::display_name(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
+            let object = holds::display_name(
+                namespace,
+                &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid),
+            );
             if let Some(earlier) = earlier {
-                match with_custom_timeout(WRITE_TIMEOUT, object.clone(), holds::delete(client, earlier)).await {
+                match with_custom_timeout(
+                    WRITE_TIMEOUT,
+                    object.clone(),
+                    holds::delete(client, earlier),
+                )
+                .await
+                {
                     // Another replica deleted the hold first, or its drain has resumed.
                     Err(error) if error.is_benign() => {}
                     deleted => deleted?,
                 }
             }
-            let created = with_custom_timeout(WRITE_TIMEOUT, object, holds::create(client, namespace, spec)).await?;
-            Ok(if created { WriteOutcome::Created } else { WriteOutcome::Exists })
+            let created = with_custom_timeout(
+                WRITE_TIMEOUT,
+                object,
+                holds::create(client, namespace, spec),
+            )
+            .await?;
+            Ok(if created {
+                WriteOutcome::Created
+            } else {
+                WriteOutcome::Exists
+            })
         }
         Operation::SetLastRequestedAt { name, uid, at } => {
             let write = holds::note_request(client, namespace, name, uid, *at);

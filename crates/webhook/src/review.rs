@@ -119,13 +119,23 @@ where
 
 impl<O> Default for Review<'_, O> {
     fn default() -> Self {
-        Self { api_version: None, request: None }
+        Self {
+            api_version: None,
+            request: None,
+        }
     }
 }
 
 impl<O> Default for Request<'_, O> {
     fn default() -> Self {
-        Self { uid: Cow::Borrowed(""), name: None, namespace: None, dry_run: None, user_info: None, object: None }
+        Self {
+            uid: Cow::Borrowed(""),
+            name: None,
+            namespace: None,
+            dry_run: None,
+            user_info: None,
+            object: None,
+        }
     }
 }
 
@@ -134,7 +144,10 @@ where
     Option<O>: Skim<'a>,
 {
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        let Self { api_version, request } = self;
+        let Self {
+            api_version,
+            request,
+        } = self;
         json.object(&mut [("apiVersion", api_version), ("request", request)])
     }
 }
@@ -144,7 +157,14 @@ where
     Option<O>: Skim<'a>,
 {
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        let Self { uid, name, namespace, dry_run, user_info, object } = self;
+        let Self {
+            uid,
+            name,
+            namespace,
+            dry_run,
+            user_info,
+            object,
+        } = self;
         let mut given_uid: Option<Cow<'a, str>> = None;
         json.object(&mut [
             ("uid", &mut given_uid),
@@ -164,7 +184,10 @@ skim_fields! { UserInfo { username: "username" } }
 impl<O> Request<'_, O> {
     /// Returns the requester's user name, or an empty string if there is none.
     pub fn user(&self) -> &str {
-        self.user_info.as_ref().and_then(|user| user.username.as_deref()).unwrap_or_default()
+        self.user_info
+            .as_ref()
+            .and_then(|user| user.username.as_deref())
+            .unwrap_or_default()
     }
 }
 
@@ -172,7 +195,9 @@ impl Eviction<'_> {
     /// Returns whether `deleteOptions` specifies a dry run.
     pub fn is_dry_run(&self) -> bool {
         let options = self.delete_options.as_ref();
-        options.and_then(|options| options.dry_run.as_ref()).is_some_and(|dry_run| !dry_run.is_empty())
+        options
+            .and_then(|options| options.dry_run.as_ref())
+            .is_some_and(|dry_run| !dry_run.is_empty())
     }
 
     /// Returns the grace period that replaces the pod's own, if any.
@@ -239,7 +264,10 @@ struct WireCause<'a> {
 impl AdmissionResponse {
     /// Allows the request with a warning.
     pub fn allow_with_warning(warning: String) -> Self {
-        Self { warnings: vec![warning], ..Self::default() }
+        Self {
+            warnings: vec![warning],
+            ..Self::default()
+        }
     }
 
     /// Encodes the response to the review with this UID. The constant parts are written as literals, because serializing
@@ -249,9 +277,15 @@ impl AdmissionResponse {
         let mut json = Vec::with_capacity(INITIAL_CAPACITY);
         match api_version.filter(|version| *version != V1) {
             Some(version) => append(&mut json, r#"{"apiVersion":"#, version),
-            None => [r#"{"apiVersion":""#, V1, r#"""#].iter().for_each(|text| json.extend_from_slice(text.as_bytes())),
+            None => [r#"{"apiVersion":""#, V1, r#"""#]
+                .iter()
+                .for_each(|text| json.extend_from_slice(text.as_bytes())),
         }
-        append(&mut json, r#","kind":"AdmissionReview","response":{"uid":"#, uid);
+        append(
+            &mut json,
+            r#","kind":"AdmissionReview","response":{"uid":"#,
+            uid,
+        );
         match &self.denial {
             Some(denial) => append(&mut json, r#","allowed":false,"status":"#, &denial.status()),
             None => json.extend_from_slice(br#","allowed":true"#),
@@ -274,13 +308,25 @@ impl AdmissionResponse {
 
 impl Denial {
     fn status(&self) -> WireStatus<'_> {
-        let causes = [WireCause { reason: self.cause, message: &self.awaited }];
+        let causes = [WireCause {
+            reason: self.cause,
+            message: &self.awaited,
+        }];
         let (code, reason, retry_after_seconds) = match self.cause {
             ORIGINAL_POD_GONE => (404, "NotFound", None),
             _ => (429, "TooManyRequests", self.retry_after_seconds),
         };
-        let details = WireDetails { causes, retry_after_seconds };
-        WireStatus { status: "Failure", code, reason, message: &self.message, details }
+        let details = WireDetails {
+            causes,
+            retry_after_seconds,
+        };
+        WireStatus {
+            status: "Failure",
+            code,
+            reason,
+            message: &self.message,
+            details,
+        }
     }
 }
 

@@ -72,14 +72,20 @@ impl<'a> Json<'a> {
     fn members<S: Simd>(&mut self, simd: S, fields: &mut [Field<'_, 'a>]) -> Option<()> {
         let bit = |number: usize| 1_u64 << (number % 64);
         // Most keys can be ruled out by their length alone.
-        let lengths = fields.iter().fold(0, |lengths, (key, _)| lengths | bit(key.len()));
+        let lengths = fields
+            .iter()
+            .fold(0, |lengths, (key, _)| lengths | bit(key.len()));
         let (mut rest, mut filled) = (strip_byte(b'{', self.rest)?, 0);
         let mut next = Some(rest).filter(|rest| strip_byte(b'}', rest).is_none());
         while let Some(member) = next.map(trimmed) {
             let field = match skip::plain_string(simd, member) {
                 Some((key, after_key)) => {
                     rest = after_key;
-                    if lengths & bit(key.len()) == 0 { None } else { position(fields, key) }
+                    if lengths & bit(key.len()) == 0 {
+                        None
+                    } else {
+                        position(fields, key)
+                    }
                 }
                 None => {
                     self.rest = member;
@@ -132,14 +138,19 @@ impl<'a> Json<'a> {
     /// Consumes `token` if it comes next, and returns whether it did.
     #[inline]
     fn consume<const N: usize>(&mut self, token: &[u8; N]) -> bool {
-        trimmed(self.rest).strip_prefix(token).map(|rest| self.rest = rest).is_some()
+        trimmed(self.rest)
+            .strip_prefix(token)
+            .map(|rest| self.rest = rest)
+            .is_some()
     }
 }
 
 #[inline(always)]
 fn position(fields: &[Field<'_, '_>], key: &[u8]) -> Option<usize> {
     // Compare byte by byte, because a `memcmp` call costs more than comparing a whole key.
-    fields.iter().position(|(field, _)| field.len() == key.len() && field.as_bytes().iter().eq(key))
+    fields
+        .iter()
+        .position(|(field, _)| field.len() == key.len() && field.as_bytes().iter().eq(key))
 }
 
 /// Strips leading whitespace and then `byte`. Returns `None` if `byte` does not come next.
@@ -158,7 +169,11 @@ fn trimmed(json: &[u8]) -> &[u8] {
         }
         json
     }
-    if json.first().is_some_and(|first| *first <= b' ') { trim(json) } else { json }
+    if json.first().is_some_and(|first| *first <= b' ') {
+        trim(json)
+    } else {
+        json
+    }
 }
 
 impl<'a> Skim<'a> for Cow<'a, str> {
@@ -184,7 +199,11 @@ impl<'a> Skim<'a> for bool {
 
 impl<'a, T: Skim<'a> + Default> Skim<'a> for Option<T> {
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
-        if json.consume(b"null") { Some(()) } else { self.get_or_insert_default().skim(json) }
+        if json.consume(b"null") {
+            Some(())
+        } else {
+            self.get_or_insert_default().skim(json)
+        }
     }
 }
 

@@ -41,7 +41,9 @@ pub(super) async fn hold_if_stale(
     let now = handlers.clock.now();
     let (namespace, name) = (request.namespace, request.name);
     let is_check_enabled = !settings.rules.excludes(namespace) && handlers.is_synced();
-    if !is_check_enabled || !(is_policy_unseen || may_be_stale(handlers, settings, request, cached_answer, now.wall)) {
+    if !is_check_enabled
+        || !(is_policy_unseen || may_be_stale(handlers, settings, request, cached_answer, now.wall))
+    {
         return Ok(None);
     }
     let Some(reader) = live else { return Ok(None) };
@@ -49,11 +51,24 @@ pub(super) async fn hold_if_stale(
         Ok(Some(live)) => live,
         Ok(None) => return Ok(None),
         Err(problem) => {
-            let unread = handlers.index.with_eviction_facts(namespace, name, &settings.default_policy, true, |facts| {
-                stale_cache::assume_ready(request, facts, is_policy_unseen, now.wall).filter(|_| settings.hold_enabled)
-            });
-            let protection = PodProtection { rule: false, policy: true, unready: false };
-            if let Some(held) = unread.and_then(|view| hold_briefly(handlers, settings, request, &view, protection)) {
+            let unread = handlers.index.with_eviction_facts(
+                namespace,
+                name,
+                &settings.default_policy,
+                true,
+                |facts| {
+                    stale_cache::assume_ready(request, facts, is_policy_unseen, now.wall)
+                        .filter(|_| settings.hold_enabled)
+                },
+            );
+            let protection = PodProtection {
+                rule: false,
+                policy: true,
+                unready: false,
+            };
+            if let Some(held) =
+                unread.and_then(|view| hold_briefly(handlers, settings, request, &view, protection))
+            {
                 return Ok(Some(held));
             }
             tracing::warn!(
@@ -70,8 +85,14 @@ pub(super) async fn hold_if_stale(
         }
     };
     let view = project::pod(&live, false);
-    let mut protection =
-        pod_protection(handlers, settings, request, is_allowed_by_rule, &live, view.ready_since.is_some());
+    let mut protection = pod_protection(
+        handlers,
+        settings,
+        request,
+        is_allowed_by_rule,
+        &live,
+        view.ready_since.is_some(),
+    );
     protection.policy |= is_policy_unseen;
     // The cache already shows the pod as running but not ready, and the decision accounted for that.
     protection.unready &= *cached_answer != Decided::Allow(Allowed::NotReady);
@@ -88,7 +109,14 @@ fn hold_briefly(
 ) -> Option<Held> {
     let (now, mut memory) = (handlers.clock.now(), handlers.stale_pods.lock());
     let first_request = memory.get(&view.uid).map_or(now, |StaleSince(first)| first);
-    let held = stale_cache::hold(request, &settings.rules, view, protection, first_request, now);
+    let held = stale_cache::hold(
+        request,
+        &settings.rules,
+        view,
+        protection,
+        first_request,
+        now,
+    );
     if held.is_some() && !request.dry_run {
         memory.put(&view.uid, StaleSince(first_request));
     }
@@ -101,8 +129,14 @@ pub(super) fn unseen_hold_warning(handlers: &Handlers, answer: &Decided) -> Opti
     if *answer != Decided::Allow(Allowed::NotRecorded) {
         return None;
     }
-    let error = handlers.health.iter().find(|health| &*health.what == HOLDS_WATCH)?.stale_error()?;
-    Some(format!("belay: the eviction is allowed because the webhook cannot see the pod's EvictionHold; {error}"))
+    let error = handlers
+        .health
+        .iter()
+        .find(|health| &*health.what == HOLDS_WATCH)?
+        .stale_error()?;
+    Some(format!(
+        "belay: the eviction is allowed because the webhook cannot see the pod's EvictionHold; {error}"
+    ))
 }
 
 fn may_be_stale(
@@ -112,12 +146,23 @@ fn may_be_stale(
     cached_answer: &Decided,
     now: Timestamp,
 ) -> bool {
-    handlers.index.with_eviction_facts(request.namespace, request.name, &settings.default_policy, true, |facts| {
-        // A pod that was held is already cached. Do not override its deadline or release.
-        let is_remembered = |uid: &str| handlers.victims.lock().get(uid).is_some();
-        let was_held = || facts.hold.is_some() || facts.victim.is_some_and(|victim| is_remembered(&victim.uid));
-        stale_cache::may_be_stale(cached_answer, facts.victim, now) && !was_held()
-    })
+    handlers.index.with_eviction_facts(
+        request.namespace,
+        request.name,
+        &settings.default_policy,
+        true,
+        |facts| {
+            // A pod that was held is already cached. Do not override its deadline or release.
+            let is_remembered = |uid: &str| handlers.victims.lock().get(uid).is_some();
+            let was_held = || {
+                facts.hold.is_some()
+                    || facts
+                        .victim
+                        .is_some_and(|victim| is_remembered(&victim.uid))
+            };
+            stale_cache::may_be_stale(cached_answer, facts.victim, now) && !was_held()
+        },
+    )
 }
 
 fn pod_protection(
@@ -131,20 +176,34 @@ fn pod_protection(
     let meta = &live.metadata;
     let detached_from = held_pod::detached_from(meta);
     let owners = meta.owner_references.iter().flatten().chain(&detached_from);
-    let mut sets = owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
+    let mut sets =
+        owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
     let label = |key: &str| meta.labels.as_ref()?.get(key).map(String::as_str);
-    let workload = sets.next().filter(|_| settings.hold_enabled).and_then(|set| derive_workload_name(&set.name, label));
+    let workload = sets
+        .next()
+        .filter(|_| settings.hold_enabled)
+        .and_then(|set| derive_workload_name(&set.name, label));
     let (index, default) = (&handlers.index, &settings.default_policy);
-    let strategy =
-        workload.as_ref().and_then(|name| index.strategy_if_held(request.namespace, name, default, request.evictor));
+    let strategy = workload
+        .as_ref()
+        .and_then(|name| index.strategy_if_held(request.namespace, name, default, request.evictor));
     // The workload and its policy can be as new as the pod, so a stale cache cannot show that the pod is unprotected.
     let may_be_protected = workload.is_some_and(|name| {
         // The watch of Argo Rollouts is optional, so only a missing Deployment shows that the cache is stale.
         let is_missing = label(TEMPLATE_HASH_LABEL).is_some()
-            && index.with_deployment(&WorkloadKey::new(request.namespace, &name), default, |_, _, _| ()).is_none();
-        is_missing || handlers.stale_error().is_some() && !index.protects_new_pod(request.namespace, &name, default)
+            && index
+                .with_deployment(
+                    &WorkloadKey::new(request.namespace, &name),
+                    default,
+                    |_, _, _| (),
+                )
+                .is_none();
+        is_missing
+            || handlers.stale_error().is_some()
+                && !index.protects_new_pod(request.namespace, &name, default)
     });
-    let rule = matching_rule(handlers, meta).and_then(|rule_index| handlers.index.rules().get(rule_index));
+    let rule =
+        matching_rule(handlers, meta).and_then(|rule_index| handlers.index.rules().get(rule_index));
     let rule = rule.filter(|rule| !belay_decide::busy::is_exempt(rule, is_ready));
     PodProtection {
         rule: !is_allowed_by_rule && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),

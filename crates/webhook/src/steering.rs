@@ -49,8 +49,12 @@ impl SteeringState {
     }
 
     async fn read_pod(&self, namespace: &str, name: &str) -> Result<Option<PodView>, String> {
-        let _permit = self.reads.try_acquire().map_err(|_| "too many reads are in progress")?;
-        match tokio::time::timeout(self.read_timeout, live_pod(&self.client, namespace, name)).await {
+        let _permit = self
+            .reads
+            .try_acquire()
+            .map_err(|_| "too many reads are in progress")?;
+        match tokio::time::timeout(self.read_timeout, live_pod(&self.client, namespace, name)).await
+        {
             Ok(result) => result.map_err(|error| error.to_string()),
             Err(_) => Err("the API server did not respond in time".to_owned()),
         }
@@ -59,7 +63,10 @@ impl SteeringState {
 
 /// Handles the review of a Binding.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> AdmissionResponse {
-    AdmissionResponse { denial: denial(handlers, request).await, ..AdmissionResponse::default() }
+    AdmissionResponse {
+        denial: denial(handlers, request).await,
+        ..AdmissionResponse::default()
+    }
 }
 
 async fn denial(handlers: &Handlers, request: &Request<'_>) -> Option<Denial> {
@@ -81,8 +88,12 @@ async fn denial(handlers: &Handlers, request: &Request<'_>) -> Option<Denial> {
             }
             let (key, mut unread) = (format!("{namespace}/{name}"), state.unread.lock());
             let StaleSince(first) = unread.get(&key).unwrap_or(StaleSince(now));
-            let message =
-                workloads.denial_if_unread(namespace, name, now.uptime.saturating_sub(first.uptime), now.wall)?;
+            let message = workloads.denial_if_unread(
+                namespace,
+                name,
+                now.uptime.saturating_sub(first.uptime),
+                now.wall,
+            )?;
             if request.dry_run != Some(true) {
                 unread.put(&key, StaleSince(first));
             }
@@ -92,5 +103,10 @@ async fn denial(handlers: &Handlers, request: &Request<'_>) -> Option<Denial> {
     tracing::debug!(%namespace, pod = %name, %node, "binding denied");
     let awaited = "a binding to the nominated node".to_owned();
     // With `retryAfterSeconds`, client-go would repeat this Binding, and kube-scheduler would not choose a node again.
-    Some(Denial { message, cause: "NotNominated", awaited, retry_after_seconds: None })
+    Some(Denial {
+        message,
+        cause: "NotNominated",
+        awaited,
+        retry_after_seconds: None,
+    })
 }

@@ -28,20 +28,33 @@ pub(super) async fn is_cache_behind(
     live: Option<&LiveReader>,
 ) -> bool {
     let (namespace, name, default) = (request.namespace, request.name, &settings.default_policy);
-    let is_enabled = settings.hold_enabled && !settings.rules.excludes(namespace) && handlers.is_synced();
-    let Some(reader) = live.filter(|_| is_enabled) else { return false };
+    let is_enabled =
+        settings.hold_enabled && !settings.rules.excludes(namespace) && handlers.is_synced();
+    let Some(reader) = live.filter(|_| is_enabled) else {
+        return false;
+    };
     let unprotected = || {
         let query = |facts: &hold::Facts<'_>| stale_cache::needs_policy(request, facts);
-        handlers.index.with_eviction_facts(namespace, name, default, true, query)
+        handlers
+            .index
+            .with_eviction_facts(namespace, name, default, true, query)
     };
     if !unprotected() {
         return false;
     }
     // An opt-out applies immediately, even if no controller updates the policy's status.
     let workload = handlers.index.workload_of_pod(namespace, name);
-    let Some(workload) = workload.filter(|workload| !is_opted_out(workload.handover.as_deref())) else { return false };
+    let Some(workload) = workload.filter(|workload| !is_opted_out(workload.handover.as_deref()))
+    else {
+        return false;
+    };
     let deadline = Instant::now() + TIMEOUT;
-    match tokio::time::timeout_at(deadline, reader.is_reported_protected(&workload, request.evictor)).await {
+    match tokio::time::timeout_at(
+        deadline,
+        reader.is_reported_protected(&workload, request.evictor),
+    )
+    .await
+    {
         Ok(Ok(true)) => {}
         Ok(Ok(false)) => return false,
         failure => {

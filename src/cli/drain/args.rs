@@ -12,7 +12,9 @@ use clap::{ArgGroup, Args, ColorChoice, ValueEnum, ValueHint};
 
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs, timeout};
-use crate::cli::forecast::args::{Threshold, node_selection, parse_positive_count, parse_selector, whole_seconds};
+use crate::cli::forecast::args::{
+    Threshold, node_selection, parse_positive_count, parse_selector, whole_seconds,
+};
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -22,7 +24,12 @@ pub(in crate::cli) struct DrainArgs {
     #[arg(value_name = "NAME", group = "nodes")]
     names: Vec<String>,
     /// Drain the nodes of this NodePool or node group. Can be repeated.
-    #[arg(long = "node-pool", value_name = "POOL", value_delimiter = ',', group = "nodes")]
+    #[arg(
+        long = "node-pool",
+        value_name = "POOL",
+        value_delimiter = ',',
+        group = "nodes"
+    )]
     node_pools: Vec<String>,
     /// Drain the nodes that match this label selector.
     #[arg(short = 'l', long, value_parser = parse_nonempty_selector, group = "nodes")]
@@ -66,7 +73,12 @@ pub(in crate::cli) struct DrainArgs {
     #[arg(long, help_heading = "Findings")]
     pub(super) skip_blocked: bool,
     /// Refuse to drain if a finding that is not accepted has this severity or a worse one.
-    #[arg(long, value_name = "SEVERITY", default_value = "data-loss", help_heading = "Findings")]
+    #[arg(
+        long,
+        value_name = "SEVERITY",
+        default_value = "data-loss",
+        help_heading = "Findings"
+    )]
     fail_on: Threshold,
     /// Accept the findings in this output of belay forecast -o json, unless they became worse.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Findings")]
@@ -77,7 +89,12 @@ pub(in crate::cli) struct DrainArgs {
     #[arg(short, long, default_value = "text", help_heading = "Output")]
     pub(super) output: Output,
     /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
-    #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = "Output")]
+    #[arg(
+        long,
+        value_name = "WHEN",
+        default_value = "auto",
+        help_heading = "Output"
+    )]
     pub(super) color: ColorChoice,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
@@ -152,12 +169,20 @@ fn parse_nonempty_selector(text: &str) -> Result<String, String> {
 }
 
 fn parse_command(text: &str) -> Result<String, &'static str> {
-    if text.trim().is_empty() { Err("the command is empty") } else { Ok(text.to_owned()) }
+    if text.trim().is_empty() {
+        Err("the command is empty")
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
 /// As in kubectl, an empty selector matches every pod.
 fn parse_pod_selector(text: &str) -> Result<String, NotFound> {
-    if text.trim().is_empty() { Ok(String::new()) } else { parse_selector(text) }
+    if text.trim().is_empty() {
+        Ok(String::new())
+    } else {
+        parse_selector(text)
+    }
 }
 
 fn parse_accepted(text: &str) -> Result<String, &'static str> {
@@ -173,7 +198,9 @@ fn parse_deployment(text: &str) -> Result<Deployments, &'static str> {
         return Ok(Deployments::All);
     }
     let path = text.strip_prefix("Deployment/").unwrap_or(text);
-    let parts = path.split_once('/').filter(|(namespace, name)| is_dns_label(namespace) && is_dns_subdomain(name));
+    let parts = path
+        .split_once('/')
+        .filter(|(namespace, name)| is_dns_label(namespace) && is_dns_subdomain(name));
     parts
         .map(|(namespace, name)| Deployments::One(WorkloadId::deployment(namespace, name)))
         .ok_or("expected a Deployment's namespace and name, such as shop/web, or '*' in quotes")
@@ -193,7 +220,12 @@ impl DrainArgs {
             fail_on: self.fail_on.severity(),
             restarts: self.accept.iter().any(|text| text == RESTARTS),
             unmanaged_pods: self.kubectl.force == Some(true),
-            workloads: self.accept.iter().filter(|text| *text != RESTARTS).cloned().collect(),
+            workloads: self
+                .accept
+                .iter()
+                .filter(|text| *text != RESTARTS)
+                .cloned()
+                .collect(),
         }
     }
 
@@ -210,9 +242,19 @@ impl DrainArgs {
             skipped: skipped.collect(),
             skips_all_handovers: self.skip_handover.contains(&Deployments::All),
             parallel: Some(self.parallel),
-            grace_period_seconds: self.kubectl.grace_period.and_then(|seconds| seconds.try_into().ok()),
-            pod_selector: self.kubectl.pod_selector.clone().filter(|selector| !selector.is_empty()),
-            skip_wait_seconds: self.kubectl.skip_wait_for_delete_timeout.filter(|seconds| *seconds > 0),
+            grace_period_seconds: self
+                .kubectl
+                .grace_period
+                .and_then(|seconds| seconds.try_into().ok()),
+            pod_selector: self
+                .kubectl
+                .pod_selector
+                .clone()
+                .filter(|selector| !selector.is_empty()),
+            skip_wait_seconds: self
+                .kubectl
+                .skip_wait_for_delete_timeout
+                .filter(|seconds| *seconds > 0),
             progress: None,
             kubectl_flags: self.connect.kubectl_flags(),
         }

@@ -23,7 +23,13 @@ impl Kind {
         match self {
             Self::Pod => &["pod", "pods", "po"],
             Self::Node => &["node", "nodes", "no"],
-            Self::Workload => &["workload", "workloads", "deployment", "deployments", "deploy"],
+            Self::Workload => &[
+                "workload",
+                "workloads",
+                "deployment",
+                "deployments",
+                "deploy",
+            ],
             Self::Rollout => &["rollout", "rollouts", "ro"],
         }
     }
@@ -32,8 +38,12 @@ impl Kind {
     /// `deployments.v1.apps`).
     fn from_name(name: &str) -> Option<Self> {
         let name = name.to_ascii_lowercase();
-        let name = name.strip_suffix(".apps").map_or(&*name, |name| name.strip_suffix(".v1").unwrap_or(name));
-        Self::ALL.into_iter().find(|kind| kind.names().contains(&name))
+        let name = name
+            .strip_suffix(".apps")
+            .map_or(&*name, |name| name.strip_suffix(".v1").unwrap_or(name));
+        Self::ALL
+            .into_iter()
+            .find(|kind| kind.names().contains(&name))
     }
 }
 
@@ -58,7 +68,10 @@ impl Subject {
             Some((kind, name)) => (kind, Some(name.to_owned())),
             None => (text, None),
         };
-        Some(Self { kind: Kind::from_name(kind)?, name })
+        Some(Self {
+            kind: Kind::from_name(kind)?,
+            name,
+        })
     }
 
     /// Resolves the object from `TYPE/NAME` or the separate `name` argument. Either can include a namespace.
@@ -69,8 +82,12 @@ impl Subject {
     ) -> Result<Object<'a>, UsageError> {
         let type_name = self.kind.names().first().copied().unwrap_or_default();
         let object = match (self.name.as_deref(), name) {
-            (Some(_), Some(_)) => Err(format!("{type_name} name specified twice: use TYPE NAME or TYPE/NAME")),
-            (None, None) => Err(format!("missing {type_name} name: use {type_name} NAME or {type_name}/NAME")),
+            (Some(_), Some(_)) => Err(format!(
+                "{type_name} name specified twice: use TYPE NAME or TYPE/NAME"
+            )),
+            (None, None) => Err(format!(
+                "missing {type_name} name: use {type_name} NAME or {type_name}/NAME"
+            )),
             (Some(name), None) | (None, Some(name)) => Ok(name),
         };
         let object = object.map_err(UsageError)?;
@@ -84,10 +101,13 @@ impl Subject {
             )));
         }
         match (namespace_in_name, namespace) {
-            (Some(in_name), Some(in_flag)) if in_name != in_flag => {
-                Err(UsageError(format!("the namespace in {object:?} does not match --namespace {in_flag:?}")))
-            }
-            _ => Ok(Object { namespace: namespace_in_name.or(namespace), name }),
+            (Some(in_name), Some(in_flag)) if in_name != in_flag => Err(UsageError(format!(
+                "the namespace in {object:?} does not match --namespace {in_flag:?}"
+            ))),
+            _ => Ok(Object {
+                namespace: namespace_in_name.or(namespace),
+                name,
+            }),
         }
     }
 }
@@ -103,22 +123,39 @@ struct SubjectParser;
 impl TypedValueParser for SubjectParser {
     type Value = Subject;
 
-    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &std::ffi::OsStr) -> Result<Subject, Error> {
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &std::ffi::OsStr,
+    ) -> Result<Subject, Error> {
         let text = value.to_string_lossy();
         Subject::parse(&text).ok_or_else(|| {
             let mut error = Error::new(ErrorKind::InvalidValue).with_cmd(command);
             let arg = arg.map_or_else(|| "TYPE".to_owned(), ToString::to_string);
             error.insert(ContextKind::InvalidArg, ContextValue::String(arg));
-            error.insert(ContextKind::InvalidValue, ContextValue::String(text.into_owned()));
-            let names = Kind::ALL.iter().flat_map(|kind| kind.names()).map(|&name| name.to_owned());
-            error.insert(ContextKind::ValidValue, ContextValue::Strings(names.collect()));
+            error.insert(
+                ContextKind::InvalidValue,
+                ContextValue::String(text.into_owned()),
+            );
+            let names = Kind::ALL
+                .iter()
+                .flat_map(|kind| kind.names())
+                .map(|&name| name.to_owned());
+            error.insert(
+                ContextKind::ValidValue,
+                ContextValue::Strings(names.collect()),
+            );
             error
         })
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
-        let value =
-            |kind: Kind| kind.names().split_first().map(|(name, aliases)| PossibleValue::new(*name).aliases(aliases));
+        let value = |kind: Kind| {
+            kind.names()
+                .split_first()
+                .map(|(name, aliases)| PossibleValue::new(*name).aliases(aliases))
+        };
         Some(Box::new(Kind::ALL.into_iter().filter_map(value)))
     }
 }

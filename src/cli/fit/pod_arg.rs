@@ -21,11 +21,21 @@ pub(super) struct PodArg {
 }
 
 impl PodArg {
-    pub(super) fn parse(arg: &str, default_namespace: &str, all_namespaces: bool) -> Result<Self, UsageError> {
+    pub(super) fn parse(
+        arg: &str,
+        default_namespace: &str,
+        all_namespaces: bool,
+    ) -> Result<Self, UsageError> {
         let invalid = || {
-            UsageError(format!("{arg:?} is not a valid pod name: use NAMESPACE/POD or pod/POD, or -f for a manifest"))
+            UsageError(format!(
+                "{arg:?} is not a valid pod name: use NAMESPACE/POD or pod/POD, or -f for a manifest"
+            ))
         };
-        let is_type = |word: &str| TYPE_NAMES.iter().any(|name| name.eq_ignore_ascii_case(word));
+        let is_type = |word: &str| {
+            TYPE_NAMES
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(word))
+        };
         let words: Vec<&str> = arg.split('/').collect();
         let (type_name, namespace, name) = match *words.as_slice() {
             _ if words.contains(&"") => return Err(invalid()),
@@ -51,15 +61,30 @@ impl PodArg {
     pub(super) fn observe(&mut self, pod: &Pod) {
         let namespace = &pod.metadata.namespace;
         let is_in_scope = self.matches_any_namespace || self.type_name.as_ref() == Some(namespace);
-        if is_in_scope && pod.metadata.name == self.name && !PodPhase::parse(Some(&pod.status.phase)).is_finished() {
+        if is_in_scope
+            && pod.metadata.name == self.name
+            && !PodPhase::parse(Some(&pod.status.phase)).is_finished()
+        {
             self.matches.push(namespace.clone());
         }
     }
 
     /// Returns the namespace and name of each pod that the argument refers to.
     pub(super) fn into_pods(self) -> Vec<(String, String)> {
-        let Self { name, namespace, matches, .. } = self;
-        let namespaces = if matches.is_empty() { vec![namespace] } else { matches };
-        namespaces.into_iter().map(|namespace| (namespace, name.clone())).collect()
+        let Self {
+            name,
+            namespace,
+            matches,
+            ..
+        } = self;
+        let namespaces = if matches.is_empty() {
+            vec![namespace]
+        } else {
+            matches
+        };
+        namespaces
+            .into_iter()
+            .map(|namespace| (namespace, name.clone()))
+            .collect()
     }
 }

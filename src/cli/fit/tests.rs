@@ -29,7 +29,10 @@ contexts: [{name: here, context: {cluster: one, user: me, namespace: shop}}]
 /// manifests.
 async fn run_fit(args: &str) -> Result<String, String> {
     let dir = TempDir::new();
-    let (cluster, kubeconfig) = (dir.write("cluster", CLUSTER), dir.write("kubeconfig", KUBECONFIG));
+    let (cluster, kubeconfig) = (
+        dir.write("cluster", CLUSTER),
+        dir.write("kubeconfig", KUBECONFIG),
+    );
     for name in ["x", "y"] {
         let spec = "{containers: [{name: c, resources: {limits: {cpu: 2}}}]}";
         dir.write(
@@ -38,10 +41,23 @@ async fn run_fit(args: &str) -> Result<String, String> {
         );
     }
     let args = args.replace("{}", dir.path().to_str().unwrap());
-    let fixed = ["fit", "--from", cluster.to_str().unwrap(), "--kubeconfig", kubeconfig.to_str().unwrap()];
-    let report = Program::parse_from(fixed.into_iter().chain(args.split_whitespace())).args.compute_report().await;
-    let report = report.map_err(|error| format!("{}: {error}", if error.is::<UsageError>() { 2 } else { 1 }))?;
-    let pods = report.pods.iter().map(|pod| format!("{}{}", pod.pod, if pod.fits { "+" } else { "-" }));
+    let fixed = [
+        "fit",
+        "--from",
+        cluster.to_str().unwrap(),
+        "--kubeconfig",
+        kubeconfig.to_str().unwrap(),
+    ];
+    let report = Program::parse_from(fixed.into_iter().chain(args.split_whitespace()))
+        .args
+        .compute_report()
+        .await;
+    let report = report
+        .map_err(|error| format!("{}: {error}", if error.is::<UsageError>() { 2 } else { 1 }))?;
+    let pods = report
+        .pods
+        .iter()
+        .map(|pod| format!("{}{}", pod.pod, if pod.fits { "+" } else { "-" }));
     Ok(pods.collect::<Vec<_>>().join(" "))
 }
 
@@ -79,11 +95,18 @@ async fn errors_have_matching_exit_code() {
         ("pod/", "2: ", "not a valid pod name"),
         ("a/b/c", "2: ", "not a valid pod name"),
         ("{}/x.yaml", "2: ", "-f for a manifest"),
-        ("-f - --from -", "2: ", "standard input can be read only once"),
+        (
+            "-f - --from -",
+            "2: ",
+            "standard input can be read only once",
+        ),
     ];
     for (args, code, expected) in table {
         let error = run_fit(args).await.unwrap_err();
-        assert!(error.starts_with(code) && error.contains(expected), "{error}");
+        assert!(
+            error.starts_with(code) && error.contains(expected),
+            "{error}"
+        );
     }
 }
 
@@ -103,10 +126,30 @@ metadata: {name: events}
     let unreadable_pod = "- {apiVersion: v1, kind: Pod, metadata: {name: bad, namespace: ci}, spec: {containers: 3}}\n";
     let cluster = dir.write("cluster", &format!("{CLUSTER}{unreadable_pod}"));
     let manifests = dir.write("all.yaml", MANIFESTS);
-    let args = ["fit", "-n", "shop", "--from", cluster.to_str().unwrap(), "-f", manifests.to_str().unwrap()];
-    let report = Program::parse_from(args).args.compute_report().await.unwrap();
-    let expected = [WarningReason::UnreadableObject, WarningReason::KindNotCounted, WarningReason::UnknownField];
-    let reasons = report.warnings.iter().map(|warning| warning.reason).filter(|reason| expected.contains(reason));
+    let args = [
+        "fit",
+        "-n",
+        "shop",
+        "--from",
+        cluster.to_str().unwrap(),
+        "-f",
+        manifests.to_str().unwrap(),
+    ];
+    let report = Program::parse_from(args)
+        .args
+        .compute_report()
+        .await
+        .unwrap();
+    let expected = [
+        WarningReason::UnreadableObject,
+        WarningReason::KindNotCounted,
+        WarningReason::UnknownField,
+    ];
+    let reasons = report
+        .warnings
+        .iter()
+        .map(|warning| warning.reason)
+        .filter(|reason| expected.contains(reason));
     assert_eq!(reasons.collect::<Vec<_>>(), expected);
     assert_eq!(serde_json::json!(report)["pods"][0]["verdict"], "Unknown");
 }
@@ -116,7 +159,23 @@ async fn swapped_dump_and_manifest_are_rejected() {
     let dir = TempDir::new();
     let dump = dir.write("cluster", CLUSTER);
     let manifest = dir.write("pod", "apiVersion: v1\nkind: Pod\nmetadata: {name: x}\n");
-    let args = ["fit", "-n", "shop", "-f", dump.to_str().unwrap(), "--from", manifest.to_str().unwrap()];
-    let error = Program::parse_from(args).args.compute_report().await.err().unwrap();
-    assert!(error.to_string().contains("pass the dump to --from"), "{error}");
+    let args = [
+        "fit",
+        "-n",
+        "shop",
+        "-f",
+        dump.to_str().unwrap(),
+        "--from",
+        manifest.to_str().unwrap(),
+    ];
+    let error = Program::parse_from(args)
+        .args
+        .compute_report()
+        .await
+        .err()
+        .unwrap();
+    assert!(
+        error.to_string().contains("pass the dump to --from"),
+        "{error}"
+    );
 }

@@ -81,7 +81,12 @@ pub(in crate::cli) struct ForecastArgs {
     #[arg(short, long, default_value = "text", help_heading = "Output")]
     pub(super) output: Format,
     /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
-    #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = "Output")]
+    #[arg(
+        long,
+        value_name = "WHEN",
+        default_value = "auto",
+        help_heading = "Output"
+    )]
     pub(super) color: ColorChoice,
     /// Exit with code 4 if a finding that is not accepted has this severity or a worse one, even if it is uncertain.
     #[arg(long, value_name = "SEVERITY", help_heading = "Findings")]
@@ -161,12 +166,19 @@ pub(in crate::cli) fn parse_selector(text: &str) -> Result<String, NotFound> {
 
 fn parse_namespace(text: &str) -> Result<String, &'static str> {
     let name = text.trim();
-    let is_valid = !name.is_empty() && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-    is_valid.then(|| name.to_owned()).ok_or("a namespace consists of lowercase letters, digits and hyphens")
+    let is_valid = !name.is_empty()
+        && name
+            .bytes()
+            .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    is_valid
+        .then(|| name.to_owned())
+        .ok_or("a namespace consists of lowercase letters, digits and hyphens")
 }
 
 fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
-    text.parse().map_err(|_| "expected an IP address and a port, such as 127.0.0.1:8080, 0.0.0.0:8080 or [::]:8080")
+    text.parse().map_err(
+        |_| "expected an IP address and a port, such as 127.0.0.1:8080, 0.0.0.0:8080 or [::]:8080",
+    )
 }
 
 fn parse_interval(text: &str) -> Result<Duration, String> {
@@ -175,24 +187,39 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 }
 
 fn parse_count(text: &str) -> Result<IntOrPercent, &'static str> {
-    let count = IntOrPercent::parse(text).filter(|count| !matches!(count, IntOrPercent::Percent(101..)));
+    let count =
+        IntOrPercent::parse(text).filter(|count| !matches!(count, IntOrPercent::Percent(101..)));
     count.ok_or("expected a number of nodes or a percentage up to 100%, such as 3 or 33%")
 }
 
 pub(in crate::cli) fn parse_positive_count(text: &str) -> Result<IntOrPercent, &'static str> {
-    Some(parse_count(text)?).filter(|count| !count.is_zero()).ok_or("at least one node must be drained at a time")
+    Some(parse_count(text)?)
+        .filter(|count| !count.is_zero())
+        .ok_or("at least one node must be drained at a time")
 }
 
 fn client_parser() -> impl TypedValueParser<Value = ClientChoice> {
-    PossibleValuesParser::new(EvictionClient::all().map(EvictionClient::flag).chain(["auto"]))
-        .map(|flag: String| EvictionClient::from_flag(&flag).map_or(ClientChoice::Auto, ClientChoice::Named))
+    PossibleValuesParser::new(
+        EvictionClient::all()
+            .map(EvictionClient::flag)
+            .chain(["auto"]),
+    )
+    .map(|flag: String| {
+        EvictionClient::from_flag(&flag).map_or(ClientChoice::Auto, ClientChoice::Named)
+    })
 }
 
 impl ForecastArgs {
     /// Moves file names to `-f`, because the shell expands `-f *.yaml` to `-f a.yaml b.yaml`. With `--base`, they are ambiguous.
     pub(super) fn collect_manifests(&mut self) -> Result<(), UsageError> {
-        let files: Vec<String> = self.names.extract_if(.., |name| Source::is_supported_file(Path::new(name))).collect();
-        if let Some(file) = files.first().filter(|_| self.manifests.is_empty() || !self.base.is_empty()) {
+        let files: Vec<String> = self
+            .names
+            .extract_if(.., |name| Source::is_supported_file(Path::new(name)))
+            .collect();
+        if let Some(file) = files
+            .first()
+            .filter(|_| self.manifests.is_empty() || !self.base.is_empty())
+        {
             return Err(UsageError(format!(
                 "{file} is a file, not a node: pass each file or its directory to -f, --base or --from"
             )));
@@ -203,7 +230,11 @@ impl ForecastArgs {
 
     /// Returns kubectl for `auto`, because the nodes are not known yet.
     fn client(&self) -> EvictionClient {
-        if let Some(ClientChoice::Named(client)) = self.evictor { client } else { EvictionClient::default() }
+        if let Some(ClientChoice::Named(client)) = self.evictor {
+            client
+        } else {
+            EvictionClient::default()
+        }
     }
 
     pub(super) fn is_client_default(&self) -> bool {
@@ -243,8 +274,16 @@ impl ForecastArgs {
                 });
             }
         };
-        let names = if scope == OutageScope::Node { node_names(&self.names) } else { self.names.clone() };
-        Query::Outage(Outage { scope, names, scale_up })
+        let names = if scope == OutageScope::Node {
+            node_names(&self.names)
+        } else {
+            self.names.clone()
+        };
+        Query::Outage(Outage {
+            scope,
+            names,
+            scale_up,
+        })
     }
 }
 
@@ -253,7 +292,11 @@ pub(in crate::cli) fn whole_seconds(time: Duration) -> u64 {
 }
 
 /// Returns the nodes that the flags select. At most one of them is set.
-pub(in crate::cli) fn node_selection(names: &[String], pools: &[String], selector: Option<&str>) -> NodeSelection {
+pub(in crate::cli) fn node_selection(
+    names: &[String],
+    pools: &[String],
+    selector: Option<&str>,
+) -> NodeSelection {
     match (selector, names, pools) {
         (Some(selector), ..) => NodeSelection::Selector(selector.to_owned()),
         (None, [], []) => NodeSelection::All,
@@ -264,5 +307,8 @@ pub(in crate::cli) fn node_selection(names: &[String], pools: &[String], selecto
 
 /// Returns the names without the prefix that `kubectl get nodes --output name` prints.
 fn node_names(names: &[String]) -> Vec<String> {
-    names.iter().map(|name| name.strip_prefix("node/").unwrap_or(name).to_owned()).collect()
+    names
+        .iter()
+        .map(|name| name.strip_prefix("node/").unwrap_or(name).to_owned())
+        .collect()
 }

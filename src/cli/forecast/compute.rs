@@ -32,7 +32,11 @@ impl LocalFiles {
         ignore(args)?;
         Ok(Self {
             types: args.input.load_before_cluster()?,
-            baseline: args.baseline.as_deref().map(super::baseline::load).transpose()?,
+            baseline: args
+                .baseline
+                .as_deref()
+                .map(super::baseline::load)
+                .transpose()?,
         })
     }
 }
@@ -42,29 +46,50 @@ fn ignore(args: &ForecastArgs) -> Result<Ignore, UsageError> {
 }
 
 pub(super) async fn compute(args: &ForecastArgs) -> anyhow::Result<Forecast> {
-    compute_all(args, &LocalFiles::load(args)?).await?.pop().context("no forecast was computed; this is a bug")
+    compute_all(args, &LocalFiles::load(args)?)
+        .await?
+        .pop()
+        .context("no forecast was computed; this is a bug")
 }
 
 /// Returns one forecast, or with `--serve --evictor auto` one for each eviction client.
-pub(super) async fn compute_all(args: &ForecastArgs, files: &LocalFiles) -> anyhow::Result<Vec<Forecast>> {
+pub(super) async fn compute_all(
+    args: &ForecastArgs,
+    files: &LocalFiles,
+) -> anyhow::Result<Vec<Forecast>> {
     let mut ignore = ignore(args)?;
     let mut manifests = read_manifests(args, &mut ignore).await?;
     let source = &args.input.source;
-    let (mut cluster, installation, base) = if let Some(manifests) = manifests.as_mut().filter(|_| args.assume_cluster)
-    {
-        let (cluster, base) = manifests.assume_cluster()?;
-        let config = args.config.as_deref().map(load_config).transpose()?;
-        let installation = Installation::find(&cluster, config, &args.belay.belay_namespace)?;
-        (cluster, installation, Some(base))
-    } else {
-        let read =
-            Box::pin(source.read_with_related(&args.connect, &args.belay, args.config.as_deref(), &mut ignore)).await;
-        let has_alternative = manifests.is_some() && source.is_live();
-        let (cluster, installation) = read
-            .map_err(|error| if has_alternative { anyhow::anyhow!("{error:#}\n{WITHOUT_CLUSTER}") } else { error })?;
-        (cluster, installation, None)
-    };
-    let taken_at = cluster.info.header.as_ref().and_then(|header| header.taken_at).filter(|_| !source.is_live());
+    let (mut cluster, installation, base) =
+        if let Some(manifests) = manifests.as_mut().filter(|_| args.assume_cluster) {
+            let (cluster, base) = manifests.assume_cluster()?;
+            let config = args.config.as_deref().map(load_config).transpose()?;
+            let installation = Installation::find(&cluster, config, &args.belay.belay_namespace)?;
+            (cluster, installation, Some(base))
+        } else {
+            let read = Box::pin(source.read_with_related(
+                &args.connect,
+                &args.belay,
+                args.config.as_deref(),
+                &mut ignore,
+            ))
+            .await;
+            let has_alternative = manifests.is_some() && source.is_live();
+            let (cluster, installation) = read.map_err(|error| {
+                if has_alternative {
+                    anyhow::anyhow!("{error:#}\n{WITHOUT_CLUSTER}")
+                } else {
+                    error
+                }
+            })?;
+            (cluster, installation, None)
+        };
+    let taken_at = cluster
+        .info
+        .header
+        .as_ref()
+        .and_then(|header| header.taken_at)
+        .filter(|_| !source.is_live());
     let mut forecaster = Forecaster {
         is_client_default: args.is_client_default() && !args.assume_cluster,
         query: args.query(),
@@ -97,9 +122,9 @@ pub(super) async fn compute_all(args: &ForecastArgs, files: &LocalFiles) -> anyh
     for forecast in &mut forecasts {
         forecast.input.taken_at = taken_at;
         forecast.input.ignored = (!args.ignore.is_empty()).then(|| ignore.count());
-        forecast
-            .warnings
-            .extend(taken_at.and_then(|time| old_snapshot(time, args.input.at.unwrap_or_else(Clock::wall))));
+        forecast.warnings.extend(
+            taken_at.and_then(|time| old_snapshot(time, args.input.at.unwrap_or_else(Clock::wall))),
+        );
         forecast.warnings.sort();
         if let Some(baseline) = &files.baseline {
             forecast.accept(baseline);
@@ -113,17 +138,23 @@ pub(super) async fn compute_all(args: &ForecastArgs, files: &LocalFiles) -> anyh
 
 /// A job that saves snapshots can fail unnoticed.
 fn old_snapshot(taken_at: Timestamp, now: Timestamp) -> Option<Warning> {
-    let days = usize::try_from(now.duration_since(taken_at).as_hours() / 24).ok().filter(|days| *days > 0)?;
+    let days = usize::try_from(now.duration_since(taken_at).as_hours() / 24)
+        .ok()
+        .filter(|days| *days > 0)?;
     let age = belay_core::wording::counted(days, "day");
-    let message =
-        format!("The snapshot is {age} old, and the cluster is assumed to be unchanged. Run `belay snapshot` again.");
+    let message = format!(
+        "The snapshot is {age} old, and the cluster is assumed to be unchanged. Run `belay snapshot` again."
+    );
     Some(Warning::new(WarningReason::AssumedSetting, message))
 }
 
 fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
     let flags = [&args.manifests[..], &args.base, args.baseline.as_slice()];
-    let readers =
-        flags.into_iter().filter(|paths| paths.iter().any(|path| Source::from(path.clone()) == Source::Stdin));
+    let readers = flags.into_iter().filter(|paths| {
+        paths
+            .iter()
+            .any(|path| Source::from(path.clone()) == Source::Stdin)
+    });
     if readers.count() + usize::from(args.input.source.reads_stdin()) > 1 {
         return Err(UsageError(
             "standard input can be read only once: pass - to one of -f, --base, --baseline and --from".into(),
@@ -132,18 +163,35 @@ fn ensure_stdin_once(args: &ForecastArgs) -> Result<(), UsageError> {
     Ok(())
 }
 
-async fn read_manifests(args: &ForecastArgs, ignore: &mut Ignore) -> anyhow::Result<Option<ChangeSet>> {
-    let purpose = if args.fail_on.is_some() || args.allow_partial { Purpose::Check } else { Purpose::Forecast };
+async fn read_manifests(
+    args: &ForecastArgs,
+    ignore: &mut Ignore,
+) -> anyhow::Result<Option<ChangeSet>> {
+    let purpose = if args.fail_on.is_some() || args.allow_partial {
+        Purpose::Check
+    } else {
+        Purpose::Forecast
+    };
     let mut read = |paths: &[PathBuf]| {
         let sources: Vec<Source> = paths.iter().cloned().map(Source::from).collect();
-        (!sources.is_empty()).then(|| Manifests::read_for(purpose, &sources, ignore)).transpose()
+        (!sources.is_empty())
+            .then(|| Manifests::read_for(purpose, &sources, ignore))
+            .transpose()
     };
-    let Some(manifests) = read(&args.manifests)? else { return Ok(None) };
+    let Some(manifests) = read(&args.manifests)? else {
+        return Ok(None);
+    };
     let namespace = match args.namespaces.first() {
         Some(first) => first.clone(),
         None if args.assume_cluster => "default".to_owned(),
         None => args.connect.namespace().await,
     };
-    let base = read(&args.base).context("--base is invalid (omit it to check the change that repairs it)")?;
-    Ok(Some(ChangeSet::new(manifests, base, &namespace, &args.namespaces)?))
+    let base = read(&args.base)
+        .context("--base is invalid (omit it to check the change that repairs it)")?;
+    Ok(Some(ChangeSet::new(
+        manifests,
+        base,
+        &namespace,
+        &args.namespaces,
+    )?))
 }

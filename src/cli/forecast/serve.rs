@@ -13,25 +13,40 @@ use crate::server;
 
 pub(super) async fn run(args: &ForecastArgs, address: SocketAddr) -> anyhow::Result<()> {
     let source = &args.input.source;
-    ensure!(!source.reads_stdin(), UsageError("--serve reads its input repeatedly, so --from cannot be -".into()));
+    ensure!(
+        !source.reads_stdin(),
+        UsageError("--serve reads its input repeatedly, so --from cannot be -".into())
+    );
     // A retry cannot correct these files or the kubeconfig.
     let files = LocalFiles::load(args)?;
     if source.is_live() {
         args.connect.connect().await?;
     }
-    server::forecast::run(address, args.interval, async || Box::pin(complete_forecasts(args, &files)).await).await
+    server::forecast::run(address, args.interval, async || {
+        Box::pin(complete_forecasts(args, &files)).await
+    })
+    .await
 }
 
-pub(super) async fn complete_forecasts(args: &ForecastArgs, files: &LocalFiles) -> anyhow::Result<Vec<Forecast>> {
+pub(super) async fn complete_forecasts(
+    args: &ForecastArgs,
+    files: &LocalFiles,
+) -> anyhow::Result<Vec<Forecast>> {
     let started = Clock::wall();
     let mut forecasts = compute_all(args, files).await?;
     for forecast in &mut forecasts {
         match forecast.gap(Severity::Warning) {
             Some(Gap::FailedRender(cause) | Gap::Proven(cause)) => {
-                let warnings: Vec<&str> = forecast.warnings.iter().map(|warning| warning.message.as_str()).collect();
+                let warnings: Vec<&str> = forecast
+                    .warnings
+                    .iter()
+                    .map(|warning| warning.message.as_str())
+                    .collect();
                 bail!("cannot check {cause} {}", warnings.join(" "));
             }
-            Some(Gap::Suspected(signs)) => tracing::warn!(signs, "the forecast's input may be incomplete"),
+            Some(Gap::Suspected(signs)) => {
+                tracing::warn!(signs, "the forecast's input may be incomplete")
+            }
             None => {}
         }
         forecast.input.taken_at.get_or_insert(started);

@@ -20,7 +20,9 @@ pub(super) struct Command {
 pub(crate) async fn served(dump: &str, flags: &str) -> anyhow::Result<Vec<Forecast>> {
     let directory = TempDir::new();
     let from = format!("--from={}", directory.write("dump.yaml", dump).display());
-    let words = ["forecast", "--serve=127.0.0.1:0", &from].into_iter().chain(flags.split_whitespace());
+    let words = ["forecast", "--serve=127.0.0.1:0", &from]
+        .into_iter()
+        .chain(flags.split_whitespace());
     let Command { args } = Command::try_parse_from(words)?;
     Box::pin(complete_forecasts(&args, &LocalFiles::load(&args)?)).await
 }

@@ -1,7 +1,9 @@
 use std::path::Path;
 
 use belay_core::IntOrPercent;
-use belay_forecast::{Drain, EvictionClient, FindingReason, NodeSelection, Outage, OutageScope, Query};
+use belay_forecast::{
+    Drain, EvictionClient, FindingReason, NodeSelection, Outage, OutageScope, Query,
+};
 use clap::Parser;
 use clap::error::ErrorKind;
 
@@ -16,7 +18,9 @@ fn root() -> &'static Path {
 
 fn parse(line: &str) -> Result<ForecastArgs, ErrorKind> {
     let words = std::iter::once("forecast").chain(line.split_whitespace());
-    Command::try_parse_from(words).map(|command| command.args).map_err(|error| error.kind())
+    Command::try_parse_from(words)
+        .map(|command| command.args)
+        .map_err(|error| error.kind())
 }
 
 async fn forecast_example(line: &str) -> anyhow::Result<Forecast> {
@@ -24,7 +28,9 @@ async fn forecast_example(line: &str) -> anyhow::Result<Forecast> {
 }
 
 async fn forecast_file(path: &Path, line: &str) -> anyhow::Result<Forecast> {
-    let words = ["forecast", "--from", path.to_str().unwrap()].into_iter().chain(line.split(' '));
+    let words = ["forecast", "--from", path.to_str().unwrap()]
+        .into_iter()
+        .chain(line.split(' '));
     let command = Command::parse_from(words);
     Box::pin(compute(&command.args)).await
 }
@@ -35,8 +41,19 @@ fn names(words: &[&str]) -> Vec<String> {
 
 #[test]
 fn flags_become_the_query() {
-    let drain = |nodes| Query::Drain(Drain { nodes, ..Drain::default() });
-    let outage = |scope, names, scale_up| Query::Outage(Outage { scope, names, scale_up });
+    let drain = |nodes| {
+        Query::Drain(Drain {
+            nodes,
+            ..Drain::default()
+        })
+    };
+    let outage = |scope, names, scale_up| {
+        Query::Outage(Outage {
+            scope,
+            names,
+            scale_up,
+        })
+    };
     let tuned = Drain {
         nodes: NodeSelection::All,
         client: EvictionClient::from_flag("cluster-api").unwrap(),
@@ -48,13 +65,28 @@ fn flags_become_the_query() {
     };
     let table = [
         ("b node/a", drain(NodeSelection::Named(names(&["b", "a"])))),
-        ("--node-pool a,b --node-pool c", drain(NodeSelection::Pools(names(&["a", "b", "c"])))),
-        ("-l a=b,c!=d", drain(NodeSelection::Selector("a=b,c!=d".to_owned()))),
+        (
+            "--node-pool a,b --node-pool c",
+            drain(NodeSelection::Pools(names(&["a", "b", "c"]))),
+        ),
+        (
+            "-l a=b,c!=d",
+            drain(NodeSelection::Selector("a=b,c!=d".to_owned())),
+        ),
         ("", drain(NodeSelection::All)),
         ("--all", drain(NodeSelection::All)),
-        ("--all --evictor cluster-api --surge 0 --parallel 33% --timeout 20m --scale-up", Query::Drain(tuned)),
-        ("--outage zone --scale-up", outage(OutageScope::Zone, Vec::new(), true)),
-        ("--outage node a node/b", outage(OutageScope::Node, names(&["a", "b"]), false)),
+        (
+            "--all --evictor cluster-api --surge 0 --parallel 33% --timeout 20m --scale-up",
+            Query::Drain(tuned),
+        ),
+        (
+            "--outage zone --scale-up",
+            outage(OutageScope::Zone, Vec::new(), true),
+        ),
+        (
+            "--outage node a node/b",
+            outage(OutageScope::Node, names(&["a", "b"]), false),
+        ),
     ];
     for (line, expected) in table {
         assert_eq!(parse(line).unwrap().query(), expected, "{line}");
@@ -69,15 +101,24 @@ fn invalid_arguments_are_rejected() {
         ("--node-pool a --selector b", ErrorKind::ArgumentConflict),
         ("--selector a --all", ErrorKind::ArgumentConflict),
         ("--outage node --all", ErrorKind::ArgumentConflict),
-        ("--outage node --evictor kubectl", ErrorKind::ArgumentConflict),
+        (
+            "--outage node --evictor kubectl",
+            ErrorKind::ArgumentConflict,
+        ),
         ("--outage zone --surge 1", ErrorKind::ArgumentConflict),
         ("--selector a==(", ErrorKind::ValueValidation),
         ("--selector=", ErrorKind::ValueValidation),
         ("--all --parallel 0", ErrorKind::ValueValidation),
         ("--interval 1m", ErrorKind::MissingRequiredArgument),
         ("--serve :8080", ErrorKind::ValueValidation),
-        ("--serve 127.0.0.1:1 --interval 0", ErrorKind::ValueValidation),
-        ("--serve 127.0.0.1:1 --fail-on blocked", ErrorKind::ArgumentConflict),
+        (
+            "--serve 127.0.0.1:1 --interval 0",
+            ErrorKind::ValueValidation,
+        ),
+        (
+            "--serve 127.0.0.1:1 --fail-on blocked",
+            ErrorKind::ArgumentConflict,
+        ),
         ("--serve 127.0.0.1:1 -o json", ErrorKind::ArgumentConflict),
         ("--all --surge 101%", ErrorKind::ValueValidation),
         ("--all --timeout soon", ErrorKind::ValueValidation),
@@ -94,7 +135,9 @@ fn invalid_arguments_are_rejected() {
 #[tokio::test]
 async fn fail_on_selects_a_severity_and_all_worse_ones() {
     let mut forecast = forecast_example("--all").await.unwrap();
-    forecast.findings.retain(|finding| finding.reason == FindingReason::NoReplicaLeft);
+    forecast
+        .findings
+        .retain(|finding| finding.reason == FindingReason::NoReplicaLeft);
     let table = [
         ("", 0),
         ("--fail-on blocked", 0),
@@ -103,16 +146,31 @@ async fn fail_on_selects_a_severity_and_all_worse_ones() {
         ("--fail-on warning", 4),
     ];
     for (flag, expected) in table {
-        assert_eq!(exit_code(&parse(&format!("--all {flag}")).unwrap(), &forecast).unwrap(), expected, "{flag}");
+        assert_eq!(
+            exit_code(&parse(&format!("--all {flag}")).unwrap(), &forecast).unwrap(),
+            expected,
+            "{flag}"
+        );
     }
 }
 
 #[tokio::test]
 async fn dump_without_pods_does_not_pass_fail_on() {
     let dir = belay_testing::TempDir::new();
-    let path = dir.write("nodes.yaml", "{apiVersion: v1, kind: Node, metadata: {name: node-1}}");
-    assert!(forecast_file(&path, "--all").await.unwrap().findings.is_empty());
-    let error = forecast_file(&path, "--all --fail-on blocked").await.unwrap_err();
+    let path = dir.write(
+        "nodes.yaml",
+        "{apiVersion: v1, kind: Node, metadata: {name: node-1}}",
+    );
+    assert!(
+        forecast_file(&path, "--all")
+            .await
+            .unwrap()
+            .findings
+            .is_empty()
+    );
+    let error = forecast_file(&path, "--all --fail-on blocked")
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("no pods"), "{error}");
 }
 
@@ -124,26 +182,66 @@ async fn input_that_is_known_to_be_incomplete_does_not_pass_fail_on() {
 "#;
     const FAILED_LIST: &str = r#"{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1,
         "unread": [{"kind": "PodDisruptionBudget", "message": "it is forbidden"}]}"#;
-    const BAD_BUDGET: &str =
-        r#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "a"}, "spec": 1}"#;
-    const BAD_SERVICE: &str = r#"{"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": 1}"#;
+    const BAD_BUDGET: &str = r#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "a"}, "spec": 1}"#;
+    const BAD_SERVICE: &str =
+        r#"{"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": 1}"#;
     const TRUNCATED: &str = r#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "meta"#;
     // The rest of the input, the flags, a part of a warning, and the exit code. `None` is an error.
     let table = [
-        ("", "--all --fail-on blocked", "only contains pods from shop", Some(0)),
+        (
+            "",
+            "--all --fail-on blocked",
+            "only contains pods from shop",
+            Some(0),
+        ),
         (FAILED_LIST, "--all", "it is forbidden", Some(0)),
-        (FAILED_LIST, "--all --fail-on blocked", "it is forbidden", None),
-        (FAILED_LIST, "--all --fail-on data-loss", "it is forbidden", Some(4)),
-        (BAD_BUDGET, "--outage node --fail-on blocked", "cannot parse", None),
-        (BAD_SERVICE, "--outage node --fail-on blocked", "cannot parse", Some(0)),
-        (TRUNCATED, "--outage node --fail-on blocked", "truncated", None),
+        (
+            FAILED_LIST,
+            "--all --fail-on blocked",
+            "it is forbidden",
+            None,
+        ),
+        (
+            FAILED_LIST,
+            "--all --fail-on data-loss",
+            "it is forbidden",
+            Some(4),
+        ),
+        (
+            BAD_BUDGET,
+            "--outage node --fail-on blocked",
+            "cannot parse",
+            None,
+        ),
+        (
+            BAD_SERVICE,
+            "--outage node --fail-on blocked",
+            "cannot parse",
+            Some(0),
+        ),
+        (
+            TRUNCATED,
+            "--outage node --fail-on blocked",
+            "truncated",
+            None,
+        ),
     ];
     for (rest, line, warning, expected) in table {
         let dir = belay_testing::TempDir::new();
         let path = dir.write("cluster.json", &format!("{ONE_NAMESPACE}{rest}"));
         let forecast = forecast_file(&path, line).await.unwrap();
-        assert!(forecast.warnings.iter().any(|one| one.message.contains(warning)), "{line}: {forecast:?}");
-        assert_eq!(exit_code(&parse(line).unwrap(), &forecast).ok(), expected, "{line} {rest}");
+        assert!(
+            forecast
+                .warnings
+                .iter()
+                .any(|one| one.message.contains(warning)),
+            "{line}: {forecast:?}"
+        );
+        assert_eq!(
+            exit_code(&parse(line).unwrap(), &forecast).ok(),
+            expected,
+            "{line} {rest}"
+        );
     }
 }
 
@@ -156,13 +254,23 @@ async fn unknown_node_is_an_error() {
 #[tokio::test]
 async fn json_is_the_unchanged_forecast() {
     let forecast = forecast_example("--all").await.unwrap();
-    let json = serde_json::to_value(Report { forecast: &forecast, is_wide: true }).unwrap();
+    let json = serde_json::to_value(Report {
+        forecast: &forecast,
+        is_wide: true,
+    })
+    .unwrap();
     assert_eq!(json, serde_json::to_value(&forecast).unwrap());
     // The guide describes these two findings.
-    let findings = [(0, "BudgetAllowsNone", "StatefulSet/shop/db"), (1, "NoReplicaLeft", "Deployment/shop/checkout")];
+    let findings = [
+        (0, "BudgetAllowsNone", "StatefulSet/shop/db"),
+        (1, "NoReplicaLeft", "Deployment/shop/checkout"),
+    ];
     for (index, reason, workload) in findings {
         let finding = &json["findings"][index];
-        assert!(finding["reason"] == reason && finding["workload"] == workload, "{json:#}");
+        assert!(
+            finding["reason"] == reason && finding["workload"] == workload,
+            "{json:#}"
+        );
     }
 }
 
@@ -172,9 +280,17 @@ async fn documented_output_is_up_to_date() {
     let table = [
         ("README.md", "--evictor eks", false),
         ("docs/getting-started/quickstart.md", "--all", true),
-        ("docs/guides/cluster-upgrade.md", "--node-pool general --evictor eks", false),
+        (
+            "docs/guides/cluster-upgrade.md",
+            "--node-pool general --evictor eks",
+            false,
+        ),
         ("docs/guides/cluster-upgrade.md", "--outage zone", false),
-        ("docs/guides/pull-requests.md", "--all -f docs/examples/change.yaml", true),
+        (
+            "docs/guides/pull-requests.md",
+            "--all -f docs/examples/change.yaml",
+            true,
+        ),
     ];
     for (name, line, has_fixes) in table {
         let mut page = Page::new(None, false);
@@ -182,17 +298,34 @@ async fn documented_output_is_up_to_date() {
         belay_testing::generated::assert_console_output(
             name,
             &format!("belay forecast {line} --from {EXAMPLE}"),
-            &if has_fixes { page.text().to_owned() } else { excerpt(page.text()) },
+            &if has_fixes {
+                page.text().to_owned()
+            } else {
+                excerpt(page.text())
+            },
         );
     }
 }
 
 /// Keeps the verdict and the findings, and replaces the text of each fix with an ellipsis.
 fn excerpt(output: &str) -> String {
-    let sections = output.split("\n\n").filter(|text| text.starts_with("Forecast:") || text.contains("    Fix"));
+    let sections = output
+        .split("\n\n")
+        .filter(|text| text.starts_with("Forecast:") || text.contains("    Fix"));
     let text = sections.collect::<Vec<_>>().join("\n\n");
     let lines = text.lines().filter(|line| !line.starts_with("      "));
-    lines.flat_map(|line| [line, if line.starts_with("    Fix") { " …\n" } else { "\n" }]).collect()
+    lines
+        .flat_map(|line| {
+            [
+                line,
+                if line.starts_with("    Fix") {
+                    " …\n"
+                } else {
+                    "\n"
+                },
+            ]
+        })
+        .collect()
 }
 
 #[test]
@@ -206,19 +339,37 @@ fn flag_that_the_client_does_not_support_is_rejected() {
         ("--evictor belay --surge 1", false),
         ("--evictor cluster-autoscaler --surge 1", false),
     ] {
-        assert_eq!(parse(line).unwrap().check_client().is_ok(), is_valid, "{line}");
+        assert_eq!(
+            parse(line).unwrap().check_client().is_ok(),
+            is_valid,
+            "{line}"
+        );
     }
 }
 
 #[tokio::test]
 async fn serve_forecasts_each_node_with_its_client() {
     let eks = "eks.amazonaws.com/nodegroup";
-    let mixed = CLUSTER.replacen(eks, "cloud.google.com/gke-nodepool", 1).replacen(eks, "pool", 1);
+    let mixed = CLUSTER
+        .replacen(eks, "cloud.google.com/gke-nodepool", 1)
+        .replacen(eks, "pool", 1);
     for (dump, flags, expected) in [
         (CLUSTER, "--evictor auto", "eks: node-1 node-2 node-3"),
-        (&CLUSTER.replace(eks, "pool"), "--evictor auto", "kubectl: node-1 node-2 node-3"),
-        (&mixed, "--evictor auto", "eks: node-3; gke: node-1; kubectl: node-2"),
-        (&mixed, "--evictor auto -l !pool", "eks: node-3; gke: node-1"),
+        (
+            &CLUSTER.replace(eks, "pool"),
+            "--evictor auto",
+            "kubectl: node-1 node-2 node-3",
+        ),
+        (
+            &mixed,
+            "--evictor auto",
+            "eks: node-3; gke: node-1; kubectl: node-2",
+        ),
+        (
+            &mixed,
+            "--evictor auto -l !pool",
+            "eks: node-3; gke: node-1",
+        ),
         (
             &mixed.replace("{pool: general", "{eks.amazonaws.com/compute-type: fargate"),
             "--evictor auto",
@@ -230,7 +381,12 @@ async fn serve_forecasts_each_node_with_its_client() {
             let nodes: Vec<&str> = forecast.nodes.iter().map(|node| &*node.name).collect();
             format!("{}: {}", forecast.client().flag(), nodes.join(" "))
         };
-        let actual: Vec<String> = served(dump, flags).await.unwrap().iter().map(describe).collect();
+        let actual: Vec<String> = served(dump, flags)
+            .await
+            .unwrap()
+            .iter()
+            .map(describe)
+            .collect();
         assert_eq!(actual.join("; "), expected, "{flags}");
     }
 }
@@ -238,17 +394,40 @@ async fn serve_forecasts_each_node_with_its_client() {
 #[tokio::test]
 async fn serve_rejects_incomplete_input() {
     let with_header = |fields: &str| {
-        format!("apiVersion: belay.dev/v1alpha1\nkind: ClusterSnapshot\nformat: 1\n{fields}\n---\n{CLUSTER}")
+        format!(
+            "apiVersion: belay.dev/v1alpha1\nkind: ClusterSnapshot\nformat: 1\n{fields}\n---\n{CLUSTER}"
+        )
     };
     for (dump, flags, expected) in [
-        (with_header("unread: [{kind: CSINode, message: timed out}]"), "", "CSINode: timed out"),
-        (with_header("forecast: {unread: [{kind: Rollout, message: forbidden}]}"), "", "Rollout: forbidden"),
-        (CLUSTER.replace("kind: Pod\n", "kind: Other\n"), "", "no pods"),
+        (
+            with_header("unread: [{kind: CSINode, message: timed out}]"),
+            "",
+            "CSINode: timed out",
+        ),
+        (
+            with_header("forecast: {unread: [{kind: Rollout, message: forbidden}]}"),
+            "",
+            "Rollout: forbidden",
+        ),
+        (
+            CLUSTER.replace("kind: Pod\n", "kind: Other\n"),
+            "",
+            "no pods",
+        ),
         (CLUSTER.to_owned(), "-n typo", "namespace typo"),
     ] {
-        let error = served(&dump, flags).await.map(drop).unwrap_err().to_string();
+        let error = served(&dump, flags)
+            .await
+            .map(drop)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
     // Only an installed webhook has a configuration.
-    served(&with_header("unread: [{kind: ConfigMap, message: forbidden}]"), "").await.unwrap();
+    served(
+        &with_header("unread: [{kind: ConfigMap, message: forbidden}]"),
+        "",
+    )
+    .await
+    .unwrap();
 }

@@ -10,17 +10,26 @@ fn file_name_determines_invocation() {
         ("belay-0.1", InvokedAs::Program),
     ];
     for (file, expected) in table {
-        assert_eq!(InvokedAs::from_arg0(Some(OsStr::new(file))), expected, "{file}");
+        assert_eq!(
+            InvokedAs::from_arg0(Some(OsStr::new(file))),
+            expected,
+            "{file}"
+        );
     }
     assert_eq!(InvokedAs::from_arg0(None), InvokedAs::Program);
 }
 
 #[test]
 fn help_uses_invoked_name_in_usage_and_examples() {
-    for (invoked_as, name, unexpected) in
-        [(InvokedAs::Program, "belay", "kubectl belay"), (InvokedAs::Plugin, "kubectl belay", "\n  belay ")]
-    {
-        let parsed = invoked_as.command().try_get_matches_from([invoked_as.executable(), "explain", "--help"]);
+    for (invoked_as, name, unexpected) in [
+        (InvokedAs::Program, "belay", "kubectl belay"),
+        (InvokedAs::Plugin, "kubectl belay", "\n  belay "),
+    ] {
+        let parsed = invoked_as.command().try_get_matches_from([
+            invoked_as.executable(),
+            "explain",
+            "--help",
+        ]);
         let help = parsed.unwrap_err().to_string();
         assert!(help.contains(&format!("Usage: {name} explain")), "{help}");
         assert!(help.contains(&format!("\n  {name} explain pod")), "{help}");
@@ -52,6 +61,11 @@ fn kubectl_habits_get_the_intended_flag() {
     for (line, expected) in table {
         let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
         let error = InvokedAs::Program.parse(&args).unwrap_err().to_string();
-        assert!(error.contains(expected) && !error.contains("-- -") && !error.contains("similar argument"), "{error}");
+        assert!(
+            error.contains(expected)
+                && !error.contains("-- -")
+                && !error.contains("similar argument"),
+            "{error}"
+        );
     }
 }

@@ -10,28 +10,41 @@ pub(super) fn with_tip(mut error: Error, subcommand: &str) -> Error {
         && let Some(tip) = tip(subcommand, argument)
     {
         error.remove(ContextKind::SuggestedArg);
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
     }
     if subcommand == "forecast"
         && error.kind() == ErrorKind::ArgumentConflict
         && error.to_string().contains("'[NAME]...'")
     {
         let tip = "to apply several files, repeat '-f' or pass their directory";
-        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
     }
     error
 }
 
 fn tip(subcommand: &str, argument: &str) -> Option<&'static str> {
-    let is_file = matches!(argument, "-" | "-f" | "--file" | "--filename") || !argument.starts_with('-');
+    let is_file =
+        matches!(argument, "-" | "-f" | "--file" | "--filename") || !argument.starts_with('-');
     match (subcommand, argument) {
         ("forecast", "-A" | "--all-namespaces") => Some("to drain all nodes, use '--all'"),
         ("forecast" | "fit", "-k" | "--kustomize") => {
             Some("pipe 'kubectl kustomize <DIRECTORY>' into this command, and use '-f -'")
         }
-        ("forecast" | "fit", "-R" | "--recursive") => Some("omit this flag, because '-f' also reads subdirectories"),
-        ("forecast" | "plan" | "snapshot" | "template", _) if is_file => Some("to read a dump, use '--from <PATH>'"),
-        ("drain", "--disable-eviction") => Some("Belay never bypasses a budget; for this flag, use 'kubectl drain'"),
+        ("forecast" | "fit", "-R" | "--recursive") => {
+            Some("omit this flag, because '-f' also reads subdirectories")
+        }
+        ("forecast" | "plan" | "snapshot" | "template", _) if is_file => {
+            Some("to read a dump, use '--from <PATH>'")
+        }
+        ("drain", "--disable-eviction") => {
+            Some("Belay never bypasses a budget; for this flag, use 'kubectl drain'")
+        }
         ("drain", "--delete-local-data") => {
             Some("omit this flag, because Belay always evicts pods with emptyDir volumes")
         }

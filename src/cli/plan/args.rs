@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use belay_api::config::{
-    Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig, parse_duration,
+    Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, SearchConfig,
+    parse_duration,
 };
 use belay_plan_types::{MinSavings, PlanOptions};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
@@ -26,7 +27,12 @@ pub(in crate::cli) struct PlanArgs {
     #[arg(short, long, default_value = "text", help_heading = "Output")]
     pub(super) output: PlanFormat,
     /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
-    #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = "Output")]
+    #[arg(
+        long,
+        value_name = "WHEN",
+        default_value = "auto",
+        help_heading = "Output"
+    )]
     pub(super) color: ColorChoice,
     #[command(flatten)]
     pub(super) connect: ConnectArgs,
@@ -73,7 +79,12 @@ pub(super) struct SearchArgs {
     /// Drop steps that save less than this amount per hour, such as 0.05, or than this percentage of the price of the
     /// nodes that they remove, such as 5%. Has no effect with --search Prefixes. Defaults to consolidation.minSavings,
     /// or to 0.
-    #[arg(long, value_name = "AMOUNT", allow_negative_numbers = true, help_heading = "Search")]
+    #[arg(
+        long,
+        value_name = "AMOUNT",
+        allow_negative_numbers = true,
+        help_heading = "Search"
+    )]
     min_savings: Option<MinSavings>,
 }
 
@@ -91,7 +102,9 @@ impl SearchArgs {
         PlanOptions {
             coverage: self.coverage.map_or(configured.coverage, Into::into),
             isolation: self.isolation.map_or(configured.isolation, Into::into),
-            destinations: self.destinations.map_or(configured.destinations, Into::into),
+            destinations: self
+                .destinations
+                .map_or(configured.destinations, Into::into),
             search: self.search.map_or(configured.search, Into::into),
             min_savings: self.min_savings.unwrap_or(configured.min_savings),
             node_pools: self.node_pools.clone(),

@@ -17,7 +17,10 @@ pub(super) async fn read(client: Client) -> ConsolidationPlanStatus {
         Ok(object) => return object.status,
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
         Err(error) => {
-            write_err(format!("cannot read {OBJECT}, so running node removals are not shown: {}", describe(&error)));
+            write_err(format!(
+                "cannot read {OBJECT}, so running node removals are not shown: {}",
+                describe(&error)
+            ));
         }
     }
     ConsolidationPlanStatus::default()

@@ -20,7 +20,8 @@ fn root() -> &'static Path {
 
 async fn report(file: &str, format: &str) -> Report {
     let path = root().join(file);
-    let command = Command::parse_from(["plan", "--from", path.to_str().unwrap(), "--output", format]);
+    let command =
+        Command::parse_from(["plan", "--from", path.to_str().unwrap(), "--output", format]);
     compute(&command.args).await.unwrap().0
 }
 
@@ -34,7 +35,12 @@ async fn documented_output_is_up_to_date() {
 
 #[tokio::test]
 async fn only_formats_that_show_the_next_command_search_for_it() {
-    for (format, has_command) in [("text", false), ("html", false), ("wide", true), ("json", true)] {
+    for (format, has_command) in [
+        ("text", false),
+        ("html", false),
+        ("wide", true),
+        ("json", true),
+    ] {
         let status = serde_json::to_value(report(EXAMPLE, format).await).unwrap()["status"].take();
         assert_eq!(status["command"].is_object(), has_command, "{format}");
         assert!(status["target"]["steps"][0].is_object(), "{format}");
@@ -44,8 +50,14 @@ async fn only_formats_that_show_the_next_command_search_for_it() {
 #[tokio::test]
 async fn input_without_nodes_gets_no_total() {
     let mut page = Page::new(None, false);
-    report("src/cli/plan/tests/no-nodes.yaml", "text").await.write(&mut page);
-    assert!(page.text().starts_with("No plan: the input has no nodes."), "{}", page.text());
+    report("src/cli/plan/tests/no-nodes.yaml", "text")
+        .await
+        .write(&mut page);
+    assert!(
+        page.text().starts_with("No plan: the input has no nodes."),
+        "{}",
+        page.text()
+    );
     assert!(!page.text().contains("0 nodes"), "{}", page.text());
 }
 
@@ -56,19 +68,40 @@ fn search_flags_override_the_configuration() {
     let table = [
         ("plan", Search::Prefixes, MinSavings::Percent(5.0)),
         ("plan --search Full", Search::Full, MinSavings::Percent(5.0)),
-        ("plan --min-savings 0", Search::Prefixes, MinSavings::PerHour(0.0)),
-        ("plan --min-savings 10%", Search::Prefixes, MinSavings::Percent(10.0)),
+        (
+            "plan --min-savings 0",
+            Search::Prefixes,
+            MinSavings::PerHour(0.0),
+        ),
+        (
+            "plan --min-savings 10%",
+            Search::Prefixes,
+            MinSavings::Percent(10.0),
+        ),
     ];
     for (line, search, min_savings) in table {
-        let options = Command::parse_from(line.split(' ')).args.search.options(&configured);
-        assert_eq!((options.search, options.min_savings), (search, min_savings), "{line}");
+        let options = Command::parse_from(line.split(' '))
+            .args
+            .search
+            .options(&configured);
+        assert_eq!(
+            (options.search, options.min_savings),
+            (search, min_savings),
+            "{line}"
+        );
     }
 }
 
 #[test]
 fn invalid_min_savings_is_rejected() {
     for value in ["-1", "101%", "NaN", "some"] {
-        let error = Command::try_parse_from(["plan", "--min-savings", value]).err().unwrap();
-        assert_eq!(error.kind(), clap::error::ErrorKind::ValueValidation, "{value}");
+        let error = Command::try_parse_from(["plan", "--min-savings", value])
+            .err()
+            .unwrap();
+        assert_eq!(
+            error.kind(),
+            clap::error::ErrorKind::ValueValidation,
+            "{value}"
+        );
     }
 }

@@ -6,7 +6,10 @@ use super::*;
 use belay_cluster::testing::{ApiServer, Reply};
 
 fn reached(replica: &str) -> ProbeOutcome {
-    Verdict::Reached { replica: replica.into() }.into()
+    Verdict::Reached {
+        replica: replica.into(),
+    }
+    .into()
 }
 
 fn missed() -> ProbeOutcome {
@@ -14,7 +17,10 @@ fn missed() -> ProbeOutcome {
 }
 
 fn refused() -> ProbeOutcome {
-    Verdict::Refused { message: "HTTP 403: no such right".into() }.into()
+    Verdict::Refused {
+        message: "HTTP 403: no such right".into(),
+    }
+    .into()
 }
 
 fn report(outcomes: Vec<ProbeOutcome>) -> Report {
@@ -23,7 +29,10 @@ fn report(outcomes: Vec<ProbeOutcome>) -> Report {
 
 #[test]
 fn text_reports_worst_result_and_replicas() {
-    let unread = || ProbeOutcome { unread: Some("you may not read it".into()), ..reached("a") };
+    let unread = || ProbeOutcome {
+        unread: Some("you may not read it".into()),
+        ..reached("a")
+    };
     let silent = NotReachedReason::Silent.to_string();
     let table = [
         ("one attempt", vec![reached("a")], 0, "Webhook: reached\nAnswered by:\n  a, once\n".to_owned()),
@@ -76,7 +85,10 @@ fn json_reports_worst_result_and_replicas() {
         "attempts": { "NotReached": 1, "Reached": 1 },
         "replicas": { "a": 1 },
     });
-    assert_eq!(serde_json::to_value(report(vec![reached("a"), missed()])).unwrap(), expected);
+    assert_eq!(
+        serde_json::to_value(report(vec![reached("a"), missed()])).unwrap(),
+        expected
+    );
 }
 
 #[test]
@@ -84,9 +96,19 @@ fn probe_continues_until_every_ready_replica_responds() {
     let ready = ["a".to_owned(), "b".to_owned()];
     // The responses, which repeat; the number of requests; the reason; the replicas that are reported.
     let table = [
-        (vec![reached("a"), reached("a"), reached("b")], 3, None, &[][..]),
+        (
+            vec![reached("a"), reached("a"), reached("b")],
+            3,
+            None,
+            &[][..],
+        ),
         (vec![reached("a")], 41, Some("ReplicaNotReached"), &["b"]),
-        (vec![missed(), reached("b")], 19, Some("ReplicaNotReached"), &["a"]),
+        (
+            vec![missed(), reached("b")],
+            19,
+            Some("ReplicaNotReached"),
+            &["a"],
+        ),
         (vec![missed()], 10, Some("Silent"), &["a", "b"]),
         (vec![reached("a"), refused()], 2, None, &[]),
     ];
@@ -100,7 +122,11 @@ fn probe_continues_until_every_ready_replica_responds() {
         let report = Report::from_attempts(outcomes, Ok(ready.to_vec())).unwrap();
         assert_eq!(report.reason, reason, "{responses:?}");
         assert_eq!(report.unreached_replicas, unreached, "{responses:?}");
-        assert_eq!(report.exit_code() == NOT_REACHED, !unreached.is_empty(), "{responses:?}");
+        assert_eq!(
+            report.exit_code() == NOT_REACHED,
+            !unreached.is_empty(),
+            "{responses:?}"
+        );
     }
 }
 
@@ -110,7 +136,10 @@ fn replicas_that_cannot_be_listed_are_reported_without_failing() {
     let mut page = Page::new(None, false);
     report.write(&mut page);
     assert_eq!(report.exit_code(), 0);
-    assert!(page.text().contains("Could not check that every webhook replica responded: forbidden"));
+    assert!(
+        page.text()
+            .contains("Could not check that every webhook replica responded: forbidden")
+    );
 }
 
 #[derive(Debug, clap::Parser)]
@@ -138,8 +167,11 @@ async fn select_installation(
         Reply::Json(serde_json::json!({ "metadata": {}, "items": items }))
     })
     .await;
-    let line = Line::try_parse_from(std::iter::once("probe").chain(args.iter().copied())).expect("valid arguments");
-    let selected = find_installation(&api.client, &line.args).await.map_err(|error| format!("{error:#}"))?;
+    let line = Line::try_parse_from(std::iter::once("probe").chain(args.iter().copied()))
+        .expect("valid arguments");
+    let selected = find_installation(&api.client, &line.args)
+        .await
+        .map_err(|error| format!("{error:#}"))?;
     Ok(selected.map(|(namespace, name)| format!("{namespace}/{name}")))
 }
 
@@ -148,10 +180,19 @@ async fn belay_is_found_unless_there_are_several() {
     let one: &[_] = &[("belay-system", "belay")];
     let two: &[_] = &[("belay-system", "belay"), ("platform", "rope")];
     let found = |text: &str| Ok(Some(text.to_owned()));
-    assert_eq!(select_installation(one, &[]).await, found("belay-system/belay"));
+    assert_eq!(
+        select_installation(one, &[]).await,
+        found("belay-system/belay")
+    );
     assert_eq!(select_installation(&[], &[]).await, Ok(None));
-    assert_eq!(select_installation(one, &["-n", "elsewhere"]).await, Ok(None));
-    assert_eq!(select_installation(two, &["-n", "platform"]).await, found("platform/rope"));
+    assert_eq!(
+        select_installation(one, &["-n", "elsewhere"]).await,
+        Ok(None)
+    );
+    assert_eq!(
+        select_installation(two, &["-n", "platform"]).await,
+        found("platform/rope")
+    );
     assert_eq!(
         select_installation(&[], &["-n", "a", "--configuration", "b"]).await,
         found("a/b"),
@@ -165,16 +206,33 @@ async fn belay_is_found_unless_there_are_several() {
 
 #[tokio::test(start_paused = true)]
 async fn probe_waits_only_for_a_failing_watch() {
-    let stale = "belay: the cache of b may be out of date: the watch of HandoverPolicies is failing";
-    for (warning, lasts, expected) in
-        [(stale, 12, (0, 12)), (stale, 60, (NOT_REACHED, 20)), ("belay: timed out", 1, (NOT_REACHED, 0))]
-    {
+    let stale =
+        "belay: the cache of b may be out of date: the watch of HandoverPolicies is failing";
+    for (warning, lasts, expected) in [
+        (stale, 12, (0, 12)),
+        (stale, 60, (NOT_REACHED, 20)),
+        ("belay: timed out", 1, (NOT_REACHED, 0)),
+    ] {
         let started = Instant::now();
         let probe = async || {
-            let unserved = Verdict::NotReached(NotReachedReason::Unserved { warning: warning.into() }).into();
-            Some(report(vec![reached("a"), if started.elapsed().as_secs() < lasts { unserved } else { reached("b") }]))
+            let unserved = Verdict::NotReached(NotReachedReason::Unserved {
+                warning: warning.into(),
+            })
+            .into();
+            Some(report(vec![
+                reached("a"),
+                if started.elapsed().as_secs() < lasts {
+                    unserved
+                } else {
+                    reached("b")
+                },
+            ]))
         };
         let code = wait_for_watches(probe).await.unwrap().exit_code();
-        assert_eq!((code, started.elapsed().as_secs()), expected, "{warning} for {lasts} s");
+        assert_eq!(
+            (code, started.elapsed().as_secs()),
+            expected,
+            "{warning} for {lasts} s"
+        );
     }
 }

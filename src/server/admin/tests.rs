@@ -7,13 +7,22 @@ use tokio::net::TcpStream;
 
 use super::*;
 
-async fn start(conditions: Vec<Condition>) -> (SocketAddr, CancellationToken, tokio::task::JoinHandle<()>) {
+async fn start(
+    conditions: Vec<Condition>,
+) -> (SocketAddr, CancellationToken, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let stop = CancellationToken::new();
-    let admin = Admin { conditions: Arc::new(conditions), metrics: Arc::new(|| Metrics::default().encode()) };
+    let admin = Admin {
+        conditions: Arc::new(conditions),
+        metrics: Arc::new(|| Metrics::default().encode()),
+    };
     let serving = serve(listener, admin, stop.clone());
-    (address, stop, tokio::spawn(async { serving.await.unwrap() }))
+    (
+        address,
+        stop,
+        tokio::spawn(async { serving.await.unwrap() }),
+    )
 }
 
 /// Returns the head and body of the response.
@@ -34,7 +43,10 @@ async fn readiness_lists_unmet_conditions() {
         let synced = Arc::clone(&synced);
         Arc::new(move || {
             let problem = || "pods were not listed yet:\nconnection refused".to_owned();
-            synced.load(Ordering::Relaxed).then_some(()).ok_or_else(problem)
+            synced
+                .load(Ordering::Relaxed)
+                .then_some(())
+                .ok_or_else(problem)
         })
     });
     let certificate: Condition = ("certificate", Arc::new(|| Ok(())));
@@ -42,8 +54,15 @@ async fn readiness_lists_unmet_conditions() {
 
     let (head, body) = get(address, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503 "), "{head}");
-    assert_eq!(body, "cache: pods were not listed yet: connection refused\n".repeat(2));
-    assert_eq!(get(address, "/livez").await.1, "ok\n", "liveness is not affected");
+    assert_eq!(
+        body,
+        "cache: pods were not listed yet: connection refused\n".repeat(2)
+    );
+    assert_eq!(
+        get(address, "/livez").await.1,
+        "ok\n",
+        "liveness is not affected"
+    );
 
     synced.store(true, Ordering::Relaxed);
     let (head, body) = get(address, "/readyz").await;
@@ -64,17 +83,25 @@ async fn metrics_are_served_as_openmetrics() {
     let (address, ..) = start(Vec::new()).await;
     let (head, body) = get(address, "/metrics").await;
     assert!(head.contains(OPENMETRICS), "{head}");
-    assert!(body.contains("belay_") && body.ends_with("# EOF\n"), "{body}");
+    assert!(
+        body.contains("belay_") && body.ends_with("# EOF\n"),
+        "{body}"
+    );
 }
 
 #[tokio::test]
 async fn server_stops_despite_idle_connection() {
     let (address, stop, serving) = start(Vec::new()).await;
     let mut idle = TcpStream::connect(address).await.unwrap();
-    idle.write_all(b"GET /livez HTTP/1.1\r\nhost: belay\r\n\r\n").await.unwrap();
+    idle.write_all(b"GET /livez HTTP/1.1\r\nhost: belay\r\n\r\n")
+        .await
+        .unwrap();
     let mut response_start = [0; 12];
     idle.read_exact(&mut response_start).await.unwrap();
     stop.cancel();
-    tokio::time::timeout(Duration::from_secs(10), serving).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_secs(10), serving)
+        .await
+        .unwrap()
+        .unwrap();
     TcpStream::connect(address).await.unwrap_err();
 }

@@ -26,11 +26,18 @@ pub(super) fn start(
     }
     let planner = Planner::new(config.clone());
     let shared_leadership = Arc::clone(&shared.leadership);
-    let cache =
-        planner.clone().maintain_cache(watches.clone(), namespace.to_owned(), shared_leadership, terminate.clone());
+    let cache = planner.clone().maintain_cache(
+        watches.clone(),
+        namespace.to_owned(),
+        shared_leadership,
+        terminate.clone(),
+    );
     let mut handles = vec![tasks.spawn("the planner's cache", cache)];
 
-    let busy_pods = BusyPods { index: shared.index.clone(), health: rule_health.clone() };
+    let busy_pods = BusyPods {
+        index: shared.index.clone(),
+        health: rule_health.clone(),
+    };
     let plans = Controller {
         busy_pods: busy_pods.clone(),
         planner: planner.clone(),

@@ -38,13 +38,21 @@ impl Summary {
         let nodes = forecasts.iter().flat_map(|forecast| &forecast.nodes);
         Self {
             findings,
-            blocked_nodes: nodes.filter(|node| node.result == NodeResult::Blocked).count(),
-            taken_at: forecasts.iter().find_map(|forecast| forecast.input.taken_at),
+            blocked_nodes: nodes
+                .filter(|node| node.result == NodeResult::Blocked)
+                .count(),
+            taken_at: forecasts
+                .iter()
+                .find_map(|forecast| forecast.input.taken_at),
         }
     }
 
     pub(super) fn log(&self) {
-        tracing::info!(findings = self.findings.len(), blocked_nodes = self.blocked_nodes, "forecast completed");
+        tracing::info!(
+            findings = self.findings.len(),
+            blocked_nodes = self.blocked_nodes,
+            "forecast completed"
+        );
     }
 
     /// Encodes the metrics. There are none before the first run, because zero findings would be a good result.
@@ -58,7 +66,11 @@ impl Summary {
                 ),
                 self.most_severe(),
             );
-            registry.register("findings", "Number of findings that are not accepted, by severity", self.counts());
+            registry.register(
+                "findings",
+                "Number of findings that are not accepted, by severity",
+                self.counts(),
+            );
             registry.register(
                 "blocked_nodes",
                 "Number of nodes that would not drain, even if the cause is accepted",
@@ -76,8 +88,11 @@ impl Summary {
     }
 
     fn most_severe(&self) -> Gauges<4> {
-        let mut findings: Vec<_> =
-            self.findings.iter().filter(|(_, severity)| **severity < Severity::Warning).collect();
+        let mut findings: Vec<_> = self
+            .findings
+            .iter()
+            .filter(|(_, severity)| **severity < Severity::Warning)
+            .collect();
         // Within a severity the names decide, so that each run exports the same series.
         findings.sort_by_key(|(_, severity)| **severity);
         let gauges = Gauges::default();
@@ -85,7 +100,10 @@ impl Summary {
             let labels = [
                 ("severity", format!("{severity:?}")),
                 ("reason", format!("{reason:?}")),
-                ("workload_namespace", workload.namespace().unwrap_or_default().to_owned()),
+                (
+                    "workload_namespace",
+                    workload.namespace().unwrap_or_default().to_owned(),
+                ),
                 ("workload", workload.to_string()),
             ];
             gauges.get_or_create(&labels).set(1);
@@ -95,9 +113,20 @@ impl Summary {
 
     fn counts(&self) -> Gauges<1> {
         let gauges = Gauges::default();
-        for severity in [Severity::Blocked, Severity::Downtime, Severity::DataLoss, Severity::Warning] {
-            let count = self.findings.values().filter(|one| **one == severity).count();
-            gauges.get_or_create(&[("severity", format!("{severity:?}"))]).set(count as i64);
+        for severity in [
+            Severity::Blocked,
+            Severity::Downtime,
+            Severity::DataLoss,
+            Severity::Warning,
+        ] {
+            let count = self
+                .findings
+                .values()
+                .filter(|one| **one == severity)
+                .count();
+            gauges
+                .get_or_create(&[("severity", format!("{severity:?}"))])
+                .set(count as i64);
         }
         gauges
     }

@@ -18,35 +18,73 @@ fn results(forecasts: &[Forecast]) -> Results {
 /// Returns the sorted lines of the metrics that contain the text.
 fn samples(results: &Results, text: &str) -> Vec<String> {
     let metrics = results.summary.load().encode().unwrap();
-    let mut lines: Vec<String> =
-        metrics.lines().filter(|line| !line.starts_with('#') && line.contains(text)).map(str::to_owned).collect();
+    let mut lines: Vec<String> = metrics
+        .lines()
+        .filter(|line| !line.starts_with('#') && line.contains(text))
+        .map(str::to_owned)
+        .collect();
     lines.sort();
     lines
 }
 
 async fn get(results: &Results, host: &str, path: &str) -> (u16, String) {
-    let request = http::Request::get(path).header("host", host).body(Body::empty()).unwrap();
-    let response = pages::router(Arc::clone(&results.pages)).oneshot(request).await.unwrap();
+    let request = http::Request::get(path)
+        .header("host", host)
+        .body(Body::empty())
+        .unwrap();
+    let response = pages::router(Arc::clone(&results.pages))
+        .oneshot(request)
+        .await
+        .unwrap();
     let status = response.status().as_u16();
-    let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+    let body = axum::body::to_bytes(response.into_body(), usize::MAX)
+        .await
+        .unwrap();
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
 fn finding(reason: FindingReason, name: &str) -> Finding {
-    Finding::new(reason, WorkloadId::deployment("shop", name), Vec::new(), String::new(), String::new())
+    Finding::new(
+        reason,
+        WorkloadId::deployment("shop", name),
+        Vec::new(),
+        String::new(),
+        String::new(),
+    )
 }
 
 #[tokio::test]
 async fn nothing_is_exported_before_the_first_result() {
     let results = Arc::new(Results::default());
     let is_ready = || (Arc::clone(&results).admin().conditions[0].1)().is_ok();
-    assert_eq!((samples(&results, ""), is_ready(), get(&results, "localhost", "/").await.0), (vec![], false, 503));
+    assert_eq!(
+        (
+            samples(&results, ""),
+            is_ready(),
+            get(&results, "localhost", "/").await.0
+        ),
+        (vec![], false, 503)
+    );
 
-    results.replace(&served(CLUSTER, "").await.unwrap()).unwrap();
+    results
+        .replace(&served(CLUSTER, "").await.unwrap())
+        .unwrap();
     assert!(is_ready());
-    assert_eq!(samples(&results, "Blocked"), [r#"belay_forecast_findings{severity="Blocked"} 1"#, BLOCKED_DB]);
-    assert_eq!(samples(&results, "DataLoss"), [r#"belay_forecast_findings{severity="DataLoss"} 0"#]);
-    assert_eq!(samples(&results, "nodes"), ["belay_forecast_blocked_nodes 1"]);
+    assert_eq!(
+        samples(&results, "Blocked"),
+        [
+            r#"belay_forecast_findings{severity="Blocked"} 1"#,
+            BLOCKED_DB
+        ]
+    );
+    assert_eq!(
+        samples(&results, "DataLoss"),
+        [r#"belay_forecast_findings{severity="DataLoss"} 0"#]
+    );
+    assert_eq!(
+        samples(&results, "nodes"),
+        ["belay_forecast_blocked_nodes 1"]
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,8 +99,13 @@ async fn failure_keeps_the_result_and_backs_off() {
         Ok(forecasts.clone())
     };
     let repeating = repeat(&results, Duration::from_secs(100), compute);
-    tokio::time::timeout(Duration::from_secs(421), repeating).await.unwrap_err();
-    assert_eq!(runs.iter().map(|(time, _)| *time).collect::<Vec<_>>(), [0, 100, 115, 145, 205, 305, 405, 420]);
+    tokio::time::timeout(Duration::from_secs(421), repeating)
+        .await
+        .unwrap_err();
+    assert_eq!(
+        runs.iter().map(|(time, _)| *time).collect::<Vec<_>>(),
+        [0, 100, 115, 145, 205, 305, 405, 420]
+    );
     assert!(runs[1].1.iter().any(|line| line == BLOCKED_DB));
     assert!(runs[2..].iter().all(|(_, metrics)| *metrics == runs[1].1));
 }
@@ -71,17 +114,32 @@ async fn failure_keeps_the_result_and_backs_off() {
 async fn most_severe_findings_are_exported_in_any_order() {
     use FindingReason::{BudgetAllowsNone, NoPreStop, NoReplicaLeft, UnmanagedPod};
     let mut forecasts = served(CLUSTER, "").await.unwrap();
-    let reasons = [NoPreStop, UnmanagedPod, NoReplicaLeft, NoReplicaLeft, BudgetAllowsNone];
-    forecasts[0].findings = (0..2000).map(|index| finding(reasons[index % 5], &index.to_string())).collect();
+    let reasons = [
+        NoPreStop,
+        UnmanagedPod,
+        NoReplicaLeft,
+        NoReplicaLeft,
+        BudgetAllowsNone,
+    ];
+    forecasts[0].findings = (0..2000)
+        .map(|index| finding(reasons[index % 5], &index.to_string()))
+        .collect();
     let first = results(&forecasts);
-    let counts = ["_finding{", "BudgetAllowsNone", "NoReplicaLeft"].map(|text| samples(&first, text).len());
+    let counts =
+        ["_finding{", "BudgetAllowsNone", "NoReplicaLeft"].map(|text| samples(&first, text).len());
     assert_eq!(counts, [500, 400, 100]);
-    assert_eq!(samples(&first, r#""Downtime"}"#), [r#"belay_forecast_findings{severity="Downtime"} 800"#]);
+    assert_eq!(
+        samples(&first, r#""Downtime"}"#),
+        [r#"belay_forecast_findings{severity="Downtime"} 800"#]
+    );
 
     // A second eviction client has the same findings.
     forecasts[0].findings.reverse();
     forecasts.push(forecasts[0].clone());
-    assert_eq!(samples(&results(&forecasts), "finding"), samples(&first, "finding"));
+    assert_eq!(
+        samples(&results(&forecasts), "finding"),
+        samples(&first, "finding")
+    );
 }
 
 #[tokio::test]
@@ -99,7 +157,9 @@ async fn starting_pod_neither_starts_nor_interrupts_a_series() {
     ] {
         forecasts[0].findings = vec![finding(FindingReason::NoPreStop, "web")];
         if let Some(course) = course {
-            forecasts[0].findings.push(finding(FindingReason::BudgetUsedByUnhealthyPods, "web"));
+            forecasts[0]
+                .findings
+                .push(finding(FindingReason::BudgetUsedByUnhealthyPods, "web"));
             forecasts[0].findings[1].impact.course = course;
         }
         results.replace(&forecasts).unwrap();
@@ -113,11 +173,30 @@ async fn served_baseline_accepts_the_findings_of_every_client() {
     let before = results(&served(&mixed, "--evictor auto").await.unwrap());
     assert_eq!(samples(&before, "_finding{").len(), 2);
     let index = get(&before, "localhost", "/").await.1;
-    assert!(index.contains(r#"href="eks.html""#) && index.contains(r#"href="kubectl.json""#), "{index}");
+    assert!(
+        index.contains(r#"href="eks.html""#) && index.contains(r#"href="kubectl.json""#),
+        "{index}"
+    );
     let directory = TempDir::new();
-    let baseline = directory.write("baseline.json", &get(&before, "localhost", "/baseline.json").await.1);
-    let after = results(&served(&mixed, &format!("--evictor auto --baseline {}", baseline.display())).await.unwrap());
-    assert!(samples(&after, "finding").iter().all(|line| line.ends_with(" 0")), "{:?}", samples(&after, ""));
+    let baseline = directory.write(
+        "baseline.json",
+        &get(&before, "localhost", "/baseline.json").await.1,
+    );
+    let after = results(
+        &served(
+            &mixed,
+            &format!("--evictor auto --baseline {}", baseline.display()),
+        )
+        .await
+        .unwrap(),
+    );
+    assert!(
+        samples(&after, "finding")
+            .iter()
+            .all(|line| line.ends_with(" 0")),
+        "{:?}",
+        samples(&after, "")
+    );
 }
 
 #[tokio::test]
@@ -137,7 +216,10 @@ async fn names_stay_text() {
     forecasts[0].source = name.to_owned();
     let results = results(&forecasts);
     let lines = samples(&results, "up 0");
-    assert!(lines[0].ends_with(r#"workload="Deployment/shop/<script>\"} 1\nup 0\\"} 1"#), "{lines:?}");
+    assert!(
+        lines[0].ends_with(r#"workload="Deployment/shop/<script>\"} 1\nup 0\\"} 1"#),
+        "{lines:?}"
+    );
     for path in ["/", "/kubectl.html"] {
         let page = get(&results, "localhost", path).await.1;
         assert!(page.contains("up 0") && !page.contains("<script"), "{page}");
@@ -153,7 +235,10 @@ async fn page_is_only_for_loopback_clients() {
         ("[::1]:80", Some("[::1]:81")),
         ("0.0.0.0:65535", None),
     ] {
-        assert_eq!(page_address(metrics.parse().unwrap()).ok(), expected.map(|text| text.parse().unwrap()));
+        assert_eq!(
+            page_address(metrics.parse().unwrap()).ok(),
+            expected.map(|text| text.parse().unwrap())
+        );
     }
     let results = results(&served(CLUSTER, "").await.unwrap());
     for (host, path, status) in [

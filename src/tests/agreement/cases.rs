@@ -93,8 +93,17 @@ impl Case {
     pub(super) fn generate(count: usize) -> Vec<Self> {
         use Stage::{Finished, Pending, ReadinessUnknown, Ready, Terminating, Unready};
 
-        let stage =
-            select(vec![Ready, Ready, Ready, Unready, Unready, ReadinessUnknown, Pending, Terminating, Finished]);
+        let stage = select(vec![
+            Ready,
+            Ready,
+            Ready,
+            Unready,
+            Unready,
+            ReadinessUnknown,
+            Pending,
+            Terminating,
+            Finished,
+        ]);
         let marker = select(vec![
             Marker::DoNotDisrupt("true"),
             // The first duration has elapsed, and the second lasts for centuries.
@@ -106,10 +115,22 @@ impl Case {
             Marker::DrainLabel("wait-completed"),
             Marker::DisruptionToleration,
         ]);
-        let budget = (select(&BUDGET_NAMES[..]), 0..=2_u32, select(vec!["IfHealthyBudget", "AlwaysAllow"]))
-            .prop_map(|(name, min_available, policy)| Budget { name, min_available, policy });
+        let budget = (
+            select(&BUDGET_NAMES[..]),
+            0..=2_u32,
+            select(vec!["IfHealthyBudget", "AlwaysAllow"]),
+        )
+            .prop_map(|(name, min_available, policy)| Budget {
+                name,
+                min_available,
+                policy,
+            });
         let budgets = prop_oneof![1 => vec(budget.clone(), 0), 4 => vec(budget.clone(), 1), 1 => vec(budget, 2)];
-        let client = select(EvictionClient::all().map(EvictionClient::flag).collect::<Vec<_>>());
+        let client = select(
+            EvictionClient::all()
+                .map(EvictionClient::flag)
+                .collect::<Vec<_>>(),
+        );
         let obstacle = proptest::option::of(select(vec![
             Obstacle::DeletedClass,
             Obstacle::UnreadClass,
@@ -120,18 +141,28 @@ impl Case {
             Obstacle::NewerTemplate("200m"),
             Obstacle::FailedUpdate,
         ]));
-        let case = (select(&OWNERS[..]), stage, vec(marker, 0..=2), budgets, obstacle, client).prop_map(
-            |(owner, stage, markers, budgets, obstacle, client_flag)| Self {
-                owner,
-                stage,
-                markers,
-                budgets,
-                obstacle,
-                client_flag,
-            },
-        );
+        let case = (
+            select(&OWNERS[..]),
+            stage,
+            vec(marker, 0..=2),
+            budgets,
+            obstacle,
+            client,
+        )
+            .prop_map(
+                |(owner, stage, markers, budgets, obstacle, client_flag)| Self {
+                    owner,
+                    stage,
+                    markers,
+                    budgets,
+                    obstacle,
+                    client_flag,
+                },
+            );
         let mut runner = TestRunner::deterministic();
-        (0..count).map(|_| case.new_tree(&mut runner).unwrap().current()).collect()
+        (0..count)
+            .map(|_| case.new_tree(&mut runner).unwrap().current())
+            .collect()
     }
 
     /// Returns a client to compare in addition to Karpenter.
@@ -148,11 +179,25 @@ impl Case {
         let pool = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "main"},
             "spec": {"disruption": {"consolidateAfter": "0s", "budgets": [{"nodes": "100%"}]}}});
         // The annotation leaves the plan only one node to remove, and the other pod keeps that node from being empty.
-        let destination =
-            merged(node("n2"), &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
+        let destination = merged(
+            node("n2"),
+            &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}),
+        );
         let other = pod("web-0", NODE, Some(("apps/v1", "ReplicaSet", true)));
-        let mut objects = vec![pool, node(NODE), destination, other, self.pod(), pod("db-1", "n2", self.owner)];
-        objects.extend(self.budgets.iter().enumerate().map(|(index, budget)| self.budget(index, *budget)));
+        let mut objects = vec![
+            pool,
+            node(NODE),
+            destination,
+            other,
+            self.pod(),
+            pod("db-1", "n2", self.owner),
+        ];
+        objects.extend(
+            self.budgets
+                .iter()
+                .enumerate()
+                .map(|(index, budget)| self.budget(index, *budget)),
+        );
         objects.extend(self.obstacle_object());
         if self.obstacle == Some(Obstacle::FailedUpdate) {
             // No budget selects this pod.
@@ -172,10 +217,14 @@ impl Case {
                     "template": {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}}}})
         };
         match self.obstacle? {
-            Obstacle::DeletedClass => Some(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
-                "metadata": {"name": "other"}, "value": 1})),
-            Obstacle::Quota => Some(json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata,
-                "spec": {"hard": {"pods": "0"}, "scopes": ["Terminating"]}, "status": {"used": {"pods": "1"}}})),
+            Obstacle::DeletedClass => Some(
+                json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+                "metadata": {"name": "other"}, "value": 1}),
+            ),
+            Obstacle::Quota => Some(
+                json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata,
+                "spec": {"hard": {"pods": "0"}, "scopes": ["Terminating"]}, "status": {"used": {"pods": "1"}}}),
+            ),
             Obstacle::PodSecurity => Some(json!({"apiVersion": "v1", "kind": "Namespace",
                 "metadata": {"name": NAMESPACE, "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}})),
             Obstacle::NewerTemplate(cpu) => Some(updated_set(cpu)),
@@ -192,7 +241,9 @@ impl Case {
             Stage::ReadinessUnknown => json!({"status": {"conditions": ready("Unknown")}}),
             Stage::Pending => json!({"status": {"phase": "Pending", "conditions": ready("False")}}),
             Stage::Terminating => json!({"metadata": {"deletionTimestamp": CREATED}}),
-            Stage::Finished => json!({"status": {"phase": "Succeeded", "conditions": ready("False")}}),
+            Stage::Finished => {
+                json!({"status": {"phase": "Succeeded", "conditions": ready("False")}})
+            }
         };
         let annotation = |key: &str, value| json!({"metadata": {"annotations": {key: value}}});
         let markers = self.markers.iter().map(|marker| match *marker {
@@ -204,7 +255,9 @@ impl Case {
             }
         });
         let obstacle = self.obstacle.map(|obstacle| match obstacle {
-            Obstacle::DeletedClass | Obstacle::UnreadClass => json!({"spec": {"priorityClassName": "high"}}),
+            Obstacle::DeletedClass | Obstacle::UnreadClass => {
+                json!({"spec": {"priorityClassName": "high"}})
+            }
             Obstacle::Quota => json!({"spec": {"activeDeadlineSeconds": 60}}),
             Obstacle::PodSecurity => json!({"spec": {"hostPID": true}}),
             Obstacle::Task => json!({"spec": {"restartPolicy": "Never"}}),
@@ -212,13 +265,20 @@ impl Case {
                 json!({"metadata": {"labels": {"controller-revision-hash": "old"}}})
             }
         });
-        markers.chain([stage]).chain(obstacle).fold(pod(POD, NODE, self.owner), |pod, patch| merged(pod, &patch))
+        markers
+            .chain([stage])
+            .chain(obstacle)
+            .fold(pod(POD, NODE, self.owner), |pod, patch| merged(pod, &patch))
     }
 
     /// Returns a budget with the status that the disruption controller would compute.
     fn budget(&self, index: usize, budget: Budget) -> Value {
         let healthy = 1 + u32::from(self.stage == Stage::Ready);
-        let name = if index == 0 { budget.name.to_owned() } else { format!("{}-{index}", budget.name) };
+        let name = if index == 0 {
+            budget.name.to_owned()
+        } else {
+            format!("{}-{index}", budget.name)
+        };
         json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
             "metadata": {"namespace": NAMESPACE, "name": name,
                 "labels": {"cnpg.io/cluster": "db", "longhorn.io/component": "instance-manager"}},
@@ -252,7 +312,11 @@ fn pod(name: &str, node: &str, owner: Option<(&str, &str, bool)>) -> Value {
         json!({"apiVersion": api_version, "kind": kind, "name": app, "uid": app, "controller": is_controller})
     }));
     let is_static = owner.is_some_and(|(_, kind, _)| kind == "Node");
-    let annotations = if is_static { json!({"kubernetes.io/config.mirror": "hash"}) } else { json!({}) };
+    let annotations = if is_static {
+        json!({"kubernetes.io/config.mirror": "hash"})
+    } else {
+        json!({})
+    };
     json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"namespace": NAMESPACE, "name": name, "uid": name, "creationTimestamp": CREATED,
             "labels": {"app": app}, "annotations": annotations, "ownerReferences": owners},

@@ -30,8 +30,16 @@ fn every_state_is_documented() {
 
 /// Collects the dotted paths of a schema's properties, following `$ref`s to the other busy rule definitions.
 fn collect_paths(schema: &Value, document: &Value, prefix: &str, paths: &mut Vec<String>) {
-    if let Some(name) = schema["$ref"].as_str().and_then(|path| path.strip_prefix("#/$defs/busy")) {
-        return collect_paths(&document["$defs"][format!("busy{name}")], document, prefix, paths);
+    if let Some(name) = schema["$ref"]
+        .as_str()
+        .and_then(|path| path.strip_prefix("#/$defs/busy"))
+    {
+        return collect_paths(
+            &document["$defs"][format!("busy{name}")],
+            document,
+            prefix,
+            paths,
+        );
     }
     for (key, property) in schema["properties"].as_object().into_iter().flatten() {
         let path = format!("{prefix}{key}");
@@ -45,14 +53,26 @@ fn collect_paths(schema: &Value, document: &Value, prefix: &str, paths: &mut Vec
 
 #[test]
 fn every_rule_key_is_documented() {
-    let schema: Value = serde_json::from_str(&read("charts/belay/values.schema.json")).expect("a valid schema");
+    let schema: Value =
+        serde_json::from_str(&read("charts/belay/values.schema.json")).expect("a valid schema");
     let mut paths = Vec::new();
     collect_paths(&schema["$defs"]["busyRule"], &schema, "", &mut paths);
-    for expected in ["podSelector", "owner.through.kind", "states[].when", "hints.deletionCost", "eviction.idle"] {
-        assert!(paths.iter().any(|path| path == expected), "{expected} was not found: {paths:?}");
+    for expected in [
+        "podSelector",
+        "owner.through.kind",
+        "states[].when",
+        "hints.deletionCost",
+        "eviction.idle",
+    ] {
+        assert!(
+            paths.iter().any(|path| path == expected),
+            "{expected} was not found: {paths:?}"
+        );
     }
     assert_documented(REFERENCE_PAGE, paths.iter().map(String::as_str));
-    let overrides = schema["$defs"]["busyOverride"]["properties"].as_object().expect("the override keys");
+    let overrides = schema["$defs"]["busyOverride"]["properties"]
+        .as_object()
+        .expect("the override keys");
     assert_documented(REFERENCE_PAGE, overrides.keys().map(String::as_str));
 }
 
@@ -62,8 +82,17 @@ fn every_preset_and_its_rules_are_documented() {
     let mut names = Vec::new();
     for file in files.map(|file| file.expect("a directory entry").path()) {
         let text = std::fs::read_to_string(&file).expect("a readable preset");
-        names.push(file.file_stem().expect("a file name").to_string_lossy().into_owned());
-        names.extend(text.lines().filter_map(|line| line.strip_prefix("- name: ")).map(str::to_owned));
+        names.push(
+            file.file_stem()
+                .expect("a file name")
+                .to_string_lossy()
+                .into_owned(),
+        );
+        names.extend(
+            text.lines()
+                .filter_map(|line| line.strip_prefix("- name: "))
+                .map(str::to_owned),
+        );
     }
     assert!(names.len() >= 13, "only {names:?} were found");
     assert_documented(REFERENCE_PAGE, names.iter().map(String::as_str));
@@ -96,13 +125,34 @@ fn every_hint_is_documented_with_its_idle_and_busy_values() {
             Key::Annotation(_) => "annotation",
         };
         let start = format!("| {kind} `{}` | ", key.name());
-        let values = format!(" | {} | {} | ", cell(&key, &idle[&key]), cell(&key, &busy[&key]));
-        let is_documented = page.lines().any(|line| line.starts_with(&start) && line.contains(&values));
-        assert!(is_documented, "{ANNOTATIONS_PAGE} has no row that starts with {start:?} and contains {values:?}");
+        let values = format!(
+            " | {} | {} | ",
+            cell(&key, &idle[&key]),
+            cell(&key, &busy[&key])
+        );
+        let is_documented = page
+            .lines()
+            .any(|line| line.starts_with(&start) && line.contains(&values));
+        assert!(
+            is_documented,
+            "{ANNOTATIONS_PAGE} has no row that starts with {start:?} and contains {values:?}"
+        );
     }
 
-    let on_completion = HintSwitches { cluster_autoscaler: AutoscalerHint::OnCompletion, ..enabled };
-    let (later, _) = desired(&on_completion, HintState::Busy(now), now + SignedDuration::from_hours(1));
-    assert!(later.values().flatten().any(|value| value == "on-completion"));
+    let on_completion = HintSwitches {
+        cluster_autoscaler: AutoscalerHint::OnCompletion,
+        ..enabled
+    };
+    let (later, _) = desired(
+        &on_completion,
+        HintState::Busy(now),
+        now + SignedDuration::from_hours(1),
+    );
+    assert!(
+        later
+            .values()
+            .flatten()
+            .any(|value| value == "on-completion")
+    );
     assert_documented(ANNOTATIONS_PAGE, ["\"on-completion\"", MANAGED_ANNOTATION]);
 }

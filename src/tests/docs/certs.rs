@@ -22,7 +22,15 @@ fn mode_name(mode: CertsMode) -> &'static str {
 
 #[test]
 fn modes_are_documented() {
-    assert_documented(PAGE, [CertsMode::Auto, CertsMode::CertManager, CertsMode::ExistingSecret].map(mode_name));
+    assert_documented(
+        PAGE,
+        [
+            CertsMode::Auto,
+            CertsMode::CertManager,
+            CertsMode::ExistingSecret,
+        ]
+        .map(mode_name),
+    );
 }
 
 #[test]
@@ -30,11 +38,23 @@ fn durations_match_constants() {
     let page = read(PAGE).split_whitespace().collect::<Vec<_>>().join(" ");
     for (phrase, matches_constant) in [
         ("every 10 seconds", mounted::POLL == Duration::from_secs(10)),
-        ("for 10 more minutes", external::CA_GRACE_PERIOD == SignedDuration::from_mins(10)),
-        ("for 2 minutes", plan::SETTLE == SignedDuration::from_mins(2)),
-        ("valid for 7 days", leaf::LEAF_LIFETIME == SignedDuration::from_hours(7 * 24)),
+        (
+            "for 10 more minutes",
+            external::CA_GRACE_PERIOD == SignedDuration::from_mins(10),
+        ),
+        (
+            "for 2 minutes",
+            plan::SETTLE == SignedDuration::from_mins(2),
+        ),
+        (
+            "valid for 7 days",
+            leaf::LEAF_LIFETIME == SignedDuration::from_hours(7 * 24),
+        ),
     ] {
         assert!(page.contains(phrase), "{PAGE} does not contain {phrase:?}");
-        assert!(matches_constant, "{PAGE} contains {phrase:?}, but the constant has changed");
+        assert!(
+            matches_constant,
+            "{PAGE} contains {phrase:?}, but the constant has changed"
+        );
     }
 }

@@ -7,11 +7,26 @@ use crate::cli;
 fn every_command_has_examples_and_exit_codes_in_its_help() {
     let mut root = cli::command();
     root.build();
-    for command in root.get_subcommands().filter(|command| command.get_name() != "help") {
+    for command in root
+        .get_subcommands()
+        .filter(|command| command.get_name() != "help")
+    {
         let name = command.get_name();
-        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-        for expected in ["Examples:\n", &format!("belay {name}"), "Exit codes:\n  0  ", "\n  1  ", "\n  2  "] {
-            assert!(help.contains(expected), "belay {name} --help does not contain {expected:?}");
+        let help = command
+            .get_after_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        for expected in [
+            "Examples:\n",
+            &format!("belay {name}"),
+            "Exit codes:\n  0  ",
+            "\n  1  ",
+            "\n  2  ",
+        ] {
+            assert!(
+                help.contains(expected),
+                "belay {name} --help does not contain {expected:?}"
+            );
         }
     }
 }
@@ -34,14 +49,27 @@ fn shell_lines(page: &str) -> Vec<String> {
 
 /// Returns the arguments of each `belay` command in a shell line, without redirections and comments.
 fn belay_arguments(line: &str) -> Vec<Vec<&str>> {
-    let words: Vec<_> = line.split_whitespace().take_while(|word| !word.starts_with('#')).collect();
+    let words: Vec<_> = line
+        .split_whitespace()
+        .take_while(|word| !word.starts_with('#'))
+        .collect();
     // `--` precedes the command in `kubectl exec`.
     let commands = words.split(|word| ["|", "||", "&&", "&", "--"].contains(word));
     let arguments = commands.filter_map(|command| match command {
-        ["belay" | "/usr/local/bin/belay", rest @ ..] | ["kubectl", "belay", rest @ ..] => Some(rest),
+        ["belay" | "/usr/local/bin/belay", rest @ ..] | ["kubectl", "belay", rest @ ..] => {
+            Some(rest)
+        }
         _ => None,
     });
-    arguments.map(|words| words.iter().copied().take_while(|word| !word.contains(['<', '>'])).collect()).collect()
+    arguments
+        .map(|words| {
+            words
+                .iter()
+                .copied()
+                .take_while(|word| !word.contains(['<', '>']))
+                .collect()
+        })
+        .collect()
 }
 
 #[test]
@@ -51,7 +79,9 @@ fn every_documented_command_line_parses() {
         let text = std::fs::read_to_string(&page).expect("the page is readable");
         for line in shell_lines(&text) {
             for arguments in belay_arguments(&line) {
-                if let Err(error) = cli::command().try_get_matches_from(std::iter::once("belay").chain(arguments)) {
+                if let Err(error) =
+                    cli::command().try_get_matches_from(std::iter::once("belay").chain(arguments))
+                {
                     // clap also returns the output of --help and --version as an error.
                     assert!(!error.use_stderr(), "{}: {line}\n{error}", page.display());
                 }

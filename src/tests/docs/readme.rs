@@ -35,9 +35,21 @@ fn figures_exclude_versions_names_and_code() {
 
 #[test]
 fn readme_figures_are_published() {
-    let published: Vec<_> = SOURCES.into_iter().flat_map(|page| figures(&read(page))).collect();
+    let published: Vec<_> = SOURCES
+        .into_iter()
+        .flat_map(|page| figures(&read(page)))
+        .collect();
     let quoted = figures(&read("README.md"));
-    assert!(!quoted.is_empty(), "found no figures in README.md; check whether its format has changed");
-    let unknown: Vec<_> = quoted.iter().filter(|figure| !published.contains(figure)).collect();
-    assert!(unknown.is_empty(), "README.md has figures that are not in {SOURCES:?}: {unknown:?}");
+    assert!(
+        !quoted.is_empty(),
+        "found no figures in README.md; check whether its format has changed"
+    );
+    let unknown: Vec<_> = quoted
+        .iter()
+        .filter(|figure| !published.contains(figure))
+        .collect();
+    assert!(
+        unknown.is_empty(),
+        "README.md has figures that are not in {SOURCES:?}: {unknown:?}"
+    );
 }

@@ -23,10 +23,19 @@ pub(crate) struct InstanceType {
 
 impl InstanceType {
     fn listed(name: String, cores: u32, memory_gib: u32) -> anyhow::Result<Self> {
-        let row = LIST_PRICES.lines().find_map(|line| line.strip_prefix(name.as_str())?.strip_prefix(' '));
+        let row = LIST_PRICES
+            .lines()
+            .find_map(|line| line.strip_prefix(name.as_str())?.strip_prefix(' '));
         let cells = row.and_then(|row| row.split_once(' '));
-        let (price, max_pods) = cells.with_context(|| format!("{name} has no list price or no pod limit"))?;
-        Ok(Self { name, price: price.parse()?, cores, memory_gib, max_pods: max_pods.parse()? })
+        let (price, max_pods) =
+            cells.with_context(|| format!("{name} has no list price or no pod limit"))?;
+        Ok(Self {
+            name,
+            price: price.parse()?,
+            cores,
+            memory_gib,
+            max_pods: max_pods.parse()?,
+        })
     }
 
     /// kwok reserves only 10Mi. This subtracts what a node on EKS loses: 7.5% for the virtual machine, the kubelet's
@@ -44,7 +53,10 @@ impl InstanceType {
     pub(crate) fn to_json(&self) -> Value {
         let memory_mib = self.memory_mib();
         let offerings = ZONES.map(|zone| {
-            let requirements = [on_demand(), requirement("topology.kubernetes.io/zone", zone)];
+            let requirements = [
+                on_demand(),
+                requirement("topology.kubernetes.io/zone", zone),
+            ];
             json!({"Price": self.price, "Available": true, "Requirements": requirements})
         });
         json!({
@@ -61,7 +73,11 @@ pub(crate) fn all() -> anyhow::Result<Vec<InstanceType>> {
     let mut types = Vec::new();
     for (family, gib_per_core) in FAMILIES {
         for (size, cores) in SIZES {
-            types.push(InstanceType::listed(format!("{family}.{size}"), cores, cores * gib_per_core)?);
+            types.push(InstanceType::listed(
+                format!("{family}.{size}"),
+                cores,
+                cores * gib_per_core,
+            )?);
         }
     }
     Ok(types)
@@ -69,8 +85,11 @@ pub(crate) fn all() -> anyhow::Result<Vec<InstanceType>> {
 
 /// Returns the requirements of random nodes, the same in each zone, with at least 30% more capacity than `requests`.
 pub(crate) fn initial_nodes(types: &[InstanceType], requests: [f64; 2], seed: u64) -> Vec<Value> {
-    let (mut rng, mut missing, mut nodes) =
-        (SeededRng::from_seed(seed), requests.map(|amount| 1.3 * amount), Vec::new());
+    let (mut rng, mut missing, mut nodes) = (
+        SeededRng::from_seed(seed),
+        requests.map(|amount| 1.3 * amount),
+        Vec::new(),
+    );
     while missing.iter().any(|amount| *amount > 0.0) {
         let chosen = &types[rng.below(types.len())];
         for zone in ZONES {

@@ -26,12 +26,18 @@ const STATIC_SEEDS: [u64; 5] = [1, 2, 3, 4, 5];
 const CHANGING_SEEDS: [u64; 3] = [1, 2, 3];
 
 fn parse_seed(text: &str) -> anyhow::Result<u64> {
-    text.parse().with_context(|| format!("the seed {text:?} is not a non-negative integer; {USAGE}"))
+    text.parse()
+        .with_context(|| format!("the seed {text:?} is not a non-negative integer; {USAGE}"))
 }
 
 fn measure(args: &[&str]) -> anyhow::Result<Table> {
     let (mut table, duration) = (Table::default(), changing_load::duration()?);
-    let seeds: Vec<u64> = args.iter().skip(1).copied().map(parse_seed).collect::<anyhow::Result<_>>()?;
+    let seeds: Vec<u64> = args
+        .iter()
+        .skip(1)
+        .copied()
+        .map(parse_seed)
+        .collect::<anyhow::Result<_>>()?;
     let (static_seeds, changing_seeds): (&[u64], &[u64]) = match args {
         [] => (&STATIC_SEEDS, &CHANGING_SEEDS),
         ["static"] => (&STATIC_SEEDS, &[]),
@@ -49,14 +55,27 @@ fn measure(args: &[&str]) -> anyhow::Result<Table> {
 fn add_failure(table: &mut Table, label: &str, error: &anyhow::Error) {
     let message = format!("{error:#}");
     eprintln!("{label} failed: {message}");
-    table.note(label, format!("not measured: {}", message.lines().next().unwrap_or_default()));
+    table.note(
+        label,
+        format!(
+            "not measured: {}",
+            message.lines().next().unwrap_or_default()
+        ),
+    );
 }
 
 fn main() -> anyhow::Result<ExitCode> {
     // `cargo bench` adds `--bench`.
-    let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
+    let args: Vec<String> = std::env::args()
+        .skip(1)
+        .filter(|arg| arg != "--bench")
+        .collect();
     let table = measure(&args.iter().map(String::as_str).collect::<Vec<_>>())?.to_string();
     print!("{table}");
     let has_failed = table.contains("| missed |") || table.contains("| not measured: ");
-    Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    Ok(if has_failed {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
 }

@@ -75,7 +75,10 @@ pub(crate) fn with_stage<T>(
         let mut stage = Box::pin(Stage::create(&cluster, consolidate_after)).await?;
         let outcome = body(&mut stage).await;
         if outcome.is_err() {
-            eprintln!("{}", Box::pin(cluster.report(stage.namespaces[1].name())).await);
+            eprintln!(
+                "{}",
+                Box::pin(cluster.report(stage.namespaces[1].name())).await
+            );
         }
         outcome
     });
@@ -90,34 +93,70 @@ pub(crate) fn with_stage<T>(
 impl Stage {
     async fn create(cluster: &Cluster, consolidate_after: Duration) -> anyhow::Result<Self> {
         let types = instance_types::all()?;
-        let types_json = Value::Array(types.iter().map(InstanceType::to_json).collect()).to_string();
-        let types_file = cluster.control_plane().work_dir().join("instance-types.json");
-        std::fs::write(&types_file, &types_json).with_context(|| format!("cannot write {}", types_file.display()))?;
-        let karpenter = Karpenter::start_with_instance_types(cluster, &[], Some(types_file.as_path())).await?;
+        let types_json =
+            Value::Array(types.iter().map(InstanceType::to_json).collect()).to_string();
+        let types_file = cluster
+            .control_plane()
+            .work_dir()
+            .join("instance-types.json");
+        std::fs::write(&types_file, &types_json)
+            .with_context(|| format!("cannot write {}", types_file.display()))?;
+        let karpenter =
+            Karpenter::start_with_instance_types(cluster, &[], Some(types_file.as_path())).await?;
 
-        let namespaces = [cluster.namespace("alone").await?, cluster.namespace("belay").await?];
+        let namespaces = [
+            cluster.namespace("alone").await?,
+            cluster.namespace("belay").await?,
+        ];
         for ns in &namespaces {
-            Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, consolidate_after).await?;
-            let any_type = json!({"template": {"spec": {"requirements": [instance_types::on_demand()]}}});
+            Pool::create(
+                ns,
+                Consolidation::WhenEmptyOrUnderutilized,
+                consolidate_after,
+            )
+            .await?;
+            let any_type =
+                json!({"template": {"spec": {"requirements": [instance_types::on_demand()]}}});
             patch_pool(ns, &any_type).await?;
         }
         let audit_log = AuditLog::new(cluster.control_plane().audit_log());
-        let stage = Self { karpenter, namespaces, types, audit_log };
+        let stage = Self {
+            karpenter,
+            namespaces,
+            types,
+            audit_log,
+        };
         stage.set_budgets("0").await?;
 
         let pool = stage.namespaces[1].name();
-        let consolidation = json!({"mode": "Execute", "executeNodePools": [pool], "instanceTypes": "types"});
+        let consolidation =
+            json!({"mode": "Execute", "executeNodePools": [pool], "instanceTypes": "types"});
         let deletion_cost = json!({"enabled": true, "nodePools": [pool]});
-        cluster.install_belay(json!({"consolidation": consolidation, "deletionCost": deletion_cost})).await?;
+        cluster
+            .install_belay(json!({"consolidation": consolidation, "deletionCost": deletion_cost}))
+            .await?;
         let literal = format!("--from-literal=types.json={types_json}");
-        cluster.kubectl(["create", "configmap", "types", "--namespace=belay-system", literal.as_str()]).ok().await?;
+        cluster
+            .kubectl([
+                "create",
+                "configmap",
+                "types",
+                "--namespace=belay-system",
+                literal.as_str(),
+            ])
+            .ok()
+            .await?;
         Ok(stage)
     }
 
     /// Sets the disruption budget of both pools. In Belay's pool, Karpenter never removes underutilized nodes.
     pub(crate) async fn set_budgets(&self, nodes: &str) -> anyhow::Result<()> {
         let [alone, belay] = &self.namespaces;
-        patch_pool(alone, &json!({"disruption": {"budgets": [{"nodes": nodes}]}})).await?;
+        patch_pool(
+            alone,
+            &json!({"disruption": {"budgets": [{"nodes": nodes}]}}),
+        )
+        .await?;
         let budgets = json!([{"nodes": nodes}, {"nodes": "0", "reasons": ["Underutilized"]}]);
         patch_pool(belay, &json!({"disruption": {"budgets": budgets}})).await
     }
@@ -139,10 +178,20 @@ let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": name}
 json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": spec})
 });
             let items: Vec<Value> = claims.chain(budgets).collect();
-            ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string()).await?;
+            ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
+                .await?;
         }
-        let wait = ["wait", "nodeclaims", "--all", "--for=condition=Initialized", "--timeout=0s"];
-        eventually("the nodes to start", RETRY_TIMEOUT, async || self.namespaces[0].kubectl(wait).ok().await).await?;
+        let wait = [
+            "wait",
+            "nodeclaims",
+            "--all",
+            "--for=condition=Initialized",
+            "--timeout=0s",
+        ];
+        eventually("the nodes to start", RETRY_TIMEOUT, async || {
+            self.namespaces[0].kubectl(wait).ok().await
+        })
+        .await?;
         let (mut workloads, mut pods) = (workloads.to_vec(), 0);
         workloads.sort_by_key(|one| std::cmp::Reverse(one.memory_mib.max(2 * one.millicores)));
         for batch in workloads.chunks(BATCH_SIZE) {
@@ -163,7 +212,10 @@ json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"n
         let params = PatchParams::apply("benchmark").force();
         for workload in workloads {
             for ns in &self.namespaces {
-                let (api, patch) = (ns.api::<Deployment>(), Patch::Apply(deployment(ns, workload)?));
+                let (api, patch) = (
+                    ns.api::<Deployment>(),
+                    Patch::Apply(deployment(ns, workload)?),
+                );
                 eventually("the Deployment to be applied", RETRY_TIMEOUT, async || {
                     api.patch(&workload.name, &params, &patch).await?;
                     Ok(())
@@ -184,12 +236,18 @@ json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"n
                 return Ok(());
             }
             self.karpenter.ensure_running()?;
-            ensure!(started.elapsed() < SCALE_TIMEOUT, "the pools run {running:?} pods instead of {count} each");
+            ensure!(
+                started.elapsed() < SCALE_TIMEOUT,
+                "the pools run {running:?} pods instead of {count} each"
+            );
         }
     }
 
     pub(crate) async fn pods_in_phase(&self, phase: &str) -> anyhow::Result<[usize; 2]> {
-        let (params, mut counts) = (ListParams::default().fields(&format!("status.phase={phase}")), [0; 2]);
+        let (params, mut counts) = (
+            ListParams::default().fields(&format!("status.phase={phase}")),
+            [0; 2],
+        );
         for (ns, count) in self.namespaces.iter().zip(&mut counts) {
             let api = ns.api::<Pod>();
             let list = async || anyhow::Ok(api.list_metadata(&params).await?.items.len());
@@ -209,7 +267,10 @@ json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"n
             for claim in &claims {
                 let label = |key: &str| claim.labels().get(key).map_or("", String::as_str);
                 if label("karpenter.sh/nodepool") == ns.name() {
-                    let launched = self.types.iter().find(|it| it.name == label("node.kubernetes.io/instance-type"));
+                    let launched = self
+                        .types
+                        .iter()
+                        .find(|it| it.name == label("node.kubernetes.io/instance-type"));
                     size.nodes += 1;
                     size.cost += launched.map_or(0.0, |it| it.price);
                 }
@@ -230,8 +291,13 @@ json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"n
         let commands = self.count_events("ConsolidationStarted").await?;
         let withdrawals = self.count_events("ConsolidationWithdrawn").await?;
         Ok(Counts {
-            evictions: self.namespaces.each_ref().map(|ns| self.audit_log.evictions(ns.name())),
-            claims_by_karpenter: self.audit_log.claims_by_karpenter(self.namespaces[1].name()),
+            evictions: self
+                .namespaces
+                .each_ref()
+                .map(|ns| self.audit_log.evictions(ns.name())),
+            claims_by_karpenter: self
+                .audit_log
+                .claims_by_karpenter(self.namespaces[1].name()),
             commands,
             withdrawals,
         })
@@ -240,16 +306,37 @@ json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"n
     /// Counts the ConsolidationPlan's Events with this reason, including the repetitions in a series.
     async fn count_events(&self, reason: &str) -> anyhow::Result<usize> {
         let api: Api<Event> = Api::all(self.namespaces[1].client());
-        let params = ListParams::default().fields(&format!("involvedObject.kind=ConsolidationPlan,reason={reason}"));
+        let params = ListParams::default().fields(&format!(
+            "involvedObject.kind=ConsolidationPlan,reason={reason}"
+        ));
         let list = async || anyhow::Ok(api.list(&params).await?.items);
         let events = eventually("the list of Events", RETRY_TIMEOUT, list).await?;
-        Ok(events.iter().map(|event| event.series.as_ref().and_then(|series| series.count).unwrap_or(1) as usize).sum())
+        Ok(events
+            .iter()
+            .map(|event| {
+                event
+                    .series
+                    .as_ref()
+                    .and_then(|series| series.count)
+                    .unwrap_or(1) as usize
+            })
+            .sum())
     }
 }
 
 async fn patch_pool(ns: &Namespace, spec: &Value) -> anyhow::Result<()> {
     let patch = json!({"spec": spec}).to_string();
-    ns.kubectl(["patch", "nodepool", ns.name(), "--type=merge", "-p", patch.as_str()]).ok().await.map(drop)
+    ns.kubectl([
+        "patch",
+        "nodepool",
+        ns.name(),
+        "--type=merge",
+        "-p",
+        patch.as_str(),
+    ])
+    .ok()
+    .await
+    .map(drop)
 }
 
 fn deployment(ns: &Namespace, workload: &Workload) -> anyhow::Result<Value> {

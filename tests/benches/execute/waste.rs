@@ -42,7 +42,11 @@ impl Waste {
     ) -> anyhow::Result<()> {
         let (ns, requests) = (&stage.namespaces[1], total_requests(workloads));
         let api = |resource| Api::<DynamicObject>::all_with(ns.client(), &resource);
-        let plans = api(ApiResource::from_gvk(&GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan")));
+        let plans = api(ApiResource::from_gvk(&GroupVersionKind::gvk(
+            "belay.dev",
+            "v1alpha1",
+            "ConsolidationPlan",
+        )));
         let in_pool = ListParams::default().labels(&format!("karpenter.sh/nodepool={}", ns.name()));
         let read = async || {
             anyhow::Ok((
@@ -51,7 +55,8 @@ impl Waste {
                 plans.get("cluster").await?,
             ))
         };
-        let (claims, pods, plan) = eventually("the state of Belay's pool", RETRY_TIMEOUT, read).await?;
+        let (claims, pods, plan) =
+            eventually("the state of Belay's pool", RETRY_TIMEOUT, read).await?;
         let prices = unit_prices(&stage.types, requests);
         self.bound += value(prices, requests) * hours;
         let is_consolidatable = |claim: &DynamicObject| {
@@ -59,19 +64,27 @@ impl Waste {
                 .any(|one| one["type"] == "Consolidatable" && one["status"] == "True")
         };
         if plan.data["status"]["execution"].is_null() && claims.iter().all(is_consolidatable) {
-            self.unexecuted += target_savings(stage, &plan.data["status"]["target"], &claims.items) * hours;
+            self.unexecuted +=
+                target_savings(stage, &plan.data["status"]["target"], &claims.items) * hours;
         }
         for claim in claims {
             let (status, labels) = (&claim.data["status"], claim.labels());
             let is_replacement = labels.contains_key("belay.dev/replacement");
-            let origin = *self.origins.entry(claim.name_any()).or_insert_with_key(|name| match name {
-                _ if is_replacement => "nodes that Belay launched",
-                _ if name.starts_with("initial-") => "initial nodes",
-                _ if since_change < SCALE_UP_WINDOW => "nodes that Karpenter launched for new pods",
-                _ => "unplanned nodes",
-            });
+            let origin =
+                *self
+                    .origins
+                    .entry(claim.name_any())
+                    .or_insert_with_key(|name| match name {
+                        _ if is_replacement => "nodes that Belay launched",
+                        _ if name.starts_with("initial-") => "initial nodes",
+                        _ if since_change < SCALE_UP_WINDOW => {
+                            "nodes that Karpenter launched for new pods"
+                        }
+                        _ => "unplanned nodes",
+                    });
             let is_leaving = claim.metadata.deletion_timestamp.is_some()
-                || items(&plan.data["status"]["execution"]["nodes"]).any(|node| *node == status["nodeName"]);
+                || items(&plan.data["status"]["execution"]["nodes"])
+                    .any(|node| *node == status["nodeName"]);
             let cause = if is_replacement || is_leaving {
                 "nodes in a running command"
             } else if is_consolidatable(&claim) {
@@ -79,18 +92,29 @@ impl Waste {
             } else {
                 "nodes that wait for consolidateAfter"
             };
-            let Some(launched) =
-                stage.types.iter().find(|one| labels.get("node.kubernetes.io/instance-type") == Some(&one.name))
+            let Some(launched) = stage
+                .types
+                .iter()
+                .find(|one| labels.get("node.kubernetes.io/instance-type") == Some(&one.name))
             else {
                 continue;
             };
             let on_node = pods.iter().filter(|pod| {
                 pod.metadata.deletion_timestamp.is_none()
-                    && pod.spec.iter().flat_map(|spec| &spec.node_name).any(|node| status["nodeName"] == *node)
+                    && pod
+                        .spec
+                        .iter()
+                        .flat_map(|spec| &spec.node_name)
+                        .any(|node| status["nodeName"] == *node)
             });
-            let running =
-                on_node.filter_map(|pod| workloads.iter().find(|one| pod.labels().get("app") == Some(&one.name)));
-            let used: f64 = running.map(|workload| value(prices, workload.requests())).sum();
+            let running = on_node.filter_map(|pod| {
+                workloads
+                    .iter()
+                    .find(|one| pod.labels().get("app") == Some(&one.name))
+            });
+            let used: f64 = running
+                .map(|workload| value(prices, workload.requests()))
+                .sum();
             *self.by_cause.entry(cause).or_default() += (launched.price - used) * hours;
         }
         Ok(())
@@ -99,12 +123,25 @@ impl Waste {
 
 /// Returns the hourly savings of the target in Belay's pool, which has these NodeClaims. A step can cover both pools.
 fn target_savings(stage: &Stage, target: &Value, claims: &[DynamicObject]) -> f64 {
-    let price = |name: &str| stage.types.iter().find(|one| one.name == name).map(|one| one.price);
-    let listed = |field: &'static str| items(&target["steps"]).flat_map(move |step| items(&step[field]));
-    let removed = claims.iter().filter(|claim| listed("nodes").any(|node| *node == claim.data["status"]["nodeName"]));
+    let price = |name: &str| {
+        stage
+            .types
+            .iter()
+            .find(|one| one.name == name)
+            .map(|one| one.price)
+    };
+    let listed =
+        |field: &'static str| items(&target["steps"]).flat_map(move |step| items(&step[field]));
+    let removed = claims
+        .iter()
+        .filter(|claim| listed("nodes").any(|node| *node == claim.data["status"]["nodeName"]));
     let launched = listed("newNodes").filter(|node| node["nodePool"] == stage.namespaces[1].name());
-    let before: f64 = removed.filter_map(|claim| price(claim.labels().get("node.kubernetes.io/instance-type")?)).sum();
-    let after: f64 = launched.filter_map(|node| price(node["instanceTypes"][0].as_str()?)).sum();
+    let before: f64 = removed
+        .filter_map(|claim| price(claim.labels().get("node.kubernetes.io/instance-type")?))
+        .sum();
+    let after: f64 = launched
+        .filter_map(|node| price(node["instanceTypes"][0].as_str()?))
+        .sum();
     // An outdated target can replace nodes that no longer exist.
     (before - after).max(0.0)
 }
@@ -119,10 +156,15 @@ fn value(prices: [f64; 2], amounts: [f64; 2]) -> f64 {
 
 /// The optimum is where one resource is free, or where two types are worth exactly their prices.
 fn unit_prices(types: &[InstanceType], requests: [f64; 2]) -> [f64; 2] {
-    let pairs = types.iter().flat_map(|one| types.iter().map(move |other| (one, other)));
+    let pairs = types
+        .iter()
+        .flat_map(|one| types.iter().map(move |other| (one, other)));
     let corners = pairs.flat_map(|(one, other)| {
         let ([cpu, memory], [other_cpu, other_memory]) = (one.allocatable(), other.allocatable());
-        let crossing = [one.price * other_memory - other.price * memory, cpu * other.price - other_cpu * one.price];
+        let crossing = [
+            one.price * other_memory - other.price * memory,
+            cpu * other.price - other_cpu * one.price,
+        ];
         [
             [one.price / cpu, 0.0],
             [0.0, one.price / memory],
@@ -131,7 +173,9 @@ fn unit_prices(types: &[InstanceType], requests: [f64; 2]) -> [f64; 2] {
     });
     let is_feasible = |prices: &[f64; 2]| {
         prices.iter().all(|price| *price >= 0.0)
-            && types.iter().all(|one| value(*prices, one.allocatable()) <= one.price + 1e-9)
+            && types
+                .iter()
+                .all(|one| value(*prices, one.allocatable()) <= one.price + 1e-9)
     };
     corners
         .filter(is_feasible)

@@ -7,8 +7,12 @@ use belay_testing::chance::SeededRng;
 const DEPLOYMENTS: usize = 40;
 
 /// Each Deployment draws one value from each list. At the peak, about 170 pods request 60 CPUs and 150 GiB.
-const MILLICORES: [u32; 15] = [10, 25, 50, 100, 100, 100, 200, 250, 250, 500, 500, 500, 750, 1000, 1000];
-const MEMORY_MIB: [u32; 15] = [128, 128, 256, 256, 256, 384, 512, 512, 512, 768, 1024, 1024, 1536, 2048, 4096];
+const MILLICORES: [u32; 15] = [
+    10, 25, 50, 100, 100, 100, 200, 250, 250, 500, 500, 500, 750, 1000, 1000,
+];
+const MEMORY_MIB: [u32; 15] = [
+    128, 128, 256, 256, 256, 384, 512, 512, 512, 768, 1024, 1024, 1536, 2048, 4096,
+];
 const PEAK_REPLICAS: [u32; 10] = [2, 2, 3, 3, 4, 4, 4, 6, 6, 9];
 
 /// The number of load changes from one peak of the wave to the next.
@@ -32,7 +36,10 @@ impl Workload {
     }
 
     fn scaled(&self, factor: f64) -> Self {
-        Self { replicas: ((f64::from(self.replicas) * factor).round() as u32).max(1), ..self.clone() }
+        Self {
+            replicas: ((f64::from(self.replicas) * factor).round() as u32).max(1),
+            ..self.clone()
+        }
     }
 }
 
@@ -71,16 +78,27 @@ impl Load {
 
     fn scaled_between(&mut self, low: f64, high: f64) -> Vec<Workload> {
         let rng = &mut self.rng;
-        self.peak.iter().map(|workload| workload.scaled(low + (high - low) * rng.below(1001) as f64 / 1000.0)).collect()
+        self.peak
+            .iter()
+            .map(|workload| workload.scaled(low + (high - low) * rng.below(1001) as f64 / 1000.0))
+            .collect()
     }
 }
 
 /// Returns the number of pods of these workloads.
 pub(crate) fn pod_count(workloads: &[Workload]) -> usize {
-    workloads.iter().map(|workload| workload.replicas as usize).sum()
+    workloads
+        .iter()
+        .map(|workload| workload.replicas as usize)
+        .sum()
 }
 
 /// Returns the millicores and MiB of all pods.
 pub(crate) fn total_requests(workloads: &[Workload]) -> [f64; 2] {
-    [0, 1].map(|resource| workloads.iter().map(|one| one.requests()[resource] * f64::from(one.replicas)).sum())
+    [0, 1].map(|resource| {
+        workloads
+            .iter()
+            .map(|one| one.requests()[resource] * f64::from(one.replicas))
+            .sum()
+    })
 }

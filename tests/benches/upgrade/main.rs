@@ -51,26 +51,63 @@ impl Totals {
         let all = || workloads.iter().zip(&outcome.effects);
         Self {
             outage_seconds: all().map(|(_, effect)| effect.outage.as_secs_f64()).sum(),
-            avoidable_outages: all().filter(|(it, effect)| !it.must_restart() && effect.fewest_ready == 0).count(),
-            lost_quorums: all().filter(|(it, effect)| effect.fewest_ready < it.majority()).count(),
-            restarts: all().filter(|(it, _)| it.must_restart()).map(|(_, effect)| effect.moves).sum(),
+            avoidable_outages: all()
+                .filter(|(it, effect)| !it.must_restart() && effect.fewest_ready == 0)
+                .count(),
+            lost_quorums: all()
+                .filter(|(it, effect)| effect.fewest_ready < it.majority())
+                .count(),
+            restarts: all()
+                .filter(|(it, _)| it.must_restart())
+                .map(|(_, effect)| effect.moves)
+                .sum(),
             moves: all().map(|(_, effect)| effect.moves).sum(),
             colocated: all().map(|(_, effect)| effect.colocated).sum(),
         }
     }
 }
 
-fn add_rows(table: &mut Table, workloads: &[Workload], outcome: &Outcome, reference: &Outcome, limit: f64) {
-    let (own, other) = (Totals::new(workloads, outcome), Totals::new(workloads, reference));
+fn add_rows(
+    table: &mut Table,
+    workloads: &[Workload],
+    outcome: &Outcome,
+    reference: &Outcome,
+    limit: f64,
+) {
+    let (own, other) = (
+        Totals::new(workloads, outcome),
+        Totals::new(workloads, reference),
+    );
     let ratio = outcome.duration.as_secs_f64() / reference.duration.as_secs_f64();
     table.at_most("… time, relative to the loop", ratio, limit, "×");
-    let worse = outcome.effects.iter().zip(&reference.effects).filter(|(own, other)| is_worse(own, other)).count();
+    let worse = outcome
+        .effects
+        .iter()
+        .zip(&reference.effects)
+        .filter(|(own, other)| is_worse(own, other))
+        .count();
     for (what, measured, most) in [
-        ("… workloads that are worse off than with the loop", worse, 0),
+        (
+            "… workloads that are worse off than with the loop",
+            worse,
+            0,
+        ),
         ("… lost quorums", own.lost_quorums, 0),
-        ("… outages that a handover or the order can prevent", own.avoidable_outages, 0),
-        ("… moves of the pods that must restart", own.restarts, other.restarts),
-        ("… replicas that end on the node of another one", own.colocated, other.colocated),
+        (
+            "… outages that a handover or the order can prevent",
+            own.avoidable_outages,
+            0,
+        ),
+        (
+            "… moves of the pods that must restart",
+            own.restarts,
+            other.restarts,
+        ),
+        (
+            "… replicas that end on the node of another one",
+            own.colocated,
+            other.colocated,
+        ),
     ] {
         table.at_most(what, measured as f64, most as f64, "");
     }
@@ -86,7 +123,11 @@ fn main() {
             std::thread::sleep(START_INTERVAL);
             Ok(thread)
         });
-        threads.map(|thread| thread?.join().map_err(|_| anyhow!("the upgrade panicked"))?)
+        threads.map(|thread| {
+            thread?
+                .join()
+                .map_err(|_| anyhow!("the upgrade panicked"))?
+        })
     });
     let mut table = Table::default();
     for ((name, _, limit), outcome) in UPGRADES.into_iter().zip(&outcomes) {
@@ -99,11 +140,29 @@ fn main() {
                 continue;
             }
         };
-        for (workload, Effect { outage, fewest_ready, moves, .. }) in workloads.iter().zip(&outcome.effects) {
-            eprintln!("{name}: {}: outage {outage:.1?}, fewest ready {fewest_ready}, {moves} moves", workload.name);
+        for (
+            workload,
+            Effect {
+                outage,
+                fewest_ready,
+                moves,
+                ..
+            },
+        ) in workloads.iter().zip(&outcome.effects)
+        {
+            eprintln!(
+                "{name}: {}: outage {outage:.1?}, fewest ready {fewest_ready}, {moves} moves",
+                workload.name
+            );
         }
-        let Totals { outage_seconds, avoidable_outages, lost_quorums, restarts, moves, colocated } =
-            Totals::new(workloads, outcome);
+        let Totals {
+            outage_seconds,
+            avoidable_outages,
+            lost_quorums,
+            restarts,
+            moves,
+            colocated,
+        } = Totals::new(workloads, outcome);
         let figures = format!(
             "{} s; summed outage {outage_seconds:.0} s; {avoidable_outages} avoidable outages; {lost_quorums} lost \
              quorums; {moves} moves, {restarts} of pods that must restart; {colocated} colocated replicas",

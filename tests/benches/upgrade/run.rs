@@ -58,63 +58,110 @@ pub(crate) fn measure(tool: Tool, workloads: &[Workload]) -> anyhow::Result<Outc
             never = record_pods(&watches, &mut seen) => match never {},
         };
         await_ready(&ns, workloads, &watches).await?;
-        let effects = workloads.iter().zip(&watches).zip(seen).map(|((workload, watch), mut seen)| {
-            let pods: Vec<_> = watch.pods().into_iter().filter(|pod| !pod.terminating).collect();
-            seen.extend(pods.iter().map(|pod| pod.uid.clone()));
-            Effect {
-                outage: watch.outage(),
-                fewest_ready: watch.min_available(),
-                moves: seen.len() - workload.nodes.len(),
-                colocated: pods.len() - pods.iter().map(|pod| &pod.node).collect::<BTreeSet<_>>().len(),
-            }
-        });
-        Ok(Outcome { duration, effects: effects.collect() })
+        let effects =
+            workloads
+                .iter()
+                .zip(&watches)
+                .zip(seen)
+                .map(|((workload, watch), mut seen)| {
+                    let pods: Vec<_> = watch
+                        .pods()
+                        .into_iter()
+                        .filter(|pod| !pod.terminating)
+                        .collect();
+                    seen.extend(pods.iter().map(|pod| pod.uid.clone()));
+                    Effect {
+                        outage: watch.outage(),
+                        fewest_ready: watch.min_available(),
+                        moves: seen.len() - workload.nodes.len(),
+                        colocated: pods.len()
+                            - pods
+                                .iter()
+                                .map(|pod| &pod.node)
+                                .collect::<BTreeSet<_>>()
+                                .len(),
+                    }
+                });
+        Ok(Outcome {
+            duration,
+            effects: effects.collect(),
+        })
     }))
 }
 
-async fn create(ns: &Namespace, workloads: &[Workload]) -> anyhow::Result<(Vec<String>, Vec<Availability>)> {
+async fn create(
+    ns: &Namespace,
+    workloads: &[Workload],
+) -> anyhow::Result<(Vec<String>, Vec<Availability>)> {
     let mut nodes = Vec::new();
     for index in 0..NODES {
         let capacity = json!({"cpu": CPUS_PER_NODE.to_string(), "memory": "64Gi", "pods": "110"});
         let labels = json!({ZONE: workloads::zone(index)});
         nodes.extend(
-            ns.nodes_with(1, &json!({"metadata": {"labels": labels}, "status": {"capacity": capacity}})).await?,
+            ns.nodes_with(
+                1,
+                &json!({"metadata": {"labels": labels}, "status": {"capacity": capacity}}),
+            )
+            .await?,
         );
     }
     let mut pinned = PodSpec::default();
     ns.pin(&mut pinned);
-    let objects = workloads.iter().flat_map(|workload| workload.objects(&nodes, &json!(pinned.tolerations)));
+    let objects = workloads
+        .iter()
+        .flat_map(|workload| workload.objects(&nodes, &json!(pinned.tolerations)));
     let items: Vec<Value> = objects.chain([workloads::agent()]).collect();
-    ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string()).await?;
+    ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
+        .await?;
     let mut watches = Vec::new();
     for workload in workloads {
         let watch = Availability::watch(ns, &workload.name).await?;
-        let all_pods =
-            async || Some(watch.pods()).filter(|pods| pods.len() == workload.nodes.len()).context("too few pods");
-        let mut pods = ns.eventually("the pods exist", SETUP_WITHIN, all_pods).await?;
+        let all_pods = async || {
+            Some(watch.pods())
+                .filter(|pods| pods.len() == workload.nodes.len())
+                .context("too few pods")
+        };
+        let mut pods = ns
+            .eventually("the pods exist", SETUP_WITHIN, all_pods)
+            .await?;
         pods.sort_by(|one, other| one.name.cmp(&other.name));
         for (pod, node) in pods.iter().zip(&workload.nodes) {
             let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name},
                 "target": {"kind": "Node", "name": nodes[*node]}});
             ns.api::<Pod>()
-                .create_subresource::<_, Value>("binding", &pod.name, &PostParams::default(), &binding)
+                .create_subresource::<_, Value>(
+                    "binding",
+                    &pod.name,
+                    &PostParams::default(),
+                    &binding,
+                )
                 .await?;
         }
         watches.push(watch);
     }
     for node in &nodes {
         let patch = Patch::Merge(json!({"metadata": {"labels": {OPEN: "true"}}}));
-        Api::<Node>::all(ns.client()).patch(node, &PatchParams::default(), &patch).await?;
+        Api::<Node>::all(ns.client())
+            .patch(node, &PatchParams::default(), &patch)
+            .await?;
     }
     await_ready(ns, workloads, &watches).await?;
     watches.iter().for_each(Availability::reset);
     Ok((nodes, watches))
 }
 
-async fn await_ready(ns: &Namespace, workloads: &[Workload], watches: &[Availability]) -> anyhow::Result<()> {
+async fn await_ready(
+    ns: &Namespace,
+    workloads: &[Workload],
+    watches: &[Availability],
+) -> anyhow::Result<()> {
     ns.eventually("all pods are ready", SETUP_WITHIN, async || {
         for (workload, watch) in workloads.iter().zip(watches) {
-            ensure!(watch.available() == workload.nodes.len(), "{} has too few ready pods", workload.name);
+            ensure!(
+                watch.available() == workload.nodes.len(),
+                "{} has too few ready pods",
+                workload.name
+            );
         }
         Ok(())
     })
@@ -145,18 +192,44 @@ async fn upgrade(ns: &Namespace, tool: Tool, nodes: &[String]) -> anyhow::Result
     }
 }
 
-async fn upgrade_with_belay(ns: &Namespace, parallel: &str, nodes: &[String]) -> anyhow::Result<()> {
+async fn upgrade_with_belay(
+    ns: &Namespace,
+    parallel: &str,
+    nodes: &[String],
+) -> anyhow::Result<()> {
     let selector = format!("{OPEN}=true");
     let exec = format!("sleep {}", MAINTENANCE.as_secs());
-    let args = ["drain", "-l", &selector, "--exec", &exec, "--parallel", parallel, "--yes", "--accept", "restarts"];
-    let running = ns.cluster().tool(&ns.cluster().belay_binary().await?, args).start().await?;
+    let args = [
+        "drain",
+        "-l",
+        &selector,
+        "--exec",
+        &exec,
+        "--parallel",
+        parallel,
+        "--yes",
+        "--accept",
+        "restarts",
+    ];
+    let running = ns
+        .cluster()
+        .tool(&ns.cluster().belay_binary().await?, args)
+        .start()
+        .await?;
     let leases = Api::<Lease>::namespaced(ns.client(), "kube-node-lease");
     let started = Instant::now();
     while running.is_running() && started.elapsed() < UPGRADE_WITHIN {
         let lines = running.lines();
-        let has = |node: &str, event: &str| lines.iter().any(|line| line.text.ends_with(&format!(" {node} {event}")));
+        let has = |node: &str, event: &str| {
+            lines
+                .iter()
+                .any(|line| line.text.ends_with(&format!(" {node} {event}")))
+        };
         // A kubelet renews its Lease as soon as it starts. The simulated one does that only every 10 seconds.
-        for node in nodes.iter().filter(|node| has(node, "ExecFinished") && !has(node, "NodeFinished")) {
+        for node in nodes
+            .iter()
+            .filter(|node| has(node, "ExecFinished") && !has(node, "NodeFinished"))
+        {
             let patch = Patch::Merge(json!({"spec": {"renewTime": clock::micro_time()}}));
             leases.patch(node, &PatchParams::default(), &patch).await?;
         }

@@ -66,12 +66,19 @@ pub(crate) fn generate() -> Vec<Workload> {
         for number in 1..=count {
             let mut nodes: Vec<usize> = Vec::new();
             for _ in 0..replicas {
-                let candidates = (0..NODES).filter(|node| nodes.iter().all(|other| zone(*other) != zone(*node)));
-                let node = candidates.min_by_key(|node| load[*node] * 4 + rng.below(6)).unwrap_or_default();
+                let candidates =
+                    (0..NODES).filter(|node| nodes.iter().all(|other| zone(*other) != zone(*node)));
+                let node = candidates
+                    .min_by_key(|node| load[*node] * 4 + rng.below(6))
+                    .unwrap_or_default();
                 load[node] += 1;
                 nodes.push(node);
             }
-            let startup_seconds = if kind == Kind::Deployment { rng.choose(&[2, 5, 10]) } else { rng.choose(&[8, 12]) };
+            let startup_seconds = if kind == Kind::Deployment {
+                rng.choose(&[2, 5, 10])
+            } else {
+                rng.choose(&[8, 12])
+            };
             let pre_stop_seconds = rng.choose(&[0, 2, 5]);
             all.push(Workload {
                 name: format!("{name}-{number}"),
@@ -106,7 +113,11 @@ impl Workload {
 
     /// Returns how many pods must be ready for a quorum, or 0.
     pub(crate) fn majority(&self) -> usize {
-        if self.kind != Kind::Deployment && self.nodes.len() >= 3 { self.nodes.len() / 2 + 1 } else { 0 }
+        if self.kind != Kind::Deployment && self.nodes.len() >= 3 {
+            self.nodes.len() / 2 + 1
+        } else {
+            0
+        }
     }
 
     /// Returns the workload's objects. `nodes` has the names of all nodes, and `tolerations` lets a pod use them.
@@ -115,16 +126,22 @@ impl Workload {
         let labels = json!({"app": name});
         let selector = json!({"matchLabels": labels});
         let apart = json!({"weight": 100, "podAffinityTerm": {"topologyKey": HOSTNAME, "labelSelector": selector}});
-        let lifecycle =
-            (self.pre_stop_seconds > 0).then(|| json!({"preStop": {"sleep": {"seconds": self.pre_stop_seconds}}}));
+        let lifecycle = (self.pre_stop_seconds > 0)
+            .then(|| json!({"preStop": {"sleep": {"seconds": self.pre_stop_seconds}}}));
         let container = json!({"name": "main", "image": IDLE_IMAGE, "lifecycle": lifecycle, "resources": {"requests": {"cpu": "1"}}});
         let template = json!({
             "metadata": {"labels": labels, "annotations": {READY_AFTER: format!("{}s", self.startup_seconds)}},
             "spec": {"containers": [container], "nodeSelector": {OPEN: "true"}, "tolerations": tolerations,
                 "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [apart]}}},
         });
-        let mut spec = json!({"replicas": self.nodes.len(), "selector": selector, "template": template});
-        let mut objects = vec![object("v1", "Service", name, &json!({"selector": labels, "ports": [{"port": 80}]}))];
+        let mut spec =
+            json!({"replicas": self.nodes.len(), "selector": selector, "template": template});
+        let mut objects = vec![object(
+            "v1",
+            "Service",
+            name,
+            &json!({"selector": labels, "ports": [{"port": 80}]}),
+        )];
         if self.has_budget {
             objects.push(object(
                 "policy/v1",
@@ -140,13 +157,15 @@ impl Workload {
         spec["podManagementPolicy"] = json!("Parallel");
         if self.kind != Kind::Stateful {
             let size = json!({"storage": "1Gi"});
-            let claim =
-                json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "", "resources": {"requests": size}});
+            let claim = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "", "resources": {"requests": size}});
             spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim}]);
             for (ordinal, node) in self.nodes.iter().enumerate() {
                 let volume = format!("data-{name}-{ordinal}");
-                let (key, value) =
-                    if self.kind == Kind::Zonal { (ZONE, zone(*node)) } else { (HOSTNAME, &*nodes[*node]) };
+                let (key, value) = if self.kind == Kind::Zonal {
+                    (ZONE, zone(*node))
+                } else {
+                    (HOSTNAME, &*nodes[*node])
+                };
                 let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
                 let source = json!({"accessModes": ["ReadWriteOnce"], "capacity": size, "local": {"path": "/data"},
                     "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});

@@ -1,7 +1,10 @@
 //! Compares planning time with Karpenter's code, on the same clusters in the same run. Run it with
 //! `cargo xtask bench plan`.
 
-#![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
+#![expect(
+    clippy::expect_used,
+    reason = "a benchmark reports a failure by panicking"
+)]
 
 #[path = "devices/peak_memory.rs"]
 mod peak_memory;
@@ -36,7 +39,10 @@ const REPETITIONS: usize = 9;
 
 /// Returns the median planning time in milliseconds, and the number of node sets simulated.
 fn time(cluster: &Cluster, search: Search, repetitions: usize) -> (f64, usize) {
-    let options = PlanOptions { search, ..PlanOptions::default() };
+    let options = PlanOptions {
+        search,
+        ..PlanOptions::default()
+    };
     let mut sets = 0;
     let times = Times::of(
         repetitions,
@@ -67,14 +73,34 @@ struct Figures {
 
 /// Reads a cluster and computes the next command and the target, like `belay plan --from FILE -o json`.
 fn from_file(file: &std::path::Path) -> Figures {
-    let snapshot = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("the generated file is valid");
+    let snapshot = belay_snapshot::Cluster::read(&[file.to_owned().into()])
+        .expect("the generated file is valid");
     let mut builder = planned::builder(&grid(1, 1, 1));
-    snapshot.for_each_object(&mut |object| builder.add_object(object)).expect("the objects were already parsed once");
+    snapshot
+        .for_each_object(&mut |object| builder.add_object(object))
+        .expect("the objects were already parsed once");
     let (now, started) = (grid(1, 1, 1).now.parse().expect("a time"), Instant::now());
-    let (command_ms, sets) = time(&builder.clone().finish(now, Options::default()), Search::Full, 1);
-    let target = savings(builder, now, &Options::default(), &PlanOptions::default(), &mut || true).target;
+    let (command_ms, sets) = time(
+        &builder.clone().finish(now, Options::default()),
+        Search::Full,
+        1,
+    );
+    let target = savings(
+        builder,
+        now,
+        &Options::default(),
+        &PlanOptions::default(),
+        &mut || true,
+    )
+    .target;
     let with_target_ms = millis(started.elapsed());
-    Figures { command_ms, sets, with_target_ms, nodes_after: target.nodes.after, peak_mib: peak_memory() }
+    Figures {
+        command_ms,
+        sets,
+        with_target_ms,
+        nodes_after: target.nodes.after,
+        peak_mib: peak_memory(),
+    }
 }
 
 /// Runs [`from_file`] on a generated cluster in a child process.
@@ -83,17 +109,33 @@ fn from_generated_file(nodes: usize, pools: usize) -> Figures {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": grid(nodes, PODS_PER_NODE, pools).objects});
     std::fs::write(&file, list.to_string()).expect("the cluster file can be written");
     let program = std::env::current_exe().expect("the path of this binary");
-    let output = std::process::Command::new(program).env(FILE, &file).output().expect("the child process starts");
+    let output = std::process::Command::new(program)
+        .env(FILE, &file)
+        .output()
+        .expect("the child process starts");
     std::fs::remove_file(&file).expect("the cluster file can be removed");
     serde_json::from_slice(&output.stdout).expect("the child process prints its figures")
 }
 
 /// Returns Karpenter's decision time in milliseconds.
 fn karpenter_millis(karpenter: &mut Karpenter, snapshot: &Snapshot) -> f64 {
-    let theirs = karpenter.measure(snapshot, if snapshot.of_kind("Node").count() > LARGE { 1 } else { 3 });
+    let theirs = karpenter.measure(
+        snapshot,
+        if snapshot.of_kind("Node").count() > LARGE {
+            1
+        } else {
+            3
+        },
+    );
     // Karpenter tries single-node consolidation only if multi-node consolidation finds nothing.
-    let is_multi = theirs.command.is_some_and(|command| command.method == "multi");
-    millis(if is_multi { theirs.multi } else { theirs.multi + theirs.single })
+    let is_multi = theirs
+        .command
+        .is_some_and(|command| command.method == "multi");
+    millis(if is_multi {
+        theirs.multi
+    } else {
+        theirs.multi + theirs.single
+    })
 }
 
 fn main() {
@@ -103,13 +145,24 @@ fn main() {
     }
     let mut table = Table::default();
     let (medium, large) = (from_generated_file(500, 9), from_generated_file(5_000, 50));
-    let label = format!("plan 5000 nodes in 50 pools, all {} sets, on one core", large.sets);
+    let label = format!(
+        "plan 5000 nodes in 50 pools, all {} sets, on one core",
+        large.sets
+    );
     table.at_most(&label, large.command_ms, 5_000.0, "ms");
     for (nodes, figures, limit) in [(500, &medium, 3_000.0), (5_000, &large, 30_000.0)] {
-        let label = format!("plan {nodes} nodes with the target of {} nodes, on one core", figures.nodes_after);
+        let label = format!(
+            "plan {nodes} nodes with the target of {} nodes, on one core",
+            figures.nodes_after
+        );
         table.at_most(&label, figures.with_target_ms, limit, "ms");
     }
-    table.at_most("… peak memory, including reading the input file", large.peak_mib, 500.0, "MiB");
+    table.at_most(
+        "… peak memory, including reading the input file",
+        large.peak_mib,
+        500.0,
+        "MiB",
+    );
     let mut karpenter = Karpenter::start();
     for nodes in NODES {
         let mut timings = Vec::new();
@@ -120,19 +173,30 @@ fn main() {
             timings.push((ours, karpenter_millis(&mut karpenter, &snapshot)));
             if (nodes, pools) == (500, 9) {
                 let (median_ms, sets) = time(&cluster, Search::Full, REPETITIONS);
-                let label = format!("plan {nodes} nodes in {pools} pools, all {sets} sets, on one core");
+                let label =
+                    format!("plan {nodes} nodes in {pools} pools, all {sets} sets, on one core");
                 table.at_most(&label, median_ms, 1_000.0, "ms");
                 table.at_most("… per simulation", median_ms / sets as f64, 1.0, "ms");
             }
         }
         let format_column = |digits: usize, column: &dyn Fn(&(f64, f64)) -> f64| {
-            timings.iter().map(|both| format!("{:.digits$}", column(both))).collect::<Vec<_>>().join(", ")
+            timings
+                .iter()
+                .map(|both| format!("{:.digits$}", column(both)))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
-        let (ours, theirs) = (format_column(2, &|both| both.0), format_column(0, &|both| both.1));
+        let (ours, theirs) = (
+            format_column(2, &|both| both.0),
+            format_column(0, &|both| both.1),
+        );
         let label = format!(
             "plan {nodes} nodes in {POOLS:?} pools, prefix search: {ours} ms; Karpenter: {theirs} ms; lowest ratio"
         );
-        let min_speedup = timings.iter().map(|(ours, theirs)| theirs / ours).fold(f64::INFINITY, f64::min);
+        let min_speedup = timings
+            .iter()
+            .map(|(ours, theirs)| theirs / ours)
+            .fold(f64::INFINITY, f64::min);
         if nodes >= LARGE {
             table.at_least(&label, min_speedup, 100.0, "times as fast");
         } else {

@@ -33,7 +33,10 @@ const ATTRIBUTES: [&str; 7] = [
 ];
 
 /// A generator for one cluster. Features are enabled per cluster, so that simple clusters with few rejections also occur.
-#[expect(clippy::struct_excessive_bools, reason = "each flag is drawn independently")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each flag is drawn independently"
+)]
 struct Generator<'a> {
     chance: &'a mut SeededRng,
     nodes: usize,
@@ -52,9 +55,15 @@ pub(crate) fn case(chance: &mut SeededRng) -> Value {
     let all_gates_enabled = chance.one_in(2);
     let gates: serde_json::Map<_, _> = Features::GATES
         .iter()
-        .map(|gate| ((*gate).to_owned(), (all_gates_enabled || !chance.one_in(4)).into()))
+        .map(|gate| {
+            (
+                (*gate).to_owned(),
+                (all_gates_enabled || !chance.one_in(4)).into(),
+            )
+        })
         .collect();
-    let [counters, shares, taints, binding, lists] = [3, 3, 3, 4, 3].map(|times| chance.one_in(times));
+    let [counters, shares, taints, binding, lists] =
+        [3, 3, 3, 4, 3].map(|times| chance.one_in(times));
     let (nodes, is_large) = (1 + chance.below(3), chance.one_in(25));
     let mut generator = Generator {
         chance,
@@ -90,8 +99,15 @@ fn selector(expression: &str) -> Value {
 }
 
 impl Generator<'_> {
-    fn several(&mut self, min: usize, max: usize, mut generate: impl FnMut(&mut Self, usize) -> Value) -> Vec<Value> {
-        (0..min + self.chance.below(max - min + 1)).map(|index| generate(self, index)).collect()
+    fn several(
+        &mut self,
+        min: usize,
+        max: usize,
+        mut generate: impl FnMut(&mut Self, usize) -> Value,
+    ) -> Vec<Value> {
+        (0..min + self.chance.below(max - min + 1))
+            .map(|index| generate(self, index))
+            .collect()
     }
 
     /// Sets the nodes from which a ResourceSlice or a device is accessible.
@@ -106,12 +122,15 @@ impl Generator<'_> {
             ("metadata.name", "In", &["node-0"]),
             ("metadata.name", "NotIn", &["node-1"]),
         ]);
-        let list = if key == "metadata.name" { "matchFields" } else { "matchExpressions" };
+        let list = if key == "metadata.name" {
+            "matchFields"
+        } else {
+            "matchExpressions"
+        };
         match self.chance.below(6) {
             0 => object["allNodes"] = true.into(),
             1 => {
-                object["nodeSelector"] =
-                    json!({"nodeSelectorTerms": [{list: [{"key": key, "operator": operator, "values": values}]}]});
+                object["nodeSelector"] = json!({"nodeSelectorTerms": [{list: [{"key": key, "operator": operator, "values": values}]}]});
             }
             _ => object["nodeName"] = format!("node-{}", node % self.nodes).into(),
         }
@@ -121,13 +140,24 @@ impl Generator<'_> {
         let driver = DRIVERS[usize::from(self.chance.one_in(4))];
         // The last pool reuses the first pool's name if its driver differs. They are still different pools.
         let reuses_name = number == self.nodes && self.slices[0]["spec"]["driver"] != driver;
-        let name = format!("pool-{}", if reuses_name { 7 } else { (number * 3 + 7) % 10 });
+        let name = format!(
+            "pool-{}",
+            if reuses_name {
+                7
+            } else {
+                (number * 3 + 7) % 10
+            }
+        );
         let has_counters = self.counters && !self.chance.one_in(4);
         let (mut pool_spec, mut devices) = (json!({}), 0);
         self.set_node_selection(&mut pool_spec, number);
         let is_spread = self.chance.one_in(5);
         let mut specs = self.several(1, 2, |generator, slice| {
-            let mut spec = if is_spread { json!({}) } else { pool_spec.clone() };
+            let mut spec = if is_spread {
+                json!({})
+            } else {
+                pool_spec.clone()
+            };
             let is_per_device = is_spread && generator.chance.one_in(2);
             if is_per_device {
                 spec["perDeviceNodeSelection"] = true.into();
@@ -177,7 +207,8 @@ impl Generator<'_> {
         }
         for mut spec in specs {
             spec["driver"] = driver.into();
-            self.slices.push(json!({"metadata": {"name": self.chance.uid()}, "spec": spec}));
+            self.slices
+                .push(json!({"metadata": {"name": self.chance.uid()}, "spec": spec}));
         }
     }
 
@@ -198,7 +229,8 @@ impl Generator<'_> {
             device["attributes"]["example.com/numa"] = json!({"int": chance.below(2)});
         }
         if self.lists && !chance.one_in(4) {
-            device["attributes"]["example.com/lanes"] = json!({"ints": [chance.below(3), 2 + chance.below(4)]});
+            device["attributes"]["example.com/lanes"] =
+                json!({"ints": [chance.below(3), 2 + chance.below(4)]});
         }
         if has_counters && !chance.one_in(6) {
             let first = chance.below(2);
@@ -214,11 +246,11 @@ impl Generator<'_> {
                         json!({"default": "1", "validValues": ["1", "2", "4"]});
                 }
                 1 => {
-                    device["capacity"]["memory"]["requestPolicy"] =
-                        json!({"default": "1", "validRange": {"min": "1", "step": "2", "max": "3"}});
+                    device["capacity"]["memory"]["requestPolicy"] = json!({"default": "1", "validRange": {"min": "1", "step": "2", "max": "3"}});
                 }
                 2 => {
-                    device["capacity"]["memory"]["requestPolicy"] = json!({"default": "2", "validRange": {"min": "2"}});
+                    device["capacity"]["memory"]["requestPolicy"] =
+                        json!({"default": "2", "validRange": {"min": "2"}});
                 }
                 3 => {
                     device["capacity"]["links"] = json!({"value": "3", "requestPolicy": {"default": "1", "validRange": {"min": "500m", "step": "500m"}}});
@@ -242,7 +274,15 @@ impl Generator<'_> {
     fn preallocate(&mut self, driver: &str, pool: &str, device: &Value) {
         while self.chance.one_in(8) {
             let mut result = json!({"request": "old", "driver": driver, "pool": pool, "device": device["name"], "adminAccess": self.chance.one_in(4)});
-            if self.shares && self.chance.one_in(if device["allowMultipleAllocations"] == true { 1 } else { 4 }) {
+            if self.shares
+                && self
+                    .chance
+                    .one_in(if device["allowMultipleAllocations"] == true {
+                        1
+                    } else {
+                        4
+                    })
+            {
                 result["shareID"] = self.chance.uid().into();
                 result["consumedCapacity"] = json!({"memory": self.chance.choose(&["1", "3"])});
             }
@@ -269,8 +309,14 @@ impl Generator<'_> {
 
     fn pod(&mut self) -> Value {
         let first = self.chance.below(self.nodes);
-        let nodes: Vec<_> = (0..self.nodes).map(|node| (first + node) % self.nodes).collect();
-        let max_claims = if self.is_large { 1 } else { self.chance.choose(&[1, 1, 2, 4]) };
+        let nodes: Vec<_> = (0..self.nodes)
+            .map(|node| (first + node) % self.nodes)
+            .collect();
+        let max_claims = if self.is_large {
+            1
+        } else {
+            self.chance.choose(&[1, 1, 2, 4])
+        };
         json!({"nodes": nodes, "claims": self.several(1, max_claims, |generator, _| generator.claim())})
     }
 
@@ -295,7 +341,11 @@ impl Generator<'_> {
             }
             json!({"name": name, "exactly": request})
         });
-        let max_constraints = if self.is_large { 0 } else { self.chance.choose(&[0, 1, 2]) };
+        let max_constraints = if self.is_large {
+            0
+        } else {
+            self.chance.choose(&[0, 1, 2])
+        };
         let constraints = self.several(0, max_constraints, |generator, _| {
             let is_for_all = generator.chance.one_in(2);
             let requests: Vec<_> = names.iter().filter(|_| !is_for_all && !generator.chance.one_in(3)).collect();
@@ -308,23 +358,36 @@ impl Generator<'_> {
         let class = if self.chance.one_in(200) {
             "missing"
         } else {
-            self.chance.choose(&["gpu", "gpu", "any", "any", "any", "nic"])
+            self.chance
+                .choose(&["gpu", "gpu", "any", "any", "any", "nic"])
         };
         let mut request = json!({"deviceClassName": class, "allocationMode": "All"});
         if !self.chance.one_in(if self.is_large { 2 } else { 12 }) {
             request["allocationMode"] = "ExactCount".into();
             // Upstream tries every combination for an unsatisfiable count, so the only large count is over the limit of 32.
-            request["count"] =
-                self.chance.choose(if self.is_large { &[1, 1, 2, 33] } else { &[1, 1, 1, 1, 2, 2, 3] }).into();
+            request["count"] = self
+                .chance
+                .choose(if self.is_large {
+                    &[1, 1, 2, 33]
+                } else {
+                    &[1, 1, 1, 1, 2, 2, 3]
+                })
+                .into();
         }
         if self.chance.one_in(3) {
             let draw_selector = |generator: &mut Self, _| {
-                selector(if generator.chance.one_in(15) { FAILING } else { generator.chance.choose(&SELECTORS) })
+                selector(if generator.chance.one_in(15) {
+                    FAILING
+                } else {
+                    generator.chance.choose(&SELECTORS)
+                })
             };
             request["selectors"] = self.several(1, 2, draw_selector).into();
         }
         if self.shares && !self.chance.one_in(3) {
-            let name = self.chance.choose(&["memory", "memory", "memory", "memory", "memory", "links"]);
+            let name = self
+                .chance
+                .choose(&["memory", "memory", "memory", "memory", "memory", "links"]);
             request["capacity"] = json!({"requests": {name: self.chance.choose(&["1", "1", "1200m", "2", "3", "5"])}});
         }
         if self.taints && self.chance.one_in(2) {

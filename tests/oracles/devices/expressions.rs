@@ -44,7 +44,8 @@ fn slice() -> Value {
             "attributes": {"index": {"int": index}}, "allowMultipleAllocations": index % 2 == 0});
         if !value.is_null() {
             device["attributes"]["value"] = value.clone();
-            device["capacity"] = json!({"memory": {"value": (["40Gi", "80Gi", "1500m"][index % 3])}});
+            device["capacity"] =
+                json!({"memory": {"value": (["40Gi", "80Gi", "1500m"][index % 3])}});
         }
         if index % 3 == 1 {
             device["attributes"]["gpu.example.com/model"] = json!({"string": "A100"});
@@ -67,8 +68,12 @@ fn evaluate_with_belay(expressions: &[String], slice: &Value) -> Vec<String> {
     });
     let slices: Vec<ResourceSliceSpec> = slices.collect::<Result<_, _>>().expect("slices");
     let labels = BTreeMap::new();
-    let nodes: Vec<_> = slices.iter().map(|slice| (&*slice.node_name, &labels)).collect();
-    let class: DeviceClass = serde_json::from_value(json!({"metadata": {"name": "any"}})).expect("a class");
+    let nodes: Vec<_> = slices
+        .iter()
+        .map(|slice| (&*slice.node_name, &labels))
+        .collect();
+    let class: DeviceClass =
+        serde_json::from_value(json!({"metadata": {"name": "any"}})).expect("a class");
     let mut catalog = Catalog::new(Features::default(), &[class], &[]);
     let inventory = Inventory::new(&mut catalog, &slices.iter().collect::<Vec<_>>(), &nodes);
     let usage = Usage::new(&inventory);
@@ -90,10 +95,16 @@ fn evaluate_with_belay(expressions: &[String], slice: &Value) -> Vec<String> {
 
 #[test]
 fn selector_results_match_kubernetes() {
-    let mut expressions: Vec<_> =
-        include_str!("expressions.txt").lines().map(|line| line.replace('%', VALUE)).collect();
+    let mut expressions: Vec<_> = include_str!("expressions.txt")
+        .lines()
+        .map(|line| line.replace('%', VALUE))
+        .collect();
     // If Kubernetes looks for a version in a list of constants, it fails in a way that even `|| true` does not suppress.
-    let joinable: Vec<_> = expressions.iter().filter(|one| !one.contains(".value in ")).cloned().collect();
+    let joinable: Vec<_> = expressions
+        .iter()
+        .filter(|one| !one.contains(".value in "))
+        .cloned()
+        .collect();
     let mut chance = chance();
     for _ in 0..COMBINATIONS {
         let [one, second, third] = [(); 3].map(|()| &joinable[chance.below(joinable.len())]);
@@ -105,17 +116,33 @@ fn selector_results_match_kubernetes() {
         });
     }
     let slice = slice();
-    let (ours, (theirs, _)) =
-        (evaluate_with_belay(&expressions, &slice), Kubernetes::start().evaluate(&expressions, &slice));
+    let (ours, (theirs, _)) = (
+        evaluate_with_belay(&expressions, &slice),
+        Kubernetes::start().evaluate(&expressions, &slice),
+    );
     let results = expressions.iter().zip(ours.iter().zip(&theirs));
     let different: Vec<_> = results
         .filter(|(_, (ours, theirs))| ours != theirs)
         .map(|(expression, (ours, theirs))| {
-            format!("{}\n  ours   {ours}\n  theirs {theirs}", expression.replace(VALUE, "%"))
+            format!(
+                "{}\n  ours   {ours}\n  theirs {theirs}",
+                expression.replace(VALUE, "%")
+            )
         })
         .collect();
-    assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));
-    let invalid = theirs.iter().filter(|verdicts| *verdicts == "invalid").count();
-    println!("{} expressions, of which {invalid} do not compile", expressions.len());
+    assert!(
+        different.is_empty(),
+        "{} differ:\n{}",
+        different.len(),
+        different.join("\n")
+    );
+    let invalid = theirs
+        .iter()
+        .filter(|verdicts| *verdicts == "invalid")
+        .count();
+    println!(
+        "{} expressions, of which {invalid} do not compile",
+        expressions.len()
+    );
     assert!((1..expressions.len() / 10).contains(&invalid), "{invalid}");
 }

@@ -40,17 +40,33 @@ pub struct Placement {
 impl Placement {
     /// Returns each device's claim index, request, driver, pool, name and admin access.
     pub fn devices(&self) -> impl Iterator<Item = (usize, [&String; 4], bool)> {
-        self.allocations.iter().enumerate().flat_map(|(claim, allocation)| {
-            let results = allocation.devices.results.iter();
-            results.map(move |result| {
-                (claim, [&result.request, &result.driver, &result.pool, &result.device], result.admin_access)
+        self.allocations
+            .iter()
+            .enumerate()
+            .flat_map(|(claim, allocation)| {
+                let results = allocation.devices.results.iter();
+                results.map(move |result| {
+                    (
+                        claim,
+                        [
+                            &result.request,
+                            &result.driver,
+                            &result.pool,
+                            &result.device,
+                        ],
+                        result.admin_access,
+                    )
+                })
             })
-        })
     }
 
     pub fn is_equivalent(&self, other: &Self) -> bool {
         let node_selectors = |placement: &Self| {
-            placement.allocations.iter().map(|allocation| allocation.node_selector.clone()).collect::<Vec<_>>()
+            placement
+                .allocations
+                .iter()
+                .map(|allocation| allocation.node_selector.clone())
+                .collect::<Vec<_>>()
         };
         (self.outcome, self.node) == (other.outcome, other.node)
             && self.devices().eq(other.devices())
@@ -89,7 +105,9 @@ impl Kubernetes {
             verdicts: Vec<String>,
             seconds: f64,
         }
-        let answer: Answer = self.0.ask(&json!({"selectors": {"expressions": expressions, "slice": slice}}));
+        let answer: Answer = self
+            .0
+            .ask(&json!({"selectors": {"expressions": expressions, "slice": slice}}));
         (answer.verdicts, answer.seconds)
     }
 }
@@ -123,7 +141,8 @@ pub struct Belay {
 impl Case {
     pub fn from_json(case: &Value) -> Self {
         let mut case = Self::deserialize(case).expect("a case");
-        case.slices.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+        case.slices
+            .sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
         case
     }
 
@@ -134,13 +153,21 @@ impl Case {
         }
         let mut catalog = Catalog::new(features, &self.classes, &self.rules);
         let slices: Vec<_> = self.slices.iter().map(|slice| &slice.spec).collect();
-        let nodes: Vec<_> = self.nodes.iter().map(|node| (&*node.metadata.name, &node.metadata.labels)).collect();
+        let nodes: Vec<_> = self
+            .nodes
+            .iter()
+            .map(|node| (&*node.metadata.name, &node.metadata.labels))
+            .collect();
         let inventory = Inventory::new(&mut catalog, &slices, &nodes);
         let mut usage = Usage::new(&inventory);
         for held in &self.held {
             usage.take(&inventory, &inventory.allocation(held));
         }
-        Belay { catalog, inventory, usage }
+        Belay {
+            catalog,
+            inventory,
+            usage,
+        }
     }
 
     pub fn place(&self) -> Vec<Placement> {
@@ -149,17 +176,33 @@ impl Case {
         let mut all_allocations = Vec::new();
         let placements = self.pods.iter().map(|pod| match belay.place(pod) {
             Ok((node, allocations)) => {
-                let results = allocations.iter().map(|allocation| self.result(&belay.inventory, allocation)).collect();
+                let results = allocations
+                    .iter()
+                    .map(|allocation| self.result(&belay.inventory, allocation))
+                    .collect();
                 all_allocations.extend(allocations);
-                Placement { outcome: Outcome::Allocated, node, _why: String::new(), allocations: results }
+                Placement {
+                    outcome: Outcome::Allocated,
+                    node,
+                    _why: String::new(),
+                    allocations: results,
+                }
             }
-            Err(outcome) => Placement { outcome, node: 0, _why: belay.explain(pod), allocations: Vec::new() },
+            Err(outcome) => Placement {
+                outcome,
+                node: 0,
+                _why: belay.explain(pod),
+                allocations: Vec::new(),
+            },
         });
         let placements = placements.collect();
         for allocation in &all_allocations {
             belay.usage.release(&belay.inventory, allocation);
         }
-        assert_eq!(belay.usage, before, "releasing all allocations did not restore the usage");
+        assert_eq!(
+            belay.usage, before,
+            "releasing all allocations did not restore the usage"
+        );
         placements
     }
 
@@ -169,8 +212,17 @@ impl Case {
             Reach::Selector(selector) => Some(selector),
             Reach::Node(node) => {
                 let values = vec![self.nodes[node as usize].metadata.name.clone()];
-                let match_fields = vec![Expression { key: "metadata.name".into(), operator: "In".into(), values }];
-                Some(NodeSelector { node_selector_terms: vec![NodeTerm { match_fields, ..NodeTerm::default() }] })
+                let match_fields = vec![Expression {
+                    key: "metadata.name".into(),
+                    operator: "In".into(),
+                    values,
+                }];
+                Some(NodeSelector {
+                    node_selector_terms: vec![NodeTerm {
+                        match_fields,
+                        ..NodeTerm::default()
+                    }],
+                })
             }
         };
         let results = allocation.results().map(|result| {
@@ -185,13 +237,19 @@ impl Case {
 
 impl Belay {
     pub fn specs(&mut self, pod: &Pod) -> Vec<ClaimSpecId> {
-        pod.claims.iter().map(|claim| self.catalog.intern_claim(&claim.spec)).collect()
+        pod.claims
+            .iter()
+            .map(|claim| self.catalog.intern_claim(&claim.spec))
+            .collect()
     }
 
     pub fn place(&mut self, pod: &Pod) -> Result<(u32, Vec<Allocation>), Outcome> {
         let claims = self.specs(pod);
         for node in &pod.nodes {
-            match self.inventory.allocate(&self.catalog, &self.usage, *node, &claims) {
+            match self
+                .inventory
+                .allocate(&self.catalog, &self.usage, *node, &claims)
+            {
                 Ok(allocations) => {
                     for allocation in &allocations {
                         self.usage.take(&self.inventory, allocation);
@@ -209,11 +267,18 @@ impl Belay {
     /// Returns each node's reason for rejecting a pod, and checks that every reason is complete.
     fn explain(&mut self, pod: &Pod) -> String {
         let claims = self.specs(pod);
-        let Self { catalog, inventory, usage } = self;
+        let Self {
+            catalog,
+            inventory,
+            usage,
+        } = self;
         let reasons = pod.nodes.iter().filter_map(|node| {
             let refusal = inventory.allocate(catalog, usage, *node, &claims).err()?;
             let reason = inventory.explain(catalog, usage, *node, &claims, refusal);
-            assert!(!reason.is_empty() && !reason.ends_with(' '), "{refusal:?}: {reason:?}");
+            assert!(
+                !reason.is_empty() && !reason.ends_with(' '),
+                "{refusal:?}: {reason:?}"
+            );
             Some(reason)
         });
         reasons.collect::<Vec<_>>().join(" | ")

@@ -13,7 +13,13 @@ const LIST_PRICES: &str = include_str!("../../../crates/simulate/src/model/price
 
 /// Instance families with their GiB per core, and instance sizes with their cores.
 const SERIES: [(&str, usize); 3] = [("c6a", 2), ("m6a", 4), ("r6a", 8)];
-const SIZES: [(&str, usize); 5] = [("large", 2), ("xlarge", 4), ("2xlarge", 8), ("4xlarge", 16), ("8xlarge", 32)];
+const SIZES: [(&str, usize); 5] = [
+    ("large", 2),
+    ("xlarge", 4),
+    ("2xlarge", 8),
+    ("4xlarge", 16),
+    ("8xlarge", 32),
+];
 
 /// Instance types with their cores, GiB and GPUs.
 const GPU_TYPES: [(&str, usize, usize, usize); 6] = [
@@ -28,7 +34,11 @@ const GPU_TYPES: [(&str, usize, usize, usize); 6] = [
 const GPU: &str = "nvidia.com/gpu";
 
 /// The requests of the DaemonSet pod on every node.
-const AGENT: Amounts = Amounts { cpu: 150, memory: 256, gpus: 0 };
+const AGENT: Amounts = Amounts {
+    cpu: 150,
+    memory: 256,
+    gpus: 0,
+};
 
 /// A pod is placed on one of this many newest nodes of its pool, so generation takes linear time.
 const OPEN_NODES: usize = 30;
@@ -79,16 +89,32 @@ struct InstanceType {
 
 impl InstanceType {
     fn listed(name: &str, cpu: usize, memory: usize, gpus: usize) -> Self {
-        let row = LIST_PRICES.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let dollars = row.and_then(|cells| cells.split(' ').next()?.parse::<f64>().ok()).expect("the type is listed");
+        let row = LIST_PRICES
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let dollars = row
+            .and_then(|cells| cells.split(' ').next()?.parse::<f64>().ok())
+            .expect("the type is listed");
         let price = (dollars * 10_000.0).round() as usize;
-        Self { machine: Machine { name: name.to_owned(), cpu, memory, price }, gpus }
+        Self {
+            machine: Machine {
+                name: name.to_owned(),
+                cpu,
+                memory,
+                price,
+            },
+            gpus,
+        }
     }
 
     /// Returns the capacity of a new node that remains after its DaemonSet pod.
     fn free(&self) -> Amounts {
         let (cpu, memory) = self.machine.allocatable_amounts();
-        Amounts { cpu: cpu - AGENT.cpu, memory: memory - AGENT.memory, gpus: self.gpus }
+        Amounts {
+            cpu: cpu - AGENT.cpu,
+            memory: memory - AGENT.memory,
+            gpus: self.gpus,
+        }
     }
 
     fn to_json(&self) -> Value {
@@ -108,7 +134,9 @@ fn catalog(family: Family) -> Vec<InstanceType> {
             .collect();
     }
     let sizes = |&(series, ratio): &(&str, usize)| {
-        SIZES.map(|(size, cpu)| InstanceType::listed(&format!("{series}.{size}"), cpu, cpu * ratio, 0))
+        SIZES.map(|(size, cpu)| {
+            InstanceType::listed(&format!("{series}.{size}"), cpu, cpu * ratio, 0)
+        })
     };
     SERIES.iter().flat_map(sizes).collect()
 }
@@ -128,11 +156,23 @@ impl Workload {
             let gpus: usize = chance.choose(&[1, 1, 1, 1, 1, 1, 2, 2, 4, 8]);
             let cpu = gpus * chance.choose::<usize>(&[2_000, 4_000, 6_000, 7_000]);
             let memory = gpus * chance.choose::<usize>(&[8, 16, 24, 48]) * 1_024;
-            (Amounts { cpu, memory, gpus }, chance.choose(&[1, 1, 2, 2, 4]))
+            (
+                Amounts { cpu, memory, gpus },
+                chance.choose(&[1, 1, 2, 2, 4]),
+            )
         } else {
-            let cpu: usize = chance.choose(&[50, 100, 100, 200, 250, 250, 500, 500, 1_000, 1_000, 2_000, 3_500]);
+            let cpu: usize = chance.choose(&[
+                50, 100, 100, 200, 250, 250, 500, 500, 1_000, 1_000, 2_000, 3_500,
+            ]);
             let memory = (cpu * chance.choose::<usize>(&[1, 2, 2, 4, 4, 8])).next_multiple_of(128);
-            (Amounts { cpu, memory, gpus: 0 }, chance.choose(&[1, 2, 2, 3, 3, 4, 6, 9, 12, 20]))
+            (
+                Amounts {
+                    cpu,
+                    memory,
+                    gpus: 0,
+                },
+                chance.choose(&[1, 2, 2, 3, 3, 4, 6, 9, 12, 20]),
+            )
         };
         Self {
             app: format!("app-{number}"),
@@ -145,10 +185,17 @@ impl Workload {
     }
 
     fn pod(&self, family: Family, replica: usize, node: &str) -> Value {
-        let mut pod = objects::pod(&self.app, replica, node, self.requests.cpu, self.requests.memory);
+        let mut pod = objects::pod(
+            &self.app,
+            replica,
+            node,
+            self.requests.cpu,
+            self.requests.memory,
+        );
         let (spec, selector) = (&mut pod["spec"], json!({"matchLabels": {"app": self.app}}));
         if self.requests.gpus > 0 {
-            spec["containers"][0]["resources"]["requests"][GPU] = self.requests.gpus.to_string().into();
+            spec["containers"][0]["resources"]["requests"][GPU] =
+                self.requests.gpus.to_string().into();
         }
         if family == Family::TaintedPools {
             spec["nodeSelector"] = json!({NODE_POOL: pool_name(self.pool)});
@@ -199,7 +246,10 @@ impl Generator {
     fn new(family: Family, pools: usize, seed: u64) -> Self {
         let catalog = catalog(family);
         let instance_types = catalog.iter().map(InstanceType::to_json).collect();
-        let mut builder = planned::builder(&Snapshot { instance_types, ..Snapshot::empty() });
+        let mut builder = planned::builder(&Snapshot {
+            instance_types,
+            ..Snapshot::empty()
+        });
         for number in (0..pools).filter(|_| family != Family::GpuGroups) {
             let mut pool = objects::node_pool(&pool_name(number));
             if family == Family::TaintedPools {
@@ -216,7 +266,14 @@ impl Generator {
         });
         planned::add_object(&mut builder, &daemon_set);
         let pools = (0..pools).map(|_| Vec::new()).collect();
-        Self { family, chance: SeededRng::from_seed(seed), catalog, builder, pools, launched: 0 }
+        Self {
+            family,
+            chance: SeededRng::from_seed(seed),
+            catalog,
+            builder,
+            pools,
+            launched: 0,
+        }
     }
 
     /// Launches a node of a random type that fits a workload's pod. In a NodePool, the type has the lowest memory per
@@ -224,20 +281,33 @@ impl Generator {
     fn launch(&mut self, workload: &Workload, zone: &'static str) {
         let requests = workload.requests;
         let mut ratios = SERIES.iter().map(|(_, ratio)| *ratio);
-        let ratio = ratios.find(|ratio| requests.memory <= requests.cpu * ratio).unwrap_or(8);
+        let ratio = ratios
+            .find(|ratio| requests.memory <= requests.cpu * ratio)
+            .unwrap_or(8);
         let suits = |one: &&InstanceType| {
             one.free().checked_sub(requests).is_some()
                 && (one.gpus > 0 || one.machine.memory == one.machine.cpu * ratio)
         };
         let suitable: Vec<&InstanceType> = self.catalog.iter().filter(suits).collect();
         // The smaller of two draws, because small nodes are more common.
-        let instance_type = suitable[self.chance.below(suitable.len()).min(self.chance.below(suitable.len()))];
+        let instance_type = suitable[self
+            .chance
+            .below(suitable.len())
+            .min(self.chance.below(suitable.len()))];
         let name = format!("node-{:04}", self.launched);
-        let [mut node, claim] = objects::node(&name, &pool_name(workload.pool), &instance_type.machine, zone);
+        let [mut node, claim] = objects::node(
+            &name,
+            &pool_name(workload.pool),
+            &instance_type.machine,
+            zone,
+        );
         if self.family == Family::GpuGroups {
             let labels = node["metadata"]["labels"].as_object_mut().expect("labels");
             labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
-            labels.insert("eks.amazonaws.com/nodegroup".into(), instance_type.machine.name.as_str().into());
+            labels.insert(
+                "eks.amazonaws.com/nodegroup".into(),
+                instance_type.machine.name.as_str().into(),
+            );
             for field in ["capacity", "allocatable"] {
                 node["status"][field][GPU] = instance_type.gpus.to_string().into();
             }
@@ -249,13 +319,24 @@ impl Generator {
         }
         planned::add_object(&mut self.builder, &node);
         planned::add_object(&mut self.builder, &agent_pod(self.launched, &name));
-        self.pools[workload.pool].push(Node { name, zone, free: instance_type.free(), last_workload: None });
+        self.pools[workload.pool].push(Node {
+            name,
+            zone,
+            free: instance_type.free(),
+            last_workload: None,
+        });
         self.launched += 1;
     }
 
     /// Places a pod on a random open node or on a new node, and returns that node's name. Returns `None` if the pod
     /// needs a new node and the cluster already has `max_nodes`.
-    fn place(&mut self, number: usize, workload: &Workload, replica: usize, max_nodes: usize) -> Option<String> {
+    fn place(
+        &mut self,
+        number: usize,
+        workload: &Workload,
+        replica: usize,
+        max_nodes: usize,
+    ) -> Option<String> {
         let zone = ZONES[(number + replica) % ZONES.len()];
         let accepts = |node: &Node| {
             node.free.checked_sub(workload.requests).is_some()
@@ -264,8 +345,9 @@ impl Generator {
         };
         let nodes = &self.pools[workload.pool];
         let count = nodes.len();
-        let feasible: Vec<usize> =
-            (count.saturating_sub(OPEN_NODES)..count).filter(|index| accepts(&nodes[*index])).collect();
+        let feasible: Vec<usize> = (count.saturating_sub(OPEN_NODES)..count)
+            .filter(|index| accepts(&nodes[*index]))
+            .collect();
         let index = if !feasible.is_empty() {
             self.chance.choose(&feasible)
         } else if self.launched < max_nodes {
@@ -275,7 +357,10 @@ impl Generator {
             return None;
         };
         let node = &mut self.pools[workload.pool][index];
-        node.free = node.free.checked_sub(workload.requests).expect("the pod fits");
+        node.free = node
+            .free
+            .checked_sub(workload.requests)
+            .expect("the pod fits");
         node.last_workload = Some(number);
         Some(node.name.clone())
     }
@@ -292,22 +377,36 @@ fn agent_pod(number: usize, node: &str) -> Value {
 
 /// Generates a cluster with exactly this many nodes.
 pub fn fragmented(family: Family, nodes: usize, seed: u64) -> Fragmented {
-    let pools = if family == Family::TaintedPools { (nodes / 20).clamp(3, 9) } else { 1 };
+    let pools = if family == Family::TaintedPools {
+        (nodes / 20).clamp(3, 9)
+    } else {
+        1
+    };
     let mut generator = Generator::new(family, pools, seed);
     let deleted_percent = 30 + generator.chance.below(21);
     let (mut number, mut pods) = (0, 0);
     while generator.launched < nodes {
         let workload = Workload::draw(family, number, pools, &mut generator.chance);
         // The workload is scaled down to its first replicas, which keeps them spread evenly.
-        let remaining = (0..workload.replicas).filter(|_| generator.chance.below(100) >= deleted_percent).count();
+        let remaining = (0..workload.replicas)
+            .filter(|_| generator.chance.below(100) >= deleted_percent)
+            .count();
         for replica in 0..workload.replicas {
-            let Some(node) = generator.place(number, &workload, replica, nodes) else { break };
+            let Some(node) = generator.place(number, &workload, replica, nodes) else {
+                break;
+            };
             if replica < remaining {
-                planned::add_object(&mut generator.builder, &workload.pod(family, replica, &node));
+                planned::add_object(
+                    &mut generator.builder,
+                    &workload.pod(family, replica, &node),
+                );
                 pods += 1;
             }
         }
         number += 1;
     }
-    Fragmented { builder: generator.builder, pods }
+    Fragmented {
+        builder: generator.builder,
+        pods,
+    }
 }

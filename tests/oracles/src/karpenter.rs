@@ -83,14 +83,30 @@ impl Karpenter {
 
     /// Decides `tries` times, to collect nondeterministic outcomes.
     pub fn decide(&mut self, snapshot: &Snapshot, tries: usize) -> Answer {
-        self.0.ask(&Question { snapshot, tries, repeat: 0 })
+        self.0.ask(&Question {
+            snapshot,
+            tries,
+            repeat: 0,
+        })
     }
 
     /// Measures the median decision time over `repeat` runs.
     pub fn measure(&mut self, snapshot: &Snapshot, repeat: usize) -> Measured {
-        let Answer { command, nanoseconds, .. } = self.0.ask(&Question { snapshot, tries: 0, repeat });
+        let Answer {
+            command,
+            nanoseconds,
+            ..
+        } = self.0.ask(&Question {
+            snapshot,
+            tries: 0,
+            repeat,
+        });
         let duration = |method| Duration::from_nanos(nanoseconds[method]);
-        Measured { multi: duration("multi"), single: duration("single"), command }
+        Measured {
+            multi: duration("multi"),
+            single: duration("single"),
+            command,
+        }
     }
 }
 

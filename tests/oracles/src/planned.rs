@@ -14,8 +14,8 @@ pub fn builder(snapshot: &Snapshot) -> Builder {
     for kind in Kind::ALL {
         builder.mark_read(*kind);
     }
-    let types: Vec<InstanceType> =
-        serde_json::from_value(snapshot.instance_types.clone().into()).expect("types in the format of kwok");
+    let types: Vec<InstanceType> = serde_json::from_value(snapshot.instance_types.clone().into())
+        .expect("types in the format of kwok");
     builder.instance_types(types.into_iter().map(Into::into).collect());
     builder
 }
@@ -49,7 +49,11 @@ pub fn finish(builder: Builder, snapshot: &Snapshot) -> Cluster {
 /// Returns the snapshot's Karpenter settings.
 pub fn options(snapshot: &Snapshot) -> Options {
     Options {
-        preferences: if snapshot.preferences == "Ignore" { Preferences::Ignore } else { Preferences::Respect },
+        preferences: if snapshot.preferences == "Ignore" {
+            Preferences::Ignore
+        } else {
+            Preferences::Respect
+        },
         spot_to_spot: snapshot.spot_to_spot,
         ..Options::default()
     }

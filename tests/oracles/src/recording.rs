@@ -20,7 +20,9 @@ impl Key {
     pub(crate) const EMPTY: Self = Self(0xcbf2_9ce4_8422_2325);
 
     pub(crate) fn with(self, bytes: &[u8]) -> Self {
-        Self(bytes.iter().fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)))
+        Self(bytes.iter().fold(self.0, |hash, byte| {
+            (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+        }))
     }
 }
 
@@ -49,15 +51,23 @@ impl Recording {
         let parse = |line: std::io::Result<String>| {
             let line = line.expect("the recording is a complete gzip file");
             let (key, response) = line.split_once(' ').expect("a line has a key");
-            (Key(u64::from_str_radix(key, 16).expect("a key is hexadecimal")), response.to_owned())
+            (
+                Key(u64::from_str_radix(key, 16).expect("a key is hexadecimal")),
+                response.to_owned(),
+            )
         };
         let responses = match File::open(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => BTreeMap::new(),
-            file => {
-                BufReader::new(GzDecoder::new(file.expect("the recording can be read"))).lines().map(parse).collect()
-            }
+            file => BufReader::new(GzDecoder::new(file.expect("the recording can be read")))
+                .lines()
+                .map(parse)
+                .collect(),
         };
-        Self { path, responses, used: BTreeSet::new() }
+        Self {
+            path,
+            responses,
+            used: BTreeSet::new(),
+        }
     }
 
     /// Returns the response to a request, and calls `ask` if none is recorded. An oracle's responses can vary, so keeping

@@ -38,12 +38,25 @@ impl Upstream {
             _ if std::env::var_os("UPDATE_GOLDEN").is_some() => Mode::Record,
             _ => Mode::Live,
         };
-        let has_other_cases = std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with("BELAY_ORACLE_"));
-        assert!(mode != Mode::Record || !has_other_cases, "CI needs the default cases; record without BELAY_ORACLE_*");
+        let has_other_cases = std::env::vars_os()
+            .any(|(name, _)| name.to_string_lossy().starts_with("BELAY_ORACLE_"));
+        assert!(
+            mode != Mode::Record || !has_other_cases,
+            "CI needs the default cases; record without BELAY_ORACLE_*"
+        );
         let files = program.sources().expect("the oracle's files can be read");
-        let sources = files.iter().fold(Key::EMPTY.with(program.name().as_bytes()), |key, file| key.with(file));
+        let sources = files
+            .iter()
+            .fold(Key::EMPTY.with(program.name().as_bytes()), |key, file| {
+                key.with(file)
+            });
         // A benchmark must not measure the start of the program.
-        Self { program, mode, sources, process: (mode == Mode::Live).then(|| Process::start(program)) }
+        Self {
+            program,
+            mode,
+            sources,
+            process: (mode == Mode::Live).then(|| Process::start(program)),
+        }
     }
 
     pub fn ask<A: DeserializeOwned>(&mut self, question: &impl Serialize) -> A {
@@ -56,7 +69,9 @@ impl Upstream {
                  `UPDATE_GOLDEN=1 cargo xtask test oracles`, which needs Go",
                 program.name()
             );
-            self.process.get_or_insert_with(|| Process::start(program)).ask(&request)
+            self.process
+                .get_or_insert_with(|| Process::start(program))
+                .ask(&request)
         };
         let response = match mode {
             Mode::Live => ask_program(),
@@ -89,18 +104,32 @@ struct Process {
 impl Process {
     fn start(program: &'static GoProgram) -> Self {
         let mut command = process::guarded(&program.ensure().expect("the oracle can be built"));
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the oracle can be started");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the oracle can be started");
         let input = child.stdin.take().expect("stdin is piped");
         let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        Self { child, input, output }
+        Self {
+            child,
+            input,
+            output,
+        }
     }
 
     fn ask(&mut self, request: &str) -> String {
-        self.input.write_all(format!("{request}\n").as_bytes()).expect("the request can be written");
+        self.input
+            .write_all(format!("{request}\n").as_bytes())
+            .expect("the request can be written");
         let mut response = String::new();
-        self.output.read_line(&mut response).expect("the response can be read");
-        assert!(response.pop() == Some('\n'), "the oracle exited; see its output above");
+        self.output
+            .read_line(&mut response)
+            .expect("the response can be read");
+        assert!(
+            response.pop() == Some('\n'),
+            "the oracle exited; see its output above"
+        );
         response
     }
 }

@@ -12,11 +12,17 @@ const DRIVER: &str = "gpu.example.com";
 
 /// Returns the number of GPUs of a node or instance type with this capacity.
 fn count(capacity: &Value) -> usize {
-    capacity["cpu"].as_str().and_then(|cores| cores.parse::<usize>().ok()).expect("whole cores") / 2
+    capacity["cpu"]
+        .as_str()
+        .and_then(|cores| cores.parse::<usize>().ok())
+        .expect("whole cores")
+        / 2
 }
 
 fn slice_spec(capacity: &Value) -> Value {
-    let devices: Vec<Value> = (0..count(capacity)).map(|number| json!({"name": format!("gpu-{number}")})).collect();
+    let devices: Vec<Value> = (0..count(capacity))
+        .map(|number| json!({"name": format!("gpu-{number}")}))
+        .collect();
     json!({"driver": DRIVER, "devices": devices})
 }
 
@@ -49,9 +55,14 @@ pub(super) fn add(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         let spec = slice_spec(&instance_type["resources"]);
         instance_type["resourceSlices"] = json!([spec]);
     }
-    let mut free: BTreeMap<String, usize> =
-        snapshot.of_kind("Node").map(|node| (name(node).to_owned(), count(&node["status"]["capacity"]))).collect();
-    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["metadata"]["ownerReferences"][0]["kind"] == "ReplicaSet") {
+    let mut free: BTreeMap<String, usize> = snapshot
+        .of_kind("Node")
+        .map(|node| (name(node).to_owned(), count(&node["status"]["capacity"])))
+        .collect();
+    for pod in snapshot
+        .of_kind_mut("Pod")
+        .filter(|pod| pod["metadata"]["ownerReferences"][0]["kind"] == "ReplicaSet")
+    {
         let free = free.get_mut(node_of(pod)).expect("the pod's node exists");
         if *free > 0 && chance.one_in(3) {
             *free -= 1;
@@ -67,7 +78,9 @@ pub(super) fn allocate(snapshot: &mut Snapshot, drained: &[String]) {
     if snapshot.of_kind("DeviceClass").next().is_none() {
         return;
     }
-    snapshot.objects.retain(|object| object["kind"] != "ResourceSlice" && object["kind"] != "ResourceClaim");
+    snapshot
+        .objects
+        .retain(|object| object["kind"] != "ResourceSlice" && object["kind"] != "ResourceClaim");
     let mut objects = Vec::new();
     for node in snapshot.of_kind("Node") {
         let (node_name, mut spec) = (name(node), slice_spec(&node["status"]["capacity"]));
@@ -75,9 +88,14 @@ pub(super) fn allocate(snapshot: &mut Snapshot, drained: &[String]) {
         spec["pool"] = json!({"name": node_name, "generation": 1, "resourceSliceCount": 1});
         let metadata = json!({"name": node_name});
         objects.push(json!({"apiVersion": API_VERSION, "kind": "ResourceSlice", "metadata": metadata, "spec": spec}));
-        let pods = snapshot.of_kind("Pod").filter(|pod| node_of(pod) == node_name);
+        let pods = snapshot
+            .of_kind("Pod")
+            .filter(|pod| node_of(pod) == node_name);
         let is_drained = drained.iter().any(|other| other == node_name);
-        for (number, pod) in pods.filter(|pod| pod["spec"]["resourceClaims"].is_array()).enumerate() {
+        for (number, pod) in pods
+            .filter(|pod| pod["spec"]["resourceClaims"].is_array())
+            .enumerate()
+        {
             objects.push(claim(pod, (!is_drained).then_some(number)));
         }
     }
@@ -95,8 +113,7 @@ fn claim(pod: &Value, gpu: Option<usize>) -> Value {
         "spec": claim_spec(),
     });
     if let Some(number) = gpu {
-        let result =
-            json!({"request": "gpu", "driver": DRIVER, "pool": node_of(pod), "device": format!("gpu-{number}")});
+        let result = json!({"request": "gpu", "driver": DRIVER, "pool": node_of(pod), "device": format!("gpu-{number}")});
         let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node_of(pod)]}]});
         claim["status"] = json!({
             "allocation": {"devices": {"results": [result]}, "nodeSelector": {"nodeSelectorTerms": [term]}},

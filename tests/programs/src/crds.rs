@@ -43,7 +43,10 @@ const CERT_MANAGER: Project = Project {
     need: Need::CertManagerCrds,
     folder: "cert-manager",
     module: "github.com/cert-manager/cert-manager",
-    files: &["deploy/crds/cert-manager.io_certificates.yaml", "deploy/crds/cert-manager.io_issuers.yaml"],
+    files: &[
+        "deploy/crds/cert-manager.io_certificates.yaml",
+        "deploy/crds/cert-manager.io_issuers.yaml",
+    ],
 };
 
 const PROMETHEUS_OPERATOR: Project = Project {
@@ -93,16 +96,24 @@ pub fn prometheus_operator() -> anyhow::Result<String> {
 
 impl Project {
     pub(super) fn crds(&self) -> anyhow::Result<String> {
-        self.need.ensure_allowed(&format!("the Go module {}", self.module))?;
+        self.need
+            .ensure_allowed(&format!("the Go module {}", self.module))?;
         let pinning_module_dir = module_dir(self.folder);
         let go_mod = pinning_module_dir.join("go.mod");
-        let text = std::fs::read_to_string(&go_mod).with_context(|| format!("cannot read {}", go_mod.display()))?;
+        let text = std::fs::read_to_string(&go_mod)
+            .with_context(|| format!("cannot read {}", go_mod.display()))?;
         let module_version = format!("{}@{}", self.module, version_of(&text, self.module)?);
         let download_dir = download(&pinning_module_dir, &module_version)?;
         let read = |file: &&str| {
-            std::fs::read_to_string(download_dir.join(file)).with_context(|| format!("{module_version} has no {file}"))
+            std::fs::read_to_string(download_dir.join(file))
+                .with_context(|| format!("{module_version} has no {file}"))
         };
-        Ok(self.files.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?.join("---\n"))
+        Ok(self
+            .files
+            .iter()
+            .map(read)
+            .collect::<anyhow::Result<Vec<_>>>()?
+            .join("---\n"))
     }
 }
 
@@ -117,7 +128,10 @@ fn download(pinning_module_dir: &Path, module_version: &str) -> anyhow::Result<P
         .context("cannot run go")?;
     // Go reports module errors as JSON on standard output, and other errors on standard error.
     let Ok(response) = serde_json::from_slice::<Download>(&output.stdout) else {
-        bail!("go mod download {module_version} failed:\n{}", error_tail(&output.stderr));
+        bail!(
+            "go mod download {module_version} failed:\n{}",
+            error_tail(&output.stderr)
+        );
     };
     match response.error {
         error if error.is_empty() => Ok(response.dir),

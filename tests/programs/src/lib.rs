@@ -50,16 +50,36 @@ const KUBERNETES_API: &str = "k8s.io/api";
 
 /// The slowest build is first, and warms Go's build cache for the rest.
 const SOURCES: [Source; 6] = [
-    Source { program: "kube-apiserver", package: "k8s.io/kubernetes/cmd/kube-apiserver", module: KUBERNETES },
+    Source {
+        program: "kube-apiserver",
+        package: "k8s.io/kubernetes/cmd/kube-apiserver",
+        module: KUBERNETES,
+    },
     Source {
         program: "kube-controller-manager",
         package: "k8s.io/kubernetes/cmd/kube-controller-manager",
         module: KUBERNETES,
     },
-    Source { program: "kube-scheduler", package: "k8s.io/kubernetes/cmd/kube-scheduler", module: KUBERNETES },
-    Source { program: "kubectl", package: "k8s.io/kubernetes/cmd/kubectl", module: KUBERNETES },
-    Source { program: "etcd", package: "go.etcd.io/etcd/server/v3", module: "go.etcd.io/etcd/server/v3" },
-    Source { program: "helm", package: "helm.sh/helm/v4/cmd/helm", module: "helm.sh/helm/v4" },
+    Source {
+        program: "kube-scheduler",
+        package: "k8s.io/kubernetes/cmd/kube-scheduler",
+        module: KUBERNETES,
+    },
+    Source {
+        program: "kubectl",
+        package: "k8s.io/kubernetes/cmd/kubectl",
+        module: KUBERNETES,
+    },
+    Source {
+        program: "etcd",
+        package: "go.etcd.io/etcd/server/v3",
+        module: "go.etcd.io/etcd/server/v3",
+    },
+    Source {
+        program: "helm",
+        package: "helm.sh/helm/v4/cmd/helm",
+        module: "helm.sh/helm/v4",
+    },
 ];
 
 /// A program that is built from upstream packages in a dedicated Go module.
@@ -79,7 +99,11 @@ pub struct GoProgram {
 
 /// The oracle for a ReplicaSet's pod removal order.
 pub static REMOVAL_ORDER: GoProgram = GoProgram {
-    source: Source { program: "removal-order", package: "./removal-order", module: KUBERNETES },
+    source: Source {
+        program: "removal-order",
+        package: "./removal-order",
+        module: KUBERNETES,
+    },
     need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
@@ -89,7 +113,11 @@ pub static REMOVAL_ORDER: GoProgram = GoProgram {
 
 /// The oracle for kube-scheduler's filters.
 pub static SCHEDULER_FILTERS: GoProgram = GoProgram {
-    source: Source { program: "scheduler-filters", package: "./scheduler-filters", module: KUBERNETES },
+    source: Source {
+        program: "scheduler-filters",
+        package: "./scheduler-filters",
+        module: KUBERNETES,
+    },
     need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
@@ -105,7 +133,11 @@ pub static SCHEDULER_FILTERS: GoProgram = GoProgram {
 
 /// The oracle for DaemonSet pod placement.
 pub static DAEMON_PLACEMENT: GoProgram = GoProgram {
-    source: Source { program: "daemon-placement", package: "./daemon-placement", module: KUBERNETES },
+    source: Source {
+        program: "daemon-placement",
+        package: "./daemon-placement",
+        module: KUBERNETES,
+    },
     need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
@@ -115,7 +147,11 @@ pub static DAEMON_PLACEMENT: GoProgram = GoProgram {
 
 /// The oracle for Cluster Autoscaler.
 pub static AUTOSCALER: GoProgram = GoProgram {
-    source: Source { program: "autoscaler", package: "./autoscaler", module: "sigs.k8s.io/cluster-autoscaler" },
+    source: Source {
+        program: "autoscaler",
+        package: "./autoscaler",
+        module: "sigs.k8s.io/cluster-autoscaler",
+    },
     need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
@@ -125,7 +161,11 @@ pub static AUTOSCALER: GoProgram = GoProgram {
 
 /// The oracle for kube-scheduler's device allocator.
 pub static DEVICE_ALLOCATOR: GoProgram = GoProgram {
-    source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
+    source: Source {
+        program: "device-allocator",
+        package: "./device-allocator",
+        module: KUBERNETES,
+    },
     need: Need::Oracles,
     folder: "oracles",
     go_mod: GO_MOD,
@@ -141,7 +181,11 @@ pub static DEVICE_ALLOCATOR: GoProgram = GoProgram {
 
 /// See [`karpenter`].
 static KARPENTER_KWOK: GoProgram = GoProgram {
-    source: Source { program: "karpenter-kwok", package: "./kwok", module: KARPENTER },
+    source: Source {
+        program: "karpenter-kwok",
+        package: "./kwok",
+        module: KARPENTER,
+    },
     need: Need::Karpenter,
     folder: "karpenter",
     go_mod: GO_MOD,
@@ -151,7 +195,11 @@ static KARPENTER_KWOK: GoProgram = GoProgram {
 
 /// The oracle for Karpenter's consolidation.
 pub static CONSOLIDATION: GoProgram = GoProgram {
-    source: Source { program: "consolidation", package: "./consolidation", module: KARPENTER },
+    source: Source {
+        program: "consolidation",
+        package: "./consolidation",
+        module: KARPENTER,
+    },
     need: Need::Oracles,
     folder: "karpenter",
     go_mod: GO_MOD,
@@ -171,7 +219,11 @@ pub static CONSOLIDATION: GoProgram = GoProgram {
 
 /// See [`descheduler`].
 static DESCHEDULER_PROGRAM: GoProgram = GoProgram {
-    source: Source { program: "descheduler", package: "sigs.k8s.io/descheduler/cmd/descheduler", module: DESCHEDULER },
+    source: Source {
+        program: "descheduler",
+        package: "sigs.k8s.io/descheduler/cmd/descheduler",
+        module: DESCHEDULER,
+    },
     need: Need::Descheduler,
     folder: "descheduler",
     go_mod: GO_MOD,
@@ -195,7 +247,11 @@ static ROLLOUTS_CONTROLLER: GoProgram = GoProgram {
 
 /// See [`promql`].
 static PROMQL: GoProgram = GoProgram {
-    source: Source { program: "promql", package: ".", module: PROMETHEUS },
+    source: Source {
+        program: "promql",
+        package: ".",
+        module: PROMETHEUS,
+    },
     need: Need::ChartOracles,
     folder: "promql",
     go_mod: GO_MOD,
@@ -205,7 +261,11 @@ static PROMQL: GoProgram = GoProgram {
 
 /// See [`peer_webhook`].
 static PEER_WEBHOOK: GoProgram = GoProgram {
-    source: Source { program: "peer-webhook", package: ".", module: "sigs.k8s.io/controller-runtime" },
+    source: Source {
+        program: "peer-webhook",
+        package: ".",
+        module: "sigs.k8s.io/controller-runtime",
+    },
     need: Need::PeerWebhook,
     folder: "peer-webhook",
     go_mod: GO_MOD,
@@ -214,7 +274,11 @@ static PEER_WEBHOOK: GoProgram = GoProgram {
 };
 
 /// The source of every program of [`schemas`].
-const SCHEMAS: Source = Source { program: "schemas", package: ".", module: KUBERNETES_API };
+const SCHEMAS: Source = Source {
+    program: "schemas",
+    package: ".",
+    module: KUBERNETES_API,
+};
 
 /// See [`schemas`]. There is one per Kubernetes version, and the newest matches the test control plane.
 static ALL_SCHEMAS: [GoProgram; 5] = [
@@ -260,8 +324,14 @@ static ALL_SCHEMAS: [GoProgram; 5] = [
     },
 ];
 
-static ORACLES: [&GoProgram; 6] =
-    [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &AUTOSCALER, &CONSOLIDATION];
+static ORACLES: [&GoProgram; 6] = [
+    &REMOVAL_ORDER,
+    &SCHEDULER_FILTERS,
+    &DEVICE_ALLOCATOR,
+    &DAEMON_PLACEMENT,
+    &AUTOSCALER,
+    &CONSOLIDATION,
+];
 
 /// Returns the path of Karpenter with its kwok provider. Blocks and fails like [`GoProgram::ensure`].
 pub fn karpenter() -> anyhow::Result<PathBuf> {
@@ -291,12 +361,20 @@ pub fn peer_webhook() -> anyhow::Result<PathBuf> {
 /// Returns the schema checker of each Kubernetes version, oldest first, with its Go module version (such as `v0.33.13`).
 /// Blocks and fails like [`GoProgram::ensure`].
 pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
-    ALL_SCHEMAS.iter().map(|program| Ok((program.version()?, program.ensure()?))).collect()
+    ALL_SCHEMAS
+        .iter()
+        .map(|program| Ok((program.version()?, program.ensure()?)))
+        .collect()
 }
 
 impl GoProgram {
     fn builder(&self) -> anyhow::Result<GoBuilder> {
-        GoBuilder::new(module_dir(self.folder), self.go_mod, cache_dir()?.join("programs"), which("go"))
+        GoBuilder::new(
+            module_dir(self.folder),
+            self.go_mod,
+            cache_dir()?.join("programs"),
+            which("go"),
+        )
     }
 
     /// Returns the program's path. Blocks to build it if necessary.
@@ -304,7 +382,8 @@ impl GoProgram {
     /// # Errors
     /// Fails if the stage does not declare the program, Go is missing, the build fails or the cache cannot be written.
     pub fn ensure(&'static self) -> anyhow::Result<PathBuf> {
-        self.need.ensure_allowed(&format!("the Go program {}", self.name()))?;
+        self.need
+            .ensure_allowed(&format!("the Go program {}", self.name()))?;
         self.builder()?.ensure_program(self)
     }
 
@@ -342,7 +421,11 @@ impl Programs {
     /// # Errors
     /// Fails if no download works, a build fails or the cache cannot be written.
     pub fn ensure() -> anyhow::Result<Self> {
-        if Need::NewestKubernetes.is_declared() == Some(true) { Self::newest() } else { prebuilt::ensure() }
+        if Need::NewestKubernetes.is_declared() == Some(true) {
+            Self::newest()
+        } else {
+            prebuilt::ensure()
+        }
     }
 
     fn newest() -> anyhow::Result<Self> {
@@ -367,11 +450,17 @@ fn lock(entry: &str) -> anyhow::Result<File> {
     let cache = cache_dir()?;
     let path = cache.join(format!(".{entry}.lock"));
     let file = std::fs::create_dir_all(&cache).and_then(|()| File::create(&path));
-    file.and_then(|file| file.lock().map(|()| file)).with_context(|| format!("cannot lock {}", path.display()))
+    file.and_then(|file| file.lock().map(|()| file))
+        .with_context(|| format!("cannot lock {}", path.display()))
 }
 
 fn control_plane() -> anyhow::Result<GoBuilder> {
-    GoBuilder::new(module_dir("control-plane"), GO_MOD, cache_dir()?.join("programs"), which("go"))
+    GoBuilder::new(
+        module_dir("control-plane"),
+        GO_MOD,
+        cache_dir()?.join("programs"),
+        which("go"),
+    )
 }
 
 /// Returns the cache directory: `$BELAY_CACHE`, `$XDG_CACHE_HOME/belay` or `~/.cache/belay`.
@@ -379,7 +468,11 @@ fn control_plane() -> anyhow::Result<GoBuilder> {
 /// # Errors
 /// Fails if none of the three variables is set.
 pub fn cache_dir() -> anyhow::Result<PathBuf> {
-    let env_path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let env_path = |name: &str| {
+        std::env::var_os(name)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
     env_path(CACHE)
         .or_else(|| env_path("XDG_CACHE_HOME").map(|folder| folder.join("belay")))
         .or_else(|| env_path("HOME").map(|folder| folder.join(".cache/belay")))
@@ -388,10 +481,14 @@ pub fn cache_dir() -> anyhow::Result<PathBuf> {
 
 /// Returns the directory of a Go module in `tests/go`.
 fn module_dir(module: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../go").join(module)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../go")
+        .join(module)
 }
 
 /// Finds a program in `$PATH`.
 pub fn which(program: &str) -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?).map(|folder| folder.join(program)).find(|path| path.is_file())
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file())
 }

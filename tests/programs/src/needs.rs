@@ -36,7 +36,11 @@ pub enum Need {
 impl Need {
     /// Returns the value of [`NEEDS`] that declares these needs.
     pub fn list(needs: &[Self]) -> String {
-        needs.iter().map(|need| format!("{need:?}")).collect::<Vec<_>>().join(",")
+        needs
+            .iter()
+            .map(|need| format!("{need:?}"))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     /// Returns whether the running stage declares this need, or `None` outside of a stage.

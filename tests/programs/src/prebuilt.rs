@@ -48,12 +48,20 @@ struct Download {
 /// Finds the programs, or installs them. Blocks, and reports each attempt and failure on standard error.
 pub(super) fn ensure() -> anyhow::Result<Programs> {
     if let Some(assets) = std::env::var_os(ASSETS).filter(|assets| !assets.is_empty()) {
-        let context = || format!("{ASSETS} must have all of {}; unset it to download them", names());
+        let context = || {
+            format!(
+                "{ASSETS} must have all of {}; unset it to download them",
+                names()
+            )
+        };
         return in_directory(Path::new(&assets)).with_context(context);
     }
     let _lock = lock("prebuilt")?;
     let cache = cache_dir()?.join(format!("kubernetes-{KUBERNETES}-helm-{HELM}"));
-    let (conda, releases) = (cache.join(format!("conda-etcd-{CONDA_ETCD}")), cache.join("releases"));
+    let (conda, releases) = (
+        cache.join(format!("conda-etcd-{CONDA_ETCD}")),
+        cache.join("releases"),
+    );
     if let Ok(programs) = in_directory(&conda.join("bin")).or_else(|_| in_directory(&releases)) {
         return Ok(programs);
     }
@@ -65,7 +73,11 @@ pub(super) fn ensure() -> anyhow::Result<Programs> {
             format!("etcd={CONDA_ETCD}"),
             format!("kubernetes-helm={HELM}"),
         ];
-        match install(&micromamba, &conda, &packages.each_ref().map(String::as_str)) {
+        match install(
+            &micromamba,
+            &conda,
+            &packages.each_ref().map(String::as_str),
+        ) {
             Ok(()) => return in_directory(&conda.join("bin")),
             Err(error) => eprintln!("{error:#}"),
         }
@@ -87,8 +99,12 @@ pub fn argo_cd() -> anyhow::Result<PathBuf> {
     Need::ArgoCd.ensure_allowed("Argo CD")?;
     let _lock = lock("argo-cd")?;
     let prefix = cache_dir()?.join(PACKAGES[0].replace('=', "-"));
-    if !["argocd", "helm", "redis-server"].iter().all(|name| prefix.join("bin").join(name).is_file()) {
-        let micromamba = which("micromamba").context("Argo CD comes from conda-forge; install micromamba")?;
+    if !["argocd", "helm", "redis-server"]
+        .iter()
+        .all(|name| prefix.join("bin").join(name).is_file())
+    {
+        let micromamba =
+            which("micromamba").context("Argo CD comes from conda-forge; install micromamba")?;
         eprintln!("installing Argo CD from conda-forge (once)");
         install(&micromamba, &prefix, &PACKAGES)?;
     }
@@ -113,8 +129,9 @@ pub fn prometheus() -> anyhow::Result<PathBuf> {
     let _lock = lock("prometheus")?;
     let directory = cache_dir()?.join("prometheus");
     if !directory.is_dir() {
-        run_tool("sh", &["-c", UNPACK, path_str(&directory)?])
-            .context("cannot get Prometheus; run `apt-get update`, or put prometheus and promtool in $PATH")?;
+        run_tool("sh", &["-c", UNPACK, path_str(&directory)?]).context(
+            "cannot get Prometheus; run `apt-get update`, or put prometheus and promtool in $PATH",
+        )?;
     }
     Ok(directory)
 }
@@ -133,27 +150,47 @@ fn in_directory(directory: &Path) -> anyhow::Result<Programs> {
 }
 
 fn run(program: &Path, args: &[&str]) -> anyhow::Result<String> {
-    let output =
-        process::guarded(program).args(args).stdin(Stdio::null()).output().map_err(process::explain_spawn_error)?;
-    ensure!(output.status.success(), "{} failed: {}", program.display(), error_tail(&output.stderr));
+    let output = process::guarded(program)
+        .args(args)
+        .stdin(Stdio::null())
+        .output()
+        .map_err(process::explain_spawn_error)?;
+    ensure!(
+        output.status.success(),
+        "{} failed: {}",
+        program.display(),
+        error_tail(&output.stderr)
+    );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn run_tool(name: &str, args: &[&str]) -> anyhow::Result<String> {
-    run(&which(name).with_context(|| format!("{name} is missing"))?, args)
+    run(
+        &which(name).with_context(|| format!("{name} is missing"))?,
+        args,
+    )
 }
 
 fn path_str(path: &Path) -> anyhow::Result<&str> {
-    path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
+    path.to_str()
+        .with_context(|| format!("{} is not UTF-8", path.display()))
 }
 
 fn install(micromamba: &Path, prefix: &Path, packages: &[&str]) -> anyhow::Result<()> {
     // micromamba rejects the directory that an interrupted installation leaves behind.
     if prefix.exists() {
-        std::fs::remove_dir_all(prefix).with_context(|| format!("cannot remove {}", prefix.display()))?;
+        std::fs::remove_dir_all(prefix)
+            .with_context(|| format!("cannot remove {}", prefix.display()))?;
     }
-    let create =
-        ["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix", path_str(prefix)?];
+    let create = [
+        "create",
+        "--yes",
+        "--quiet",
+        "--override-channels",
+        "--channel=conda-forge",
+        "--prefix",
+        path_str(prefix)?,
+    ];
     run(micromamba, &[&create[..], packages].concat()).map(drop)
 }
 
@@ -175,8 +212,16 @@ fn downloads(builder: &GoBuilder, release_urls: &ReleaseUrls<'_>) -> anyhow::Res
         Ok(match program {
             "etcd" => {
                 let release = format!("{}/{version}", release_urls.etcd);
-                let (url, sums) = (format!("{release}/{name}.tar.gz"), format!("{release}/SHA256SUMS"));
-                Download { program, url, checksum_url: sums, member: Some(format!("{name}/etcd")) }
+                let (url, sums) = (
+                    format!("{release}/{name}.tar.gz"),
+                    format!("{release}/SHA256SUMS"),
+                );
+                Download {
+                    program,
+                    url,
+                    checksum_url: sums,
+                    member: Some(format!("{name}/etcd")),
+                }
             }
             "helm" => {
                 let url = format!("{}/{name}.tar.gz", release_urls.helm);
@@ -188,8 +233,16 @@ fn downloads(builder: &GoBuilder, release_urls: &ReleaseUrls<'_>) -> anyhow::Res
                 }
             }
             _ => {
-                let url = format!("{}/{version}/bin/linux/{arch}/{program}", release_urls.kubernetes);
-                Download { program, checksum_url: format!("{url}.sha256"), url, member: None }
+                let url = format!(
+                    "{}/{version}/bin/linux/{arch}/{program}",
+                    release_urls.kubernetes
+                );
+                Download {
+                    program,
+                    checksum_url: format!("{url}.sha256"),
+                    url,
+                    member: None,
+                }
             }
         })
     };
@@ -204,21 +257,39 @@ impl Download {
             return Ok(());
         }
         let work_dir = folder.join(format!(".{}.{}", self.program, std::process::id()));
-        std::fs::create_dir_all(&work_dir).with_context(|| format!("cannot create {}", work_dir.display()))?;
-        let fetched = self.fetch_into(&work_dir).and_then(|program| Ok(std::fs::rename(program, path)?));
-        std::fs::remove_dir_all(&work_dir).with_context(|| format!("cannot remove {}", work_dir.display()))?;
+        std::fs::create_dir_all(&work_dir)
+            .with_context(|| format!("cannot create {}", work_dir.display()))?;
+        let fetched = self
+            .fetch_into(&work_dir)
+            .and_then(|program| Ok(std::fs::rename(program, path)?));
+        std::fs::remove_dir_all(&work_dir)
+            .with_context(|| format!("cannot remove {}", work_dir.display()))?;
         fetched.with_context(|| format!("cannot download {}", self.url))
     }
 
     fn fetch_into(&self, work_dir: &Path) -> anyhow::Result<PathBuf> {
         let curl = |args: &[&str]| {
             let timeouts = ["--connect-timeout", "10", "--speed-time", "30"];
-            run_tool("curl", &[&["--fail", "--location", "--silent", "--show-error"], &timeouts[..], args].concat())
+            run_tool(
+                "curl",
+                &[
+                    &["--fail", "--location", "--silent", "--show-error"],
+                    &timeouts[..],
+                    args,
+                ]
+                .concat(),
+            )
         };
-        let (sums, name) = (curl(&[&self.checksum_url])?, self.url.rsplit('/').next().unwrap_or_default());
-        let mut lines = sums.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let (sums, name) = (
+            curl(&[&self.checksum_url])?,
+            self.url.rsplit('/').next().unwrap_or_default(),
+        );
+        let mut lines = sums
+            .lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>());
         let line = lines.find(|fields| fields.len() == 1 || fields.get(1) == Some(&name));
-        let expected = line.with_context(|| format!("{} has no checksum for {name}", self.checksum_url))?[0];
+        let expected =
+            line.with_context(|| format!("{} has no checksum for {name}", self.checksum_url))?[0];
         let file = work_dir.join("download");
         curl(&["--output", path_str(&file)?, &self.url])?;
         let actual = run_tool("sha256sum", &[path_str(&file)?])?;

@@ -12,16 +12,22 @@ impl Need {
             Self::ArgoRollouts => super::argo_rollouts().map(drop),
             Self::ArgoCd => super::argo_cd().map(drop),
             Self::Prometheus => super::prometheus().map(drop),
-            Self::Oracles => ORACLES.iter().try_for_each(|oracle| oracle.ensure().map(drop)),
+            Self::Oracles => ORACLES
+                .iter()
+                .try_for_each(|oracle| oracle.ensure().map(drop)),
             Self::ChartOracles => {
                 super::promql()?;
-                ALL_SCHEMAS.iter().try_for_each(|checker| checker.ensure().map(drop))?;
+                ALL_SCHEMAS
+                    .iter()
+                    .try_for_each(|checker| checker.ensure().map(drop))?;
                 super::prometheus_operator().map(drop)
             }
             Self::KedaCrd => super::scaled_objects().map(drop),
             Self::CertManagerCrds => super::cert_manager().map(drop),
             Self::LatestRelease => released::LATEST.binary().map(drop),
-            Self::EarlierReleases => released::EARLIER.iter().try_for_each(|release| release.binary().map(drop)),
+            Self::EarlierReleases => released::EARLIER
+                .iter()
+                .try_for_each(|release| release.binary().map(drop)),
             Self::PeerWebhook => super::peer_webhook().map(drop),
         }
     }

@@ -11,7 +11,10 @@ const SETPRIV_MISSING: &str = "setpriv is missing: install the package util-linu
 pub fn guarded(program: &Path) -> std::process::Command {
     use std::os::unix::process::CommandExt as _;
     let mut command = std::process::Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]).arg(program).process_group(0);
+    command
+        .args(["--pdeathsig", "KILL", "--"])
+        .arg(program)
+        .process_group(0);
     command
 }
 

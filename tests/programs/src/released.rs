@@ -45,7 +45,11 @@ impl Release {
     /// Returns the directory with the commit's files. Extracts them from the repository the first time.
     pub fn source(self) -> anyhow::Result<PathBuf> {
         let Self(commit) = self;
-        let need = if self == LATEST { Need::LatestRelease } else { Need::EarlierReleases };
+        let need = if self == LATEST {
+            Need::LatestRelease
+        } else {
+            Need::EarlierReleases
+        };
         need.ensure_allowed(&format!("the commit {commit}"))?;
         let directory = cache_dir()?.join(commit);
         let _lock = lock(&format!("{commit}-source"))?;
@@ -55,9 +59,15 @@ impl Release {
         let script = r#"mkdir -p "$1.new" && git archive --output "$1.tar" "$0" && tar -xf "$1.tar" -C "$1.new" &&
             rm "$1.tar" && mv "$1.new" "$1""#;
         let mut command = Command::new("sh");
-        command.args(["-c", script, commit]).arg(&directory).current_dir(repository());
+        command
+            .args(["-c", script, commit])
+            .arg(&directory)
+            .current_dir(repository());
         let status = command.status().context("cannot run sh")?;
-        ensure!(status.success(), "cannot extract commit {commit}; a shallow clone needs `git fetch --unshallow`");
+        ensure!(
+            status.success(),
+            "cannot extract commit {commit}; a shallow clone needs `git fetch --unshallow`"
+        );
         Ok(directory)
     }
 
@@ -78,7 +88,9 @@ impl Release {
             std::os::unix::fs::symlink(which("env").context("env is not in $PATH")?, &wrapper)
                 .with_context(|| format!("cannot create {}", wrapper.display()))?;
         }
-        let build_dir = ["CARGO_BUILD_BUILD_DIR", "CARGO_TARGET_DIR"].into_iter().find_map(std::env::var_os);
+        let build_dir = ["CARGO_BUILD_BUILD_DIR", "CARGO_TARGET_DIR"]
+            .into_iter()
+            .find_map(std::env::var_os);
         let shared_build_dir = repository().join(build_dir.unwrap_or_else(|| "target".into()));
         // This is how xtask builds today's binary, so the dependencies have the same features and are not compiled again.
         let build: &[&str] = if [FOURTH, LATEST].contains(&self) {
@@ -96,7 +108,11 @@ impl Release {
             .env("RUSTC_WORKSPACE_WRAPPER", wrapper)
             .output()
             .context("cannot run cargo")?;
-        ensure!(output.status.success(), "cannot build commit {commit}:\n{}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.success(),
+            "cannot build commit {commit}:\n{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         std::fs::rename(source.join("output/debug/belay"), &binary)
             .with_context(|| format!("cannot create {}", binary.display()))?;
         Ok(binary)

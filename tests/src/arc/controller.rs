@@ -75,7 +75,9 @@ impl Controller {
     }
 
     async fn reconcile(&self, name: &str, cache: &Cache) -> anyhow::Result<Outcome> {
-        let Some(runner) = cache.runners.get(name) else { return Ok(Outcome::Settled) };
+        let Some(runner) = cache.runners.get(name) else {
+            return Ok(Outcome::Settled);
+        };
         if runner.metadata.deletion_timestamp.is_some() {
             return self.finalize(runner).await;
         }
@@ -85,7 +87,11 @@ impl Controller {
         if pod.metadata.deletion_timestamp.is_some() {
             return Ok(Outcome::Settled);
         }
-        match pod.status.as_ref().and_then(|status| status.phase.as_deref()) {
+        match pod
+            .status
+            .as_ref()
+            .and_then(|status| status.phase.as_deref())
+        {
             Some("Succeeded") => self.delete_runner(runner).await?,
             Some("Failed") => self.handle_failed_pod(runner, pod).await?,
             _ => self.sync_status(runner, pod).await?,
@@ -101,10 +107,16 @@ impl Controller {
                 tracing::debug!(runner = name, "the runner's job is still running");
                 return Ok(Outcome::Requeue);
             }
-            self.remove_finalizer(runner, REGISTRATION_FINALIZER).await?;
+            self.remove_finalizer(runner, REGISTRATION_FINALIZER)
+                .await?;
         }
         if has_finalizer(runner, RESOURCES_FINALIZER) {
-            ignore_gone(self.pods.delete(&name, &DeleteParams::default()).await.map(drop))?;
+            ignore_gone(
+                self.pods
+                    .delete(&name, &DeleteParams::default())
+                    .await
+                    .map(drop),
+            )?;
             // Read the runner again, because the other finalizer may just have been removed.
             let latest = self.runners.get_opt(&name).await?;
             if let Some(latest) = latest.filter(|latest| latest.uid() == runner.uid()) {
@@ -114,15 +126,30 @@ impl Controller {
         Ok(Outcome::Settled)
     }
 
-    async fn remove_finalizer(&self, runner: &DynamicObject, finalizer: &str) -> anyhow::Result<()> {
-        let remaining: Vec<&String> = runner.finalizers().iter().filter(|name| *name != finalizer).collect();
+    async fn remove_finalizer(
+        &self,
+        runner: &DynamicObject,
+        finalizer: &str,
+    ) -> anyhow::Result<()> {
+        let remaining: Vec<&String> = runner
+            .finalizers()
+            .iter()
+            .filter(|name| *name != finalizer)
+            .collect();
         let patch = json!({ "metadata": { "uid": runner.uid(), "finalizers": remaining } });
-        let patched = self.runners.patch(&runner.name_any(), &as_manager(), &Patch::Merge(patch)).await;
+        let patched = self
+            .runners
+            .patch(&runner.name_any(), &as_manager(), &Patch::Merge(patch))
+            .await;
         Ok(ignore_gone(patched.map(drop))?)
     }
 
     async fn create_pod(&self, runner: &DynamicObject) -> anyhow::Result<Outcome> {
-        match self.pods.create(&PostParams::default(), &objects::runner_pod(runner)?).await {
+        match self
+            .pods
+            .create(&PostParams::default(), &objects::runner_pod(runner)?)
+            .await
+        {
             Ok(_) => {}
             // The previous pod still exists, or the watch is behind.
             Err(kube::Error::Api(status)) if status.code == 409 => return Ok(Outcome::Requeue),
@@ -130,15 +157,27 @@ impl Controller {
         }
         if runner.data["status"]["runnerId"].is_null() {
             let name = runner.name_any();
-            self.patch_status(runner, json!({ "runnerId": 1, "runnerName": name })).await?;
+            self.patch_status(runner, json!({ "runnerId": 1, "runnerName": name }))
+                .await?;
         }
         Ok(Outcome::Settled)
     }
 
     async fn delete_runner(&self, runner: &DynamicObject) -> anyhow::Result<()> {
-        let preconditions = Preconditions { uid: runner.uid(), resource_version: None };
-        let params = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
-        Ok(ignore_gone(self.runners.delete(&runner.name_any(), &params).await.map(drop))?)
+        let preconditions = Preconditions {
+            uid: runner.uid(),
+            resource_version: None,
+        };
+        let params = DeleteParams {
+            preconditions: Some(preconditions),
+            ..DeleteParams::default()
+        };
+        Ok(ignore_gone(
+            self.runners
+                .delete(&runner.name_any(), &params)
+                .await
+                .map(drop),
+        )?)
     }
 
     /// Deletes a failed pod so that it is recreated. Deletes the runner instead if it had a job.
@@ -148,7 +187,12 @@ impl Controller {
         }
         let failure = json!({ "failures": { pod.uid().unwrap_or_default(): clock::time() } });
         self.patch_status(runner, failure).await?;
-        Ok(ignore_gone(self.pods.delete(&pod.name_any(), &DeleteParams::default()).await.map(drop))?)
+        Ok(ignore_gone(
+            self.pods
+                .delete(&pod.name_any(), &DeleteParams::default())
+                .await
+                .map(drop),
+        )?)
     }
 
     async fn sync_status(&self, runner: &DynamicObject, pod: &Pod) -> anyhow::Result<()> {
@@ -156,17 +200,26 @@ impl Controller {
         if info.ready {
             self.github.online(&info.name, &info.uid);
         }
-        let phase = pod.status.as_ref().and_then(|status| status.phase.clone()).unwrap_or_default();
+        let phase = pod
+            .status
+            .as_ref()
+            .and_then(|status| status.phase.clone())
+            .unwrap_or_default();
         let status = &runner.data["status"];
-        if status["phase"] != *phase || status["ready"].as_bool().unwrap_or_default() != info.ready {
-            self.patch_status(runner, json!({ "phase": phase, "ready": info.ready })).await?;
+        if status["phase"] != *phase || status["ready"].as_bool().unwrap_or_default() != info.ready
+        {
+            self.patch_status(runner, json!({ "phase": phase, "ready": info.ready }))
+                .await?;
         }
         Ok(())
     }
 
     async fn patch_status(&self, runner: &DynamicObject, status: Value) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "metadata": { "uid": runner.uid() }, "status": status }));
-        let patched = self.runners.patch_status(&runner.name_any(), &as_manager(), &patch).await;
+        let patched = self
+            .runners
+            .patch_status(&runner.name_any(), &as_manager(), &patch)
+            .await;
         Ok(ignore_gone(patched.map(drop))?)
     }
 }
@@ -180,7 +233,11 @@ impl Cache {
                 Some(name)
             }
             Change::Gone(key) => {
-                if self.runners.get(&key.name).is_some_and(|runner| runner.uid().as_ref() == Some(&key.uid)) {
+                if self
+                    .runners
+                    .get(&key.name)
+                    .is_some_and(|runner| runner.uid().as_ref() == Some(&key.uid))
+                {
                     self.runners.remove(&key.name);
                 }
                 None
@@ -201,7 +258,11 @@ impl Cache {
             }
             Change::Gone(key) => {
                 github.pod_deleted(&key.name, &key.uid);
-                if self.pods.get(&key.name).is_some_and(|pod| pod.uid().as_ref() == Some(&key.uid)) {
+                if self
+                    .pods
+                    .get(&key.name)
+                    .is_some_and(|pod| pod.uid().as_ref() == Some(&key.uid))
+                {
                     self.pods.remove(&key.name);
                 }
                 Some(key.name)
@@ -214,7 +275,10 @@ impl Cache {
 /// Returns patch parameters with the controller's field manager. Field managers default to the binary's name, which
 /// distinguishes the controller's writes from the listener's.
 fn as_manager() -> PatchParams {
-    PatchParams { field_manager: Some("manager".to_owned()), ..PatchParams::default() }
+    PatchParams {
+        field_manager: Some("manager".to_owned()),
+        ..PatchParams::default()
+    }
 }
 
 fn has_finalizer(runner: &DynamicObject, finalizer: &str) -> bool {

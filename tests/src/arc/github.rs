@@ -59,9 +59,18 @@ impl GitHub {
     pub(super) fn online(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
         let entry = state.runners.entry(runner.to_owned());
-        let registered = entry.or_insert_with(|| Registered { pod_uid: pod.to_owned(), work: Work::None });
+        let registered = entry.or_insert_with(|| Registered {
+            pod_uid: pod.to_owned(),
+            work: Work::None,
+        });
         if registered.pod_uid != pod {
-            let previous = std::mem::replace(registered, Registered { pod_uid: pod.to_owned(), work: Work::None });
+            let previous = std::mem::replace(
+                registered,
+                Registered {
+                    pod_uid: pod.to_owned(),
+                    work: Work::None,
+                },
+            );
             state.record_lost_job(runner, &previous, "another pod has its name");
         }
     }
@@ -70,8 +79,15 @@ impl GitHub {
     pub(super) fn start_job(&self, runner: &str) -> anyhow::Result<Job> {
         let mut state = self.0.lock();
         let number = state.jobs_started + 1;
-        let registered = state.runners.get_mut(runner).with_context(|| format!("{runner} is not registered"))?;
-        ensure!(registered.work == Work::None, "{runner} is no longer idle: {:?}", registered.work);
+        let registered = state
+            .runners
+            .get_mut(runner)
+            .with_context(|| format!("{runner} is not registered"))?;
+        ensure!(
+            registered.work == Work::None,
+            "{runner} is no longer idle: {:?}",
+            registered.work
+        );
         let job = Job::numbered(number);
         registered.work = Work::Running(job.clone());
         state.jobs_started = number;
@@ -81,7 +97,10 @@ impl GitHub {
     /// Returns the runner's running job.
     pub(super) fn job(&self, runner: &str) -> anyhow::Result<Job> {
         match self.0.lock().runners.get(runner) {
-            Some(Registered { work: Work::Running(job), .. }) => Ok(job.clone()),
+            Some(Registered {
+                work: Work::Running(job),
+                ..
+            }) => Ok(job.clone()),
             other => bail!("{runner} has no running job: {other:?}"),
         }
     }
@@ -90,13 +109,23 @@ impl GitHub {
     /// is lost if this is not the pod that started it.
     pub(super) fn finish_job(&self, runner: &str, pod: Option<&str>) -> anyhow::Result<()> {
         let mut state = self.0.lock();
-        let registered = state.runners.get_mut(runner).with_context(|| format!("{runner} is not registered"))?;
-        ensure!(matches!(registered.work, Work::Running(_)), "{runner} has no running job: {:?}", registered.work);
+        let registered = state
+            .runners
+            .get_mut(runner)
+            .with_context(|| format!("{runner} is not registered"))?;
+        ensure!(
+            matches!(registered.work, Work::Running(_)),
+            "{runner} has no running job: {:?}",
+            registered.work
+        );
         if pod == Some(&registered.pod_uid) {
             registered.work = Work::Done;
             return Ok(());
         }
-        let lost = state.runners.remove(runner).context("the runner was looked up above")?;
+        let lost = state
+            .runners
+            .remove(runner)
+            .context("the runner was looked up above")?;
         state.record_lost_job(runner, &lost, "its pod is gone");
         bail!("the job of {runner} is lost: its pod is gone")
     }
@@ -104,7 +133,11 @@ impl GitHub {
     /// Deregisters a runner. Returns false if its job is still running.
     pub(super) fn deregister(&self, runner: &str) -> bool {
         let mut state = self.0.lock();
-        if state.runners.get(runner).is_some_and(|registered| matches!(registered.work, Work::Running(_))) {
+        if state
+            .runners
+            .get(runner)
+            .is_some_and(|registered| matches!(registered.work, Work::Running(_)))
+        {
             return false;
         }
         state.runners.remove(runner);
@@ -114,7 +147,11 @@ impl GitHub {
     /// Records that a pod is terminating or deleted. A job that it was running is lost.
     pub(super) fn pod_deleted(&self, runner: &str, pod: &str) {
         let mut state = self.0.lock();
-        if state.runners.get(runner).is_some_and(|registered| registered.pod_uid == pod) {
+        if state
+            .runners
+            .get(runner)
+            .is_some_and(|registered| registered.pod_uid == pod)
+        {
             let lost = state.runners.remove(runner);
             if let Some(lost) = lost {
                 state.record_lost_job(runner, &lost, "its pod was deleted");
@@ -130,7 +167,10 @@ impl GitHub {
     /// Returns the runners that are running a job.
     pub(super) fn running(&self) -> Vec<String> {
         let state = self.0.lock();
-        let running = state.runners.iter().filter(|(_, registered)| matches!(registered.work, Work::Running(_)));
+        let running = state
+            .runners
+            .iter()
+            .filter(|(_, registered)| matches!(registered.work, Work::Running(_)));
         running.map(|(name, _)| name.clone()).collect()
     }
 }
@@ -138,7 +178,8 @@ impl GitHub {
 impl State {
     fn record_lost_job(&mut self, runner: &str, registered: &Registered, reason: &str) {
         if let Work::Running(job) = &registered.work {
-            self.lost.push(format!("{runner} ran job {}: {reason}", job.request_id));
+            self.lost
+                .push(format!("{runner} ran job {}: {reason}", job.request_id));
         }
     }
 }

@@ -10,7 +10,8 @@ use super::Job;
 use crate::world::merge;
 
 /// The finalizer that remains until GitHub has deregistered the runner.
-pub(super) const REGISTRATION_FINALIZER: &str = "ephemeralrunner.actions.github.com/runner-registration-finalizer";
+pub(super) const REGISTRATION_FINALIZER: &str =
+    "ephemeralrunner.actions.github.com/runner-registration-finalizer";
 
 /// The finalizer that remains until the runner's pod is deleted.
 pub(super) const RESOURCES_FINALIZER: &str = "ephemeralrunner.actions.github.com/finalizer";
@@ -74,7 +75,12 @@ impl RunnerSet {
     pub(super) fn new(namespace: &str, name: &str, pod_spec: &Value, template: &Value) -> Self {
         let mut merged = json!({ "metadata": {}, "spec": pod_spec });
         merge(&mut merged, template);
-        Self { name: name.to_owned(), uid: String::new(), namespace: namespace.to_owned(), template: merged }
+        Self {
+            name: name.to_owned(),
+            uid: String::new(),
+            namespace: namespace.to_owned(),
+            template: merged,
+        }
     }
 
     fn labels(&self, component: &str) -> Value {
@@ -138,8 +144,13 @@ pub(super) fn runner_pod(runner: &DynamicObject) -> anyhow::Result<Pod> {
             [owner_reference("EphemeralRunner", &runner.name_any(), &runner.uid().unwrap_or_default())],
     });
     merge(&mut metadata, &template["metadata"]);
-    merge(&mut metadata, &json!({ "labels": { RUNNER_LABEL: "True", "pod-template-hash": "7f4c9d8b6" } }));
-    Ok(serde_json::from_value(json!({ "metadata": metadata, "spec": template["spec"] }))?)
+    merge(
+        &mut metadata,
+        &json!({ "labels": { RUNNER_LABEL: "True", "pod-template-hash": "7f4c9d8b6" } }),
+    );
+    Ok(serde_json::from_value(
+        json!({ "metadata": metadata, "spec": template["spec"] }),
+    )?)
 }
 
 fn owner_reference(kind: &str, name: &str, uid: &str) -> Value {

@@ -24,16 +24,39 @@ fn history_from(events: Vec<Event<Pod>>) -> History {
 fn minimum_follows_watch_events_and_ignores_partial_lists() {
     let listed = || {
         let pods = ["a", "b"].map(|name| Event::InitApply(pod(name, true, false)));
-        std::iter::once(Event::Init).chain(pods).chain([Event::InitDone]).collect::<Vec<_>>()
+        std::iter::once(Event::Init)
+            .chain(pods)
+            .chain([Event::InitDone])
+            .collect::<Vec<_>>()
     };
     let pod_added = Event::Apply(pod("c", true, false));
     for (name, events, expected_min, expected_max) in [
         ("no change", vec![], 2, 2),
-        ("a pod is terminating", vec![Event::Apply(pod("a", true, true))], 1, 2),
-        ("a pod is not ready", vec![Event::Apply(pod("a", false, false))], 1, 2),
-        ("a pod is added before another is deleted", vec![pod_added, Event::Delete(pod("a", true, true))], 2, 3),
+        (
+            "a pod is terminating",
+            vec![Event::Apply(pod("a", true, true))],
+            1,
+            2,
+        ),
+        (
+            "a pod is not ready",
+            vec![Event::Apply(pod("a", false, false))],
+            1,
+            2,
+        ),
+        (
+            "a pod is added before another is deleted",
+            vec![pod_added, Event::Delete(pod("a", true, true))],
+            2,
+            3,
+        ),
         ("the pods are re-listed", listed(), 2, 2),
-        ("an unfinished list", vec![Event::Init, Event::InitApply(pod("a", true, false))], 2, 2),
+        (
+            "an unfinished list",
+            vec![Event::Init, Event::InitApply(pod("a", true, false))],
+            2,
+            2,
+        ),
     ] {
         let history = history_from(listed().into_iter().chain(events).collect());
         assert_eq!(
@@ -43,7 +66,10 @@ fn minimum_follows_watch_events_and_ignores_partial_lists() {
             history.timeline
         );
     }
-    assert_eq!(history_from(vec![Event::Init, Event::InitApply(pod("a", true, false))]).min_available, None);
+    assert_eq!(
+        history_from(vec![Event::Init, Event::InitApply(pod("a", true, false))]).min_available,
+        None
+    );
 }
 
 #[test]
@@ -52,7 +78,9 @@ fn outage_sums_the_periods_without_an_available_pod() {
     let started = history.started;
     let at = |second| started + Duration::from_secs(second);
     for (second, is_ready) in [(0, true), (10, false), (12, false), (15, true), (30, false)] {
-        history.pods.insert("a".to_owned(), pod("a", is_ready, false).into());
+        history
+            .pods
+            .insert("a".to_owned(), pod("a", is_ready, false).into());
         history.count("", at(second));
     }
     assert_eq!(history.outage(at(32)), Duration::from_secs(7));

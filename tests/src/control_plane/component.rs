@@ -34,7 +34,11 @@ impl Problems {
 
     /// Returns all reports so far.
     pub fn all(&self) -> Vec<String> {
-        self.exits.lock().iter().map(|(_, text)| text.clone()).collect()
+        self.exits
+            .lock()
+            .iter()
+            .map(|(_, text)| text.clone())
+            .collect()
     }
 
     /// Waits for an unexpected exit. Returns immediately if there has already been one.
@@ -77,19 +81,34 @@ impl Supervised {
             .append(true)
             .open(log)
             .with_context(|| format!("cannot write {}", log.display()))?;
-        command.stdin(Stdio::null()).stdout(file.try_clone().context("cannot copy a file handle")?).stderr(file);
+        command
+            .stdin(Stdio::null())
+            .stdout(file.try_clone().context("cannot copy a file handle")?)
+            .stderr(file);
         problems.forget(component);
-        let process = spawner.spawn(command).await.with_context(|| format!("cannot start {component}"))?;
-        let supervised = Self { process: Arc::new(process), exit_expected: Arc::default() };
-        let (process, exit_expected, log) =
-            (supervised.process.clone(), supervised.exit_expected.clone(), log.to_owned());
+        let process = spawner
+            .spawn(command)
+            .await
+            .with_context(|| format!("cannot start {component}"))?;
+        let supervised = Self {
+            process: Arc::new(process),
+            exit_expected: Arc::default(),
+        };
+        let (process, exit_expected, log) = (
+            supervised.process.clone(),
+            supervised.exit_expected.clone(),
+            log.to_owned(),
+        );
         tokio::spawn(async move {
             let status = process.exited().await;
             if !exit_expected.load(Ordering::SeqCst) {
                 let exit_status = process::describe(status);
                 problems.report(
                     component,
-                    format!("{component} ended by itself with {exit_status}; its last lines:\n{}", tail(&log)),
+                    format!(
+                        "{component} ended by itself with {exit_status}; its last lines:\n{}",
+                        tail(&log)
+                    ),
                 );
             }
         });

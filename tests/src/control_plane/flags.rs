@@ -34,7 +34,12 @@ pub enum Component {
 
 impl Component {
     /// All components, in start order.
-    pub const ALL: [Self; 4] = [Self::Etcd, Self::ApiServer, Self::ControllerManager, Self::Scheduler];
+    pub const ALL: [Self; 4] = [
+        Self::Etcd,
+        Self::ApiServer,
+        Self::ControllerManager,
+        Self::Scheduler,
+    ];
 }
 
 impl fmt::Display for Component {
@@ -79,15 +84,25 @@ pub(super) struct Layout {
 
 impl Layout {
     /// Chooses ports and writes certificates, kubeconfigs and configuration files.
-    pub(super) fn prepare(instance: &Instance, programs: Programs, options: Options) -> anyhow::Result<Self> {
+    pub(super) fn prepare(
+        instance: &Instance,
+        programs: Programs,
+        options: Options,
+    ) -> anyhow::Result<Self> {
         let work_dir = instance.work_dir().to_owned();
-        std::fs::create_dir_all(work_dir.join("logs")).context("cannot create the log directory")?;
+        std::fs::create_dir_all(work_dir.join("logs"))
+            .context("cannot create the log directory")?;
         let server = free_address(instance.address(3), 6443)?;
         let pki = Pki::create(&work_dir.join("pki"))?;
         let server_pair = pki.server(
             "kube-apiserver",
             &[instance.address(3), KUBERNETES_SERVICE],
-            &["kubernetes", "kubernetes.default", "kubernetes.default.svc", "localhost"],
+            &[
+                "kubernetes",
+                "kubernetes.default",
+                "kubernetes.default.svc",
+                "localhost",
+            ],
         )?;
         let layout = Self {
             etcd: free_address(instance.address(2), 2379)?,
@@ -102,7 +117,9 @@ impl Layout {
             server_pair,
         };
         for identity in Identity::ALL {
-            let pair = layout.pki.client(identity.user(), identity.user(), identity.group())?;
+            let pair = layout
+                .pki
+                .client(identity.user(), identity.user(), identity.group())?;
             write_kubeconfig(
                 &layout.kubeconfig(identity),
                 layout.server,
@@ -144,7 +161,10 @@ impl Layout {
 
     fn etcd_command(&self) -> Command {
         let mut command = process::guarded(&self.programs.etcd);
-        let (client, peer) = (format!("http://{}", self.etcd), format!("http://{}", self.etcd_peer));
+        let (client, peer) = (
+            format!("http://{}", self.etcd),
+            format!("http://{}", self.etcd_peer),
+        );
         command
             .args(["--name=default", "--log-level=warn"])
             // The data is removed with the work directory, so durability is not needed.
@@ -168,13 +188,25 @@ impl Layout {
             // unused: the `kubernetes` Service has no endpoints, because pods are given the server's real address.
             .arg(flag("advertise-address", KUBERNETES_SERVICE))
             .arg("--endpoint-reconciler-type=none")
-            .arg(flag("tls-cert-file", self.server_pair.certificate.display()))
+            .arg(flag(
+                "tls-cert-file",
+                self.server_pair.certificate.display(),
+            ))
             .arg(flag("tls-private-key-file", self.server_pair.key.display()))
             .arg(flag("client-ca-file", self.pki.ca_file().display()))
-            .arg(flag("requestheader-client-ca-file", self.pki.front_proxy_ca_file().display()))
+            .arg(flag(
+                "requestheader-client-ca-file",
+                self.pki.front_proxy_ca_file().display(),
+            ))
             .arg("--service-account-issuer=https://kubernetes.default.svc")
-            .arg(flag("service-account-key-file", self.pki.service_account_public_key_file().display()))
-            .arg(flag("service-account-signing-key-file", self.pki.service_account_key_file().display()))
+            .arg(flag(
+                "service-account-key-file",
+                self.pki.service_account_public_key_file().display(),
+            ))
+            .arg(flag(
+                "service-account-signing-key-file",
+                self.pki.service_account_key_file().display(),
+            ))
             .arg(flag("service-cluster-ip-range", SERVICE_CIDR))
             .arg("--authorization-mode=Node,RBAC")
             // Needed for `kubectl logs`, because the names of simulated nodes do not resolve.
@@ -183,16 +215,28 @@ impl Layout {
             .arg("--shutdown-watch-termination-grace-period=1s")
             .arg("--allow-privileged=true")
             .arg("--profiling=false")
-            .arg(flag("egress-selector-config-file", self.work_dir.join("egress-selector.yaml").display()))
-            .arg(flag("admission-control-config-file", self.work_dir.join("admission.yaml").display()))
-            .arg(flag("audit-policy-file", self.work_dir.join("audit-policy.yaml").display()))
+            .arg(flag(
+                "egress-selector-config-file",
+                self.work_dir.join("egress-selector.yaml").display(),
+            ))
+            .arg(flag(
+                "admission-control-config-file",
+                self.work_dir.join("admission.yaml").display(),
+            ))
+            .arg(flag(
+                "audit-policy-file",
+                self.work_dir.join("audit-policy.yaml").display(),
+            ))
             .arg(flag("audit-log-path", self.audit_log().display()))
             // Writes each entry before the response is sent, so that a test can read it immediately.
             .arg("--audit-log-mode=blocking")
             // In megabytes. The default rotates the log every 100 MB, and a long test would read only the last file.
             .arg("--audit-log-maxsize=100000");
         if !self.options.runtime_config.is_empty() {
-            command.arg(flag("runtime-config", self.options.runtime_config.join(",")));
+            command.arg(flag(
+                "runtime-config",
+                self.options.runtime_config.join(","),
+            ));
         }
         if let Some(version) = &self.options.emulated_version {
             command.arg(flag("emulated-version", version));
@@ -208,7 +252,10 @@ impl Layout {
         command
             // Runs each controller under its own ServiceAccount, as in production, so webhooks see who creates a pod.
             .arg("--use-service-account-credentials=true")
-            .arg(flag("service-account-private-key-file", self.pki.service_account_key_file().display()))
+            .arg(flag(
+                "service-account-private-key-file",
+                self.pki.service_account_key_file().display(),
+            ))
             .arg(flag("root-ca-file", self.pki.ca_file().display()))
             // The default of 15 s would slow down the tests.
             .arg("--horizontal-pod-autoscaler-sync-period=1s")
@@ -222,7 +269,11 @@ impl Layout {
 
     fn scheduler_command(&self) -> Command {
         let mut command = process::guarded(&self.programs.kube_scheduler);
-        add_client_flags(&mut command, &self.kubeconfig(Identity::Scheduler), self.scheduler);
+        add_client_flags(
+            &mut command,
+            &self.kubeconfig(Identity::Scheduler),
+            self.scheduler,
+        );
         self.add_feature_gates(&mut command);
         command
     }
@@ -262,10 +313,15 @@ impl Layout {
         let pair = self.pki.client("webhook-client", "webhook-client", None)?;
         let user = json!({ "client-certificate": pair.certificate, "client-key": pair.key });
         let users = json!([{ "name": "*.belay-system.svc", "user": user }]);
-        self.write("webhooks.kubeconfig", &json!({ "apiVersion": "v1", "kind": "Config", "users": users }))?;
-        let (version, file) = ("apiserver.config.k8s.io/v1", self.work_dir.join("webhooks.kubeconfig"));
-        let configuration =
-            json!({ "apiVersion": version, "kind": "WebhookAdmissionConfiguration", "kubeConfigFile": file });
+        self.write(
+            "webhooks.kubeconfig",
+            &json!({ "apiVersion": "v1", "kind": "Config", "users": users }),
+        )?;
+        let (version, file) = (
+            "apiserver.config.k8s.io/v1",
+            self.work_dir.join("webhooks.kubeconfig"),
+        );
+        let configuration = json!({ "apiVersion": version, "kind": "WebhookAdmissionConfiguration", "kubeConfigFile": file });
         let plugins = ["ValidatingAdmissionWebhook", "MutatingAdmissionWebhook"]
             .map(|name| json!({ "name": name, "configuration": configuration }));
         self.write(
@@ -300,7 +356,8 @@ impl Layout {
 
     fn write(&self, file: &str, content: &serde_json::Value) -> anyhow::Result<()> {
         let path = self.work_dir.join(file);
-        std::fs::write(&path, content.to_string()).with_context(|| format!("cannot write {}", path.display()))
+        std::fs::write(&path, content.to_string())
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
@@ -324,5 +381,7 @@ fn free_address(ip: Ipv4Addr, default_port: u16) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind((ip, default_port))
         .or_else(|_| TcpListener::bind((ip, 0)))
         .with_context(|| format!("cannot listen on {ip}"))?;
-    listener.local_addr().context("a listener without an address")
+    listener
+        .local_addr()
+        .context("a listener without an address")
 }

@@ -21,7 +21,12 @@ pub enum Identity {
 }
 
 impl Identity {
-    pub(super) const ALL: [Self; 4] = [Self::Admin, Self::NodeAgent, Self::ControllerManager, Self::Scheduler];
+    pub(super) const ALL: [Self; 4] = [
+        Self::Admin,
+        Self::NodeAgent,
+        Self::ControllerManager,
+        Self::Scheduler,
+    ];
 
     pub(super) fn file(self) -> &'static str {
         match self {

@@ -25,15 +25,33 @@ fn prefers_ready_endpoints_over_serving_terminating_ones() {
     let stopped = json!({ "ready": false, "serving": false, "terminating": true });
     for (case, conditions, expected) in [
         ("no endpoints", vec![], vec![]),
-        ("no endpoint is ready or serving", vec![unready.clone(), stopped.clone()], vec![]),
-        ("one endpoint is ready", vec![terminating.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
-        ("only a terminating endpoint is serving", vec![unready, terminating, stopped], vec!["pod-1"]),
-        ("an endpoint without conditions is ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
+        (
+            "no endpoint is ready or serving",
+            vec![unready.clone(), stopped.clone()],
+            vec![],
+        ),
+        (
+            "one endpoint is ready",
+            vec![terminating.clone(), ready.clone(), unready.clone()],
+            vec!["pod-1"],
+        ),
+        (
+            "only a terminating endpoint is serving",
+            vec![unready, terminating, stopped],
+            vec!["pod-1"],
+        ),
+        (
+            "an endpoint without conditions is ready",
+            vec![json!({}), ready],
+            vec!["pod-0", "pod-1"],
+        ),
     ] {
         let slices = [slice(&conditions)];
         let endpoints = from_slices(slices.iter(), "http");
-        let mut chosen: Vec<&str> =
-            (0..4).filter_map(|turn| choose(&endpoints, turn)).map(|endpoint| endpoint.pod.as_str()).collect();
+        let mut chosen: Vec<&str> = (0..4)
+            .filter_map(|turn| choose(&endpoints, turn))
+            .map(|endpoint| endpoint.pod.as_str())
+            .collect();
         chosen.sort_unstable();
         chosen.dedup();
         assert_eq!(chosen, expected, "{case}");

@@ -27,12 +27,18 @@ async fn sweep(client: &Client) -> kube::Result<()> {
     let nodes: Api<Node> = Api::all(client.clone());
     let claims: Api<DynamicObject> = Api::all_with(client.clone(), &node_claims());
     // List the nodes first, because each is created after its NodeClaim.
-    let launched = nodes.list_metadata(&ListParams::default().labels(POOL_LABEL)).await?;
+    let launched = nodes
+        .list_metadata(&ListParams::default().labels(POOL_LABEL))
+        .await?;
     let claims = claims.list_metadata(&ListParams::default()).await?;
     for node in launched {
         // Match by the name `kwok-CLAIM-…`, because a NodeClaim refers to its node only after registration.
         let name = node.name_any();
-        let is_orphan = |rest: &str| !claims.iter().any(|claim| rest.starts_with(&format!("{}-", claim.name_any())));
+        let is_orphan = |rest: &str| {
+            !claims
+                .iter()
+                .any(|claim| rest.starts_with(&format!("{}-", claim.name_any())))
+        };
         if name.strip_prefix("kwok-").is_some_and(is_orphan) {
             nodes.delete(&name, &DeleteParams::default()).await?;
         }

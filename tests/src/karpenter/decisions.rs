@@ -48,22 +48,34 @@ struct Named {
 }
 
 pub(super) fn read(log: &Path) -> anyhow::Result<Vec<Decision>> {
-    let text = std::fs::read_to_string(log).with_context(|| format!("cannot read {}", log.display()))?;
+    let text =
+        std::fs::read_to_string(log).with_context(|| format!("cannot read {}", log.display()))?;
     // Read complete lines only. Lines that are not JSON come from the Go runtime.
     let complete_lines = text.rfind('\n').map_or("", |end| &text[..end]);
-    let decisions = complete_lines
-        .lines()
-        .filter(|line| serde_json::from_str::<Line>(line).is_ok_and(|line| line.message == MESSAGE));
-    decisions.map(|line| parse(line).with_context(|| format!("invalid decision: {line}"))).collect()
+    let decisions = complete_lines.lines().filter(|line| {
+        serde_json::from_str::<Line>(line).is_ok_and(|line| line.message == MESSAGE)
+    });
+    decisions
+        .map(|line| parse(line).with_context(|| format!("invalid decision: {line}")))
+        .collect()
 }
 
 fn parse(line: &str) -> anyhow::Result<Decision> {
     let disruption: Disruption = serde_json::from_str(line)?;
     Ok(Decision {
-        reason: disruption.command.split('/').next().unwrap_or_default().to_owned(),
+        reason: disruption
+            .command
+            .split('/')
+            .next()
+            .unwrap_or_default()
+            .to_owned(),
         pods: disruption.pod_count,
         replacements: disruption.replacement_node_count,
-        nodes: disruption.disrupted_nodes.into_iter().map(|disrupted| disrupted.node.name).collect(),
+        nodes: disruption
+            .disrupted_nodes
+            .into_iter()
+            .map(|disrupted| disrupted.node.name)
+            .collect(),
     })
 }
 

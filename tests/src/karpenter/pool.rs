@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::{Node, PodSpec};
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{
+    ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams,
+};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
@@ -34,12 +36,18 @@ pub(super) fn node_class() -> Value {
 }
 
 fn node_pools() -> ApiResource {
-    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("karpenter.sh", "v1", "NodePool"), "nodepools")
+    ApiResource::from_gvk_with_plural(
+        &GroupVersionKind::gvk("karpenter.sh", "v1", "NodePool"),
+        "nodepools",
+    )
 }
 
 /// Returns the NodeClaim resource, which is cluster-scoped.
 pub fn node_claims() -> ApiResource {
-    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("karpenter.sh", "v1", "NodeClaim"), "nodeclaims")
+    ApiResource::from_gvk_with_plural(
+        &GroupVersionKind::gvk("karpenter.sh", "v1", "NodeClaim"),
+        "nodeclaims",
+    )
 }
 
 /// A NodePool's consolidation policy.
@@ -70,7 +78,11 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If the API server rejects it.
-    pub async fn create(ns: &'a Namespace, policy: Consolidation, consolidate_after: Duration) -> anyhow::Result<Self> {
+    pub async fn create(
+        ns: &'a Namespace,
+        policy: Consolidation,
+        consolidate_after: Duration,
+    ) -> anyhow::Result<Self> {
         let mut pinned = PodSpec::default();
         ns.pin(&mut pinned);
         let mut labels = json!({ SIMULATED: "true" });
@@ -81,7 +93,8 @@ impl<'a> Pool<'a> {
             pinned.tolerations.into_iter().flatten().map(
                 |toleration| json!({ "key": toleration.key, "value": toleration.value, "effect": toleration.effect }),
             );
-        let requirement = |key: &str, value: &str| json!({ "key": key, "operator": "In", "values": [value] });
+        let requirement =
+            |key: &str, value: &str| json!({ "key": key, "operator": "In", "values": [value] });
         let pool: DynamicObject = serde_json::from_value(json!({
             "apiVersion": "karpenter.sh/v1",
             "kind": "NodePool",
@@ -102,7 +115,9 @@ impl<'a> Pool<'a> {
                 },
             },
         }))?;
-        let created = Api::all_with(ns.client(), &node_pools()).create(&PostParams::default(), &pool).await;
+        let created = Api::all_with(ns.client(), &node_pools())
+            .create(&PostParams::default(), &pool)
+            .await;
         created.with_context(|| format!("cannot create the NodePool {}", ns.name()))?;
         Ok(Self { ns })
     }
@@ -111,15 +126,24 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If the API server rejects the patch.
-    pub async fn consolidate(&self, policy: Consolidation, consolidate_after: Duration) -> anyhow::Result<()> {
-        self.patch_disruption(&disruption(policy, consolidate_after)).await
+    pub async fn consolidate(
+        &self,
+        policy: Consolidation,
+        consolidate_after: Duration,
+    ) -> anyhow::Result<()> {
+        self.patch_disruption(&disruption(policy, consolidate_after))
+            .await
     }
 
     async fn patch_disruption(&self, disruption: &Value) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "spec": { "disruption": disruption } }));
         let pools: Api<DynamicObject> = Api::all_with(self.ns.client(), &node_pools());
-        let patched = pools.patch(self.ns.name(), &PatchParams::default(), &patch).await;
-        patched.with_context(|| format!("cannot change the NodePool {}", self.ns.name())).map(drop)
+        let patched = pools
+            .patch(self.ns.name(), &PatchParams::default(), &patch)
+            .await;
+        patched
+            .with_context(|| format!("cannot change the NodePool {}", self.ns.name()))
+            .map(drop)
     }
 
     /// Adds a disruption budget of zero nodes that lasts until the day after tomorrow, and sets `consolidateAfter` to
@@ -132,7 +156,10 @@ impl<'a> Pool<'a> {
         let today = clock::now().strftime("0 0 %-d %-m *").to_string();
         // Two days, in case the test runs past midnight.
         let blocking_budget = json!({ "nodes": "0", "schedule": today, "duration": "48h" });
-        disruption["budgets"].as_array_mut().into_iter().for_each(|budgets| budgets.push(blocking_budget.clone()));
+        disruption["budgets"]
+            .as_array_mut()
+            .into_iter()
+            .for_each(|budgets| budgets.push(blocking_budget.clone()));
         self.patch_disruption(&disruption).await
     }
 
@@ -141,8 +168,12 @@ impl<'a> Pool<'a> {
     /// # Errors
     /// If the request fails.
     pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
-        let pool_selector = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
-        let mut nodes = Api::<Node>::all(self.ns.client()).list(&pool_selector).await?.items;
+        let pool_selector =
+            ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
+        let mut nodes = Api::<Node>::all(self.ns.client())
+            .list(&pool_selector)
+            .await?
+            .items;
         nodes.sort_by_key(kube::ResourceExt::name_any);
         Ok(nodes)
     }
@@ -151,23 +182,37 @@ impl<'a> Pool<'a> {
     ///
     /// # Errors
     /// If that does not happen `within` the timeout.
-    pub async fn wait_until_initialized(&self, count: usize, within: Duration) -> anyhow::Result<Vec<String>> {
+    pub async fn wait_until_initialized(
+        &self,
+        count: usize,
+        within: Duration,
+    ) -> anyhow::Result<Vec<String>> {
         let claims: Api<DynamicObject> = Api::all_with(self.ns.client(), &node_claims());
-        let pool_selector = ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
+        let pool_selector =
+            ListParams::default().labels(&format!("{POOL_LABEL}={}", self.ns.name()));
         self.ns
-            .eventually(&format!("{count} initialized nodes of Karpenter"), within, async || {
-                let claims = claims.list(&pool_selector).await?.items;
-                let missing: Vec<String> = claims.iter().filter_map(not_initialized).collect();
-                ensure!(missing.is_empty(), "{}", missing.join("; "));
-                let names: Vec<String> = self.nodes().await?.iter().map(kube::ResourceExt::name_any).collect();
-                ensure!(
-                    names.len() == count && claims.len() == count,
-                    "{} nodes, {} NodeClaims",
-                    names.len(),
-                    claims.len()
-                );
-                Ok(names)
-            })
+            .eventually(
+                &format!("{count} initialized nodes of Karpenter"),
+                within,
+                async || {
+                    let claims = claims.list(&pool_selector).await?.items;
+                    let missing: Vec<String> = claims.iter().filter_map(not_initialized).collect();
+                    ensure!(missing.is_empty(), "{}", missing.join("; "));
+                    let names: Vec<String> = self
+                        .nodes()
+                        .await?
+                        .iter()
+                        .map(kube::ResourceExt::name_any)
+                        .collect();
+                    ensure!(
+                        names.len() == count && claims.len() == count,
+                        "{} nodes, {} NodeClaims",
+                        names.len(),
+                        claims.len()
+                    );
+                    Ok(names)
+                },
+            )
             .await
     }
 }
@@ -183,10 +228,18 @@ fn disruption(policy: Consolidation, consolidate_after: Duration) -> Value {
 /// Returns Karpenter's reason why a NodeClaim is not initialized.
 fn not_initialized(claim: &DynamicObject) -> Option<String> {
     let conditions = claim.data["status"]["conditions"].as_array();
-    let initialized = conditions.into_iter().flatten().find(|condition| condition["type"] == "Initialized");
+    let initialized = conditions
+        .into_iter()
+        .flatten()
+        .find(|condition| condition["type"] == "Initialized");
     match initialized {
         Some(condition) if condition["status"] == "True" => None,
-        Some(condition) => Some(format!("{}: {} {}", claim.name_any(), condition["reason"], condition["message"])),
+        Some(condition) => Some(format!(
+            "{}: {} {}",
+            claim.name_any(),
+            condition["reason"],
+            condition["message"]
+        )),
         None => Some(format!("{} is new", claim.name_any())),
     }
 }

@@ -11,7 +11,10 @@ fn the_autoscaler_has_the_bounds_of_its_scaled_object() {
         object.data = json!({ "spec": spec });
         let autoscaler = autoscaler_of(&object);
         assert_eq!(
-            (&autoscaler["spec"]["minReplicas"], &autoscaler["spec"]["maxReplicas"]),
+            (
+                &autoscaler["spec"]["minReplicas"],
+                &autoscaler["spec"]["maxReplicas"]
+            ),
             (&json!(minimum), &json!(maximum))
         );
         assert_eq!(autoscaler["metadata"]["name"], "keda-hpa-web");

@@ -1,14 +1,21 @@
 use super::*;
 
-const TEXT: &str = "# TYPE looks counter\nlooks{kind=\"a\"} 2\nlooks{kind=\"b\"} 3\nlooks_seconds 7\nsize 1.5e3\n";
+const TEXT: &str =
+    "# TYPE looks counter\nlooks{kind=\"a\"} 2\nlooks{kind=\"b\"} 3\nlooks_seconds 7\nsize 1.5e3\n";
 
 #[test]
 fn sums_only_the_series_of_the_named_metric() {
-    for (name, labels, expected) in
-        [("looks", "", 5.0), ("looks", "kind=\"b\"", 3.0), ("size", "", 1500.0), ("look", "", 0.0)]
-    {
+    for (name, labels, expected) in [
+        ("looks", "", 5.0),
+        ("looks", "kind=\"b\"", 3.0),
+        ("size", "", 1500.0),
+        ("look", "", 0.0),
+    ] {
         let actual = sum(TEXT, name, labels).unwrap();
-        assert!((actual - expected).abs() < f64::EPSILON, "{name} {labels}: {actual}");
+        assert!(
+            (actual - expected).abs() < f64::EPSILON,
+            "{name} {labels}: {actual}"
+        );
     }
 }
 

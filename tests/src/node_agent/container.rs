@@ -49,7 +49,11 @@ pub(super) struct ExitRequests {
 
 impl ExitRequests {
     pub(super) fn request(&self, containers: impl IntoIterator<Item = String>, exit_code: i32) {
-        self.pending.lock().extend(containers.into_iter().map(|container| (container, exit_code)));
+        self.pending.lock().extend(
+            containers
+                .into_iter()
+                .map(|container| (container, exit_code)),
+        );
         self.changed.notify_waiters();
     }
 
@@ -109,14 +113,22 @@ pub(super) fn start_all(
 
 impl ContainerRunner {
     async fn run_with_restarts(self) {
-        let (initial, max) =
-            if self.pod.annotations().contains_key(FILE_LOCK) { KUBELET_BACKOFF } else { FAST_BACKOFF };
+        let (initial, max) = if self.pod.annotations().contains_key(FILE_LOCK) {
+            KUBELET_BACKOFF
+        } else {
+            FAST_BACKOFF
+        };
         let mut backoff = Duration::ZERO;
         loop {
             let started = clock::time();
             let termination = self.run().await;
-            let run = Run { started, finished: clock::time(), ended: termination };
-            let should_restart = self.controls.stop.borrow().is_none() && self.restarts_after(run.ended.exit_code);
+            let run = Run {
+                started,
+                finished: clock::time(),
+                ended: termination,
+            };
+            let should_restart =
+                self.controls.stop.borrow().is_none() && self.restarts_after(run.ended.exit_code);
             if !should_restart {
                 self.states.update(self.index, |state| {
                     state.ready = false;
@@ -166,7 +178,11 @@ impl ContainerRunner {
     }
 
     fn restarts_after(&self, exit_code: i32) -> bool {
-        let policy = self.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+        let policy = self
+            .pod
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.restart_policy.as_deref());
         match policy {
             Some("Never") => false,
             Some("OnFailure") => exit_code != 0,
@@ -180,7 +196,10 @@ impl ContainerRunner {
         K: kube::Resource<Scope = NamespaceResourceScope>,
         K::DynamicType: Default,
     {
-        Api::namespaced(self.host.client.clone(), &self.pod.namespace().unwrap_or_default())
+        Api::namespaced(
+            self.host.client.clone(),
+            &self.pod.namespace().unwrap_or_default(),
+        )
     }
 
     /// Marks the container as running but not yet Ready.
@@ -207,7 +226,10 @@ impl ContainerRunner {
     /// Waits for the test's readiness gates, and then for the delay in the pod's `ready-after` annotation, which can be
     /// infinite.
     pub(super) async fn wait_for_ready_delay(&self) {
-        self.host.readiness_gates.wait_until_allowed(&self.pod).await;
+        self.host
+            .readiness_gates
+            .wait_until_allowed(&self.pod)
+            .await;
         match self.pod.annotations().get(READY_AFTER).map(String::as_str) {
             None => {}
             Some(text) => match parse_duration(text) {
@@ -240,7 +262,13 @@ impl ContainerRunner {
             .and_then(|hook| hook.sleep.as_ref())
             .map_or(0, |sleep| sleep.seconds.max(0));
         if pre_stop > 0 {
-            pre_stop_sleep(Duration::from_secs(pre_stop as u64), &self.host.network, self.address, &mut deadline).await;
+            pre_stop_sleep(
+                Duration::from_secs(pre_stop as u64),
+                &self.host.network,
+                self.address,
+                &mut deadline,
+            )
+            .await;
             deadline.not_before = Some(Instant::now() + MIN_GRACE);
         }
         deadline
@@ -252,7 +280,10 @@ impl ContainerRunner {
             // The pod's task is ending, which also aborts this task.
             std::future::pending::<()>().await;
         }
-        Deadline { stop, not_before: None }
+        Deadline {
+            stop,
+            not_before: None,
+        }
     }
 }
 
@@ -260,7 +291,12 @@ impl ContainerRunner {
 ///
 /// A user chooses a sleep that is longer than an endpoint update takes. A busy test machine has no such bound, so the
 /// sleep continues until every [`Load`](crate::load::Load) has synced the termination of the pod at `address`.
-async fn pre_stop_sleep(duration: Duration, network: &Network, address: Ipv4Addr, deadline: &mut Deadline) {
+async fn pre_stop_sleep(
+    duration: Duration,
+    network: &Network,
+    address: Ipv4Addr,
+    deadline: &mut Deadline,
+) {
     let sleep = async {
         tokio::time::sleep(duration).await;
         network.wait_until_unrouted(address).await;

@@ -26,12 +26,16 @@ impl Mounts {
         let mount_path = mount_path.trim_end_matches('/');
         self.0.push((mount_path.to_owned(), dir));
         // The most specific path first.
-        self.0.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
+        self.0
+            .sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
     }
 
     /// Returns the directory that is mounted at exactly this path.
     pub(super) fn get(&self, mount_path: &str) -> Option<&PathBuf> {
-        self.0.iter().find(|(path, _)| path == mount_path).map(|(_, dir)| dir)
+        self.0
+            .iter()
+            .find(|(path, _)| path == mount_path)
+            .map(|(_, dir)| dir)
     }
 
     /// Replaces every mount path in a text. Uses a single pass, so replacements are not translated again.
@@ -42,10 +46,14 @@ impl Mounts {
         while let Some(next) = rest.chars().next() {
             // A match must not be preceded or followed by a file name character.
             let can_start_path = next == '/' && !previous.is_some_and(is_file_name_char);
-            let hit = self.0.iter().filter(|_| can_start_path).find_map(|(path, dir)| {
-                let after = rest.strip_prefix(path.as_str())?;
-                (!after.starts_with(is_file_name_char)).then_some((after, path, dir))
-            });
+            let hit = self
+                .0
+                .iter()
+                .filter(|_| can_start_path)
+                .find_map(|(path, dir)| {
+                    let after = rest.strip_prefix(path.as_str())?;
+                    (!after.starts_with(is_file_name_char)).then_some((after, path, dir))
+                });
             if let Some((after, path, dir)) = hit {
                 translated.push_str(&dir.to_string_lossy());
                 previous = path.chars().last();
@@ -87,7 +95,10 @@ pub(super) fn expand(text: &str, variables: &BTreeMap<String, String>) -> String
     expanded
 }
 
-fn reference<'a, 'v>(text: &'a str, variables: &'v BTreeMap<String, String>) -> Option<(&'v str, &'a str)> {
+fn reference<'a, 'v>(
+    text: &'a str,
+    variables: &'v BTreeMap<String, String>,
+) -> Option<(&'v str, &'a str)> {
     let (name, remainder) = text.strip_prefix('(')?.split_once(')')?;
     Some((variables.get(name)?, remainder))
 }
@@ -104,7 +115,11 @@ pub(super) fn replace_listeners(
         let after = &rest[index + WILDCARD_ADDRESS.len()..];
         let digits = after
             .strip_prefix(':')
-            .map(|port| &port[..port.find(|c: char| !c.is_ascii_digit()).unwrap_or(port.len())])
+            .map(|port| {
+                &port[..port
+                    .find(|c: char| !c.is_ascii_digit())
+                    .unwrap_or(port.len())]
+            })
             .unwrap_or_default();
         if let Ok(port) = digits.parse::<u16>() {
             replaced.push_str(&listen(port)?.to_string());
@@ -128,7 +143,11 @@ pub(super) async fn variables(
     for source in runner.spec.env_from.iter().flatten() {
         let prefix = source.prefix.clone().unwrap_or_default();
         let values = values_of(runner, source).await.context("envFrom")?;
-        variables.extend(values.into_iter().map(|(key, value)| (format!("{prefix}{key}"), value)));
+        variables.extend(
+            values
+                .into_iter()
+                .map(|(key, value)| (format!("{prefix}{key}"), value)),
+        );
     }
     for variable in runner.spec.env.iter().flatten() {
         let value = value_of(runner, variable, &variables)
@@ -140,17 +159,25 @@ pub(super) async fn variables(
 }
 
 /// Returns all values of a ConfigMap or a Secret.
-async fn values_of(runner: &ContainerRunner, source: &EnvFromSource) -> anyhow::Result<BTreeMap<String, String>> {
+async fn values_of(
+    runner: &ContainerRunner,
+    source: &EnvFromSource,
+) -> anyhow::Result<BTreeMap<String, String>> {
     if let Some(from) = &source.config_map_ref {
         let map = runner.api::<ConfigMap>().get_opt(&from.name).await?;
         let data = map.map(|map| map.data.unwrap_or_default());
-        require_unless_optional(data, from.optional, &format!("ConfigMap {}", from.name)).map(Option::unwrap_or_default)
+        require_unless_optional(data, from.optional, &format!("ConfigMap {}", from.name))
+            .map(Option::unwrap_or_default)
     } else if let Some(from) = &source.secret_ref {
         let secret = runner.api::<Secret>().get_opt(&from.name).await?;
         let data = secret.map(|secret| secret.data.unwrap_or_default());
-        let data = require_unless_optional(data, from.optional, &format!("Secret {}", from.name))?.unwrap_or_default();
+        let data = require_unless_optional(data, from.optional, &format!("Secret {}", from.name))?
+            .unwrap_or_default();
         let text = |bytes: ByteString| String::from_utf8_lossy(&bytes.0).into_owned();
-        Ok(data.into_iter().map(|(key, value)| (key, text(value))).collect())
+        Ok(data
+            .into_iter()
+            .map(|(key, value)| (key, text(value)))
+            .collect())
     } else {
         bail!("the source specifies neither a ConfigMap nor a Secret")
     }
@@ -162,28 +189,54 @@ async fn value_of(
     known: &BTreeMap<String, String>,
 ) -> anyhow::Result<Option<String>> {
     match &variable.value_from {
-        None => Ok(Some(expand(variable.value.as_deref().unwrap_or_default(), known))),
+        None => Ok(Some(expand(
+            variable.value.as_deref().unwrap_or_default(),
+            known,
+        ))),
         Some(source) => value_from(runner, source).await,
     }
 }
 
-async fn value_from(runner: &ContainerRunner, source: &EnvVarSource) -> anyhow::Result<Option<String>> {
+async fn value_from(
+    runner: &ContainerRunner,
+    source: &EnvVarSource,
+) -> anyhow::Result<Option<String>> {
     if let Some(field) = &source.field_ref {
         return downward_api_field(&runner.pod, &field.field_path, runner).map(Some);
     }
     if let Some(key) = &source.config_map_key_ref {
-        let value = runner.api::<ConfigMap>().get_opt(&key.name).await?.and_then(|map| map.data?.remove(&key.key));
-        return require_unless_optional(value, key.optional, &format!("key {} of ConfigMap {}", key.key, key.name));
+        let value = runner
+            .api::<ConfigMap>()
+            .get_opt(&key.name)
+            .await?
+            .and_then(|map| map.data?.remove(&key.key));
+        return require_unless_optional(
+            value,
+            key.optional,
+            &format!("key {} of ConfigMap {}", key.key, key.name),
+        );
     }
     if let Some(key) = &source.secret_key_ref {
-        let value = runner.api::<Secret>().get_opt(&key.name).await?.and_then(|secret| secret.data?.remove(&key.key));
+        let value = runner
+            .api::<Secret>()
+            .get_opt(&key.name)
+            .await?
+            .and_then(|secret| secret.data?.remove(&key.key));
         let value = value.map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned());
-        return require_unless_optional(value, key.optional, &format!("key {} of Secret {}", key.key, key.name));
+        return require_unless_optional(
+            value,
+            key.optional,
+            &format!("key {} of Secret {}", key.key, key.name),
+        );
     }
     bail!("the node agent does not support this kind of valueFrom: {source:?}")
 }
 
-fn require_unless_optional<T>(value: Option<T>, optional: Option<bool>, what: &str) -> anyhow::Result<Option<T>> {
+fn require_unless_optional<T>(
+    value: Option<T>,
+    optional: Option<bool>,
+    what: &str,
+) -> anyhow::Result<Option<T>> {
     if value.is_none() && optional != Some(true) {
         bail!("{what} does not exist");
     }
@@ -191,7 +244,11 @@ fn require_unless_optional<T>(value: Option<T>, optional: Option<bool>, what: &s
 }
 
 /// Returns a downward API field. The pod IP is the `10.A.x.y` address that others use to reach the pod.
-pub(super) fn downward_api_field(pod: &Pod, path: &str, runner: &ContainerRunner) -> anyhow::Result<String> {
+pub(super) fn downward_api_field(
+    pod: &Pod,
+    path: &str,
+    runner: &ContainerRunner,
+) -> anyhow::Result<String> {
     let spec = pod.spec.as_ref();
     let value = match path {
         "metadata.name" => pod.metadata.name.clone(),
@@ -201,7 +258,11 @@ pub(super) fn downward_api_field(pod: &Pod, path: &str, runner: &ContainerRunner
         "spec.serviceAccountName" => spec.and_then(|spec| spec.service_account_name.clone()),
         "status.podIP" | "status.podIPs" => Some(runner.address.to_string()),
         _ => {
-            let entry = |prefix: &str| path.strip_prefix(prefix)?.strip_suffix("']").map(str::to_owned);
+            let entry = |prefix: &str| {
+                path.strip_prefix(prefix)?
+                    .strip_suffix("']")
+                    .map(str::to_owned)
+            };
             if let Some(key) = entry("metadata.labels['") {
                 Some(pod.labels().get(&key).cloned().unwrap_or_default())
             } else if let Some(key) = entry("metadata.annotations['") {

@@ -56,7 +56,10 @@ pub(super) struct WriterGuard {
 impl Writers {
     pub(super) fn begin(&self, log: PathBuf) -> WriterGuard {
         *self.0.lock().entry(log.clone()).or_default() += 1;
-        WriterGuard { writers: self.clone(), log }
+        WriterGuard {
+            writers: self.clone(),
+            log,
+        }
     }
 
     fn is_written(&self, log: &Path) -> bool {
@@ -82,7 +85,9 @@ impl Drop for WriterGuard {
 /// If the certificate cannot be generated.
 pub(super) fn tls() -> anyhow::Result<Arc<ServerConfig>> {
     let certified = rcgen::generate_simple_self_signed(["simulated-kubelet".to_owned()])?;
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
+    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(
+        certified.signing_key.serialize_der(),
+    ));
     let config = ServerConfig::builder()
         .with_no_client_auth()
         .with_single_cert(vec![certified.cert.der().clone()], key)
@@ -133,7 +138,9 @@ async fn respond(host: &Host, request: Request<Incoming>) -> Result<Response<Bod
 }
 
 fn text(text: String) -> Body {
-    Full::new(Bytes::from(text)).map_err(|never| match never {}).boxed_unsync()
+    Full::new(Bytes::from(text))
+        .map_err(|never| match never {})
+        .boxed_unsync()
 }
 
 /// A request for a log.
@@ -161,11 +168,20 @@ impl LogRequest {
             follow: false,
             tail: None,
         };
-        for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
+        for pair in uri
+            .query()
+            .unwrap_or_default()
+            .split('&')
+            .filter(|pair| !pair.is_empty())
+        {
             match pair.split_once('=').unwrap_or((pair, "")) {
                 ("follow", value) => request.follow = value == "true",
                 ("tailLines", value) => request.tail = value.parse().ok(),
-                (name, _) => return Err(format!("a simulated node does not know the log option {name}")),
+                (name, _) => {
+                    return Err(format!(
+                        "a simulated node does not know the log option {name}"
+                    ));
+                }
             }
         }
         Ok(request)
@@ -178,11 +194,14 @@ async fn open(host: &Host, request: &LogRequest) -> anyhow::Result<Body> {
         // Simulated containers write no log.
         return Ok(text(String::new()));
     }
-    let mut file = File::open(&log).await.with_context(|| format!("cannot read {}", log.display()))?;
+    let mut file = File::open(&log)
+        .await
+        .with_context(|| format!("cannot read {}", log.display()))?;
     if let Some(lines) = request.tail {
         let mut contents = Vec::new();
         file.read_to_end(&mut contents).await?;
-        file.seek(SeekFrom::Start(start_of_tail(&contents, lines) as u64)).await?;
+        file.seek(SeekFrom::Start(start_of_tail(&contents, lines) as u64))
+            .await?;
     }
     let writers = request.follow.then(|| host.writers.clone());
     let frames = chunks(file, log, writers);
@@ -191,7 +210,11 @@ async fn open(host: &Host, request: &LogRequest) -> anyhow::Result<Body> {
 
 /// Returns the offset of the last `lines` lines.
 fn start_of_tail(text: &[u8], lines: usize) -> usize {
-    let ends = text.iter().enumerate().rev().filter(|(index, byte)| **byte == b'\n' && index + 1 < text.len());
+    let ends = text
+        .iter()
+        .enumerate()
+        .rev()
+        .filter(|(index, byte)| **byte == b'\n' && index + 1 < text.len());
     match lines {
         0 => text.len(),
         lines => ends.map(|(index, _)| index + 1).nth(lines - 1).unwrap_or(0),
@@ -204,20 +227,28 @@ fn chunks(
     log: PathBuf,
     writers: Option<Writers>,
 ) -> impl Stream<Item = std::io::Result<Frame<Bytes>>> + Send {
-    stream::try_unfold((file, log, writers), |(mut file, log, writers)| async move {
-        loop {
-            // Check before reading, so that the last writer's final output is not missed.
-            let more_may_come = writers.as_ref().is_some_and(|writers| writers.is_written(&log));
-            let mut chunk = Vec::with_capacity(CHUNK);
-            if file.read_buf(&mut chunk).await? > 0 {
-                return Ok(Some((Frame::data(Bytes::from(chunk)), (file, log, writers))));
+    stream::try_unfold(
+        (file, log, writers),
+        |(mut file, log, writers)| async move {
+            loop {
+                // Check before reading, so that the last writer's final output is not missed.
+                let more_may_come = writers
+                    .as_ref()
+                    .is_some_and(|writers| writers.is_written(&log));
+                let mut chunk = Vec::with_capacity(CHUNK);
+                if file.read_buf(&mut chunk).await? > 0 {
+                    return Ok(Some((
+                        Frame::data(Bytes::from(chunk)),
+                        (file, log, writers),
+                    )));
+                }
+                if !more_may_come {
+                    return Ok(None);
+                }
+                tokio::time::sleep(FOLLOW_EVERY).await;
             }
-            if !more_may_come {
-                return Ok(None);
-            }
-            tokio::time::sleep(FOLLOW_EVERY).await;
-        }
-    })
+        },
+    )
 }
 
 #[cfg(test)]

@@ -45,7 +45,12 @@ impl Worker {
         let kubelet = kubelet::serve(host.clone(), address)?;
         let uid = node.uid().unwrap_or_default();
         let lease_lock = Arc::new(Mutex::new(()));
-        let lease = renew_lease(host.client.clone(), node.name_any(), uid.clone(), lease_lock.clone());
+        let lease = renew_lease(
+            host.client.clone(),
+            node.name_any(),
+            uid.clone(),
+            lease_lock.clone(),
+        );
         let (latest, updates) = watch::channel(node);
         let status = sync_status(host.client.clone(), updates, address);
         Ok(Self {
@@ -96,7 +101,9 @@ async fn sync_status(client: kube::Client, mut updates: watch::Receiver<Node>, a
             missing_status(&node, address).map(|patch| (node.name_any(), patch))
         };
         if let Some((name, patch)) = patch
-            && let Err(error) = nodes.patch_status(&name, &PatchParams::default(), &Patch::Strategic(patch)).await
+            && let Err(error) = nodes
+                .patch_status(&name, &PatchParams::default(), &Patch::Strategic(patch))
+                .await
         {
             tracing::debug!(node = name, %error, "cannot write a node's status");
             tokio::time::sleep(RETRY).await;
@@ -111,17 +118,28 @@ async fn sync_status(client: kube::Client, mut updates: watch::Receiver<Node>, a
 /// Returns the patch that completes a Node's status, or `None` if it is complete. An existing capacity is kept.
 fn missing_status(node: &Node, address: Ipv4Addr) -> Option<Value> {
     let status = node.status.clone().unwrap_or_default();
-    let ready =
-        status.conditions.iter().flatten().any(|condition| condition.type_ == "Ready" && condition.status == "True");
-    let has_address = status.addresses.iter().flatten().any(|known| known.address == address.to_string());
+    let ready = status
+        .conditions
+        .iter()
+        .flatten()
+        .any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    let has_address = status
+        .addresses
+        .iter()
+        .flatten()
+        .any(|known| known.address == address.to_string());
     if ready && has_address && status.capacity.is_some() {
         return None;
     }
     let capacity = match status.capacity {
         Some(capacity) => json!(capacity),
-        None => json!({ "cpu": "16", "memory": "64Gi", "pods": "110", "ephemeral-storage": "100Gi" }),
+        None => {
+            json!({ "cpu": "16", "memory": "64Gi", "pods": "110", "ephemeral-storage": "100Gi" })
+        }
     };
-    let allocatable = status.allocatable.map_or_else(|| capacity.clone(), |given| json!(given));
+    let allocatable = status
+        .allocatable
+        .map_or_else(|| capacity.clone(), |given| json!(given));
     let now = clock::time();
     let condition = |kind: &str, status: &str, reason: &str| {
         json!({
@@ -190,7 +208,10 @@ async fn renew_once(leases: &Api<Lease>, node: &str, uid: &str) -> kube::Result<
         "spec": spec,
     });
     let lease: Lease = serde_json::from_value(lease).map_err(kube::Error::SerdeError)?;
-    leases.create(&PostParams::default(), &lease).await.map(drop)
+    leases
+        .create(&PostParams::default(), &lease)
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]

@@ -30,24 +30,38 @@ pub(super) struct Peers {
 impl Peers {
     /// Records a pod's current state, or its deletion if `pod` is `None`.
     pub(super) fn observe(&self, uid: &str, pod: Option<&Pod>) {
-        self.serving.send_if_modified(|serving| match pod.filter(|pod| is_serving(pod)) {
-            Some(pod) => serving.insert(uid.to_owned(), app_of(pod)).is_none(),
-            None => serving.remove(uid).is_some(),
-        });
+        self.serving
+            .send_if_modified(|serving| match pod.filter(|pod| is_serving(pod)) {
+                Some(pod) => serving.insert(uid.to_owned(), app_of(pod)).is_none(),
+                None => serving.remove(uid).is_some(),
+            });
     }
 
     /// Waits until the app that the pod needs is serving, or is not. A pod that needs no app is always served.
     pub(super) async fn wait_for_dependency(&self, pod: &Pod, is_serving: bool) {
-        let needed = pod.annotations().get(NEEDS).map(|app| (pod.namespace().unwrap_or_default(), app.clone()));
+        let needed = pod
+            .annotations()
+            .get(NEEDS)
+            .map(|app| (pod.namespace().unwrap_or_default(), app.clone()));
         let is_served = |serving: &BTreeMap<String, App>| {
-            needed.as_ref().is_none_or(|needed| serving.values().any(|app| app == needed))
+            needed
+                .as_ref()
+                .is_none_or(|needed| serving.values().any(|app| app == needed))
         };
         // The sender is a field of `self`, so the channel cannot close.
-        let _ = self.serving.subscribe().wait_for(|serving| is_served(serving) == is_serving).await;
+        let _ = self
+            .serving
+            .subscribe()
+            .wait_for(|serving| is_served(serving) == is_serving)
+            .await;
     }
 
     fn lock(&self, pod: &Pod, holders: usize) -> Arc<Semaphore> {
-        self.locks.lock().entry(app_of(pod)).or_insert_with(|| Arc::new(Semaphore::new(holders))).clone()
+        self.locks
+            .lock()
+            .entry(app_of(pod))
+            .or_insert_with(|| Arc::new(Semaphore::new(holders)))
+            .clone()
     }
 }
 
@@ -60,7 +74,11 @@ pub(super) async fn run(runner: &ContainerRunner) -> Termination {
             return Termination::failed("another pod has the file lock".to_owned());
         };
         Some(lock)
-    } else if let Some(holders) = pod.annotations().get(MAX_READY).and_then(|text| text.parse().ok()) {
+    } else if let Some(holders) = pod
+        .annotations()
+        .get(MAX_READY)
+        .and_then(|text| text.parse().ok())
+    {
         peers.lock(pod, holders).acquire_owned().await.ok()
     } else {
         None
@@ -79,11 +97,17 @@ pub(super) async fn run(runner: &ContainerRunner) -> Termination {
 }
 
 fn app_of(pod: &Pod) -> App {
-    (pod.namespace().unwrap_or_default(), pod.labels().get("app").cloned().unwrap_or_default())
+    (
+        pod.namespace().unwrap_or_default(),
+        pod.labels().get("app").cloned().unwrap_or_default(),
+    )
 }
 
 fn is_serving(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let mut conditions = pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
         && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

@@ -35,7 +35,12 @@ impl Worker {
         let (latest, updates) = watch::channel(pod);
         let (crash, exits) = (Arc::new(Notify::new()), Arc::new(ExitRequests::default()));
         let task = tokio::spawn(run_pod(host, updates, node, crash.clone(), exits.clone()));
-        Self { latest, crash, exits, _task: AbortOnDropHandle::new(task) }
+        Self {
+            latest,
+            crash,
+            exits,
+            _task: AbortOnDropHandle::new(task),
+        }
     }
 
     pub(super) fn update(&self, pod: Arc<Pod>) {
@@ -50,8 +55,15 @@ impl Worker {
     /// Makes one simulated container, or all of them, exit with this code.
     pub(super) fn finish(&self, container: Option<&str>, exit_code: i32) {
         let pod = self.latest.borrow().clone();
-        let all = pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| container.name.clone());
-        self.exits.request(all.filter(|name| container.is_none_or(|only| only == name)), exit_code);
+        let all = pod
+            .spec
+            .iter()
+            .flat_map(|spec| &spec.containers)
+            .map(|container| container.name.clone());
+        self.exits.request(
+            all.filter(|name| container.is_none_or(|only| only == name)),
+            exit_code,
+        );
     }
 }
 
@@ -64,7 +76,10 @@ pub(super) struct States {
 
 impl States {
     fn new(count: usize) -> Self {
-        Self { list: Mutex::new(vec![ContainerState::default(); count]), changed: Notify::new() }
+        Self {
+            list: Mutex::new(vec![ContainerState::default(); count]),
+            changed: Notify::new(),
+        }
     }
 
     pub(super) fn update(&self, index: usize, change: impl FnOnce(&mut ContainerState)) {
@@ -95,13 +110,19 @@ async fn run_pod(
         return;
     }
     let address = match host.network.allocate() {
-        Ok(address) => AddressLease { host: host.clone(), address },
+        Ok(address) => AddressLease {
+            host: host.clone(),
+            address,
+        },
         Err(error) => {
             tracing::error!(pod = pod.name_any(), "cannot simulate the pod: {error:#}");
             return;
         }
     };
-    let addresses = Addresses { pod: address.address, node };
+    let addresses = Addresses {
+        pod: address.address,
+        node,
+    };
     let count = pod.spec.as_ref().map_or(0, |spec| spec.containers.len());
     let states = Arc::new(States::new(count));
     let (stop, stop_rx) = watch::channel(None);
@@ -109,19 +130,38 @@ async fn run_pod(
     let containers = async {
         wait_for_init_containers(&host, &pod, stop_rx.clone()).await;
         initialized.get_or_init(clock::time);
-        container::start_all(&host, &pod, addresses.pod, &states, &Controls { stop: stop_rx, crash, exits }).await;
+        container::start_all(
+            &host,
+            &pod,
+            addresses.pod,
+            &states,
+            &Controls {
+                stop: stop_rx,
+                crash,
+                exits,
+            },
+        )
+        .await;
     };
     let mut containers = std::pin::pin!(containers);
 
     let writer = StatusWriter::start(pods.clone(), pod.name_any());
-    let (started, mut transitions, mut containers_done) = (clock::time(), Transitions::default(), false);
+    let (started, mut transitions, mut containers_done) =
+        (clock::time(), Transitions::default(), false);
     loop {
         let current = updates.borrow_and_update().clone();
         let deadline = deadline_of(&current);
         stop.send_if_modified(|known: &mut Option<Instant>| shorten(known, deadline));
         let (states_now, now) = (states.snapshot(), clock::time());
-        let mut patch =
-            status::patch(&current, addresses, &states_now, containers_done, &started, &mut transitions, &now);
+        let mut patch = status::patch(
+            &current,
+            addresses,
+            &states_now,
+            containers_done,
+            &started,
+            &mut transitions,
+            &now,
+        );
         init::add_status(&mut patch, &current, &started, initialized.get());
         writer.set_desired(patch);
         if status::has_stale_readiness(&current, &states_now) {
@@ -142,7 +182,11 @@ async fn run_pod(
 }
 
 /// Waits until the pod's init containers have finished, or the pod is terminating.
-async fn wait_for_init_containers(host: &Host, pod: &Pod, mut stop: watch::Receiver<Option<Instant>>) {
+async fn wait_for_init_containers(
+    host: &Host,
+    pod: &Pod,
+    mut stop: watch::Receiver<Option<Instant>>,
+) {
     if !init::containers(pod).is_empty() {
         tokio::select! {
             () = host.peers.wait_for_dependency(pod, true) => {}
@@ -164,7 +208,10 @@ impl Drop for AddressLease {
 }
 
 fn is_terminal(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+    let phase = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
@@ -172,7 +219,10 @@ fn is_terminal(pod: &Pod) -> bool {
 /// within milliseconds.
 fn deadline_of(pod: &Pod) -> Option<Instant> {
     pod.metadata.deletion_timestamp.as_ref()?;
-    let grace = pod.metadata.deletion_grace_period_seconds.unwrap_or_default();
+    let grace = pod
+        .metadata
+        .deletion_grace_period_seconds
+        .unwrap_or_default();
     Some(Instant::now() + Duration::from_secs(grace.max(0) as u64))
 }
 
@@ -191,7 +241,10 @@ fn shorten(known: &mut Option<Instant>, deadline: Option<Instant>) -> bool {
 
 /// Waits until the pod has a deletion timestamp. A finished pod's object remains until a client deletes it.
 async fn wait_for_deletion(updates: &mut watch::Receiver<Arc<Pod>>) {
-    let is_terminating = updates.wait_for(|pod| pod.metadata.deletion_timestamp.is_some()).await.is_ok();
+    let is_terminating = updates
+        .wait_for(|pod| pod.metadata.deletion_timestamp.is_some())
+        .await
+        .is_ok();
     if !is_terminating {
         // The worker is being dropped, which also aborts this task.
         std::future::pending::<()>().await;
@@ -202,7 +255,10 @@ async fn wait_for_deletion(updates: &mut watch::Receiver<Arc<Pod>>) {
 async fn delete(pods: &Api<Pod>, pod: &Pod) {
     let params = DeleteParams {
         grace_period_seconds: Some(0),
-        preconditions: Some(Preconditions { uid: pod.uid(), resource_version: None }),
+        preconditions: Some(Preconditions {
+            uid: pod.uid(),
+            resource_version: None,
+        }),
         ..DeleteParams::default()
     };
     let name = pod.name_any();
@@ -233,7 +289,9 @@ impl StatusWriter {
         Self {
             desired,
             settled,
-            _task: AbortOnDropHandle::new(tokio::spawn(write_statuses(pods, name, desired_rx, settled_tx))),
+            _task: AbortOnDropHandle::new(tokio::spawn(write_statuses(
+                pods, name, desired_rx, settled_tx,
+            ))),
         }
     }
 
@@ -273,7 +331,10 @@ async fn write_statuses(
     while desired_rx.changed().await.is_ok() {
         loop {
             let patch = desired_rx.borrow_and_update().clone();
-            match pods.patch_status(&name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
+            match pods
+                .patch_status(&name, &PatchParams::default(), &Patch::Strategic(&patch))
+                .await
+            {
                 Ok(_) => {
                     settled_tx.send_replace(patch);
                     break;
@@ -282,7 +343,11 @@ async fn write_statuses(
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => return,
                 // Retrying cannot succeed.
                 Err(kube::Error::Api(status)) if matches!(status.code, 400 | 422) => {
-                    tracing::error!(pod = name, "the API server rejected the pod's status: {}", status.message);
+                    tracing::error!(
+                        pod = name,
+                        "the API server rejected the pod's status: {}",
+                        status.message
+                    );
                     settled_tx.send_replace(patch);
                     break;
                 }

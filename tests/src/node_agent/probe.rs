@@ -28,7 +28,10 @@ pub(super) enum Verdict {
 }
 
 /// Polls the container's probes and sends each change. A container without a readinessProbe is Ready once started.
-pub(super) async fn watch(runner: &ContainerRunner, verdicts: mpsc::UnboundedSender<Verdict>) -> Infallible {
+pub(super) async fn watch(
+    runner: &ContainerRunner,
+    verdicts: mpsc::UnboundedSender<Verdict>,
+) -> Infallible {
     if let Some(startup) = &runner.spec.startup_probe {
         let (started, reason) = Poll::new(runner, startup).next_change(None).await;
         if !started {
@@ -85,12 +88,17 @@ impl<'a> Poll<'a> {
     async fn next_change(&mut self, current: Option<bool>) -> (bool, String) {
         loop {
             tokio::time::sleep(self.pause).await;
-            let outcome = tokio::time::timeout(self.timeout, attempt(self.runner, self.probe)).await;
-            let outcome = outcome.unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {:?}", self.timeout)));
+            let outcome =
+                tokio::time::timeout(self.timeout, attempt(self.runner, self.probe)).await;
+            let outcome = outcome
+                .unwrap_or_else(|_| Err(anyhow::anyhow!("no response within {:?}", self.timeout)));
             let verdict = self.tally.record(outcome.is_ok());
             self.pause = self.tally.pause();
             if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) != current) {
-                let reason = outcome.err().map(|reason| format!("{reason:#}")).unwrap_or_default();
+                let reason = outcome
+                    .err()
+                    .map(|reason| format!("{reason:#}"))
+                    .unwrap_or_default();
                 return (verdict, reason);
             }
         }
@@ -125,11 +133,15 @@ impl Tally {
     /// Records an attempt. Returns the probe's result if a threshold is reached.
     fn record(&mut self, succeeded: bool) -> Option<bool> {
         if succeeded {
-            (self.consecutive_successes, self.consecutive_failures, self.awaiting_first_success) =
-                (self.consecutive_successes + 1, 0, false);
+            (
+                self.consecutive_successes,
+                self.consecutive_failures,
+                self.awaiting_first_success,
+            ) = (self.consecutive_successes + 1, 0, false);
             return (self.consecutive_successes >= self.success_threshold).then_some(true);
         }
-        (self.consecutive_successes, self.consecutive_failures) = (0, self.consecutive_failures + 1);
+        (self.consecutive_successes, self.consecutive_failures) =
+            (0, self.consecutive_failures + 1);
         // Weight attempts by their interval, so that the failure threshold is reached after the same total time.
         let failing_for = if self.awaiting_first_success {
             INITIAL_PERIOD * self.consecutive_failures
@@ -141,12 +153,18 @@ impl Tally {
 
     /// Returns the delay before the next attempt.
     fn pause(&self) -> Duration {
-        if self.awaiting_first_success { self.period.min(INITIAL_PERIOD) } else { self.period }
+        if self.awaiting_first_success {
+            self.period.min(INITIAL_PERIOD)
+        } else {
+            self.period
+        }
     }
 }
 
 fn positive(value: Option<i32>, default: u32) -> u32 {
-    value.and_then(|value| u32::try_from(value).ok()).unwrap_or(default)
+    value
+        .and_then(|value| u32::try_from(value).ok())
+        .unwrap_or(default)
 }
 
 fn seconds(value: Option<i32>, default: u32) -> Duration {
@@ -182,7 +200,10 @@ fn address_of(runner: &ContainerRunner, port: &IntOrString) -> anyhow::Result<So
 
 async fn http_get(address: SocketAddr, action: &HTTPGetAction) -> anyhow::Result<()> {
     ensure!(
-        action.scheme.as_deref().is_none_or(|scheme| scheme == "HTTP"),
+        action
+            .scheme
+            .as_deref()
+            .is_none_or(|scheme| scheme == "HTTP"),
         "the node agent supports only plain HTTP probes"
     );
     let mut headers = Vec::new();
@@ -192,7 +213,10 @@ async fn http_get(address: SocketAddr, action: &HTTPGetAction) -> anyhow::Result
     let stream = TcpStream::connect(address).await?;
     let path = action.path.as_deref().unwrap_or("/");
     let (status, _) = plain_http::exchange(stream, address, path, &headers).await?;
-    ensure!(status.is_success() || status.is_redirection(), "HTTP {status}");
+    ensure!(
+        status.is_success() || status.is_redirection(),
+        "HTTP {status}"
+    );
     Ok(())
 }
 

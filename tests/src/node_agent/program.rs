@@ -87,7 +87,11 @@ async fn kill(process: &Process) -> Termination {
 }
 
 fn termination_from(status: Option<ExitStatus>) -> Termination {
-    let code = status.and_then(|status| status.code().or_else(|| status.signal().map(|signal| 128 + signal)));
+    let code = status.and_then(|status| {
+        status
+            .code()
+            .or_else(|| status.signal().map(|signal| 128 + signal))
+    });
     Termination::with_code(code.unwrap_or(1))
 }
 
@@ -107,13 +111,16 @@ async fn start(runner: &ContainerRunner, program: &Program) -> Started {
 async fn try_start(runner: &ContainerRunner, program: &Program) -> anyhow::Result<Started> {
     let (pod, host) = (&runner.pod, &runner.host);
     let pod_dir = host.pods_dir.join(pod.uid().unwrap_or_default());
-    std::fs::create_dir_all(&pod_dir).with_context(|| format!("cannot create {}", pod_dir.display()))?;
+    std::fs::create_dir_all(&pod_dir)
+        .with_context(|| format!("cannot create {}", pod_dir.display()))?;
     let volumes = volumes::prepare(runner, &pod_dir).await?;
     let variables = environment::variables(runner, &program.environment).await?;
 
     let translate = |text: &str| -> anyhow::Result<String> {
         let text = volumes.mounts.translate(text);
-        replace_listeners(&text, |port| host.network.listen_address(runner.address, port))
+        replace_listeners(&text, |port| {
+            host.network.listen_address(runner.address, port)
+        })
     };
     let mut command = process::guarded(&program.path);
     // Skip the first word of `command`. It replaces the image's entrypoint, which is always the registered program.
@@ -132,13 +139,24 @@ async fn try_start(runner: &ContainerRunner, program: &Program) -> anyhow::Resul
         write_kubeconfig(&kubeconfig, host.server, &host.ca_file, &namespace, &user)?;
         command.env("KUBECONFIG", kubeconfig);
     }
-    let path = host.log_file(&pod.namespace().unwrap_or_default(), &pod.name_any(), &runner.spec.name);
+    let path = host.log_file(
+        &pod.namespace().unwrap_or_default(),
+        &pod.name_any(),
+        &runner.spec.name,
+    );
     let log = OpenOptions::new()
         .create(true)
         .append(true)
         .open(&path)
         .with_context(|| format!("cannot write {}", path.display()))?;
-    command.stdin(Stdio::null()).stdout(log.try_clone().context("cannot copy a file handle")?).stderr(log);
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().context("cannot copy a file handle")?)
+        .stderr(log);
     let writing = host.writers.begin(path);
-    Ok(Started { process: host.spawner.spawn(command).await?, _volumes: volumes, _writing: writing })
+    Ok(Started {
+        process: host.spawner.spawn(command).await?,
+        _volumes: volumes,
+        _writing: writing,
+    })
 }

@@ -41,17 +41,27 @@ impl ReadinessGates {
         let (sender, receiver) = watch::channel(());
         let mut entries = self.entries.lock();
         entries.retain(|entry| entry.receiver.has_changed().is_ok());
-        entries.push(Entry { namespace: namespace.to_owned(), app: app.to_owned(), receiver });
+        entries.push(Entry {
+            namespace: namespace.to_owned(),
+            app: app.to_owned(),
+            receiver,
+        });
         ReadinessGate { _sender: sender }
     }
 
     /// Waits until every gate that blocks the pod now is open.
     pub(super) async fn wait_until_allowed(&self, pod: &Pod) {
         let selects_pod = |entry: &&Entry| {
-            pod.metadata.namespace.as_ref() == Some(&entry.namespace) && pod.labels().get("app") == Some(&entry.app)
+            pod.metadata.namespace.as_ref() == Some(&entry.namespace)
+                && pod.labels().get("app") == Some(&entry.app)
         };
-        let gates: Vec<_> =
-            self.entries.lock().iter().filter(selects_pod).map(|entry| entry.receiver.clone()).collect();
+        let gates: Vec<_> = self
+            .entries
+            .lock()
+            .iter()
+            .filter(selects_pod)
+            .map(|entry| entry.receiver.clone())
+            .collect();
         for mut gate in gates {
             // Nothing is sent, so this returns when the channel closes.
             let _ = gate.changed().await;

@@ -21,11 +21,18 @@ pub(super) struct Termination {
 
 impl Termination {
     pub(super) fn with_code(exit_code: i32) -> Self {
-        Self { exit_code, reason: if exit_code == 0 { "Completed" } else { "Error" }, message: String::new() }
+        Self {
+            exit_code,
+            reason: if exit_code == 0 { "Completed" } else { "Error" },
+            message: String::new(),
+        }
     }
 
     pub(super) fn failed(message: String) -> Self {
-        Self { message, ..Self::with_code(1) }
+        Self {
+            message,
+            ..Self::with_code(1)
+        }
     }
 }
 
@@ -64,7 +71,10 @@ pub(super) struct ContainerState {
 impl Default for ContainerState {
     fn default() -> Self {
         Self {
-            phase: Phase::Waiting { reason: "ContainerCreating", message: String::new() },
+            phase: Phase::Waiting {
+                reason: "ContainerCreating",
+                message: String::new(),
+            },
             ready: false,
             restarts: 0,
             last: None,
@@ -78,7 +88,10 @@ pub(super) struct Transitions(BTreeMap<&'static str, (bool, Time)>);
 
 impl Transitions {
     fn since(&mut self, condition: &'static str, is_true: bool, now: &Time) -> Time {
-        let entry = self.0.entry(condition).or_insert_with(|| (is_true, now.clone()));
+        let entry = self
+            .0
+            .entry(condition)
+            .or_insert_with(|| (is_true, now.clone()));
         if entry.0 != is_true {
             *entry = (is_true, now.clone());
         }
@@ -103,7 +116,9 @@ pub(super) fn phase(states: &[ContainerState], containers_done: bool) -> &'stati
         })
         .collect();
     match finished_runs {
-        Some(runs) if containers_done && runs.iter().all(|run| run.ended.exit_code == 0) => "Succeeded",
+        Some(runs) if containers_done && runs.iter().all(|run| run.ended.exit_code == 0) => {
+            "Succeeded"
+        }
         Some(_) if containers_done => "Failed",
         _ if states.iter().all(never_ran) => "Pending",
         _ => "Running",
@@ -116,9 +131,13 @@ fn are_ready(states: &[ContainerState]) -> bool {
 
 /// Returns whether the pod's stored Ready condition disagrees with its containers.
 pub(super) fn has_stale_readiness(pod: &Pod, states: &[ContainerState]) -> bool {
-    let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let mut stored_readiness =
-        conditions.filter(|condition| condition.type_ == "Ready").map(|condition| condition.status == "True");
+    let conditions = pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    let mut stored_readiness = conditions
+        .filter(|condition| condition.type_ == "Ready")
+        .map(|condition| condition.status == "True");
     stored_readiness.any(|ready| ready != are_ready(states))
 }
 
@@ -154,13 +173,22 @@ pub(super) fn patch(
             "observedGeneration": pod.metadata.generation,
         })
     };
-    let containers = pod.spec.as_ref().map(|spec| spec.containers.as_slice()).unwrap_or_default();
+    let containers = pod
+        .spec
+        .as_ref()
+        .map(|spec| spec.containers.as_slice())
+        .unwrap_or_default();
     let container_statuses: Vec<Value> = containers
         .iter()
         .zip(states)
         .map(|(container, state)| {
             let image = container.image.clone().unwrap_or_default();
-            container_status(&pod.uid().unwrap_or_default(), &container.name, &image, state)
+            container_status(
+                &pod.uid().unwrap_or_default(),
+                &container.name,
+                &image,
+                state,
+            )
         })
         .collect();
     json!({
@@ -184,11 +212,18 @@ pub(super) fn patch(
     })
 }
 
-pub(super) fn container_status(uid: &str, name: &str, image: &str, state: &ContainerState) -> Value {
+pub(super) fn container_status(
+    uid: &str,
+    name: &str,
+    image: &str,
+    state: &ContainerState,
+) -> Value {
     let id = format!("belay://{uid}/{name}/{}", state.restarts);
     let running = matches!(state.phase, Phase::Running { .. });
     let current = match &state.phase {
-        Phase::Waiting { reason, message } => json!({ "waiting": { "reason": reason, "message": message } }),
+        Phase::Waiting { reason, message } => {
+            json!({ "waiting": { "reason": reason, "message": message } })
+        }
         Phase::Running { started } => json!({ "running": { "startedAt": started } }),
         Phase::Terminated(run) => json!({ "terminated": terminated(run, &id) }),
     };

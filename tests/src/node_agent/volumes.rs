@@ -8,7 +8,8 @@ use anyhow::{Context as _, bail};
 use futures::StreamExt as _;
 use k8s_openapi::api::authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::{
-    ConfigMap, KeyToPath, Secret, ServiceAccount, ServiceAccountTokenProjection, Volume, VolumeProjection,
+    ConfigMap, KeyToPath, Secret, ServiceAccount, ServiceAccountTokenProjection, Volume,
+    VolumeProjection,
 };
 use kube::Api;
 use kube::api::PostParams;
@@ -37,7 +38,11 @@ pub(super) struct Volumes {
 /// If a volume's source object does not exist yet, or the volume type is unsupported.
 pub(super) async fn prepare(runner: &ContainerRunner, pod_dir: &Path) -> anyhow::Result<Volumes> {
     let mut prepared = Volumes::default();
-    let volumes = runner.pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref());
+    let volumes = runner
+        .pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.volumes.as_deref());
     for mount in runner.spec.volume_mounts.iter().flatten() {
         let volume = volumes
             .unwrap_or_default()
@@ -45,10 +50,17 @@ pub(super) async fn prepare(runner: &ContainerRunner, pod_dir: &Path) -> anyhow:
             .find(|volume| volume.name == mount.name)
             .with_context(|| format!("the pod has no volume {}", mount.name))?;
         let volume_dir = pod_dir.join(&volume.name);
-        let files = files_of(runner, volume).await.with_context(|| format!("volume {}", volume.name))?;
+        let files = files_of(runner, volume)
+            .await
+            .with_context(|| format!("volume {}", volume.name))?;
         replace_files(&volume_dir, &files)?;
-        prepared.refreshers.extend(keep_current(runner, volume, &volume_dir));
-        let mounted = mount.sub_path.as_ref().map_or_else(|| volume_dir.clone(), |path| volume_dir.join(path));
+        prepared
+            .refreshers
+            .extend(keep_current(runner, volume, &volume_dir));
+        let mounted = mount
+            .sub_path
+            .as_ref()
+            .map_or_else(|| volume_dir.clone(), |path| volume_dir.join(path));
         prepared.mounts.add(&mount.mount_path, mounted);
     }
     Ok(prepared)
@@ -56,7 +68,13 @@ pub(super) async fn prepare(runner: &ContainerRunner, pod_dir: &Path) -> anyhow:
 
 async fn files_of(runner: &ContainerRunner, volume: &Volume) -> anyhow::Result<Files> {
     if let Some(source) = &volume.config_map {
-        config_map(runner, &source.name, source.items.as_deref(), source.optional).await
+        config_map(
+            runner,
+            &source.name,
+            source.items.as_deref(),
+            source.optional,
+        )
+        .await
     } else if let Some(source) = &volume.secret {
         let name = source.secret_name.clone().unwrap_or_default();
         secret(runner, &name, source.items.as_deref(), source.optional).await
@@ -73,18 +91,38 @@ async fn files_of(runner: &ContainerRunner, volume: &Volume) -> anyhow::Result<F
     }
 }
 
-async fn projected(runner: &ContainerRunner, projection: &VolumeProjection) -> anyhow::Result<Files> {
+async fn projected(
+    runner: &ContainerRunner,
+    projection: &VolumeProjection,
+) -> anyhow::Result<Files> {
     if let Some(source) = &projection.service_account_token {
-        let token = token(runner, source).await.context("ServiceAccount token")?;
+        let token = token(runner, source)
+            .await
+            .context("ServiceAccount token")?;
         Ok(Files::from([(source.path.clone(), token.into_bytes())]))
     } else if let Some(source) = &projection.config_map {
-        config_map(runner, &source.name, source.items.as_deref(), source.optional).await
+        config_map(
+            runner,
+            &source.name,
+            source.items.as_deref(),
+            source.optional,
+        )
+        .await
     } else if let Some(source) = &projection.secret {
-        secret(runner, &source.name, source.items.as_deref(), source.optional).await
+        secret(
+            runner,
+            &source.name,
+            source.items.as_deref(),
+            source.optional,
+        )
+        .await
     } else if let Some(source) = &projection.downward_api {
         let mut files = Files::new();
         for item in source.items.iter().flatten() {
-            let field = item.field_ref.as_ref().context("the node agent supports only fieldRef")?;
+            let field = item
+                .field_ref
+                .as_ref()
+                .context("the node agent supports only fieldRef")?;
             let value = downward_api_field(&runner.pod, &field.field_path, runner)?;
             files.insert(item.path.clone(), value.into_bytes());
         }
@@ -95,9 +133,15 @@ async fn projected(runner: &ContainerRunner, projection: &VolumeProjection) -> a
 }
 
 /// Requests a pod-bound token for the pod's ServiceAccount, so the process has exactly the chart's RBAC permissions.
-async fn token(runner: &ContainerRunner, source: &ServiceAccountTokenProjection) -> anyhow::Result<String> {
+async fn token(
+    runner: &ContainerRunner,
+    source: &ServiceAccountTokenProjection,
+) -> anyhow::Result<String> {
     let pod = &runner.pod;
-    let account = pod.spec.as_ref().and_then(|spec| spec.service_account_name.clone());
+    let account = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.service_account_name.clone());
     let account = account.unwrap_or_else(|| "default".to_owned());
     let accounts: Api<ServiceAccount> = runner.api();
     let request = TokenRequest {
@@ -132,12 +176,23 @@ async fn config_map(
     if object.is_none() && optional != Some(true) {
         bail!("ConfigMap {name} does not exist");
     }
-    Ok(select(object.map(config_map_files).unwrap_or_default(), items))
+    Ok(select(
+        object.map(config_map_files).unwrap_or_default(),
+        items,
+    ))
 }
 
 fn config_map_files(map: ConfigMap) -> Files {
-    let texts = map.data.into_iter().flatten().map(|(key, text)| (key, text.into_bytes()));
-    let binary = map.binary_data.into_iter().flatten().map(|(key, bytes)| (key, bytes.0));
+    let texts = map
+        .data
+        .into_iter()
+        .flatten()
+        .map(|(key, text)| (key, text.into_bytes()));
+    let binary = map
+        .binary_data
+        .into_iter()
+        .flatten()
+        .map(|(key, bytes)| (key, bytes.0));
     texts.chain(binary).collect()
 }
 
@@ -155,25 +210,47 @@ async fn secret(
 }
 
 fn secret_files(secret: Secret) -> Files {
-    secret.data.into_iter().flatten().map(|(key, bytes)| (key, bytes.0)).collect()
+    secret
+        .data
+        .into_iter()
+        .flatten()
+        .map(|(key, bytes)| (key, bytes.0))
+        .collect()
 }
 
 fn select(mut files: Files, items: Option<&[KeyToPath]>) -> Files {
     match items {
         None => files,
-        Some(items) => items.iter().filter_map(|item| Some((item.path.clone(), files.remove(&item.key)?))).collect(),
+        Some(items) => items
+            .iter()
+            .filter_map(|item| Some((item.path.clone(), files.remove(&item.key)?)))
+            .collect(),
     }
 }
 
 /// Keeps a ConfigMap or Secret volume up to date, as a kubelet does but with less delay.
-fn keep_current(runner: &ContainerRunner, volume: &Volume, volume_dir: &Path) -> Option<AbortOnDropHandle<()>> {
+fn keep_current(
+    runner: &ContainerRunner,
+    volume: &Volume,
+    volume_dir: &Path,
+) -> Option<AbortOnDropHandle<()>> {
     if let Some(source) = volume.config_map.clone() {
         let files = move |map| select(config_map_files(map), source.items.as_deref());
-        return Some(watch_source::<ConfigMap>(runner, &source.name, volume_dir, files));
+        return Some(watch_source::<ConfigMap>(
+            runner,
+            &source.name,
+            volume_dir,
+            files,
+        ));
     }
     let source = volume.secret.clone()?;
     let files = move |secret| select(secret_files(secret), source.items.as_deref());
-    Some(watch_source::<Secret>(runner, &source.secret_name.unwrap_or_default(), volume_dir, files))
+    Some(watch_source::<Secret>(
+        runner,
+        &source.secret_name.unwrap_or_default(),
+        volume_dir,
+        files,
+    ))
 }
 
 fn watch_source<K>(
@@ -215,15 +292,18 @@ const NEXT_DATA: &str = "..data_tmp";
 fn replace_files(dir: &Path, files: &Files) -> anyhow::Result<()> {
     std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let current_version = std::fs::read_link(dir.join(DATA)).ok();
-    let unchanged = |version: &PathBuf| files_in(&dir.join(version)).is_ok_and(|stored| stored == *files);
+    let unchanged =
+        |version: &PathBuf| files_in(&dir.join(version)).is_ok_and(|stored| stored == *files);
     if files.is_empty() || current_version.as_ref().is_some_and(unchanged) {
         return Ok(());
     }
     let version = free_name(dir);
-    write_version(dir, &version, files).with_context(|| format!("cannot write {}", dir.display()))?;
+    write_version(dir, &version, files)
+        .with_context(|| format!("cannot write {}", dir.display()))?;
     if let Some(current_version) = current_version {
         let old = dir.join(current_version);
-        std::fs::remove_dir_all(&old).with_context(|| format!("cannot remove {}", old.display()))?;
+        std::fs::remove_dir_all(&old)
+            .with_context(|| format!("cannot remove {}", old.display()))?;
     }
     Ok(())
 }
@@ -231,7 +311,9 @@ fn replace_files(dir: &Path, files: &Files) -> anyhow::Result<()> {
 /// Returns an unused name for a version directory.
 fn free_name(dir: &Path) -> PathBuf {
     let mut names = (1_u64..).map(|number| PathBuf::from(format!("..{number}")));
-    names.find(|name| !dir.join(name).exists()).unwrap_or_default()
+    names
+        .find(|name| !dir.join(name).exists())
+        .unwrap_or_default()
 }
 
 fn write_version(dir: &Path, version: &Path, files: &Files) -> std::io::Result<()> {
@@ -261,7 +343,11 @@ fn files_in(dir: &Path) -> std::io::Result<Files> {
             if path.is_dir() {
                 pending_dirs.push(path);
             } else {
-                let name = path.strip_prefix(dir).unwrap_or(&path).to_string_lossy().into_owned();
+                let name = path
+                    .strip_prefix(dir)
+                    .unwrap_or(&path)
+                    .to_string_lossy()
+                    .into_owned();
                 files.insert(name, std::fs::read(&path)?);
             }
         }

@@ -39,7 +39,9 @@ pub(super) async fn run(runner: &ContainerRunner) -> Termination {
 
 fn listen(runner: &ContainerRunner) -> anyhow::Result<JoinSet<()>> {
     let declared = runner.spec.ports.iter().flatten();
-    let mut ports: Vec<u16> = declared.filter_map(|port| u16::try_from(port.container_port).ok()).collect();
+    let mut ports: Vec<u16> = declared
+        .filter_map(|port| u16::try_from(port.container_port).ok())
+        .collect();
     if ports.is_empty() {
         ports.push(DEFAULT_PORT);
     }
@@ -74,5 +76,7 @@ async fn serve(listener: TcpListener, body: Bytes) {
 }
 
 fn respond(_request: &Request<Incoming>, body: Bytes) -> http::Result<Response<Full<Bytes>>> {
-    Response::builder().header(header::CONTENT_TYPE, "text/plain").body(Full::new(body))
+    Response::builder()
+        .header(header::CONTENT_TYPE, "text/plain")
+        .body(Full::new(body))
 }

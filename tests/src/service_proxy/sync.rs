@@ -14,14 +14,17 @@ const MIN_SYNC_PERIOD: Duration = Duration::from_secs(1);
 
 /// Groups `changes` into syncs, and yields each sync at the time when kube-proxy would apply it.
 pub(crate) fn syncs<S: Stream>(changes: S) -> impl Stream<Item = Vec<S::Item>> {
-    stream::unfold((Box::pin(changes.fuse()), Instant::now()), |(mut changes, not_before)| async move {
-        let mut pending = vec![changes.next().await?];
-        while Instant::now() < not_before {
-            tokio::select! {
-                () = tokio::time::sleep_until(not_before) => {}
-                Some(change) = changes.next() => pending.push(change),
+    stream::unfold(
+        (Box::pin(changes.fuse()), Instant::now()),
+        |(mut changes, not_before)| async move {
+            let mut pending = vec![changes.next().await?];
+            while Instant::now() < not_before {
+                tokio::select! {
+                    () = tokio::time::sleep_until(not_before) => {}
+                    Some(change) = changes.next() => pending.push(change),
+                }
             }
-        }
-        Some((pending, (changes, Instant::now() + MIN_SYNC_PERIOD)))
-    })
+            Some((pending, (changes, Instant::now() + MIN_SYNC_PERIOD)))
+        },
+    )
 }

@@ -31,7 +31,12 @@ pub(super) struct Chaos {
 impl Chaos {
     pub(super) fn new(cluster: &Cluster, belay: &Belay) -> Self {
         let (cluster, belay) = (cluster.clone(), belay.clone());
-        Self { cluster, belay, api_server_lock: Arc::default(), windows: Mutex::default() }
+        Self {
+            cluster,
+            belay,
+            api_server_lock: Arc::default(),
+            windows: Mutex::default(),
+        }
     }
 
     /// Returns the window of each fault so far, from injection to recovery. An ongoing fault's window is open-ended.
@@ -48,7 +53,10 @@ impl Chaos {
         tokio::time::sleep(fault.after).await;
         // A pod that the previous fault killed can still have appeared Ready then. While it waits to be restarted, it has
         // no process to kill.
-        self.belay.wait_until_available(RECOVERY_WITHIN).await.context("the previous fault")?;
+        self.belay
+            .wait_until_available(RECOVERY_WITHIN)
+            .await
+            .context("the previous fault")?;
         let api_server_guard = match fault.kind {
             FaultKind::ApiServer(_) | FaultKind::ApiServerAndLeader(_) => {
                 Some(self.api_server_lock.clone().write_owned().await)
@@ -67,7 +75,11 @@ impl Chaos {
         let mut windows = self.windows.lock();
         let from = clock::now();
         // The window is open-ended until recovery.
-        windows.push(FaultWindow { from, to: jiff::Timestamp::MAX, api_server });
+        windows.push(FaultWindow {
+            from,
+            to: jiff::Timestamp::MAX,
+            api_server,
+        });
         windows.len() - 1
     }
 
@@ -94,7 +106,10 @@ impl Chaos {
             }
             FaultKind::Replica => {
                 let replicas = self.belay.webhook_pods().await?;
-                let replica = replicas.iter().min_by_key(|replica| replica.restarts()).context("no webhook replica")?;
+                let replica = replicas
+                    .iter()
+                    .min_by_key(|replica| replica.restarts())
+                    .context("no webhook replica")?;
                 self.belay.kill(replica)?;
                 self.wait_for_restart(replica).await
             }
@@ -105,14 +120,24 @@ impl Chaos {
             }
             FaultKind::Silence => {
                 // A replica that has just restarted briefly has no process or no connection.
-                let silenced = eventually("the connections to be silenced", RECOVERY_WITHIN, async || {
-                    let pods = [self.belay.webhook_pods().await?, self.belay.controller_pods().await?].concat();
-                    Silenced::connections_of(&self.cluster, &pods)
-                })
+                let silenced = eventually(
+                    "the connections to be silenced",
+                    RECOVERY_WITHIN,
+                    async || {
+                        let pods = [
+                            self.belay.webhook_pods().await?,
+                            self.belay.controller_pods().await?,
+                        ]
+                        .concat();
+                        Silenced::connections_of(&self.cluster, &pods)
+                    },
+                )
                 .await?;
-                eventually("the silent connections to be closed", SILENCE_ENDS_WITHIN, async || {
-                    silenced.ensure_closed()
-                })
+                eventually(
+                    "the silent connections to be closed",
+                    SILENCE_ENDS_WITHIN,
+                    async || silenced.ensure_closed(),
+                )
                 .await
             }
             FaultKind::ApiServer(outage) => self.without_api_server(outage, None).await,
@@ -131,18 +156,31 @@ impl Chaos {
     /// Waits until a killed replica has restarted. It still appears Ready until its node reports the crash. Treating
     /// that as recovered would let the next fault hit the other replica, which would be an unplanned outage of both.
     async fn wait_for_restart(&self, killed: &PodInfo) -> anyhow::Result<()> {
-        eventually("the killed replica to be Ready again", RECOVERY_WITHIN, async || {
-            let replicas = self.belay.webhook_pods().await?;
-            let is_still_down =
-                |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
-            ensure!(!replicas.iter().any(is_still_down), "{} has not restarted", killed.name);
-            Ok(())
-        })
+        eventually(
+            "the killed replica to be Ready again",
+            RECOVERY_WITHIN,
+            async || {
+                let replicas = self.belay.webhook_pods().await?;
+                let is_still_down = |pod: &PodInfo| {
+                    pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready)
+                };
+                ensure!(
+                    !replicas.iter().any(is_still_down),
+                    "{} has not restarted",
+                    killed.name
+                );
+                Ok(())
+            },
+        )
         .await?;
         self.belay.wait_for_endpoints(RECOVERY_WITHIN).await
     }
 
-    async fn without_api_server(&self, outage: Duration, pod_to_kill: Option<PodInfo>) -> anyhow::Result<()> {
+    async fn without_api_server(
+        &self,
+        outage: Duration,
+        pod_to_kill: Option<PodInfo>,
+    ) -> anyhow::Result<()> {
         let control_plane = self.cluster.control_plane();
         control_plane.lose_machine().await?;
         let killed = pod_to_kill.map_or(Ok(()), |pod| self.belay.kill(&pod));
@@ -152,7 +190,10 @@ impl Chaos {
     }
 
     async fn leader(&self) -> anyhow::Result<PodInfo> {
-        eventually("a leader", RECOVERY_WITHIN, async || self.belay.leader().await).await
+        eventually("a leader", RECOVERY_WITHIN, async || {
+            self.belay.leader().await
+        })
+        .await
     }
 
     /// Waits for the next leader after a kill. It can be the same pod, if that restarted before its Lease expired.

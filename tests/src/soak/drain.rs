@@ -45,7 +45,8 @@ impl RetryReason {
 
     /// Classifies kubectl's output.
     fn from_output(text: &str) -> Self {
-        let contains_any = |fragments: &[&str]| fragments.iter().any(|fragment| text.contains(fragment));
+        let contains_any =
+            |fragments: &[&str]| fragments.iter().any(|fragment| text.contains(fragment));
         if contains_any(&["failed calling webhook"]) {
             Self::Replica
         } else if contains_any(&API_UNAVAILABLE) {
@@ -83,26 +84,42 @@ pub(super) struct Drained {
 ///
 /// # Errors
 /// If the drain has not succeeded after eight minutes. The error includes kubectl's last output.
-pub(super) async fn drain(ns: &Namespace, node: &str, selector: &str, print: &dyn Fn(&str)) -> anyhow::Result<Drained> {
+pub(super) async fn drain(
+    ns: &Namespace,
+    node: &str,
+    selector: &str,
+    print: &dyn Fn(&str),
+) -> anyhow::Result<Drained> {
     let started = Instant::now();
     let mut retries = Vec::new();
     loop {
         // `--force` is needed because the soak's busy pods have no owner.
         let exit = ns
-            .drain(node, &[TIMEOUT, "--force", &format!("--pod-selector={selector}")])
+            .drain(
+                node,
+                &[TIMEOUT, "--force", &format!("--pod-selector={selector}")],
+            )
             .await?
             .exit(TRY_WITHIN)
             .await?;
         if exit.success() {
-            return Ok(Drained { took: started.elapsed(), retries });
+            return Ok(Drained {
+                took: started.elapsed(),
+                retries,
+            });
         }
         let reason = RetryReason::from_output(&exit.text());
         if reason == RetryReason::Other {
-            print(&format!("a drain attempt failed for an unexpected reason: {exit}"));
+            print(&format!(
+                "a drain attempt failed for an unexpected reason: {exit}"
+            ));
         }
         retries.push(reason);
         if started.elapsed() > DRAINED_WITHIN {
-            bail!("the node {node} is not drained after {} tries: {exit}", retries.len());
+            bail!(
+                "the node {node} is not drained after {} tries: {exit}",
+                retries.len()
+            );
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -71,7 +71,9 @@ impl fmt::Display for Invariant {
             Self::Leftover => "surges, replicas, costs and records left behind",
             Self::HoldOpen => "holds left open",
             Self::MissingReason => "holds that did not report what blocked them",
-            Self::Unfinished => "drains or rollouts that did not finish, or faults without recovery",
+            Self::Unfinished => {
+                "drains or rollouts that did not finish, or faults without recovery"
+            }
             Self::FailedOpen => "evictions that failed open",
             Self::SteadyStateWrite => "API writes in steady state",
         })
@@ -91,7 +93,12 @@ pub(super) struct Finding {
 
 impl Finding {
     pub(super) fn new(invariant: Invariant, subject: &str, details: String) -> Self {
-        Self { invariant, times: 1, subject: subject.to_owned(), details }
+        Self {
+            invariant,
+            times: 1,
+            subject: subject.to_owned(),
+            details,
+        }
     }
 }
 
@@ -117,7 +124,11 @@ pub(super) struct Hold {
 impl Hold {
     /// Parses an EvictionHold. Returns `None` if it has no deadline, which the schema does not allow.
     pub(super) fn read(object: &Value) -> Option<Self> {
-        let time = |value: &Value| value.as_str().and_then(|text| text.parse::<Timestamp>().ok());
+        let time = |value: &Value| {
+            value
+                .as_str()
+                .and_then(|text| text.parse::<Timestamp>().ok())
+        };
         let (spec, status) = (&object["spec"], &object["status"]);
         Some(Self {
             victim: spec["victim"]["name"].as_str()?.to_owned(),
@@ -153,7 +164,8 @@ impl Change {
 /// Returns the restart records in a Deployment or a Deployment patch, oldest first.
 fn records(deployment: &Value) -> Vec<Value> {
     let text = deployment["metadata"]["annotations"]["belay.dev/handovers"].as_str();
-    text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    text.and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default()
 }
 
 /// Finds pods that caused more than one restart in a drain, except for one retry after an undo.
@@ -161,19 +173,29 @@ fn records(deployment: &Value) -> Vec<Value> {
 /// Checks the final Deployments as well as the audit log, because a write that is in flight when the API server is
 /// killed can be stored without being logged.
 pub(super) fn double_restarts(writes: &[Write], deployments: &[Value]) -> Vec<Finding> {
-    deployments.iter().filter_map(|deployment| double_restart(writes, deployment)).collect()
+    deployments
+        .iter()
+        .filter_map(|deployment| double_restart(writes, deployment))
+        .collect()
 }
 
 fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
     let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
-    let deployment_writes =
-        writes.iter().filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
+    let deployment_writes = writes
+        .iter()
+        .filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
     let (belay_writes, other_writes): (Vec<_>, Vec<_>) =
         deployment_writes.partition(|write| write.user.starts_with(BELAY_USER_PREFIX));
     // `kubectl rollout undo` sends the only JSON Patches in a soak.
-    let undos = other_writes.iter().filter(|write| write.body.is_array()).count();
+    let undos = other_writes
+        .iter()
+        .filter(|write| write.body.is_array())
+        .count();
     let mut changes = BTreeSet::new();
-    for change in belay_writes.iter().filter_map(|write| records(&write.body).last().map(Change::from_record)) {
+    for change in belay_writes
+        .iter()
+        .filter_map(|write| records(&write.body).last().map(Change::from_record))
+    {
         if !changes.insert(change.clone()) {
             return Some(Finding::new(
                 Invariant::DoubleRestart,
@@ -183,36 +205,71 @@ fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
         }
     }
     for recorded in records(deployment).iter().map(Change::from_record) {
-        changes.extend([Change { put_back: false, ..recorded.clone() }, recorded]);
+        changes.extend([
+            Change {
+                put_back: false,
+                ..recorded.clone()
+            },
+            recorded,
+        ]);
     }
     // Each template change increments the revision.
-    let revision = deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
-    let template_changes = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
-    let second_tries = changes.iter().filter(|change| change.second_try && !change.put_back).count();
-    let details = || format!("the template changed {template_changes} times, by {undos} undos and {changes:?}");
+    let revision =
+        deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
+    let template_changes = revision
+        .and_then(|text| text.parse::<usize>().ok())
+        .unwrap_or(1)
+        .saturating_sub(1);
+    let second_tries = changes
+        .iter()
+        .filter(|change| change.second_try && !change.put_back)
+        .count();
+    let details = || {
+        format!("the template changed {template_changes} times, by {undos} undos and {changes:?}")
+    };
     (template_changes > changes.len() + undos || second_tries > undos)
         .then(|| Finding::new(Invariant::DoubleRestart, name, details()))
 }
 
 /// Finds evictions that were denied, and holds that remained open, after their deadline.
-pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[FaultWindow], now: Timestamp) -> Vec<Finding> {
+pub(super) fn past_deadline(
+    writes: &[Write],
+    holds: &[Hold],
+    faults: &[FaultWindow],
+    now: Timestamp,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     for hold in holds {
         let denials = writes.iter().filter(|write| {
-            is_eviction(write) && write.name == hold.victim && write.code == 429 && write.message.contains("belay: ")
+            is_eviction(write)
+                && write.name == hold.victim
+                && write.code == 429
+                && write.message.contains("belay: ")
         });
-        let late: Vec<_> =
-            denials.filter(|write| write.at > hold.deadline + TRUNCATION).map(|write| write.at).collect();
+        let late: Vec<_> = denials
+            .filter(|write| write.at > hold.deadline + TRUNCATION)
+            .map(|write| write.at)
+            .collect();
         if let Some(first) = late.first() {
-            let details = format!("denied {} times after {}, first at {first}", late.len(), hold.deadline);
+            let details = format!(
+                "denied {} times after {}, first at {first}",
+                late.len(),
+                hold.deadline
+            );
             findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, details));
         }
         let released = hold.released.unwrap_or(now);
         let fault_time = overlap(faults, hold.deadline, released);
         if released > hold.deadline + TRUNCATION + WRITTEN_WITHIN + fault_time {
-            let state = if hold.released.is_some() { "released" } else { "not released" };
-            let details =
-                format!("due {}, {state} at {released}, with {fault_time:#} of faults in between", hold.deadline);
+            let state = if hold.released.is_some() {
+                "released"
+            } else {
+                "not released"
+            };
+            let details = format!(
+                "due {}, {state} at {released}, with {fault_time:#} of faults in between",
+                hold.deadline
+            );
             findings.push(Finding::new(Invariant::PastDeadline, &hold.victim, details));
         }
     }
@@ -221,15 +278,21 @@ pub(super) fn past_deadline(writes: &[Write], holds: &[Hold], faults: &[FaultWin
 
 /// Returns how much of an interval is covered by fault windows.
 fn overlap(faults: &[FaultWindow], from: Timestamp, to: Timestamp) -> SignedDuration {
-    let parts = faults.iter().map(|fault| fault.to.min(to).duration_since(fault.from.max(from)));
-    parts.filter(SignedDuration::is_positive).fold(SignedDuration::ZERO, |sum, part| sum + part)
+    let parts = faults
+        .iter()
+        .map(|fault| fault.to.min(to).duration_since(fault.from.max(from)));
+    parts
+        .filter(SignedDuration::is_positive)
+        .fold(SignedDuration::ZERO, |sum, part| sum + part)
 }
 
 /// Finds busy pods that were evicted before the test marked their job as finished. `jobs` lists the pods' names.
 pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for job in jobs {
-        let evicted = writes.iter().find(|write| is_eviction(write) && write.name == *job && succeeded(write));
+        let evicted = writes
+            .iter()
+            .find(|write| is_eviction(write) && write.name == *job && succeeded(write));
         let mut changes = writes.iter().filter(|write| {
             write.resource == "pods"
                 && write.name == *job
@@ -265,20 +328,42 @@ pub(super) fn is_endpoint_lag(
         let is_removal = is_eviction(write) || (write.resource == "pods" && write.verb == "delete");
         is_removal && write.name == pod && succeeded(write)
     });
-    let Some(removed_at) = removal.map(|write| write.at).filter(|asked| *asked < failed_at) else { return false };
+    let Some(removed_at) = removal
+        .map(|write| write.at)
+        .filter(|asked| *asked < failed_at)
+    else {
+        return false;
+    };
     let was_interrupted = |write: &Write| {
-        faults.iter().any(|fault| fault.api_server && fault.from.duration_since(write.at).abs() < WATCH_EVENT_IN_FLIGHT)
+        faults.iter().any(|fault| {
+            fault.api_server && fault.from.duration_since(write.at).abs() < WATCH_EVENT_IN_FLIGHT
+        })
     };
-    let endpoints_updated = writes.iter().filter(|write| !was_interrupted(write)).any(|write| {
-        let is_service_slice = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
-        is_service_slice && succeeded(write) && write.at > removed_at && write.at + ENDPOINTS_SEEN_WITHIN < failed_at
-    });
+    let endpoints_updated = writes
+        .iter()
+        .filter(|write| !was_interrupted(write))
+        .any(|write| {
+            let is_service_slice = write.resource == "endpointslices"
+                && write.name.starts_with(&format!("{service}-"));
+            is_service_slice
+                && succeeded(write)
+                && write.at > removed_at
+                && write.at + ENDPOINTS_SEEN_WITHIN < failed_at
+        });
     let was_down = |fault: &FaultWindow| {
-        let is_controller_write = |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
-        let mut controller_write_times = writes.iter().filter(is_controller_write).map(|write| write.at);
-        removed_at < fault.to && !controller_write_times.any(|at| at > fault.from && at <= removed_at)
+        let is_controller_write =
+            |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
+        let mut controller_write_times = writes
+            .iter()
+            .filter(is_controller_write)
+            .map(|write| write.at);
+        removed_at < fault.to
+            && !controller_write_times.any(|at| at > fault.from && at <= removed_at)
     };
-    faults.iter().any(|fault| fault.api_server && fault.from < failed_at && was_down(fault)) && !endpoints_updated
+    faults
+        .iter()
+        .any(|fault| fault.api_server && fault.from < failed_at && was_down(fault))
+        && !endpoints_updated
 }
 
 /// Counts of eviction requests: total, held by Belay, failed because no replica responded, and allowed.
@@ -304,9 +389,17 @@ pub(super) fn evictions(writes: &[Write]) -> EvictionCounts {
 
 /// Finds evictions that failed open because none of the `entries` webhook entries responded.
 pub(super) fn failed_open(writes: &[Write], entries: usize) -> Vec<Finding> {
-    let unanswered = writes.iter().filter(|write| is_eviction(write) && write.failed_open >= entries);
+    let unanswered = writes
+        .iter()
+        .filter(|write| is_eviction(write) && write.failed_open >= entries);
     unanswered
-        .map(|write| Finding::new(Invariant::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user)))
+        .map(|write| {
+            Finding::new(
+                Invariant::FailedOpen,
+                &write.name,
+                format!("at {}, by {}", write.at, write.user),
+            )
+        })
         .collect()
 }
 

@@ -110,8 +110,15 @@ pub(super) enum Target {
 }
 
 impl Target {
-    pub(super) const ALL: [Self; 7] =
-        [Self::Single, Self::Set, Self::Busy, Self::Late, Self::Blocked, Self::Crowded, Self::Budgeted];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Single,
+        Self::Set,
+        Self::Busy,
+        Self::Late,
+        Self::Blocked,
+        Self::Crowded,
+        Self::Budgeted,
+    ];
 }
 
 impl fmt::Display for Target {
@@ -185,7 +192,8 @@ pub(super) fn scenes(seed: u64, drains: usize) -> Vec<Scene> {
     let count = drains.div_ceil(DRAINS_PER_SCENE);
     let mut scenes: Vec<Scene> = (1..=count).map(|number| scene(number, &mut rng)).collect();
     if let Some(last) = scenes.last_mut() {
-        last.drains.truncate(drains - (count - 1) * DRAINS_PER_SCENE);
+        last.drains
+            .truncate(drains - (count - 1) * DRAINS_PER_SCENE);
     }
     scenes
 }
@@ -195,7 +203,9 @@ fn scene(number: usize, rng: &mut SeededRng) -> Scene {
     let replicas = 2 + rng.below(2);
     let set = pods(replicas, rng);
     let late = rng.one_in(4);
-    let mut drains: Vec<_> = (0..DRAINS_PER_SCENE).map(|turn| drain(number, turn, late, rng)).collect();
+    let mut drains: Vec<_> = (0..DRAINS_PER_SCENE)
+        .map(|turn| drain(number, turn, late, rng))
+        .collect();
     // These drains take minutes, so short soaks omit them.
     let colocated = match number % 10 {
         7 => Some(Target::Crowded),
@@ -204,19 +214,37 @@ fn scene(number: usize, rng: &mut SeededRng) -> Scene {
     };
     if let Some(target) = colocated {
         // The pods share a node only until the first drain.
-        drains[0] = Drain { target, setback: None, ..drains[0] };
+        drains[0] = Drain {
+            target,
+            setback: None,
+            ..drains[0]
+        };
     }
     if colocated == Some(Target::Crowded) {
         // A setback that removes all capacity would outlast this workload's short deadline.
-        for drain in drains.iter_mut().filter(|drain| drain.target != Target::Blocked) {
+        for drain in drains
+            .iter_mut()
+            .filter(|drain| drain.target != Target::Blocked)
+        {
             drain.setback = None;
         }
     }
-    Scene { number, single, set, late, colocated, drains }
+    Scene {
+        number,
+        single,
+        set,
+        late,
+        colocated,
+        drains,
+    }
 }
 
 fn pods(replicas: usize, rng: &mut SeededRng) -> Pods {
-    Pods { replicas, ready_after: Duration::from_millis(rng.choose(&READY)), pre_stop: rng.choose(&PRE_STOP) }
+    Pods {
+        replicas,
+        ready_after: Duration::from_millis(rng.choose(&READY)),
+        pre_stop: rng.choose(&PRE_STOP),
+    }
 }
 
 fn drain(scene: usize, turn: usize, late: bool, rng: &mut SeededRng) -> Drain {
@@ -226,10 +254,16 @@ fn drain(scene: usize, turn: usize, late: bool, rng: &mut SeededRng) -> Drain {
         _ => Target::Busy,
     };
     // Once per scene, and early, so that later drains encounter anything it leaves behind.
-    let target = if late && turn == 1 { Target::Late } else { target };
+    let target = if late && turn == 1 {
+        Target::Late
+    } else {
+        target
+    };
     let (target, setback) = match (target, rng.below(20)) {
         // This setback takes minutes, so short soaks omit it.
-        (Target::Single | Target::Set, _) if turn == 0 && scene % 20 == 5 => (target, Some(Setback::Abandoned)),
+        (Target::Single | Target::Set, _) if turn == 0 && scene % 20 == 5 => {
+            (target, Some(Setback::Abandoned))
+        }
         (Target::Single | Target::Set, 0..2) => (target, Some(Setback::GivenUp)),
         (Target::Single, 2..5) => (target, Some(Setback::Undo)),
         (Target::Single | Target::Set, 5..7) => (target, Some(Setback::Pause)),
@@ -237,7 +271,12 @@ fn drain(scene: usize, turn: usize, late: bool, rng: &mut SeededRng) -> Drain {
         (Target::Set, 7) => (Target::Blocked, Some(Setback::Refused)),
         _ => (target, None),
     };
-    Drain { target, setback, pick: rng.below(6), job: Duration::from_secs(rng.choose(&JOBS)) }
+    Drain {
+        target,
+        setback,
+        pick: rng.below(6),
+        job: Duration::from_secs(rng.choose(&JOBS)),
+    }
 }
 
 /// An infinite sequence of faults.

@@ -22,7 +22,10 @@ const OBSERVE_FOR: Duration = Duration::from_secs(20);
 /// Returns each component's resident memory in bytes, as the maximum over its replicas.
 pub(super) async fn memory(belay: &Belay) -> anyhow::Result<Vec<(String, u64)>> {
     let mut components = Vec::new();
-    for (name, pods) in [("webhook", belay.webhook_pods().await?), ("controller", belay.controller_pods().await?)] {
+    for (name, pods) in [
+        ("webhook", belay.webhook_pods().await?),
+        ("controller", belay.controller_pods().await?),
+    ] {
         let mut max_bytes = 0;
         for pod in &pods {
             max_bytes = max_bytes.max(resident_memory(pod)?);
@@ -44,18 +47,31 @@ pub(super) async fn writes(cluster: &Cluster) -> anyhow::Result<Vec<Finding>> {
         if let Some(write) = new_writes.into_iter().next_back() {
             (last_write_at, newest) = (Instant::now(), Some(write));
         }
-        ensure!(last_write_at.elapsed() >= QUIET, "Belay is still writing; latest write: {newest:?}");
+        ensure!(
+            last_write_at.elapsed() >= QUIET,
+            "Belay is still writing; latest write: {newest:?}"
+        );
         Ok(())
     });
     if let Err(error) = settled.await {
-        return Ok(vec![Finding::new(Invariant::SteadyStateWrite, "belay", format!("{error:#}"))]);
+        return Ok(vec![Finding::new(
+            Invariant::SteadyStateWrite,
+            "belay",
+            format!("{error:#}"),
+        )]);
     }
     // This is a fixed sleep because the check is for the absence of writes.
     tokio::time::sleep(OBSERVE_FOR).await;
     let (new_writes, _) = belay_writes(&log, offset)?;
     Ok(new_writes
         .iter()
-        .map(|write| Finding::new(Invariant::SteadyStateWrite, &write.name, format!("{write:?}")))
+        .map(|write| {
+            Finding::new(
+                Invariant::SteadyStateWrite,
+                &write.name,
+                format!("{write:?}"),
+            )
+        })
         .collect())
 }
 

@@ -97,38 +97,59 @@ impl Scene {
     /// Creates the workloads, waits until they are available and protected, and starts monitoring. The API server must
     /// stay available throughout.
     pub(super) async fn set_up(cluster: &Cluster, plan: plan::Scene) -> anyhow::Result<Self> {
-        let offset = std::fs::metadata(cluster.control_plane().audit_log()).map_or(0, |log| log.len());
+        let offset =
+            std::fs::metadata(cluster.control_plane().audit_log()).map_or(0, |log| log.len());
         let ns = cluster.namespace(&format!("soak-{}", plan.number)).await?;
         let nodes = ns.nodes(NODES).await?;
         let mut created = Vec::new();
         // A setback lasts until the test ends it, so the hold must not end early.
-        let method = if plan.number.is_multiple_of(2) { "Detach" } else { "Scale" };
+        let method = if plan.number.is_multiple_of(2) {
+            "Detach"
+        } else {
+            "Scale"
+        };
         let several = format!("handover: {method}\nonBlocked: Wait");
         if let Some(target) = plan.colocated {
             created.push(create_colocated(&ns, &nodes, target, &plan.set, &several).await?);
         }
-        for (name, pods, spec) in
-            [(SINGLE, &plan.single, "handover: Restart\nonBlocked: Wait"), (SET, &plan.set, &several)]
-        {
+        for (name, pods, spec) in [
+            (SINGLE, &plan.single, "handover: Restart\nonBlocked: Wait"),
+            (SET, &plan.set, &several),
+        ] {
             let web = create_protected(web_builder(&ns, name, pods), spec).await?;
             created.push((web, pods.replicas));
         }
         let mut unmonitored = Vec::new();
         if plan.late {
-            let pods = Pods { replicas: 1, ready_after: LATE_READY, pre_stop: plan.single.pre_stop };
+            let pods = Pods {
+                replicas: 1,
+                ready_after: LATE_READY,
+                pre_stop: plan.single.pre_stop,
+            };
             let spec = format!("readinessDeadlineSeconds: {LATE_DEADLINE}");
             unmonitored.push(create_protected(web_builder(&ns, LATE, &pods), &spec).await?);
         }
-        if plan.drains.iter().any(|drain| drain.target == Target::Blocked) {
+        if plan
+            .drains
+            .iter()
+            .any(|drain| drain.target == Target::Blocked)
+        {
             let spec = format!("readinessDeadlineSeconds: {BLOCKED_DEADLINE}");
-            unmonitored.push(create_protected(web_builder(&ns, BLOCKED, &plan.single), &spec).await?);
+            unmonitored
+                .push(create_protected(web_builder(&ns, BLOCKED, &plan.single), &spec).await?);
         }
         let mut monitored = Vec::new();
         for (web, replicas) in created {
             let availability = Availability::watch(&ns, web.name()).await?;
             let load_started = clock::now();
             let load = ns.load(web.name(), RATE).await?;
-            monitored.push(MonitoredWorkload { web, replicas, load, load_started, availability });
+            monitored.push(MonitoredWorkload {
+                web,
+                replicas,
+                load,
+                load_started,
+                availability,
+            });
         }
         Ok(Self {
             ns,
@@ -157,22 +178,39 @@ impl Scene {
     ) -> anyhow::Result<Drained> {
         let victim = self.choose_pod(turn, plan).await?;
         let (ns, nodes, web) = (&self.ns, &self.nodes, self.web(plan.target)?);
-        let setback = plan.setback.map(|setback| ActiveSetback { setback, ns, nodes, web, victim: &victim });
+        let setback = plan.setback.map(|setback| ActiveSetback {
+            setback,
+            ns,
+            nodes,
+            web,
+            victim: &victim,
+        });
         if let Some(setback) = &setback {
             setback.before(chaos).await?;
         }
         // A quota applies to the whole namespace, so drain only the blocked Deployment to keep the others available.
-        let selector = if plan.target == Target::Blocked { format!("app={BLOCKED}") } else { String::new() };
+        let selector = if plan.target == Target::Blocked {
+            format!("app={BLOCKED}")
+        } else {
+            String::new()
+        };
         let drained = async {
             let outcome = drain(&self.ns, &victim.node, &selector, print).await;
-            let uncordoned = self.retry("the node is uncordoned", async || self.ns.uncordon(&victim.node).await).await;
+            let uncordoned = self
+                .retry("the node is uncordoned", async || {
+                    self.ns.uncordon(&victim.node).await
+                })
+                .await;
             outcome.and_then(|drained| uncordoned.map(|()| drained))
         };
         let job = async {
             if plan.target == Target::Busy {
                 // Simulates the job's planned duration.
                 tokio::time::sleep(plan.job).await;
-                self.retry("the job has ended", async || self.finish_job(&victim.name).await).await?;
+                self.retry("the job has ended", async || {
+                    self.finish_job(&victim.name).await
+                })
+                .await?;
             }
             anyhow::Ok(())
         };
@@ -186,7 +224,9 @@ impl Scene {
         // Restart cannot protect a paused Deployment, and a fault can keep a replica from seeing that it was resumed.
         if plan.target == Target::Single && plan.setback == Some(plan::Setback::Pause) {
             let pod = self.choose_pod(turn, plan).await?;
-            Belay::in_cluster(self.ns.cluster()).held_by_all(&self.ns, &pod.name, SETUP_WITHIN).await?;
+            Belay::in_cluster(self.ns.cluster())
+                .held_by_all(&self.ns, &pod.name, SETUP_WITHIN)
+                .await?;
         }
         Ok(drained)
     }
@@ -196,7 +236,11 @@ impl Scene {
         if plan.target == Target::Busy {
             let name = format!("worker-{turn}");
             self.busy_pods.push(name.clone());
-            return self.retry("a busy pod is running", async || self.ensure_busy_pod(&name).await).await;
+            return self
+                .retry("a busy pod is running", async || {
+                    self.ensure_busy_pod(&name).await
+                })
+                .await;
         }
         let web = self.web(plan.target)?;
         let serving = self.retry("the target has a Ready pod", async || {
@@ -218,14 +262,19 @@ impl Scene {
             Target::Crowded => CROWDED,
             Target::Budgeted => BUDGETED,
         };
-        self.workloads().map(|(web, _)| web).find(|web| web.name() == name).context("no such workload")
+        self.workloads()
+            .map(|(web, _)| web)
+            .find(|web| web.name() == name)
+            .context("no such workload")
     }
 
     async fn ensure_busy_pod(&self, name: &str) -> anyhow::Result<PodInfo> {
         if self.ns.api::<Pod>().get_opt(name).await?.is_none() {
             let labels = json!({ RULE: "true", DOING: "work" });
             let spec = json!({ "restartPolicy": "Never" });
-            self.ns.pod(json!({ "metadata": { "name": name, "labels": labels }, "spec": spec })).await?;
+            self.ns
+                .pod(json!({ "metadata": { "name": name, "labels": labels }, "spec": spec }))
+                .await?;
         }
         let pod = self.ns.pod_info(name).await?;
         ensure!(pod.ready, "the pod is not Ready");
@@ -234,7 +283,12 @@ impl Scene {
 
     async fn finish_job(&self, pod: &str) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "metadata": { "labels": { DOING: "nothing" } } }));
-        match self.ns.api::<Pod>().patch(pod, &PatchParams::default(), &patch).await {
+        match self
+            .ns
+            .api::<Pod>()
+            .patch(pod, &PatchParams::default(), &patch)
+            .await
+        {
             // The pod was evicted before its job finished. The final check reports this.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
             other => Ok(other.map(drop)?),
@@ -242,7 +296,11 @@ impl Scene {
     }
 
     /// Retries an operation that can fail only while the API server is unavailable.
-    async fn retry<T>(&self, what: &str, operation: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    async fn retry<T>(
+        &self,
+        what: &str,
+        operation: impl AsyncFnMut() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         self.ns.eventually(what, ANSWER_WITHIN, operation).await
     }
 
@@ -259,9 +317,21 @@ impl Scene {
                 );
                 for (web, replicas) in self.workloads() {
                     let deployment = web.complete().await?;
-                    ensure!(deployment.spec.replicas == i32::try_from(replicas).ok(), "{} has a surge", web.name());
-                    let surge = deployment.metadata.annotations.unwrap_or_default().contains_key("belay.dev/surge");
-                    ensure!(!surge, "{} still has the belay.dev/surge annotation", web.name());
+                    ensure!(
+                        deployment.spec.replicas == i32::try_from(replicas).ok(),
+                        "{} has a surge",
+                        web.name()
+                    );
+                    let surge = deployment
+                        .metadata
+                        .annotations
+                        .unwrap_or_default()
+                        .contains_key("belay.dev/surge");
+                    ensure!(
+                        !surge,
+                        "{} still has the belay.dev/surge annotation",
+                        web.name()
+                    );
                 }
                 Ok(())
             })
@@ -270,22 +340,41 @@ impl Scene {
 
     fn workloads(&self) -> impl Iterator<Item = (&Workload, usize)> {
         let unmonitored = self.unmonitored.iter().map(|web| (web, 1));
-        self.monitored.iter().map(|workload| (&workload.web, workload.replicas)).chain(unmonitored)
+        self.monitored
+            .iter()
+            .map(|workload| (&workload.web, workload.replicas))
+            .chain(unmonitored)
     }
 
     /// Stops monitoring and checks the invariants. The API server must be available.
-    pub(super) async fn evaluate(&mut self, chaos: &Chaos, entries: usize) -> anyhow::Result<SceneResult> {
-        let mut result = SceneResult { findings: std::mem::take(&mut self.findings), ..SceneResult::default() };
-        let holds_completed = self.ns.eventually("every hold has ended", SETTLE_WITHIN, async || {
-            let holds = self.holds().await?;
-            let open: Vec<&str> =
-                holds.iter().filter(|hold| !hold.completed).map(|hold| hold.victim.as_str()).collect();
-            ensure!(open.is_empty(), "the holds of {open:?} are open");
-            Ok(())
-        });
+    pub(super) async fn evaluate(
+        &mut self,
+        chaos: &Chaos,
+        entries: usize,
+    ) -> anyhow::Result<SceneResult> {
+        let mut result = SceneResult {
+            findings: std::mem::take(&mut self.findings),
+            ..SceneResult::default()
+        };
+        let holds_completed =
+            self.ns
+                .eventually("every hold has ended", SETTLE_WITHIN, async || {
+                    let holds = self.holds().await?;
+                    let open: Vec<&str> = holds
+                        .iter()
+                        .filter(|hold| !hold.completed)
+                        .map(|hold| hold.victim.as_str())
+                        .collect();
+                    ensure!(open.is_empty(), "the holds of {open:?} are open");
+                    Ok(())
+                });
         if let Err(error) = holds_completed.await {
             for hold in self.holds().await?.iter().filter(|hold| !hold.completed) {
-                result.findings.push(Finding::new(Invariant::HoldOpen, &hold.victim, format!("{error:#}")));
+                result.findings.push(Finding::new(
+                    Invariant::HoldOpen,
+                    &hold.victim,
+                    format!("{error:#}"),
+                ));
             }
         }
         result.findings.extend(self.leftovers().await?);
@@ -295,30 +384,56 @@ impl Scene {
         writes.retain(|write| write.namespace == self.ns.name());
         let faults = chaos.windows();
         let objects = self.ns.holds().await?;
-        result.outcomes =
-            objects.iter().filter_map(|hold| Some(hold["status"]["outcome"].as_str()?.to_owned())).collect();
+        result.outcomes = objects
+            .iter()
+            .filter_map(|hold| Some(hold["status"]["outcome"].as_str()?.to_owned()))
+            .collect();
         let holds: Vec<Hold> = objects.iter().filter_map(Hold::read).collect();
-        result.findings.extend(judge::double_restarts(&writes, &self.ns.list("deployments").await?));
-        result.findings.extend(judge::past_deadline(&writes, &holds, &faults, clock::now()));
-        result.findings.extend(judge::lost_jobs(&writes, &self.busy_pods));
+        result.findings.extend(judge::double_restarts(
+            &writes,
+            &self.ns.list("deployments").await?,
+        ));
+        result
+            .findings
+            .extend(judge::past_deadline(&writes, &holds, &faults, clock::now()));
+        result
+            .findings
+            .extend(judge::lost_jobs(&writes, &self.busy_pods));
         result.findings.extend(judge::failed_open(&writes, entries));
         result.evictions = judge::evictions(&writes);
 
         for workload in self.monitored.drain(..) {
             let name = workload.web.name().to_owned();
-            if let Err(error) = workload.availability.ensure_never_fewer_than(workload.replicas) {
-                result.findings.push(Finding::new(Invariant::BelowFloor, &name, format!("{error:#}")));
+            if let Err(error) = workload
+                .availability
+                .ensure_never_fewer_than(workload.replicas)
+            {
+                result.findings.push(Finding::new(
+                    Invariant::BelowFloor,
+                    &name,
+                    format!("{error:#}"),
+                ));
             }
             let stats = workload.load.stop().await;
-            let (lost, endpoint_lag): (Vec<_>, Vec<_>) = stats.failures.iter().partition(|failed| {
-                let at = SignedDuration::try_from(failed.at).unwrap_or_default();
-                !judge::is_endpoint_lag(&writes, &faults, &name, &failed.pod, workload.load_started + at)
-            });
+            let (lost, endpoint_lag): (Vec<_>, Vec<_>) =
+                stats.failures.iter().partition(|failed| {
+                    let at = SignedDuration::try_from(failed.at).unwrap_or_default();
+                    !judge::is_endpoint_lag(
+                        &writes,
+                        &faults,
+                        &name,
+                        &failed.pod,
+                        workload.load_started + at,
+                    )
+                });
             result.endpoint_lag_failures += endpoint_lag.len() as u64;
             let times = stats.failed() - endpoint_lag.len() as u64;
             if times > 0 {
                 let details = format!("{stats}; since {}: {lost:?}", workload.load_started);
-                result.findings.push(Finding { times, ..Finding::new(Invariant::LostRequest, &name, details) });
+                result.findings.push(Finding {
+                    times,
+                    ..Finding::new(Invariant::LostRequest, &name, details)
+                });
             }
             result.served.push(stats);
         }
@@ -326,7 +441,13 @@ impl Scene {
     }
 
     async fn holds(&self) -> anyhow::Result<Vec<Hold>> {
-        Ok(self.ns.holds().await?.iter().filter_map(Hold::read).collect())
+        Ok(self
+            .ns
+            .holds()
+            .await?
+            .iter()
+            .filter_map(Hold::read)
+            .collect())
     }
 
     /// Finds annotations, labels and replicas that finished handovers left on pods and Deployments.
@@ -342,22 +463,38 @@ impl Scene {
                 "belay.dev/detached",
             ];
             for key in keys.into_iter().filter(|key| present.contains_key(*key)) {
-                findings.push(Finding::new(Invariant::Leftover, &pod.name, format!("the pod still has {key}")));
+                findings.push(Finding::new(
+                    Invariant::Leftover,
+                    &pod.name,
+                    format!("the pod still has {key}"),
+                ));
             }
         }
         for (web, replicas) in self.workloads() {
             let deployment = web.deployment().await?;
-            let surge = deployment.metadata.annotations.unwrap_or_default().remove("belay.dev/surge");
+            let surge = deployment
+                .metadata
+                .annotations
+                .unwrap_or_default()
+                .remove("belay.dev/surge");
             let mut labels = deployment.metadata.labels.unwrap_or_default();
             let surge = surge.or(labels.remove("belay.dev/surge"));
             // No workload of a soak sets minReadySeconds itself.
-            let (label, seconds) = (labels.remove("belay.dev/min-ready-seconds"), deployment.spec.min_ready_seconds);
+            let (label, seconds) = (
+                labels.remove("belay.dev/min-ready-seconds"),
+                deployment.spec.min_ready_seconds,
+            );
             if label.is_some() || seconds.is_some_and(|seconds| seconds > 0) {
-                let details = format!("minReadySeconds {seconds:?}, label belay.dev/min-ready-seconds {label:?}");
+                let details = format!(
+                    "minReadySeconds {seconds:?}, label belay.dev/min-ready-seconds {label:?}"
+                );
                 findings.push(Finding::new(Invariant::Leftover, web.name(), details));
             }
             if surge.is_some() || deployment.spec.replicas != i32::try_from(replicas).ok() {
-                let details = format!("{:?} replicas for {replicas}, surge {surge:?}", deployment.spec.replicas);
+                let details = format!(
+                    "{:?} replicas for {replicas}, surge {surge:?}",
+                    deployment.spec.replicas
+                );
                 findings.push(Finding::new(Invariant::Leftover, web.name(), details));
             }
         }
@@ -366,25 +503,42 @@ impl Scene {
 
     /// Returns the history of a pod or Deployment: its audit log entries, its holds and Belay's log lines.
     pub(super) async fn history(&self, subject: &str) -> String {
-        let mut lines = vec![format!("---- the history of {subject} in {}", self.ns.name())];
+        let mut lines = vec![format!(
+            "---- the history of {subject} in {}",
+            self.ns.name()
+        )];
         let objects = self.ns.holds().await.unwrap_or_default();
         // `subject` can also be a pod's UID.
-        let hold_with_uid = objects.iter().find(|hold| hold["spec"]["victim"]["uid"] == *subject);
-        let name = hold_with_uid.and_then(|hold| hold["spec"]["victim"]["name"].as_str()).unwrap_or(subject).to_owned();
+        let hold_with_uid = objects
+            .iter()
+            .find(|hold| hold["spec"]["victim"]["uid"] == *subject);
+        let name = hold_with_uid
+            .and_then(|hold| hold["spec"]["victim"]["name"].as_str())
+            .unwrap_or(subject)
+            .to_owned();
         let mentions_subject = |value: &str| value.contains(&name) || value.contains(subject);
         let log = self.ns.cluster().control_plane().audit_log();
         match crate::audit::writes_since(&log, self.audit_offset, "") {
             Ok((writes, _)) => lines.extend(
                 writes
                     .iter()
-                    .filter(|write| write.namespace == self.ns.name() && mentions_subject(&write.name))
+                    .filter(|write| {
+                        write.namespace == self.ns.name() && mentions_subject(&write.name)
+                    })
                     .map(format_write),
             ),
             Err(error) => lines.push(format!("{error:#}")),
         }
-        lines.extend(objects.iter().filter(|hold| mentions_subject(&hold.to_string())).map(Value::to_string));
+        lines.extend(
+            objects
+                .iter()
+                .filter(|hold| mentions_subject(&hold.to_string()))
+                .map(Value::to_string),
+        );
         let logs = crate::world::Belay::in_cluster(self.ns.cluster()).logs();
-        let relevant_lines = logs.lines().filter(|line| line.contains(self.ns.name()) && mentions_subject(line));
+        let relevant_lines = logs
+            .lines()
+            .filter(|line| line.contains(self.ns.name()) && mentions_subject(line));
         lines.extend(relevant_lines.map(str::to_owned));
         lines.push("----".to_owned());
         lines.join("\n")
@@ -392,9 +546,22 @@ impl Scene {
 }
 
 fn format_write(write: &crate::audit::Write) -> String {
-    let crate::audit::Write { at, user, verb, resource, name, code, message, .. } = write;
+    let crate::audit::Write {
+        at,
+        user,
+        verb,
+        resource,
+        name,
+        code,
+        message,
+        ..
+    } = write;
     let spec = &write.body["spec"];
-    let spec = if spec.is_null() { String::new() } else { format!(" {}", truncated(&spec.to_string())) };
+    let spec = if spec.is_null() {
+        String::new()
+    } else {
+        format!(" {}", truncated(&spec.to_string()))
+    };
     format!("{at} {user} {verb} {resource} {name} → {code} {message}{spec}")
 }
 
@@ -406,7 +573,10 @@ fn truncated(text: &str) -> String {
 
 fn web_builder<'a>(ns: &'a Namespace, name: &str, pods: &Pods) -> Web<'a> {
     let replicas = i32::try_from(pods.replicas).unwrap_or(1);
-    ns.web(name).replicas(replicas).ready_after(pods.ready_after).pre_stop(pods.pre_stop)
+    ns.web(name)
+        .replicas(replicas)
+        .ready_after(pods.ready_after)
+        .pre_stop(pods.pre_stop)
 }
 
 /// Creates a workload whose pods all run on the first node. Returns it with its replica count.
@@ -418,8 +588,16 @@ async fn create_colocated(
     policy_spec: &str,
 ) -> anyhow::Result<(Workload, usize)> {
     let (name, pods, spec) = if target == Target::Crowded {
-        let pods = Pods { replicas: CROWDED_REPLICAS, ready_after: CROWDED_READY, ..*set };
-        (CROWDED, pods, format!("{policy_spec}\nreadinessDeadlineSeconds: {CROWDED_DEADLINE}"))
+        let pods = Pods {
+            replicas: CROWDED_REPLICAS,
+            ready_after: CROWDED_READY,
+            ..*set
+        };
+        (
+            CROWDED,
+            pods,
+            format!("{policy_spec}\nreadinessDeadlineSeconds: {CROWDED_DEADLINE}"),
+        )
     } else {
         let budget = json!({
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": { "name": BUDGETED },
@@ -447,6 +625,8 @@ async fn create_protected(web: Web<'_>, spec: &str) -> anyhow::Result<Workload> 
     ns.protected(web.name(), SETUP_WITHIN).await?;
     let pods = web.pods().await?;
     let pod = pods.first().context("the Deployment has no pods")?;
-    Belay::in_cluster(ns.cluster()).held_by_all(ns, &pod.name, SETUP_WITHIN).await?;
+    Belay::in_cluster(ns.cluster())
+        .held_by_all(ns, &pod.name, SETUP_WITHIN)
+        .await?;
     Ok(web)
 }

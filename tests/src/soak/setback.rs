@@ -47,7 +47,10 @@ impl ActiveSetback<'_> {
             Setback::Undo => {
                 // An undo cannot be safely retried if its response is lost.
                 let _api_server_guard = chaos.api_server_lock.read().await;
-                self.ns.kubectl(["rollout", "undo", "deployment", self.web.name()]).ok().await?;
+                self.ns
+                    .kubectl(["rollout", "undo", "deployment", self.web.name()])
+                    .ok()
+                    .await?;
             }
             Setback::Pause => self.pause(true).await?,
             Setback::Abandoned => {
@@ -70,7 +73,11 @@ impl ActiveSetback<'_> {
             _ => return Ok(None),
         };
         let status = self.wait_for_status("outcome").await?.to_string();
-        self.ns.eventually("the setback is removed", STEP_WITHIN, async || self.ns.thaw().await).await?;
+        self.ns
+            .eventually("the setback is removed", STEP_WITHIN, async || {
+                self.ns.thaw().await
+            })
+            .await?;
         Ok((!status.contains(expected_reason))
             .then(|| Finding::new(Invariant::MissingReason, &self.victim.name, status)))
     }
@@ -78,29 +85,52 @@ impl ActiveSetback<'_> {
     async fn cordon(&self, should_cordon: impl Fn(&str) -> bool) -> anyhow::Result<()> {
         let api: Api<Node> = Api::all(self.ns.client());
         for node in self.nodes {
-            let write =
-                async || Ok(if should_cordon(node) { api.cordon(node).await? } else { api.uncordon(node).await? });
-            self.ns.eventually("the node is cordoned or uncordoned", STEP_WITHIN, write).await?;
+            let write = async || {
+                Ok(if should_cordon(node) {
+                    api.cordon(node).await?
+                } else {
+                    api.uncordon(node).await?
+                })
+            };
+            self.ns
+                .eventually("the node is cordoned or uncordoned", STEP_WITHIN, write)
+                .await?;
         }
         Ok(())
     }
 
     async fn pause(&self, paused: bool) -> anyhow::Result<()> {
-        let write = async || self.web.patch(json!({ "spec": { "paused": paused } })).await.map(drop);
-        self.ns.eventually("the Deployment is paused or resumed", STEP_WITHIN, write).await
+        let write = async || {
+            self.web
+                .patch(json!({ "spec": { "paused": paused } }))
+                .await
+                .map(drop)
+        };
+        self.ns
+            .eventually("the Deployment is paused or resumed", STEP_WITHIN, write)
+            .await
     }
 
     async fn wait_for_denial(&self, expected_text: &str) -> anyhow::Result<()> {
         // Pause like a real eviction client. Rapid retries would cause the following kubectl to be throttled.
         let mut ticks = tokio::time::interval(Duration::from_secs(2));
         self.ns
-            .eventually(&format!("the denial contains {expected_text:?}"), STEP_WITHIN, async || {
-                ticks.tick().await;
-                let response =
-                    format!("{:?}", self.ns.api::<Pod>().evict(&self.victim.name, &EvictParams::default()).await);
-                ensure!(response.contains(expected_text), "{response}");
-                Ok(())
-            })
+            .eventually(
+                &format!("the denial contains {expected_text:?}"),
+                STEP_WITHIN,
+                async || {
+                    ticks.tick().await;
+                    let response = format!(
+                        "{:?}",
+                        self.ns
+                            .api::<Pod>()
+                            .evict(&self.victim.name, &EvictParams::default())
+                            .await
+                    );
+                    ensure!(response.contains(expected_text), "{response}");
+                    Ok(())
+                },
+            )
             .await
     }
 
@@ -109,8 +139,9 @@ impl ActiveSetback<'_> {
         self.ns
             .eventually(&format!("the hold has {field}"), STEP_WITHIN, async || {
                 let mut holds = self.ns.holds().await?.into_iter();
-                let mut hold =
-                    holds.find(|hold| hold["spec"]["victim"]["uid"] == *self.victim.uid).context("no hold")?;
+                let mut hold = holds
+                    .find(|hold| hold["spec"]["victim"]["uid"] == *self.victim.uid)
+                    .context("no hold")?;
                 ensure!(!hold["status"][field].is_null(), "{hold}");
                 Ok(hold["status"].take())
             })

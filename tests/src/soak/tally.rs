@@ -50,7 +50,8 @@ impl Tally {
     /// nothing, and is not clean.
     pub fn is_clean(&self) -> bool {
         let has_traffic = self.requests > 0 && self.evictions.held > 0;
-        let has_required_fault = self.planned < MIN_DRAINS_WITH_FAULT || self.faults.values().any(|count| *count > 0);
+        let has_required_fault =
+            self.planned < MIN_DRAINS_WITH_FAULT || self.faults.values().any(|count| *count > 0);
         self.violations.values().all(|count| *count == 0)
             && self.drained() == self.planned
             && has_traffic
@@ -86,7 +87,11 @@ impl Tally {
             .filter(|(_, count)| **count > 0)
             .map(|(invariant, count)| format!("{count} {invariant}"))
             .collect();
-        let verdict = if violations.is_empty() { "no violations".to_owned() } else { violations.join(", ") };
+        let verdict = if violations.is_empty() {
+            "no violations".to_owned()
+        } else {
+            violations.join(", ")
+        };
         format!(
             "{:5.1} min  {} of {} drains, {faults} faults, {} requests checked; {verdict}",
             self.took.as_secs_f64() / 60.0,
@@ -99,23 +104,53 @@ impl Tally {
     fn rows(&self) -> Vec<(String, String)> {
         let mut rows = Vec::new();
         let mut row = |label: &str, value: String| rows.push((label.to_owned(), value));
-        let interrupted = if self.interrupted { ", interrupted" } else { "" };
-        row("drains", format!("{} of {}{interrupted}", self.drained(), self.planned));
+        let interrupted = if self.interrupted {
+            ", interrupted"
+        } else {
+            ""
+        };
+        row(
+            "drains",
+            format!("{} of {}{interrupted}", self.drained(), self.planned),
+        );
         for target in Target::ALL {
-            row(&format!("… {target}"), self.drains.get(&target).copied().unwrap_or_default().to_string());
+            row(
+                &format!("… {target}"),
+                self.drains
+                    .get(&target)
+                    .copied()
+                    .unwrap_or_default()
+                    .to_string(),
+            );
         }
         for (setback, count) in &self.setbacks {
             row(&format!("with a setback: {setback}"), count.to_string());
         }
         if let Some((sent, unanswered)) = self.probes {
-            row("probe evictions that failed open", format!("{unanswered} of {sent}"));
+            row(
+                "probe evictions that failed open",
+                format!("{unanswered} of {sent}"),
+            );
         }
-        row("sets of workloads", format!("{}, {} at a time, seed {}", self.scenes, self.parallel, self.seed));
+        row(
+            "sets of workloads",
+            format!(
+                "{}, {} at a time, seed {}",
+                self.scenes, self.parallel, self.seed
+            ),
+        );
         row(
             "time",
-            format!("{:.1} min, longest drain {:.0} s", self.took.as_secs_f64() / 60.0, self.longest.as_secs_f64()),
+            format!(
+                "{:.1} min, longest drain {:.0} s",
+                self.took.as_secs_f64() / 60.0,
+                self.longest.as_secs_f64()
+            ),
         );
-        row("drain retries", self.retries.values().sum::<usize>().to_string());
+        row(
+            "drain retries",
+            self.retries.values().sum::<usize>().to_string(),
+        );
         for (reason, count) in &self.retries {
             row(&format!("… {reason}"), count.to_string());
         }
@@ -125,13 +160,19 @@ impl Tally {
         }
         row("eviction requests", self.evictions.asked.to_string());
         row("… held by Belay", self.evictions.held.to_string());
-        row("… failed because no webhook replica responded", self.evictions.unanswered.to_string());
+        row(
+            "… failed because no webhook replica responded",
+            self.evictions.unanswered.to_string(),
+        );
         row("… allowed", self.evictions.passed.to_string());
         for (outcome, count) in &self.outcomes {
             row(&format!("holds that ended as {outcome}"), count.to_string());
         }
         row("requests sent", self.requests.to_string());
-        row("… lost to stale endpoints during a control plane outage", self.endpoint_lag_failures.to_string());
+        row(
+            "… lost to stale endpoints during a control plane outage",
+            self.endpoint_lag_failures.to_string(),
+        );
         for (component, start, end) in &self.memory {
             row(
                 &format!("memory of {component}, start and end"),
@@ -141,7 +182,10 @@ impl Tally {
         for invariant in Invariant::ALL {
             row(
                 &format!("**{invariant}**"),
-                format!("**{}**", self.violations.get(&invariant).copied().unwrap_or_default()),
+                format!(
+                    "**{}**",
+                    self.violations.get(&invariant).copied().unwrap_or_default()
+                ),
             );
         }
         rows
@@ -153,10 +197,23 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows = self.rows();
         let length = |text: &String| text.chars().count();
-        let label_width = rows.iter().map(|(label, _)| length(label)).max().unwrap_or_default();
-        let value_width = rows.iter().map(|(_, value)| length(value)).max().unwrap_or_default();
+        let label_width = rows
+            .iter()
+            .map(|(label, _)| length(label))
+            .max()
+            .unwrap_or_default();
+        let value_width = rows
+            .iter()
+            .map(|(_, value)| length(value))
+            .max()
+            .unwrap_or_default();
         writeln!(f, "| {:label_width$} | {:value_width$} |", "What", "Count")?;
-        writeln!(f, "|-{}-|-{}-|", "-".repeat(label_width), "-".repeat(value_width))?;
+        writeln!(
+            f,
+            "|-{}-|-{}-|",
+            "-".repeat(label_width),
+            "-".repeat(value_width)
+        )?;
         for (label, value) in rows {
             writeln!(f, "| {label:label_width$} | {value:value_width$} |")?;
         }

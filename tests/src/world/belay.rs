@@ -66,7 +66,9 @@ pub struct Belay {
 impl Belay {
     /// Returns a handle for the Belay that is installed in this cluster.
     pub fn in_cluster(cluster: &Cluster) -> Self {
-        Self { cluster: cluster.clone() }
+        Self {
+            cluster: cluster.clone(),
+        }
     }
 
     /// Returns the chart's directory.
@@ -74,7 +76,11 @@ impl Belay {
     /// # Errors
     /// If the path is not UTF-8.
     pub fn chart() -> anyhow::Result<String> {
-        workspace().join("charts/belay").to_str().map(str::to_owned).context("the work tree's path is not UTF-8")
+        workspace()
+            .join("charts/belay")
+            .to_str()
+            .map(str::to_owned)
+            .context("the work tree's path is not UTF-8")
     }
 
     /// Makes pods with this image run the `belay` binary at `path`.
@@ -83,8 +89,12 @@ impl Belay {
             ("BELAY_LISTEN", format!("0.0.0.0:{WEBHOOK_PORT}")),
             ("BELAY_ADMIN_LISTEN", format!("0.0.0.0:{ADMIN_PORT}")),
         ];
-        let environment = environment.map(|(name, value)| (name.to_owned(), value)).to_vec();
-        cluster.node_agent().register_program(image, Program { path, environment });
+        let environment = environment
+            .map(|(name, value)| (name.to_owned(), value))
+            .to_vec();
+        cluster
+            .node_agent()
+            .register_program(image, Program { path, environment });
     }
 
     /// Registers Belay's image and creates the nodes for its pods.
@@ -103,7 +113,9 @@ impl Belay {
     pub(super) async fn install(cluster: &Cluster, values: Value) -> anyhow::Result<Self> {
         Self::prepare(cluster).await?;
         let belay = Self::in_cluster(cluster);
-        belay.helm(&["upgrade", "--install", "--create-namespace"], &values).await?;
+        belay
+            .helm(&["upgrade", "--install", "--create-namespace"], &values)
+            .await?;
         Ok(belay)
     }
 
@@ -120,7 +132,14 @@ impl Belay {
     /// # Errors
     /// When Helm fails.
     pub async fn uninstall(&self) -> anyhow::Result<()> {
-        let args = ["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT];
+        let args = [
+            "uninstall",
+            RELEASE,
+            "--namespace",
+            NAMESPACE,
+            "--wait",
+            INSTALL_TIMEOUT,
+        ];
         self.cluster.helm(args).ok().await.map(drop)
     }
 
@@ -129,14 +148,29 @@ impl Belay {
     /// # Errors
     /// If Helm does not exit.
     pub async fn helm_test(&self) -> anyhow::Result<Exit> {
-        self.cluster.helm(["test", RELEASE, "--namespace", NAMESPACE, INSTALL_TIMEOUT]).output().await
+        self.cluster
+            .helm(["test", RELEASE, "--namespace", NAMESPACE, INSTALL_TIMEOUT])
+            .output()
+            .await
     }
 
     async fn helm(&self, verb: &[&str], values: &Value) -> anyhow::Result<()> {
         let chart = Self::chart()?;
-        let release_args =
-            [RELEASE, &chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, NEVER_PULL, "--values", "-"];
-        let tool = self.cluster.helm(verb.iter().chain(&release_args)).stdin(&values.to_string());
+        let release_args = [
+            RELEASE,
+            &chart,
+            "--namespace",
+            NAMESPACE,
+            "--wait",
+            INSTALL_TIMEOUT,
+            NEVER_PULL,
+            "--values",
+            "-",
+        ];
+        let tool = self
+            .cluster
+            .helm(verb.iter().chain(&release_args))
+            .stdin(&values.to_string());
         let exit = tool.output().await?;
         ensure!(exit.success(), "{exit}\n{}", self.logs());
         // Helm waits for the pods, but the API server can reach them only after the proxy's next sync.
@@ -148,9 +182,13 @@ impl Belay {
     /// # Errors
     /// If the proxy does not sync them.
     pub async fn wait_for_proxy_sync(&self) -> anyhow::Result<()> {
-        waiting::eventually("the proxy to sync Belay's endpoints", SYNCED_WITHIN, async || self.synced_slices().await)
-            .await
-            .map(drop)
+        waiting::eventually(
+            "the proxy to sync Belay's endpoints",
+            SYNCED_WITHIN,
+            async || self.synced_slices().await,
+        )
+        .await
+        .map(drop)
     }
 
     /// Returns Belay's EndpointSlices, or an error if the proxy has not synced one of them yet.
@@ -158,7 +196,11 @@ impl Belay {
         let api: Api<EndpointSlice> = Api::namespaced(self.cluster.client(), NAMESPACE);
         let slices = api.list(&ListParams::default()).await?.items;
         for slice in &slices {
-            ensure!(self.cluster.proxy().has_synced(slice), "the proxy has not synced {:?}", slice.metadata.name);
+            ensure!(
+                self.cluster.proxy().has_synced(slice),
+                "the proxy has not synced {:?}",
+                slice.metadata.name
+            );
         }
         Ok(slices)
     }
@@ -167,7 +209,10 @@ impl Belay {
     ///
     /// # Errors
     /// If the binary cannot be built.
-    pub async fn run<S: AsRef<str>>(&self, args: impl IntoIterator<Item = S>) -> anyhow::Result<Tool> {
+    pub async fn run<S: AsRef<str>>(
+        &self,
+        args: impl IntoIterator<Item = S>,
+    ) -> anyhow::Result<Tool> {
         Ok(self.cluster.tool(&program().await?, args))
     }
 
@@ -198,22 +243,57 @@ impl Belay {
         replicas: usize,
         within: Duration,
     ) -> anyhow::Result<()> {
-        let (deployment, count) = (format!("belay-{component}"), format!("--replicas={replicas}"));
-        self.cluster.kubectl(["--namespace", NAMESPACE, "scale", "deployment", &deployment, &count]).ok().await?;
-        ns.eventually(&format!("{deployment} has {replicas} pods"), within, async || {
-            let pods = if component == "webhook" { self.webhook_pods().await? } else { self.controller_pods().await? };
-            ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "found {} pods", pods.len());
-            // The API server reaches a ready pod only after the proxy has synced an EndpointSlice that lists it.
-            let slices = self.synced_slices().await?;
-            let endpoints = || slices.iter().flat_map(|slice| &slice.endpoints).flatten();
-            let is_routed = |pod: &PodInfo| {
-                let mut ready =
-                    endpoints().filter(|one| one.conditions.as_ref().is_some_and(|it| it.ready == Some(true)));
-                ready.any(|one| one.target_ref.as_ref().is_some_and(|it| it.name.as_ref() == Some(&pod.name)))
-            };
-            ensure!(component != "webhook" || pods.iter().all(is_routed), "a webhook pod has no ready endpoint");
-            Ok(())
-        })
+        let (deployment, count) = (
+            format!("belay-{component}"),
+            format!("--replicas={replicas}"),
+        );
+        self.cluster
+            .kubectl([
+                "--namespace",
+                NAMESPACE,
+                "scale",
+                "deployment",
+                &deployment,
+                &count,
+            ])
+            .ok()
+            .await?;
+        ns.eventually(
+            &format!("{deployment} has {replicas} pods"),
+            within,
+            async || {
+                let pods = if component == "webhook" {
+                    self.webhook_pods().await?
+                } else {
+                    self.controller_pods().await?
+                };
+                ensure!(
+                    pods.len() == replicas && pods.iter().all(|pod| pod.ready),
+                    "found {} pods",
+                    pods.len()
+                );
+                // The API server reaches a ready pod only after the proxy has synced an EndpointSlice that lists it.
+                let slices = self.synced_slices().await?;
+                let endpoints = || slices.iter().flat_map(|slice| &slice.endpoints).flatten();
+                let is_routed = |pod: &PodInfo| {
+                    let mut ready = endpoints().filter(|one| {
+                        one.conditions
+                            .as_ref()
+                            .is_some_and(|it| it.ready == Some(true))
+                    });
+                    ready.any(|one| {
+                        one.target_ref
+                            .as_ref()
+                            .is_some_and(|it| it.name.as_ref() == Some(&pod.name))
+                    })
+                };
+                ensure!(
+                    component != "webhook" || pods.iter().all(is_routed),
+                    "a webhook pod has no ready endpoint"
+                );
+                Ok(())
+            },
+        )
         .await
     }
 
@@ -228,8 +308,15 @@ impl Belay {
     /// Returns the pods of a component, such as `forecast`.
     pub async fn pods(&self, component: &str) -> anyhow::Result<Vec<PodInfo>> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client(), NAMESPACE);
-        let selector = ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
-        let mut pods: Vec<PodInfo> = pods.list(&selector).await?.items.into_iter().map(PodInfo::from).collect();
+        let selector =
+            ListParams::default().labels(&format!("app.kubernetes.io/component={component}"));
+        let mut pods: Vec<PodInfo> = pods
+            .list(&selector)
+            .await?
+            .items
+            .into_iter()
+            .map(PodInfo::from)
+            .collect();
         pods.sort_by_key(|pod| (pod.terminating, pod.name.clone()));
         Ok(pods)
     }
@@ -241,11 +328,19 @@ impl Belay {
     pub async fn leader(&self) -> anyhow::Result<PodInfo> {
         let leases: Api<Lease> = Api::namespaced(self.cluster.client(), NAMESPACE);
         let lease = leases.get("belay-controller").await?;
-        let holder = lease.spec.and_then(|spec| spec.holder_identity).unwrap_or_default();
+        let holder = lease
+            .spec
+            .and_then(|spec| spec.holder_identity)
+            .unwrap_or_default();
         let mut pods = self.controller_pods().await?;
-        match pods.iter().position(|pod| !holder.is_empty() && holder.starts_with(&pod.name)) {
+        match pods
+            .iter()
+            .position(|pod| !holder.is_empty() && holder.starts_with(&pod.name))
+        {
             Some(index) => Ok(pods.swap_remove(index)),
-            None => bail!("the Lease belay-controller is held by {holder:?}, which is not a controller pod"),
+            None => bail!(
+                "the Lease belay-controller is held by {holder:?}, which is not a controller pod"
+            ),
         }
     }
 
@@ -262,7 +357,15 @@ impl Belay {
     /// # Errors
     /// When there is no such pod.
     pub async fn force_delete(&self, pod: &PodInfo) -> anyhow::Result<()> {
-        let args = ["--namespace", NAMESPACE, "delete", "pod", &pod.name, "--force", "--grace-period=0"];
+        let args = [
+            "--namespace",
+            NAMESPACE,
+            "delete",
+            "pod",
+            &pod.name,
+            "--force",
+            "--grace-period=0",
+        ];
         self.cluster.kubectl(args).ok().await.map(drop)
     }
 
@@ -273,9 +376,16 @@ impl Belay {
     pub async fn wait_until_available(&self, within: Duration) -> anyhow::Result<()> {
         waiting::eventually("Belay is fully available", within, async || {
             for pods in [self.webhook_pods().await?, self.controller_pods().await?] {
-                let names: Vec<_> = pods.iter().map(|pod| (&pod.name, pod.ready, pod.terminating)).collect();
-                let all_ready = pods.len() == 2 && pods.iter().all(|pod| pod.ready && !pod.terminating);
-                ensure!(all_ready, "the pods are (name, ready, terminating): {names:?}");
+                let names: Vec<_> = pods
+                    .iter()
+                    .map(|pod| (&pod.name, pod.ready, pod.terminating))
+                    .collect();
+                let all_ready =
+                    pods.len() == 2 && pods.iter().all(|pod| pod.ready && !pod.terminating);
+                ensure!(
+                    all_ready,
+                    "the pods are (name, ready, terminating): {names:?}"
+                );
             }
             self.leader().await.map(drop)
         })
@@ -287,16 +397,28 @@ impl Belay {
     /// # Errors
     /// If that does not happen `within` the timeout.
     pub async fn wait_for_endpoints(&self, within: Duration) -> anyhow::Result<()> {
-        waiting::eventually("each Service of the webhook has its replicas", within, async || {
-            for slice in self.synced_slices().await? {
-                let name = slice.metadata.name.unwrap_or_default();
-                let ready: Vec<_> =
-                    slice.endpoints.iter().flatten().map(|endpoint| endpoint.conditions.as_ref()?.ready).collect();
-                let all_ready = !ready.is_empty() && ready.iter().all(|ready| *ready == Some(true));
-                ensure!(all_ready || !name.starts_with("belay-webhook"), "{name} has {ready:?}");
-            }
-            Ok(())
-        })
+        waiting::eventually(
+            "each Service of the webhook has its replicas",
+            within,
+            async || {
+                for slice in self.synced_slices().await? {
+                    let name = slice.metadata.name.unwrap_or_default();
+                    let ready: Vec<_> = slice
+                        .endpoints
+                        .iter()
+                        .flatten()
+                        .map(|endpoint| endpoint.conditions.as_ref()?.ready)
+                        .collect();
+                    let all_ready =
+                        !ready.is_empty() && ready.iter().all(|ready| *ready == Some(true));
+                    ensure!(
+                        all_ready || !name.starts_with("belay-webhook"),
+                        "{name} has {ready:?}"
+                    );
+                }
+                Ok(())
+            },
+        )
         .await
     }
 
@@ -305,7 +427,11 @@ impl Belay {
         let files = self.cluster.node_agent().log_files();
         let mut logs = String::new();
         for file in files {
-            let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            let name = file
+                .file_stem()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned();
             if name.starts_with(NAMESPACE) {
                 let text = std::fs::read(&file).unwrap_or_default();
                 let _ = writeln!(logs, "-------- {name}\n{}", String::from_utf8_lossy(&text));
@@ -318,14 +444,28 @@ impl Belay {
     ///
     /// # Errors
     /// If they do not. The error is also returned if `logLevel` excludes the lines.
-    pub async fn wait_for_log_lines(&self, since: Timestamp, texts: &[&str], count: usize) -> anyhow::Result<()> {
-        waiting::eventually(&format!("{count} log lines with {texts:?}"), LOGGED_WITHIN, async || {
-            let logs = self.logs();
-            let matching = logs.lines().filter(|line| texts.iter().all(|text| line.contains(text)));
-            let found = matching.filter_map(start_time).filter(|at| *at > since).count();
-            ensure!(found >= count, "found {found} after {since}");
-            Ok(())
-        })
+    pub async fn wait_for_log_lines(
+        &self,
+        since: Timestamp,
+        texts: &[&str],
+        count: usize,
+    ) -> anyhow::Result<()> {
+        waiting::eventually(
+            &format!("{count} log lines with {texts:?}"),
+            LOGGED_WITHIN,
+            async || {
+                let logs = self.logs();
+                let matching = logs
+                    .lines()
+                    .filter(|line| texts.iter().all(|text| line.contains(text)));
+                let found = matching
+                    .filter_map(start_time)
+                    .filter(|at| *at > since)
+                    .count();
+                ensure!(found >= count, "found {found} after {since}");
+                Ok(())
+            },
+        )
         .await
     }
 
@@ -336,7 +476,11 @@ impl Belay {
     pub async fn metrics(&self, pod: &PodInfo) -> anyhow::Result<String> {
         let address = self.cluster.resolve(&pod.address, ADMIN_PORT)?;
         let (status, body) = plain_http::get(address, "/metrics").await?;
-        ensure!(status.is_success(), "HTTP {status} from /metrics of {}", pod.name);
+        ensure!(
+            status.is_success(),
+            "HTTP {status} from /metrics of {}",
+            pod.name
+        );
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
@@ -344,13 +488,28 @@ impl Belay {
     ///
     /// # Errors
     /// If a pod does not respond.
-    pub async fn metric_sum(&self, pods: &[PodInfo], name: &str, labels: &str) -> anyhow::Result<u64> {
+    pub async fn metric_sum(
+        &self,
+        pods: &[PodInfo],
+        name: &str,
+        labels: &str,
+    ) -> anyhow::Result<u64> {
         let mut sum = 0;
         for pod in pods {
             let text = self.metrics(pod).await?;
-            let is_metric_line = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
-            for line in text.lines().filter(is_metric_line).filter(|line| line.contains(labels)) {
-                let value = line.rsplit(' ').next().and_then(|value| value.parse::<u64>().ok());
+            let is_metric_line = |line: &&str| {
+                line.strip_prefix(name)
+                    .is_some_and(|rest| rest.starts_with(['{', ' ']))
+            };
+            for line in text
+                .lines()
+                .filter(is_metric_line)
+                .filter(|line| line.contains(labels))
+            {
+                let value = line
+                    .rsplit(' ')
+                    .next()
+                    .and_then(|value| value.parse::<u64>().ok());
                 sum += value.with_context(|| format!("not an integer metric: {line}"))?;
             }
         }
@@ -361,14 +520,24 @@ impl Belay {
 /// Returns when the work that a JSON log line reports started. That is the line's own time, unless it has `started_at`.
 fn start_time(line: &str) -> Option<Timestamp> {
     let line: Value = serde_json::from_str(line).ok()?;
-    line["fields"]["started_at"].as_str().or(line["timestamp"].as_str())?.parse().ok()
+    line["fields"]["started_at"]
+        .as_str()
+        .or(line["timestamp"].as_str())?
+        .parse()
+        .ok()
 }
 
 /// Returns the binary under test, which is built once per process.
 pub(super) async fn program() -> anyhow::Result<PathBuf> {
     static PROGRAM: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let build_once = || PROGRAM.get_or_init(|| binary().map_err(|error| format!("{error:#}"))).clone();
-    let path = tokio::task::spawn_blocking(build_once).await.context("the build of belay was interrupted")?;
+    let build_once = || {
+        PROGRAM
+            .get_or_init(|| binary().map_err(|error| format!("{error:#}")))
+            .clone()
+    };
+    let path = tokio::task::spawn_blocking(build_once)
+        .await
+        .context("the build of belay was interrupted")?;
     path.map_err(|error| anyhow!(error))
 }
 
@@ -381,7 +550,11 @@ fn workspace() -> PathBuf {
 pub fn binary() -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os(BINARY) {
         let path = PathBuf::from(path);
-        ensure!(path.is_file(), "{BINARY} is set to {}, which is not a file", path.display());
+        ensure!(
+            path.is_file(),
+            "{BINARY} is set to {}, which is not a file",
+            path.display()
+        );
         return Ok(path);
     }
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
@@ -403,7 +576,10 @@ pub fn binary() -> anyhow::Result<PathBuf> {
     let executable = messages.lines().find_map(|line| {
         let message: Value = serde_json::from_str(line).ok()?;
         let is_belay = message["target"]["name"] == "belay";
-        message["executable"].as_str().filter(|_| is_belay).map(PathBuf::from)
+        message["executable"]
+            .as_str()
+            .filter(|_| is_belay)
+            .map(PathBuf::from)
     });
     executable.context("cargo build --package belay reported no executable")
 }

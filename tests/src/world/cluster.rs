@@ -74,7 +74,10 @@ impl Cluster {
     ///
     /// # Panics
     /// If the cluster cannot be started.
-    #[expect(clippy::panic, reason = "without a cluster every test of the suite fails, for the same reason")]
+    #[expect(
+        clippy::panic,
+        reason = "without a cluster every test of the suite fails, for the same reason"
+    )]
     pub fn shared_with(suite: &'static str, options: Options) -> Self {
         static SHARED: Mutex<BTreeMap<&str, Result<Cluster, String>>> = Mutex::new(BTreeMap::new());
         let start = || Self::start(options).map_err(|error| format!("{error:#}"));
@@ -97,7 +100,9 @@ impl Cluster {
             .name("test-cluster".into())
             .spawn(move || run(programs, options, &started_tx, shutdown_rx))
             .context("cannot start a thread")?;
-        let (runtime, parts) = started.recv().context("the thread of the test cluster ended")??;
+        let (runtime, parts) = started
+            .recv()
+            .context("the thread of the test cluster ended")??;
         Ok(Self(Arc::new(Inner {
             runtime,
             parts,
@@ -203,15 +208,18 @@ impl Cluster {
     /// # Errors
     /// See [`Cluster::namespace`].
     pub async fn namespace_named(&self, name: String) -> anyhow::Result<Namespace> {
-        let object: NamespaceObject = serde_json::from_value(json!({ "metadata": { "name": name } }))?;
+        let object: NamespaceObject =
+            serde_json::from_value(json!({ "metadata": { "name": name } }))?;
         Api::all(self.client())
             .create(&PostParams::default(), &object)
             .await
             .with_context(|| format!("cannot create the namespace {name}"))?;
         let accounts: Api<ServiceAccount> = Api::namespaced(self.client(), &name);
-        waiting::eventually(&format!("a ServiceAccount in the namespace {name}"), NAMESPACE_WITHIN, async || {
-            Ok(accounts.get("default").await.map(drop)?)
-        })
+        waiting::eventually(
+            &format!("a ServiceAccount in the namespace {name}"),
+            NAMESPACE_WITHIN,
+            async || Ok(accounts.get("default").await.map(drop)?),
+        )
         .await?;
         Ok(Namespace::new(self.clone(), name))
     }
@@ -288,7 +296,8 @@ impl Cluster {
         }
         let mut text = String::new();
         for file in files {
-            let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+            let bytes =
+                std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
             text.push_str(&String::from_utf8_lossy(&bytes));
         }
         Ok(text)
@@ -307,7 +316,9 @@ impl Cluster {
     /// # Errors
     /// If `address` is not an IPv4 address.
     pub fn resolve(&self, address: &str, port: u16) -> anyhow::Result<SocketAddr> {
-        let address = address.parse().with_context(|| format!("{address:?} is not an IPv4 address"))?;
+        let address = address
+            .parse()
+            .with_context(|| format!("{address:?} is not an IPv4 address"))?;
         Ok(self.network().resolve(address, port))
     }
 
@@ -335,7 +346,11 @@ fn run(
     started_tx: &std::sync::mpsc::Sender<Started>,
     shutdown_rx: oneshot::Receiver<()>,
 ) {
-    let runtime = match Builder::new_multi_thread().thread_name("test-cluster").enable_all().build() {
+    let runtime = match Builder::new_multi_thread()
+        .thread_name("test-cluster")
+        .enable_all()
+        .build()
+    {
         Ok(runtime) => runtime,
         Err(error) => {
             let _ = started_tx.send(Err(anyhow!(error).context("cannot start a runtime")));
@@ -361,7 +376,17 @@ async fn start_parts(programs: Programs, options: Options) -> anyhow::Result<Arc
     let spawner = Arc::new(Spawner::new(Handle::current())?);
     let control_plane = ControlPlane::start(&programs, options, spawner).await?;
     let network = Arc::new(Network::new(control_plane.octet()));
-    let proxy = ServiceProxy::start(control_plane.client(), network.clone(), &control_plane.proxy_socket())?;
+    let proxy = ServiceProxy::start(
+        control_plane.client(),
+        network.clone(),
+        &control_plane.proxy_socket(),
+    )?;
     let agent = NodeAgent::start(&control_plane, network.clone()).await?;
-    Ok(Arc::new(Parts { programs, network, agent, proxy, control_plane }))
+    Ok(Arc::new(Parts {
+        programs,
+        network,
+        agent,
+        proxy,
+        control_plane,
+    }))
 }

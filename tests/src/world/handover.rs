@@ -13,7 +13,11 @@ use crate::clock;
 
 /// Returns the YAML of a HandoverPolicy for a Deployment. `spec` contains additional lines for its spec.
 pub fn policy(name: &str, spec: &str) -> String {
-    let extra_spec = spec.lines().map(|line| format!("  {}", line.trim_end())).collect::<Vec<_>>().join("\n");
+    let extra_spec = spec
+        .lines()
+        .map(|line| format!("  {}", line.trim_end()))
+        .collect::<Vec<_>>()
+        .join("\n");
     format!(
         "apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {{name: {name}}}\nspec:\n  targetRef: {{name: \
          {name}}}\n{extra_spec}\n"
@@ -42,8 +46,14 @@ impl Namespace {
         let since = clock::now();
         change.await?;
         let key = format!(r#""key":"{}/{deployment}""#, self.name());
-        let texts = [key.as_str(), r#""message":"reconciled""#, "handover::Controller"];
-        Belay::in_cluster(self.cluster()).wait_for_log_lines(since, &texts, 1).await
+        let texts = [
+            key.as_str(),
+            r#""message":"reconciled""#,
+            "handover::Controller",
+        ];
+        Belay::in_cluster(self.cluster())
+            .wait_for_log_lines(since, &texts, 1)
+            .await
     }
 
     /// Makes the handover controller reconcile a Deployment, and waits until it has. Changes only a label, which affects
@@ -55,7 +65,9 @@ impl Namespace {
         let labels = json!({ "example.com/reconcile": clock::now().as_microsecond().to_string() });
         let patch = Patch::Merge(json!({ "metadata": { "labels": labels } }));
         let change = async {
-            self.api::<Deployment>().patch(deployment, &PatchParams::default(), &patch).await?;
+            self.api::<Deployment>()
+                .patch(deployment, &PatchParams::default(), &patch)
+                .await?;
             Ok(())
         };
         self.reconcile_after(deployment, change).await
@@ -75,7 +87,9 @@ impl Namespace {
     ) -> anyhow::Result<()> {
         self.throughout(what, during, &mut condition).await?;
         self.reconcile(deployment).await?;
-        condition().await.with_context(|| format!("no longer true after a reconcile: {what}"))
+        condition()
+            .await
+            .with_context(|| format!("no longer true after a reconcile: {what}"))
     }
 
     /// Waits until a HandoverPolicy has this condition.
@@ -91,9 +105,14 @@ impl Namespace {
         let what = format!("HandoverPolicy {policy} is {kind}={status} ({reason})");
         self.eventually(&what, within, async || {
             let policy = self.get("handoverpolicies.belay.dev", policy).await?;
-            let conditions = policy["status"]["conditions"].as_array().cloned().unwrap_or_default();
+            let conditions = policy["status"]["conditions"]
+                .as_array()
+                .cloned()
+                .unwrap_or_default();
             let has_condition = conditions.iter().any(|condition| {
-                condition["type"] == *kind && condition["status"] == *status && condition["reason"] == *reason
+                condition["type"] == *kind
+                    && condition["status"] == *status
+                    && condition["reason"] == *reason
             });
             ensure!(has_condition, "the policy's conditions are {conditions:?}");
             Ok(())
@@ -106,6 +125,7 @@ impl Namespace {
     /// # Errors
     /// If that does not happen `within` the timeout.
     pub async fn protected(&self, policy: &str, within: Duration) -> anyhow::Result<()> {
-        self.policy_condition(policy, ["Protected", "True", "Protected"], within).await
+        self.policy_condition(policy, ["Protected", "True", "Protected"], within)
+            .await
     }
 }

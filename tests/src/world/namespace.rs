@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, Node, Pod, PodSpec, Service, Toleration};
+use k8s_openapi::api::core::v1::{
+    Namespace as NamespaceObject, Node, Pod, PodSpec, Service, Toleration,
+};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, TypeMeta};
 use kube::{Api, ResourceExt as _};
@@ -43,7 +45,11 @@ pub struct Namespace {
 
 impl Namespace {
     pub(super) fn new(cluster: Cluster, name: String) -> Self {
-        Self { cluster, name, node_count: AtomicUsize::new(0) }
+        Self {
+            cluster,
+            name,
+            node_count: AtomicUsize::new(0),
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -82,8 +88,9 @@ impl Namespace {
     /// When they do not become Ready.
     pub async fn nodes_with(&self, count: usize, overrides: &Value) -> anyhow::Result<Vec<String>> {
         let first = self.node_count.fetch_add(count, Ordering::Relaxed);
-        let names: Vec<String> =
-            (first + 1..=first + count).map(|number| format!("{}-node-{number}", self.name)).collect();
+        let names: Vec<String> = (first + 1..=first + count)
+            .map(|number| format!("{}-node-{number}", self.name))
+            .collect();
         let mut node = json!({
             "metadata": { "labels": { OWNER: self.name } },
             "spec": { "taints": [{ "key": OWNER, "value": self.name, "effect": "NoSchedule" }] },
@@ -116,7 +123,11 @@ impl Namespace {
     /// # Errors
     /// If kubectl fails. The error includes its output.
     pub async fn apply(&self, yaml: &str) -> anyhow::Result<()> {
-        self.kubectl(["apply", "-f", "-"]).stdin(yaml).ok().await.map(drop)
+        self.kubectl(["apply", "-f", "-"])
+            .stdin(yaml)
+            .ok()
+            .await
+            .map(drop)
     }
 
     /// Returns what `kubectl get RESOURCE NAME -o json` prints.
@@ -124,8 +135,15 @@ impl Namespace {
     /// # Errors
     /// When there is no such object.
     pub async fn get(&self, resource: &str, name: &str) -> anyhow::Result<Value> {
-        let (api, _) = self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
-        let mut object = api.get(name).await.with_context(|| format!("cannot get {resource} {name}"))?;
+        let (api, _) = self
+            .cluster
+            .resources()
+            .api(&self.cluster, &self.name, resource)
+            .await?;
+        let mut object = api
+            .get(name)
+            .await
+            .with_context(|| format!("cannot get {resource} {name}"))?;
         object.metadata.managed_fields = None;
         Ok(serde_json::to_value(object)?)
     }
@@ -143,11 +161,25 @@ impl Namespace {
     }
 
     async fn list_one(&self, resource: &str) -> anyhow::Result<Vec<Value>> {
-        let (api, ApiResource { api_version, kind, .. }) =
-            self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
-        let list = api.list(&ListParams::default()).await.with_context(|| format!("cannot list {resource}"))?;
+        let (
+            api,
+            ApiResource {
+                api_version, kind, ..
+            },
+        ) = self
+            .cluster
+            .resources()
+            .api(&self.cluster, &self.name, resource)
+            .await?;
+        let list = api
+            .list(&ListParams::default())
+            .await
+            .with_context(|| format!("cannot list {resource}"))?;
         let as_json = |mut object: DynamicObject| {
-            object.types = Some(TypeMeta { api_version: api_version.clone(), kind: kind.clone() });
+            object.types = Some(TypeMeta {
+                api_version: api_version.clone(),
+                kind: kind.clone(),
+            });
             object.metadata.managed_fields = None;
             Ok(serde_json::to_value(object)?)
         };
@@ -182,7 +214,12 @@ impl Namespace {
     /// # Errors
     /// When it cannot be started.
     pub async fn drain(&self, node: &str, args: &[&str]) -> anyhow::Result<Running> {
-        let fixed = ["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
+        let fixed = [
+            "drain",
+            node,
+            "--ignore-daemonsets",
+            "--delete-emptydir-data",
+        ];
         self.cluster.kubectl(fixed.iter().chain(args)).start().await
     }
 
@@ -254,10 +291,17 @@ impl Namespace {
             "endpoints": [{ "addresses": [address.to_string()], "conditions": { "ready": true } }],
         }))?;
         let slice = self.api().create(&PostParams::default(), &slice).await?;
-        self.eventually("the proxy routes to the endpoint", Duration::from_mins(1), async || {
-            anyhow::ensure!(self.cluster.proxy().has_synced(&slice), "the EndpointSlice is not synced");
-            Ok(())
-        })
+        self.eventually(
+            "the proxy routes to the endpoint",
+            Duration::from_mins(1),
+            async || {
+                anyhow::ensure!(
+                    self.cluster.proxy().has_synced(&slice),
+                    "the EndpointSlice is not synced"
+                );
+                Ok(())
+            },
+        )
         .await?;
         Ok(listener)
     }
@@ -270,38 +314,62 @@ impl Namespace {
     pub async fn clear(&self, resources: &[&str]) -> anyhow::Result<()> {
         let immediately = DeleteParams::default().grace_period(0);
         for resource in resources.iter().chain(&["pods"]) {
-            let (api, _) = self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
-            api.delete_collection(&immediately, &ListParams::default()).await?;
+            let (api, _) = self
+                .cluster
+                .resources()
+                .api(&self.cluster, &self.name, resource)
+                .await?;
+            api.delete_collection(&immediately, &ListParams::default())
+                .await?;
         }
         let owned = ListParams::default().labels(&format!("{OWNER}={}", self.name));
-        Api::<Node>::all(self.client()).delete_collection(&immediately, &owned).await?;
+        Api::<Node>::all(self.client())
+            .delete_collection(&immediately, &owned)
+            .await?;
         Ok(())
     }
 
     /// Deletes the namespace and its nodes in the background, so that the next test does not have to wait.
     pub async fn clean_up(&self) {
         let namespaces: Api<NamespaceObject> = Api::all(self.client());
-        let _ = namespaces.delete(&self.name, &DeleteParams::default()).await;
+        let _ = namespaces
+            .delete(&self.name, &DeleteParams::default())
+            .await;
         // The namespace now rejects new pods. The remaining pods need no grace period.
         let pods: Api<Pod> = self.api();
-        let _ = pods.delete_collection(&DeleteParams::default().grace_period(0), &ListParams::default()).await;
+        let _ = pods
+            .delete_collection(
+                &DeleteParams::default().grace_period(0),
+                &ListParams::default(),
+            )
+            .await;
         let nodes = Api::all(self.client());
-        self.cluster.runtime().spawn(remove_nodes_after(namespaces, nodes, self.name.clone()));
+        self.cluster
+            .runtime()
+            .spawn(remove_nodes_after(namespaces, nodes, self.name.clone()));
     }
 }
 
 /// Removes a test's nodes after its namespace is deleted or a timeout expires. Pods need their node to terminate.
 async fn remove_nodes_after(namespaces: Api<NamespaceObject>, nodes: Api<Node>, name: String) {
     let started = Instant::now();
-    while started.elapsed() < CLEAN_UP_WITHIN && !matches!(namespaces.get_opt(&name).await, Ok(None)) {
+    while started.elapsed() < CLEAN_UP_WITHIN
+        && !matches!(namespaces.get_opt(&name).await, Ok(None))
+    {
         tokio::time::sleep(CLEAN_UP_POLL).await;
     }
     let owned = ListParams::default().labels(&format!("{OWNER}={name}"));
-    let _ = nodes.delete_collection(&DeleteParams::default(), &owned).await;
+    let _ = nodes
+        .delete_collection(&DeleteParams::default(), &owned)
+        .await;
 }
 
 /// Adds simulated nodes with `overrides` merged into each, and waits until they are schedulable.
-pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], overrides: &Value) -> anyhow::Result<()> {
+pub(super) async fn add_nodes(
+    cluster: &Cluster,
+    names: &[String],
+    overrides: &Value,
+) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(cluster.client());
     for (index, name) in names.iter().enumerate() {
         let zone = ["zone-a", "zone-b", "zone-c"][index % 3];
@@ -333,12 +401,24 @@ pub(super) async fn add_nodes(cluster: &Cluster, names: &[String], overrides: &V
 }
 
 fn ensure_schedulable(node: &Node) -> anyhow::Result<()> {
-    let conditions = node.status.as_ref().and_then(|status| status.conditions.as_deref());
-    let ready =
-        conditions.unwrap_or_default().iter().any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    let conditions = node
+        .status
+        .as_ref()
+        .and_then(|status| status.conditions.as_deref());
+    let ready = conditions
+        .unwrap_or_default()
+        .iter()
+        .any(|condition| condition.type_ == "Ready" && condition.status == "True");
     ensure!(ready, "the node {} is not Ready", node.name_any());
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.as_deref());
-    let tainted = taints.unwrap_or_default().iter().find(|taint| taint.key.starts_with("node.kubernetes.io/"));
-    ensure!(tainted.is_none(), "the node {} has the taint {tainted:?}", node.name_any());
+    let tainted = taints
+        .unwrap_or_default()
+        .iter()
+        .find(|taint| taint.key.starts_with("node.kubernetes.io/"));
+    ensure!(
+        tainted.is_none(),
+        "the node {} has the taint {tainted:?}",
+        node.name_any()
+    );
     Ok(())
 }

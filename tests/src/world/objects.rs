@@ -31,9 +31,18 @@ impl Cluster {
             return Ok(());
         }
         // Some CRDs are too large for the annotation that client-side apply writes.
-        self.kubectl(["apply", "--server-side", "-f", "-"]).stdin(yaml).ok().await?;
+        self.kubectl(["apply", "--server-side", "-f", "-"])
+            .stdin(yaml)
+            .ok()
+            .await?;
         // `kubectl wait` fails instead of waiting while a new CRD's `status.conditions` is null.
-        let check = ["wait", "--for=condition=Established", "--timeout=0s", "-f", "-"];
+        let check = [
+            "wait",
+            "--for=condition=Established",
+            "--timeout=0s",
+            "-f",
+            "-",
+        ];
         let established = || self.kubectl(check).stdin(yaml).ok();
         eventually("the CRDs are established", ESTABLISHED_WITHIN, established).await?;
         installed.insert(yaml.to_owned());
@@ -58,7 +67,11 @@ impl Namespace {
         merge(&mut merged, &object);
         let mut pod: Pod = serde_json::from_value(merged).context("invalid pod")?;
         self.pin(pod.spec.get_or_insert_default());
-        Ok(self.api().create(&PostParams::default(), &pod).await?.into())
+        Ok(self
+            .api()
+            .create(&PostParams::default(), &pod)
+            .await?
+            .into())
     }
 
     /// Returns a pod's current state.
@@ -66,7 +79,11 @@ impl Namespace {
     /// # Errors
     /// If the pod does not exist.
     pub async fn pod_info(&self, name: &str) -> anyhow::Result<PodInfo> {
-        let pod = self.api::<Pod>().get(name).await.with_context(|| format!("pod {name}"))?;
+        let pod = self
+            .api::<Pod>()
+            .get(name)
+            .await
+            .with_context(|| format!("pod {name}"))?;
         Ok(pod.into())
     }
 
@@ -75,7 +92,10 @@ impl Namespace {
     /// # Errors
     /// If the request fails.
     pub async fn pods(&self, selector: &str) -> anyhow::Result<Vec<PodInfo>> {
-        let list = self.api::<Pod>().list(&ListParams::default().labels(selector)).await?;
+        let list = self
+            .api::<Pod>()
+            .list(&ListParams::default().labels(selector))
+            .await?;
         let mut pods: Vec<PodInfo> = list.items.into_iter().map(PodInfo::from).collect();
         pods.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(pods)
@@ -88,7 +108,11 @@ impl Namespace {
     pub async fn ready(&self, pod: &str, within: Duration) -> anyhow::Result<PodInfo> {
         self.eventually(&format!("the pod {pod} to be Ready"), within, async || {
             let info = self.pod_info(pod).await?;
-            ensure!(info.ready, "the pod's phase is {:?}", info.pod.status.and_then(|status| status.phase));
+            ensure!(
+                info.ready,
+                "the pod's phase is {:?}",
+                info.pod.status.and_then(|status| status.phase)
+            );
             Ok(info)
         })
         .await
@@ -100,7 +124,9 @@ impl Namespace {
     /// When the audit log cannot be read.
     pub fn pod_writes(&self) -> anyhow::Result<Vec<Write>> {
         let mut writes = self.cluster().writes_by(belay::BELAY_USER_PREFIX)?;
-        writes.retain(|write| write.namespace == self.name() && write.resource.split('/').next() == Some("pods"));
+        writes.retain(|write| {
+            write.namespace == self.name() && write.resource.split('/').next() == Some("pods")
+        });
         Ok(writes)
     }
 }

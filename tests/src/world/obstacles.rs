@@ -19,8 +19,11 @@ impl Namespace {
     /// # Errors
     /// If the quota does not take effect.
     pub async fn quota(&self, pods: usize) -> anyhow::Result<()> {
-        self.kubectl(["create", "quota", "pods", &format!("--hard=pods={pods}")]).ok().await?;
-        self.wait_until_denied(&["run", "probe", "--image=probe"], "exceeded quota").await
+        self.kubectl(["create", "quota", "pods", &format!("--hard=pods={pods}")])
+            .ok()
+            .await?;
+        self.wait_until_denied(&["run", "probe", "--image=probe"], "exceeded quota")
+            .await
     }
 
     /// Creates an admission policy that denies all updates to a Deployment until [`Namespace::thaw`] is called.
@@ -31,13 +34,17 @@ impl Namespace {
         let object = |kind: &str, spec| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": self.name()}, "spec": spec});
         let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"],
             "resources": ["deployments"], "resourceNames": [deployment]});
-        let namespace_selector = json!({"matchLabels": {"kubernetes.io/metadata.name": self.name()}});
+        let namespace_selector =
+            json!({"matchLabels": {"kubernetes.io/metadata.name": self.name()}});
         let policy = json!({"matchConstraints": {"resourceRules": [rule], "namespaceSelector": namespace_selector},
             "validations": [{"expression": "false", "message": FROZEN}]});
-        self.apply(&object("ValidatingAdmissionPolicy", policy).to_string()).await?;
+        self.apply(&object("ValidatingAdmissionPolicy", policy).to_string())
+            .await?;
         let binding = json!({"policyName": self.name(), "validationActions": ["Deny"]});
-        self.apply(&object("ValidatingAdmissionPolicyBinding", binding).to_string()).await?;
-        self.wait_until_denied(&["annotate", "deployment", deployment, "probe=1"], FROZEN).await
+        self.apply(&object("ValidatingAdmissionPolicyBinding", binding).to_string())
+            .await?;
+        self.wait_until_denied(&["annotate", "deployment", deployment, "probe=1"], FROZEN)
+            .await
     }
 
     /// Deletes the quota and the admission policy.
@@ -45,17 +52,33 @@ impl Namespace {
     /// # Errors
     /// When kubectl fails.
     pub async fn thaw(&self) -> anyhow::Result<()> {
-        let [policy, binding] =
-            ["policy", "policybinding"].map(|kind| format!("validatingadmission{kind}/{}", self.name()));
-        self.kubectl(["delete", "--ignore-not-found", "quota/pods", &binding, &policy]).ok().await.map(drop)
+        let [policy, binding] = ["policy", "policybinding"]
+            .map(|kind| format!("validatingadmission{kind}/{}", self.name()));
+        self.kubectl([
+            "delete",
+            "--ignore-not-found",
+            "quota/pods",
+            &binding,
+            &policy,
+        ])
+        .ok()
+        .await
+        .map(drop)
     }
 
     async fn wait_until_denied(&self, args: &[&str], expected_text: &str) -> anyhow::Result<()> {
-        self.eventually(&format!("the API server responds with {expected_text:?}"), ENFORCED_WITHIN, async || {
-            let exit = self.kubectl(args.iter().chain(&["--dry-run=server"])).output().await?;
-            ensure!(exit.text().contains(expected_text), "{exit}");
-            Ok(())
-        })
+        self.eventually(
+            &format!("the API server responds with {expected_text:?}"),
+            ENFORCED_WITHIN,
+            async || {
+                let exit = self
+                    .kubectl(args.iter().chain(&["--dry-run=server"]))
+                    .output()
+                    .await?;
+                ensure!(exit.text().contains(expected_text), "{exit}");
+                Ok(())
+            },
+        )
         .await
     }
 }

@@ -50,7 +50,9 @@ pub fn peak_resident_memory(pod: &PodInfo) -> anyhow::Result<u64> {
 fn status_bytes(pod: &PodInfo, field: &str) -> anyhow::Result<u64> {
     let path = format!("/proc/{}/status", process_of(pod)?.as_raw_nonzero());
     let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
     let kilobytes = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
     Ok(kilobytes.with_context(|| format!("no {field} in {path}"))? * 1024)
 }
@@ -60,11 +62,19 @@ pub(super) fn process_of(pod: &PodInfo) -> anyhow::Result<Pid> {
     let uid_segment = format!("/{}/", pod.uid);
     let belongs_to_pod = |dir: &Path| {
         let environment = std::fs::read(dir.join("environ")).unwrap_or_default();
-        let mut variables = environment.split(|byte| *byte == 0).map(String::from_utf8_lossy);
-        variables.any(|variable| variable.starts_with("KUBECONFIG=") && variable.contains(&uid_segment))
+        let mut variables = environment
+            .split(|byte| *byte == 0)
+            .map(String::from_utf8_lossy);
+        variables
+            .any(|variable| variable.starts_with("KUBECONFIG=") && variable.contains(&uid_segment))
     };
-    let dirs = std::fs::read_dir("/proc").context("/proc")?.flatten().map(|entry| entry.path());
-    let pids = dirs.filter(|dir| belongs_to_pod(dir)).filter_map(|folder| folder.file_name()?.to_str()?.parse().ok());
+    let dirs = std::fs::read_dir("/proc")
+        .context("/proc")?
+        .flatten()
+        .map(|entry| entry.path());
+    let pids = dirs
+        .filter(|dir| belongs_to_pod(dir))
+        .filter_map(|folder| folder.file_name()?.to_str()?.parse().ok());
     match *pids.collect::<Vec<i32>>() {
         [pid] => Pid::from_raw(pid).context("invalid process ID 0"),
         ref found => bail!("expected one process for pod {}, found {found:?}", pod.name),

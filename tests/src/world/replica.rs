@@ -34,14 +34,23 @@ impl ReplicaClient {
     /// If the webhook configuration has no valid `caBundle`.
     pub async fn from_ca_bundle(ns: &Namespace) -> anyhow::Result<Self> {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
-        let mut entries = configurations.get("belay").await?.webhooks.into_iter().flatten();
-        let bundle = entries.next().and_then(|entry| entry.client_config.ca_bundle);
+        let mut entries = configurations
+            .get("belay")
+            .await?
+            .webhooks
+            .into_iter()
+            .flatten();
+        let bundle = entries
+            .next()
+            .and_then(|entry| entry.client_config.ca_bundle);
         let bundle = bundle.context("the webhook configuration has no caBundle")?;
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(&bundle.0) {
             roots.add(certificate.context("a certificate of the caBundle")?)?;
         }
-        let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let config = rustls::ClientConfig::builder()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
@@ -73,8 +82,11 @@ impl ReplicaClient {
             },
         })
         .to_string();
-        let request =
-            format!("{}content-length: {}\r\nconnection: close\r\n\r\n{review}", eviction_head(), review.len());
+        let request = format!(
+            "{}content-length: {}\r\nconnection: close\r\n\r\n{review}",
+            eviction_head(),
+            review.len()
+        );
         let mut stream = self.handshake(TcpStream::connect(address).await?).await?;
         stream.write_all(request.as_bytes()).await?;
         let mut response = Vec::new();
@@ -85,7 +97,9 @@ impl ReplicaClient {
 
 /// Returns the request line and first headers of an eviction review.
 pub fn eviction_head() -> String {
-    format!("POST /validate/eviction HTTP/1.1\r\nhost: {NAME}\r\ncontent-type: application/json\r\n")
+    format!(
+        "POST /validate/eviction HTTP/1.1\r\nhost: {NAME}\r\ncontent-type: application/json\r\n"
+    )
 }
 
 impl Belay {
@@ -96,22 +110,33 @@ impl Belay {
     pub async fn replicas(&self, ns: &Namespace) -> anyhow::Result<Vec<SocketAddr>> {
         let pods = self.webhook_pods().await?;
         ensure!(!pods.is_empty(), "there are no webhook replicas");
-        pods.iter().map(|pod| ns.cluster().resolve(&pod.address, WEBHOOK_PORT)).collect()
+        pods.iter()
+            .map(|pod| ns.cluster().resolve(&pod.address, WEBHOOK_PORT))
+            .collect()
     }
 
     /// Waits until every webhook replica would hold this pod's eviction. Each replica watches policies independently.
     ///
     /// # Errors
     /// If a replica would not hold it `within` the timeout.
-    pub async fn held_by_all(&self, ns: &Namespace, pod: &str, within: Duration) -> anyhow::Result<()> {
-        eventually(&format!("every replica would hold {pod}"), within, async || {
-            let client = ReplicaClient::from_ca_bundle(ns).await?;
-            for address in self.replicas(ns).await? {
-                let response = client.review_eviction(address, ns, pod, true).await?;
-                ensure!(response.contains("would be held"), "{address}: {response}");
-            }
-            Ok(())
-        })
+    pub async fn held_by_all(
+        &self,
+        ns: &Namespace,
+        pod: &str,
+        within: Duration,
+    ) -> anyhow::Result<()> {
+        eventually(
+            &format!("every replica would hold {pod}"),
+            within,
+            async || {
+                let client = ReplicaClient::from_ca_bundle(ns).await?;
+                for address in self.replicas(ns).await? {
+                    let response = client.review_eviction(address, ns, pod, true).await?;
+                    ensure!(response.contains("would be held"), "{address}: {response}");
+                }
+                Ok(())
+            },
+        )
         .await
     }
 }

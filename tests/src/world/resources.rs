@@ -27,7 +27,10 @@ impl Resources {
         let mut known = self.0.lock().await;
         if !known.contains_key(&name) {
             // kubectl exits with code 1 if one API group is unavailable, and still lists the others.
-            let exit = cluster.kubectl(["api-resources", "--no-headers"]).output().await?;
+            let exit = cluster
+                .kubectl(["api-resources", "--no-headers"])
+                .output()
+                .await?;
             *known = parse(&exit.stdout());
             if !known.contains_key(&name) {
                 bail!("the API server has no resource {name:?}: {exit}");
@@ -48,15 +51,29 @@ fn parse(table: &str) -> HashMap<String, (ApiResource, bool)> {
     let mut known = HashMap::new();
     for row in table.lines() {
         let columns: Vec<&str> = row.split_whitespace().collect();
-        let [plural, ref short @ .., api_version, namespaced @ ("true" | "false"), kind] = columns[..] else {
+        let [
+            plural,
+            ref short @ ..,
+            api_version,
+            namespaced @ ("true" | "false"),
+            kind,
+        ] = columns[..]
+        else {
             continue;
         };
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        let resource = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural);
+        let resource =
+            ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind), plural);
         let singular = kind.to_lowercase();
-        for name in short.iter().flat_map(|names| names.split(',')).chain([plural, &singular]) {
+        for name in short
+            .iter()
+            .flat_map(|names| names.split(','))
+            .chain([plural, &singular])
+        {
             for name in [name.to_owned(), format!("{name}.{group}")] {
-                known.entry(name).or_insert_with(|| (resource.clone(), namespaced == "true"));
+                known
+                    .entry(name)
+                    .or_insert_with(|| (resource.clone(), namespaced == "true"));
             }
         }
     }

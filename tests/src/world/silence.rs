@@ -39,7 +39,9 @@ impl Silenced {
             for entry in std::fs::read_dir(format!("/proc/{}/fd", pid.as_raw_nonzero()))? {
                 let entry = entry?;
                 // The process can close a file descriptor at any time.
-                let Ok(target) = std::fs::read_link(entry.path()) else { continue };
+                let Ok(target) = std::fs::read_link(entry.path()) else {
+                    continue;
+                };
                 if !target.to_string_lossy().starts_with("socket:") {
                     continue;
                 }
@@ -48,12 +50,21 @@ impl Silenced {
                     Err(Errno::BADF) => continue,
                     copy => Socket::from(copy.context("pidfd_getfd")?),
                 };
-                if socket.peer_addr().is_ok_and(|peer| peer.as_socket() == Some(server)) {
-                    socket.attach_filter(&[DROP_ALL]).context("SO_ATTACH_FILTER")?;
+                if socket
+                    .peer_addr()
+                    .is_ok_and(|peer| peer.as_socket() == Some(server))
+                {
+                    socket
+                        .attach_filter(&[DROP_ALL])
+                        .context("SO_ATTACH_FILTER")?;
                     sockets.push((entry.path(), target));
                 }
             }
-            ensure!(sockets.len() > count_before, "{} has no connection to the API server", pod.name);
+            ensure!(
+                sockets.len() > count_before,
+                "{} has no connection to the API server",
+                pod.name
+            );
         }
         Ok(Self { sockets })
     }
@@ -63,9 +74,15 @@ impl Silenced {
     /// # Errors
     /// If a connection is still open.
     pub fn ensure_closed(&self) -> anyhow::Result<()> {
-        let is_open = |(link, target): &&(PathBuf, PathBuf)| std::fs::read_link(link).is_ok_and(|now| now == *target);
+        let is_open = |(link, target): &&(PathBuf, PathBuf)| {
+            std::fs::read_link(link).is_ok_and(|now| now == *target)
+        };
         let open = self.sockets.iter().filter(is_open).count();
-        ensure!(open == 0, "{open} of {} silent connections are still open", self.sockets.len());
+        ensure!(
+            open == 0,
+            "{open} of {} silent connections are still open",
+            self.sockets.len()
+        );
         Ok(())
     }
 }

@@ -31,7 +31,9 @@ pub async fn eventually<T>(
             Err(_) => {}
         }
         if Instant::now() + POLL > deadline {
-            return Err(last_reason.context(format!("timed out after {within:?} waiting for: {what}")));
+            return Err(
+                last_reason.context(format!("timed out after {within:?} waiting for: {what}"))
+            );
         }
         let interval = (started.elapsed() / 20).clamp(POLL, SLOWEST_POLL);
         tokio::time::sleep_until((Instant::now() + interval).min(deadline - POLL / 2)).await;

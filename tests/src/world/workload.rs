@@ -51,7 +51,12 @@ impl<'a> Web<'a> {
                 },
             },
         });
-        Self { namespace, name: name.to_owned(), deployment, edits: Vec::new() }
+        Self {
+            namespace,
+            name: name.to_owned(),
+            deployment,
+            edits: Vec::new(),
+        }
     }
 
     pub fn namespace(&self) -> &'a Namespace {
@@ -182,7 +187,8 @@ impl<'a> Web<'a> {
     pub async fn create(self) -> anyhow::Result<Workload> {
         let name = self.name;
         let mut deployment: Deployment = serde_json::from_value(self.deployment)?;
-        self.namespace.pin(deployment.spec.template.spec.get_or_insert_default());
+        self.namespace
+            .pin(deployment.spec.template.spec.get_or_insert_default());
         for edit in self.edits {
             edit(&mut deployment);
         }
@@ -254,7 +260,11 @@ pub struct PodInfo {
 impl PodInfo {
     /// Returns the total restart count of the pod's containers.
     pub fn restarts(&self) -> i32 {
-        let statuses = self.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+        let statuses = self
+            .pod
+            .status
+            .iter()
+            .flat_map(|status| status.container_statuses.iter().flatten());
         statuses.map(|status| status.restart_count).sum()
     }
 }
@@ -270,11 +280,19 @@ impl From<Pod> for PodInfo {
         Self {
             name: pod.name_any(),
             uid: pod.uid().unwrap_or_default(),
-            node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
+            node: pod
+                .spec
+                .as_ref()
+                .and_then(|spec| spec.node_name.clone())
+                .unwrap_or_default(),
             address: status.pod_ip.unwrap_or_default(),
             ready,
             terminating: pod.metadata.deletion_timestamp.is_some(),
-            hash: pod.labels().get("pod-template-hash").cloned().unwrap_or_default(),
+            hash: pod
+                .labels()
+                .get("pod-template-hash")
+                .cloned()
+                .unwrap_or_default(),
             pod,
         }
     }
@@ -310,7 +328,8 @@ impl Workload {
     pub async fn unready_pod(&self, within: Duration) -> anyhow::Result<PodInfo> {
         let check = async || {
             let mut pods = self.pods().await?.into_iter();
-            pods.find(|pod| !pod.node.is_empty() && !pod.ready && !pod.terminating).context("there is no such pod")
+            pods.find(|pod| !pod.node.is_empty() && !pod.ready && !pod.terminating)
+                .context("there is no such pod")
         };
         waiting::eventually(&format!("an unready pod of {}", self.name), within, check).await
     }
@@ -341,8 +360,15 @@ impl Workload {
     /// Checks the pods themselves. While kube-controller-manager restarts, the status can count a pod that was deleted.
     async fn ensure_pods_ready(&self, deployment: &Deployment) -> anyhow::Result<()> {
         let selector = kube::core::Selector::try_from(deployment.spec.selector.clone())?;
-        let pods = self.pods.list(&ListParams::default().labels_from(&selector)).await?;
-        let ready = pods.into_iter().map(PodInfo::from).filter(|pod| pod.ready && !pod.terminating).count();
+        let pods = self
+            .pods
+            .list(&ListParams::default().labels_from(&selector))
+            .await?;
+        let ready = pods
+            .into_iter()
+            .map(PodInfo::from)
+            .filter(|pod| pod.ready && !pod.terminating)
+            .count();
         let wanted = deployment.spec.replicas.unwrap_or(1);
         ensure!(ready as i32 >= wanted, "{ready} of {wanted} pods are Ready");
         Ok(())
@@ -379,11 +405,18 @@ impl Workload {
     pub async fn only_pod(&self) -> anyhow::Result<PodInfo> {
         let mut non_terminating = self.pods().await?;
         non_terminating.retain(|pod| !pod.terminating);
-        let names: Vec<&str> = non_terminating.iter().map(|pod| pod.name.as_str()).collect();
+        let names: Vec<&str> = non_terminating
+            .iter()
+            .map(|pod| pod.name.as_str())
+            .collect();
         match non_terminating.as_slice() {
             [pod] if pod.ready => Ok(pod.clone()),
             [pod] => bail!("the pod {} is not Ready", pod.name),
-            _ => bail!("expected one pod of {}, found {}: {names:?}", self.name, names.len()),
+            _ => bail!(
+                "expected one pod of {}, found {}: {names:?}",
+                self.name,
+                names.len()
+            ),
         }
     }
 
@@ -402,7 +435,10 @@ impl Workload {
     /// # Errors
     /// If the API server rejects the patch.
     pub async fn patch(&self, patch: Value) -> anyhow::Result<Deployment> {
-        let patched = self.deployments.patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await;
+        let patched = self
+            .deployments
+            .patch(&self.name, &PatchParams::default(), &Patch::Merge(patch))
+            .await;
         patched.with_context(|| format!("cannot patch the Deployment {}", self.name))
     }
 
@@ -412,7 +448,10 @@ impl Workload {
     /// If the API server rejects the patch.
     pub async fn roll_out(&self, version: &str) -> anyhow::Result<Deployment> {
         let annotations = json!({ "example.com/version": version });
-        self.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await
+        self.patch(
+            json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } }),
+        )
+        .await
     }
 
     /// Sets the number of replicas.
@@ -420,7 +459,8 @@ impl Workload {
     /// # Errors
     /// If the API server rejects the patch.
     pub async fn scale(&self, replicas: i32) -> anyhow::Result<Deployment> {
-        self.patch(json!({ "spec": { "replicas": replicas } })).await
+        self.patch(json!({ "spec": { "replicas": replicas } }))
+            .await
     }
 
     fn by_app_label(&self) -> ListParams {
@@ -433,12 +473,25 @@ fn ensure_complete(deployment: &Deployment) -> anyhow::Result<()> {
     let wanted = deployment.spec.replicas.unwrap_or(1);
     let status = deployment.status.clone().unwrap_or_default();
     let updated = status.updated_replicas.unwrap_or(0);
-    ensure!(status.observed_generation >= deployment.metadata.generation, "the latest generation is not observed yet");
-    ensure!(updated >= wanted, "{updated} of {wanted} replicas are updated");
+    ensure!(
+        status.observed_generation >= deployment.metadata.generation,
+        "the latest generation is not observed yet"
+    );
+    ensure!(
+        updated >= wanted,
+        "{updated} of {wanted} replicas are updated"
+    );
     let total = status.replicas.unwrap_or(0);
-    ensure!(total <= updated, "{} old replicas are still there", total - updated);
+    ensure!(
+        total <= updated,
+        "{} old replicas are still there",
+        total - updated
+    );
     let available = status.available_replicas.unwrap_or(0);
-    ensure!(available >= updated, "{available} of {updated} replicas are available");
+    ensure!(
+        available >= updated,
+        "{available} of {updated} replicas are available"
+    );
     Ok(())
 }
 

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use crate::busy::stage::{PATIENCE, lifecycle, off};
 use crate::busy_support::{
-    BUSY, IDLE, KARPENTER, NOTHING, RECORD, SAFE, WORKING, ensure_hints, mark, patch_metadata, record, values,
-    wait_for_hints, worker, written_pods,
+    BUSY, IDLE, KARPENTER, NOTHING, RECORD, SAFE, WORKING, ensure_hints, mark, patch_metadata,
+    record, values, wait_for_hints, worker, written_pods,
 };
 
 /// Labels and annotations. Label keys have the prefix `label:`.
@@ -45,16 +45,34 @@ fn disabling_hints_removes_only_belays_values() {
 #[test]
 fn uninstall_removes_only_belays_values() {
     let values = values().unwrap();
-    lifecycle("uninstalled", &values, async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns).await?;
-        let expected_metadata = scene.expected_after_cleanup(ns).await?;
-        belay.uninstall().await?;
-        scene.ensure_metadata(ns, &expected_metadata).await?;
-        scene.ensure_unmanaged(ns).await?;
-        let jobs = ns.cluster().kubectl(["--namespace", "belay-system", "get", "jobs,pods", "-o", "name"]).ok().await?;
-        ensure!(!jobs.contains("cleanup"), "the cleanup Job or its pod still exists: {jobs}");
-        Ok(())
-    });
+    lifecycle(
+        "uninstalled",
+        &values,
+        async |ns: &Namespace, belay: &Belay| {
+            let scene = Scene::create(ns).await?;
+            let expected_metadata = scene.expected_after_cleanup(ns).await?;
+            belay.uninstall().await?;
+            scene.ensure_metadata(ns, &expected_metadata).await?;
+            scene.ensure_unmanaged(ns).await?;
+            let jobs = ns
+                .cluster()
+                .kubectl([
+                    "--namespace",
+                    "belay-system",
+                    "get",
+                    "jobs,pods",
+                    "-o",
+                    "name",
+                ])
+                .ok()
+                .await?;
+            ensure!(
+                !jobs.contains("cleanup"),
+                "the cleanup Job or its pod still exists: {jobs}"
+            );
+            Ok(())
+        },
+    );
 }
 
 /// Runners and pods in every hint state.
@@ -72,11 +90,14 @@ impl<'a> Scene<'a> {
     async fn create(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(1).await?;
         let arc = ArcSimulator::start(ns).await?;
-        let metadata =
-            json!({ "annotations": { "example.com/team": "build" }, "labels": { "example.com/tier": "ci" } });
-        let set = arc.create_set("linux", &json!({ "metadata": metadata })).await?;
+        let metadata = json!({ "annotations": { "example.com/team": "build" }, "labels": { "example.com/tier": "ci" } });
+        let set = arc
+            .create_set("linux", &json!({ "metadata": metadata }))
+            .await?;
         let runners = arc.create_runners(&set, 4, PATIENCE).await?;
-        let [busy, idle, later_busy, stripped] = <[String; 4]>::try_from(runners).ok().context("not four runners")?;
+        let [busy, idle, later_busy, stripped] = <[String; 4]>::try_from(runners)
+            .ok()
+            .context("not four runners")?;
         for runner in [&busy, &stripped] {
             arc.assign(runner, Listener::New).await?;
             wait_for_hints(ns, runner, WORKING, &[]).await?;
@@ -85,9 +106,15 @@ impl<'a> Scene<'a> {
         ns.eventually("Belay stops managing the hint", PATIENCE, async || {
             let pod = ns.pod_info(&stripped).await?;
             if mark(&pod, KARPENTER).is_some() {
-                ns.kubectl(["annotate", "pod", &stripped, &format!("{KARPENTER}-")]).ok().await?;
+                ns.kubectl(["annotate", "pod", &stripped, &format!("{KARPENTER}-")])
+                    .ok()
+                    .await?;
             }
-            ensure!(record(&pod)?.get(KARPENTER) == Some(&None), "{:?}", record(&pod)?);
+            ensure!(
+                record(&pod)?.get(KARPENTER) == Some(&None),
+                "{:?}",
+                record(&pod)?
+            );
             Ok(())
         })
         .await?;
@@ -107,17 +134,34 @@ impl<'a> Scene<'a> {
         ns.ready("finished", PATIENCE).await?;
         ns.cluster().finish_pod(ns.name(), "finished", 0)?;
         ns.eventually("the pod has succeeded", PATIENCE, async || {
-            let phase = ns.pod_info("finished").await?.pod.status.and_then(|status| status.phase);
-            ensure!(phase.as_deref() == Some("Succeeded"), "the pod's phase is {phase:?}");
+            let phase = ns
+                .pod_info("finished")
+                .await?
+                .pod
+                .status
+                .and_then(|status| status.phase);
+            ensure!(
+                phase.as_deref() == Some("Succeeded"),
+                "the pod's phase is {phase:?}"
+            );
             Ok(())
         })
         .await?;
         wait_for_hints(ns, "finished", IDLE, &[]).await?;
-        Ok(Self { arc, busy, idle, later_busy, overridden })
+        Ok(Self {
+            arc,
+            busy,
+            idle,
+            later_busy,
+            overridden,
+        })
     }
 
     /// Returns each pod's metadata without the values that Belay recorded as its own.
-    async fn expected_after_cleanup(&self, ns: &Namespace) -> anyhow::Result<BTreeMap<String, Metadata>> {
+    async fn expected_after_cleanup(
+        &self,
+        ns: &Namespace,
+    ) -> anyhow::Result<BTreeMap<String, Metadata>> {
         let mut expected_metadata = BTreeMap::new();
         let mut belay_value_count = 0;
         for pod in ns.pods("").await? {
@@ -133,17 +177,33 @@ impl<'a> Scene<'a> {
             pod_metadata.remove(RECORD);
             expected_metadata.insert(pod.name, pod_metadata);
         }
-        ensure!(belay_value_count >= 15, "only {belay_value_count} values were set by Belay, too few to test");
+        ensure!(
+            belay_value_count >= 15,
+            "only {belay_value_count} values were set by Belay, too few to test"
+        );
         Ok(expected_metadata)
     }
 
-    async fn ensure_metadata(&self, ns: &Namespace, expected: &BTreeMap<String, Metadata>) -> anyhow::Result<()> {
+    async fn ensure_metadata(
+        &self,
+        ns: &Namespace,
+        expected: &BTreeMap<String, Metadata>,
+    ) -> anyhow::Result<()> {
         for pod in ns.pods("").await? {
             let actual = metadata(&pod);
-            let expected = expected.get(&pod.name).with_context(|| format!("unexpected pod {}", pod.name))?;
-            ensure!(actual == *expected, "{} is left with {actual:#?}, not {expected:#?}", pod.name);
+            let expected = expected
+                .get(&pod.name)
+                .with_context(|| format!("unexpected pod {}", pod.name))?;
+            ensure!(
+                actual == *expected,
+                "{} is left with {actual:#?}, not {expected:#?}",
+                pod.name
+            );
         }
-        ensure!(mark(&ns.pod_info("own").await?, BUSY).as_deref() == Some("no"), "the user's label changed");
+        ensure!(
+            mark(&ns.pod_info("own").await?, BUSY).as_deref() == Some("no"),
+            "the user's label changed"
+        );
         Ok(())
     }
 
@@ -166,5 +226,12 @@ impl<'a> Scene<'a> {
 fn metadata(pod: &PodInfo) -> Metadata {
     let annotations = pod.pod.metadata.annotations.clone().unwrap_or_default();
     let labels = pod.pod.metadata.labels.clone().unwrap_or_default();
-    annotations.into_iter().chain(labels.into_iter().map(|(key, value)| (format!("label:{key}"), value))).collect()
+    annotations
+        .into_iter()
+        .chain(
+            labels
+                .into_iter()
+                .map(|(key, value)| (format!("label:{key}"), value)),
+        )
+        .collect()
 }

@@ -5,7 +5,9 @@ use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
-use crate::busy::stage::{PATIENCE, ensure_written, lifecycle, wait_for_all_hints, wait_for_leader};
+use crate::busy::stage::{
+    PATIENCE, ensure_written, lifecycle, wait_for_all_hints, wait_for_leader,
+};
 use crate::busy_support::{IDLE, KARPENTER, WORKING, values, wait_for_hints, written_pods};
 
 #[test]
@@ -16,13 +18,18 @@ fn restarted_controllers_write_only_missed_changes() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &json!({})).await?;
         let runners = arc.create_runners(&set, 10, PATIENCE).await?;
-        let [first, stripped, later_busy, marker, rest @ ..] = runners.as_slice() else { bail!("{runners:?}") };
+        let [first, stripped, later_busy, marker, rest @ ..] = runners.as_slice() else {
+            bail!("{runners:?}")
+        };
         for runner in [first, stripped] {
             arc.assign(runner, Listener::New).await?;
             wait_for_hints(ns, runner, WORKING, &[]).await?;
         }
         let writes_before = written_pods(ns)?.len();
-        ensure!(writes_before == 2, "expected 2 pod writes, got {writes_before}");
+        ensure!(
+            writes_before == 2,
+            "expected 2 pod writes, got {writes_before}"
+        );
 
         for controller in belay.controller_pods().await? {
             belay.kill(&controller)?;
@@ -34,11 +41,19 @@ fn restarted_controllers_write_only_missed_changes() {
 
         scale(ns, belay, 0).await?;
         arc.assign(later_busy, Listener::New).await?;
-        ns.kubectl(["annotate", "pod", stripped, &format!("{KARPENTER}-")]).ok().await?;
+        ns.kubectl(["annotate", "pod", stripped, &format!("{KARPENTER}-")])
+            .ok()
+            .await?;
         scale(ns, belay, 2).await?;
-        let busy = [first, stripped, later_busy, marker].into_iter().map(|name| (name, WORKING));
+        let busy = [first, stripped, later_busy, marker]
+            .into_iter()
+            .map(|name| (name, WORKING));
         wait_for_all_hints(ns, busy.chain(rest.iter().map(|name| (name, IDLE)))).await?;
-        ensure_written(ns, writes_before + 1, &[stripped.clone(), later_busy.clone()])
+        ensure_written(
+            ns,
+            writes_before + 1,
+            &[stripped.clone(), later_busy.clone()],
+        )
     });
 }
 
@@ -46,9 +61,22 @@ fn restarted_controllers_write_only_missed_changes() {
 async fn wait_for_restart(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.eventually("the controllers have restarted", PATIENCE, async || {
         for pod in belay.controller_pods().await? {
-            let containers = pod.pod.status.as_ref().and_then(|status| status.container_statuses.clone());
-            let container = containers.into_iter().flatten().next().context("no container")?;
-            ensure!(pod.ready && container.restart_count > 0, "{}: {} restarts", pod.name, container.restart_count);
+            let containers = pod
+                .pod
+                .status
+                .as_ref()
+                .and_then(|status| status.container_statuses.clone());
+            let container = containers
+                .into_iter()
+                .flatten()
+                .next()
+                .context("no container")?;
+            ensure!(
+                pod.ready && container.restart_count > 0,
+                "{}: {} restarts",
+                pod.name,
+                container.restart_count
+            );
         }
         Ok(())
     })
@@ -58,11 +86,22 @@ async fn wait_for_restart(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
 
 async fn scale(ns: &Namespace, belay: &Belay, replicas: usize) -> anyhow::Result<()> {
     let count = format!("--replicas={replicas}");
-    let args = ["--namespace", "belay-system", "scale", "deployment", "belay-controller", &count];
+    let args = [
+        "--namespace",
+        "belay-system",
+        "scale",
+        "deployment",
+        "belay-controller",
+        &count,
+    ];
     ns.cluster().kubectl(args).ok().await?;
     ns.eventually("the controllers are scaled", PATIENCE, async || {
         let pods = belay.controller_pods().await?;
-        ensure!(pods.len() == replicas && pods.iter().all(|pod| pod.ready), "{} controller pods exist", pods.len());
+        ensure!(
+            pods.len() == replicas && pods.iter().all(|pod| pod.ready),
+            "{} controller pods exist",
+            pods.len()
+        );
         Ok(())
     })
     .await

@@ -21,7 +21,11 @@ pub(crate) fn off() -> Value {
 }
 
 /// Runs a test exclusively, in a new namespace, with Belay installed with `values`.
-pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
+pub(crate) fn lifecycle(
+    name: &str,
+    values: &Value,
+    body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
+) {
     // A failed test poisons the lock. That is harmless, because each test installs what it needs.
     let _guard = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
     let cluster = Cluster::shared("busy");
@@ -37,7 +41,10 @@ pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Name
 
 /// Waits until a controller is the leader.
 pub(crate) async fn wait_for_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await.map(drop)).await
+    ns.eventually("a leader is elected", PATIENCE, async || {
+        belay.leader().await.map(drop)
+    })
+    .await
 }
 
 /// Waits until each runner has the given hints.
@@ -45,23 +52,39 @@ pub(crate) async fn wait_for_all_hints<'a>(
     ns: &Namespace,
     runners: impl IntoIterator<Item = (&'a String, &'a [(&'a str, &'a str)])> + Clone,
 ) -> anyhow::Result<()> {
-    ns.eventually("every runner has the expected hints", PATIENCE, async || {
-        let pods = ns.pods("actions-ephemeral-runner=True").await?;
-        for (name, hints) in runners.clone() {
-            let pod: &PodInfo = pods.iter().find(|pod| pod.name == *name).context("a runner is gone")?;
-            ensure_hints(pod, hints, &[])?;
-        }
-        Ok(())
-    })
+    ns.eventually(
+        "every runner has the expected hints",
+        PATIENCE,
+        async || {
+            let pods = ns.pods("actions-ephemeral-runner=True").await?;
+            for (name, hints) in runners.clone() {
+                let pod: &PodInfo = pods
+                    .iter()
+                    .find(|pod| pod.name == *name)
+                    .context("a runner is gone")?;
+                ensure_hints(pod, hints, &[])?;
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
 /// Checks that exactly these runners were written, once each, after the first `before` writes.
-pub(crate) fn ensure_written(ns: &Namespace, before: usize, runners: &[String]) -> anyhow::Result<()> {
+pub(crate) fn ensure_written(
+    ns: &Namespace,
+    before: usize,
+    runners: &[String],
+) -> anyhow::Result<()> {
     let mut written = crate::busy_support::written_pods(ns)?.split_off(before);
     let mut expected = runners.to_vec();
     written.sort();
     expected.sort();
-    ensure!(written == expected, "{} pod writes, expected {}: {written:?}", written.len(), expected.len());
+    ensure!(
+        written == expected,
+        "{} pod writes, expected {}: {written:?}",
+        written.len(),
+        expected.len()
+    );
     Ok(())
 }

@@ -7,7 +7,9 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use crate::busy::stage::{PATIENCE, ensure_written, lifecycle, off, wait_for_all_hints};
-use crate::busy_support::{IDLE, NOTHING, WORKING, ensure_hints, patch_metadata, values, wait_for_hints, written_pods};
+use crate::busy_support::{
+    IDLE, NOTHING, WORKING, ensure_hints, patch_metadata, values, wait_for_hints, written_pods,
+};
 
 #[test]
 fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
@@ -36,7 +38,9 @@ fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
         let waiting: Vec<_> = idle.iter().map(|(_, _, runner)| runner.clone()).collect();
         let expected_hints = |busy: &[String], idle: &[String]| {
             let busy: Vec<_> = busy.iter().cloned().map(|name| (name, WORKING)).collect();
-            busy.into_iter().chain(idle.iter().cloned().map(|name| (name, IDLE))).collect::<Vec<_>>()
+            busy.into_iter()
+                .chain(idle.iter().cloned().map(|name| (name, IDLE)))
+                .collect::<Vec<_>>()
         };
         let expected = expected_hints(&busy, &waiting);
         wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
@@ -44,11 +48,18 @@ fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
         ensure!(all.len() == 100, "expected 100 runners, got {}", all.len());
         ensure_written(ns, 0, &all)?;
 
-        let newly_busy: Vec<_> = idle.iter().step_by(4).map(|(_, _, runner)| runner.clone()).collect();
+        let newly_busy: Vec<_> = idle
+            .iter()
+            .step_by(4)
+            .map(|(_, _, runner)| runner.clone())
+            .collect();
         for (name, index, runner) in idle.iter().step_by(4) {
             arc.assign(runner, listener(name, *index)).await?;
         }
-        let waiting: Vec<_> = waiting.into_iter().filter(|runner| !newly_busy.contains(runner)).collect();
+        let waiting: Vec<_> = waiting
+            .into_iter()
+            .filter(|runner| !newly_busy.contains(runner))
+            .collect();
         busy.extend(newly_busy.iter().cloned());
         let expected = expected_hints(&busy, &waiting);
         wait_for_all_hints(ns, expected.iter().map(|(name, marks)| (name, *marks))).await?;
@@ -61,13 +72,24 @@ fn hundred_existing_runners_get_hints_and_follow_their_jobs() {
 
 /// Checks that unrelated changes to runners and pods cause no writes. Then starts one job, whose pod must be the
 /// only one written.
-async fn ensure_no_unrelated_writes(ns: &Namespace, arc: &ArcSimulator<'_>, waiting: &[String]) -> anyhow::Result<()> {
+async fn ensure_no_unrelated_writes(
+    ns: &Namespace,
+    arc: &ArcSimulator<'_>,
+    waiting: &[String],
+) -> anyhow::Result<()> {
     let before = written_pods(ns)?.len();
     let (marker, others) = waiting.split_first().context("no idle runner")?;
     for runner in others {
         let message = Patch::Merge(json!({ "status": { "message": "waiting" } }));
-        arc.api().patch_status(runner, &PatchParams::default(), &message).await?;
-        patch_metadata(ns, runner, json!({ "annotations": { "example.com/seen": "yes" } })).await?;
+        arc.api()
+            .patch_status(runner, &PatchParams::default(), &message)
+            .await?;
+        patch_metadata(
+            ns,
+            runner,
+            json!({ "annotations": { "example.com/seen": "yes" } }),
+        )
+        .await?;
     }
     arc.assign(marker, Listener::New).await?;
     wait_for_hints(ns, marker, WORKING, &[]).await?;

@@ -4,8 +4,8 @@ use anyhow::Context as _;
 use belay_e2e::clock;
 use jiff::{SignedDuration, Timestamp};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose,
 };
 use webhook_certs::ca::CA_LIFETIME;
 use webhook_certs::secret::SecretData;
@@ -31,9 +31,15 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
         customize(&mut params);
-        Ok(Self(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?))
+        Ok(Self(CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate()?,
+        )?))
     }
 
     /// Returns the CA certificate.
@@ -46,7 +52,11 @@ impl Authority {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::new(vec![NAME.to_owned()])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        Ok(data(&params.signed_by(&key, &self.0)?.pem(), &key, &self.pem()))
+        Ok(data(
+            &params.signed_by(&key, &self.0)?.pem(),
+            &key,
+            &self.pem(),
+        ))
     }
 
     /// Returns Secret data with the CA's certificate and key.
@@ -67,8 +77,15 @@ pub(crate) fn self_signed() -> anyhow::Result<SecretData> {
 }
 
 fn data(certificate: &str, key: &KeyPair, ca_pem: &str) -> SecretData {
-    let values = [("ca.crt", ca_pem.to_owned()), ("tls.crt", certificate.to_owned()), ("tls.key", key.serialize_pem())];
-    values.into_iter().map(|(name, value)| (name.to_owned(), value.into_bytes())).collect()
+    let values = [
+        ("ca.crt", ca_pem.to_owned()),
+        ("tls.crt", certificate.to_owned()),
+        ("tls.key", key.serialize_pem()),
+    ];
+    values
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.into_bytes()))
+        .collect()
 }
 
 /// Returns a CA Secret that is halfway through a one-hour lifetime. The CA is not due for rotation, but its leaves
@@ -80,8 +97,10 @@ pub(crate) fn one_hour_ca() -> anyhow::Result<CaSecret> {
         rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds)
     };
     let ca = Authority::with("one-hour CA", |params| {
-        (params.not_before, params.not_after) =
-            (to_date_time(not_after - SignedDuration::from_hours(1)), to_date_time(not_after));
+        (params.not_before, params.not_after) = (
+            to_date_time(not_after - SignedDuration::from_hours(1)),
+            to_date_time(not_after),
+        );
     })?;
     Ok(CaSecret::parse(&ca.secret_data())?)
 }
@@ -91,5 +110,6 @@ pub(crate) fn one_hour_ca() -> anyhow::Result<CaSecret> {
 pub(crate) fn year_old_ca() -> anyhow::Result<CaSecret> {
     let created_at = clock::now() + REMAINING_VALIDITY - CA_LIFETIME;
     let step = Step::Create { keep: Vec::new() };
-    step.apply(None, "belay-ca", created_at)?.context("Step::Create returned no Secret")
+    step.apply(None, "belay-ca", created_at)?
+        .context("Step::Create returned no Secret")
 }

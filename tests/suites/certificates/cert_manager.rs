@@ -15,11 +15,14 @@ use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, ValidatingWebhookConfiguration, WebhookClientConfig,
 };
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{
+    ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams,
+};
 use kube::runtime::watcher;
 use kube::{Api, Client, ResourceExt as _};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
@@ -42,27 +45,48 @@ impl<'a> CertManager<'a> {
     /// Installs the CRDs, and starts the controller and the cainjector.
     pub(crate) async fn start(ns: &'a Namespace) -> anyhow::Result<Self> {
         let crds = tokio::task::spawn_blocking(programs::cert_manager).await;
-        ns.cluster().install_crds(&crds.context("the download was interrupted")??).await?;
+        ns.cluster()
+            .install_crds(&crds.context("the download was interrupted")??)
+            .await?;
         let runtime = ns.cluster().runtime();
         let controller = runtime.spawn(run_controller(ns.client()));
         let injector = runtime.spawn(inject(ns.client()));
-        Ok(Self { ns, _tasks: [controller, injector].map(AbortOnDropHandle::new) })
+        Ok(Self {
+            ns,
+            _tasks: [controller, injector].map(AbortOnDropHandle::new),
+        })
     }
 
     /// Reissues a certificate into its Secret, like `cmctl renew`.
     pub(crate) async fn renew(&self, secret: &str) -> anyhow::Result<()> {
-        let list = certificates(&self.ns.client()).list(&ListParams::default()).await?;
-        let certificate = list.items.into_iter().find(|item| item.data["spec"]["secretName"] == *secret);
-        issue(&self.ns.client(), &certificate.with_context(|| format!("no Certificate for {secret}"))?).await
+        let list = certificates(&self.ns.client())
+            .list(&ListParams::default())
+            .await?;
+        let certificate = list
+            .items
+            .into_iter()
+            .find(|item| item.data["spec"]["secretName"] == *secret);
+        issue(
+            &self.ns.client(),
+            &certificate.with_context(|| format!("no Certificate for {secret}"))?,
+        )
+        .await
     }
 }
 
 fn resource(kind: &str, plural: &str) -> ApiResource {
-    ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk("cert-manager.io", "v1", kind), plural)
+    ApiResource::from_gvk_with_plural(
+        &GroupVersionKind::gvk("cert-manager.io", "v1", kind),
+        plural,
+    )
 }
 
 fn certificates(client: &Client) -> Api<DynamicObject> {
-    Api::namespaced_with(client.clone(), SYSTEM, &resource("Certificate", "certificates"))
+    Api::namespaced_with(
+        client.clone(),
+        SYSTEM,
+        &resource("Certificate", "certificates"),
+    )
 }
 
 /// Issues each Certificate that has no Secret yet.
@@ -86,7 +110,9 @@ async fn issue_missing(client: &Client) -> anyhow::Result<()> {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
     let mut outcome = Ok(());
     for certificate in certificates(client).list(&ListParams::default()).await? {
-        let secret = certificate.data["spec"]["secretName"].as_str().context("no secretName")?;
+        let secret = certificate.data["spec"]["secretName"]
+            .as_str()
+            .context("no secretName")?;
         if secrets.get_opt(secret).await?.is_none() {
             outcome = outcome.and(issue(client, &certificate).await);
         }
@@ -97,20 +123,31 @@ async fn issue_missing(client: &Client) -> anyhow::Result<()> {
 /// Issues a Certificate into its Secret.
 async fn issue(client: &Client, certificate: &DynamicObject) -> anyhow::Result<()> {
     let spec = &certificate.data["spec"];
-    let issuers: Api<DynamicObject> = Api::namespaced_with(client.clone(), SYSTEM, &resource("Issuer", "issuers"));
-    let issuer = issuers.get(spec["issuerRef"]["name"].as_str().context("no issuer")?).await?;
+    let issuers: Api<DynamicObject> =
+        Api::namespaced_with(client.clone(), SYSTEM, &resource("Issuer", "issuers"));
+    let issuer = issuers
+        .get(spec["issuerRef"]["name"].as_str().context("no issuer")?)
+        .await?;
     let params = params(spec)?;
     let key = KeyPair::generate()?;
-    let (pem, ca_pem) = match (&issuer.data["spec"]["selfSigned"], &issuer.data["spec"]["ca"]["secretName"]) {
+    let (pem, ca_pem) = match (
+        &issuer.data["spec"]["selfSigned"],
+        &issuer.data["spec"]["ca"]["secretName"],
+    ) {
         (Value::Object(_), _) => {
             let pem = params.self_signed(&key)?.pem();
             (pem.clone(), pem)
         }
         (_, Value::String(secret)) => {
             let secret_value = secret_reader(client, secret).await?;
-            let signer =
-                Issuer::from_ca_cert_pem(&secret_value("tls.crt")?, KeyPair::from_pem(&secret_value("tls.key")?)?)?;
-            (params.signed_by(&key, &signer)?.pem(), secret_value("tls.crt")?)
+            let signer = Issuer::from_ca_cert_pem(
+                &secret_value("tls.crt")?,
+                KeyPair::from_pem(&secret_value("tls.key")?)?,
+            )?;
+            (
+                params.signed_by(&key, &signer)?.pem(),
+                secret_value("tls.crt")?,
+            )
         }
         (_, _) => bail!("this kind of issuer is not simulated: {}", issuer.data),
     };
@@ -124,7 +161,13 @@ async fn issue(client: &Client, certificate: &DynamicObject) -> anyhow::Result<(
     });
     let name = spec["secretName"].as_str().context("no secretName")?;
     let secrets: Api<Secret> = Api::namespaced(client.clone(), SYSTEM);
-    secrets.patch(name, &PatchParams::apply("cert-manager").force(), &Patch::Apply(secret)).await?;
+    secrets
+        .patch(
+            name,
+            &PatchParams::apply("cert-manager").force(),
+            &Patch::Apply(secret),
+        )
+        .await?;
     Ok(())
 }
 
@@ -137,10 +180,16 @@ fn params(spec: &Value) -> anyhow::Result<CertificateParams> {
     }
     if spec["isCA"] == true {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
     } else {
         let usages = spec["usages"].as_array().cloned().unwrap_or_default();
-        ensure!(usages.contains(&json!("server auth")), "the Certificate lacks the `server auth` usage: {spec}");
+        ensure!(
+            usages.contains(&json!("server auth")),
+            "the Certificate lacks the `server auth` usage: {spec}"
+        );
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     }
@@ -166,7 +215,10 @@ async fn inject(client: Client) {
     let mutating: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
     let validating_changes = changes(validating, watcher::Config::default()).map(drop);
     let mutating_changes = changes(mutating, watcher::Config::default()).map(drop);
-    let mut events = std::pin::pin!(futures::stream::select(validating_changes, mutating_changes));
+    let mut events = std::pin::pin!(futures::stream::select(
+        validating_changes,
+        mutating_changes
+    ));
     while events.next().await.is_some() {
         while let Err(error) = inject_all(&client).await {
             tracing::debug!("the simulated cainjector waits: {error:#}");
@@ -178,34 +230,71 @@ async fn inject(client: Client) {
 async fn inject_all(client: &Client) -> anyhow::Result<()> {
     let validating: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     for mut config in validating.list(&ListParams::default()).await? {
-        let Some(bundle) = requested_ca(client, config.annotations().get(INJECT)).await? else { continue };
-        if set_ca_bundle(config.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
-            validating.replace(&config.name_any(), &PostParams::default(), &config).await?;
+        let Some(bundle) = requested_ca(client, config.annotations().get(INJECT)).await? else {
+            continue;
+        };
+        if set_ca_bundle(
+            config
+                .webhooks
+                .iter_mut()
+                .flatten()
+                .map(|entry| &mut entry.client_config),
+            &bundle,
+        ) {
+            validating
+                .replace(&config.name_any(), &PostParams::default(), &config)
+                .await?;
         }
     }
     let mutating: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
     for mut config in mutating.list(&ListParams::default()).await? {
-        let Some(bundle) = requested_ca(client, config.annotations().get(INJECT)).await? else { continue };
-        if set_ca_bundle(config.webhooks.iter_mut().flatten().map(|entry| &mut entry.client_config), &bundle) {
-            mutating.replace(&config.name_any(), &PostParams::default(), &config).await?;
+        let Some(bundle) = requested_ca(client, config.annotations().get(INJECT)).await? else {
+            continue;
+        };
+        if set_ca_bundle(
+            config
+                .webhooks
+                .iter_mut()
+                .flatten()
+                .map(|entry| &mut entry.client_config),
+            &bundle,
+        ) {
+            mutating
+                .replace(&config.name_any(), &PostParams::default(), &config)
+                .await?;
         }
     }
     Ok(())
 }
 
 /// Returns the CA that an injection annotation refers to.
-async fn requested_ca(client: &Client, annotation: Option<&String>) -> anyhow::Result<Option<ByteString>> {
-    let Some(annotation) = annotation else { return Ok(None) };
-    let (namespace, name) = annotation.split_once('/').context("the annotation is not namespace/name")?;
-    ensure!(namespace == SYSTEM, "the Certificate is in the unexpected namespace {namespace}");
+async fn requested_ca(
+    client: &Client,
+    annotation: Option<&String>,
+) -> anyhow::Result<Option<ByteString>> {
+    let Some(annotation) = annotation else {
+        return Ok(None);
+    };
+    let (namespace, name) = annotation
+        .split_once('/')
+        .context("the annotation is not namespace/name")?;
+    ensure!(
+        namespace == SYSTEM,
+        "the Certificate is in the unexpected namespace {namespace}"
+    );
     let certificate = certificates(client).get(name).await?;
-    let secret = certificate.data["spec"]["secretName"].as_str().context("no secretName")?;
+    let secret = certificate.data["spec"]["secretName"]
+        .as_str()
+        .context("no secretName")?;
     let secret_value = secret_reader(client, secret).await?;
     Ok(Some(ByteString(secret_value("ca.crt")?.into_bytes())))
 }
 
 /// Sets the bundle on every entry, and returns whether any entry changed.
-fn set_ca_bundle<'c>(clients: impl Iterator<Item = &'c mut WebhookClientConfig>, bundle: &ByteString) -> bool {
+fn set_ca_bundle<'c>(
+    clients: impl Iterator<Item = &'c mut WebhookClientConfig>,
+    bundle: &ByteString,
+) -> bool {
     let mut changed = false;
     for client in clients.filter(|client| client.ca_bundle.as_ref() != Some(bundle)) {
         client.ca_bundle = Some(bundle.clone());

@@ -78,10 +78,21 @@ pub(crate) struct Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { evictions, creations, handshakes, failed, failures } = self;
-        write!(f, "{evictions} evictions and {creations} pod creations answered, {handshakes} handshakes made, ")?;
+        let Self {
+            evictions,
+            creations,
+            handshakes,
+            failed,
+            failures,
+        } = self;
+        write!(
+            f,
+            "{evictions} evictions and {creations} pod creations answered, {handshakes} handshakes made, "
+        )?;
         write!(f, "{failed} failed")?;
-        failures.iter().try_for_each(|failure| write!(f, "\n  {failure}"))
+        failures
+            .iter()
+            .try_for_each(|failure| write!(f, "\n  {failure}"))
     }
 }
 
@@ -101,12 +112,22 @@ struct Observations {
 impl ObservedCerts {
     /// Returns the `caBundle` of every webhook entry.
     pub(crate) fn bundles(&self) -> Vec<(String, Vec<u8>)> {
-        self.0.lock().bundles.values().flatten().map(|(entry, bundle)| (entry.clone(), bundle.clone())).collect()
+        self.0
+            .lock()
+            .bundles
+            .values()
+            .flatten()
+            .map(|(entry, bundle)| (entry.clone(), bundle.clone()))
+            .collect()
     }
 
     /// Returns the certificate chain that a replica serves.
     pub(crate) fn leaf_of(&self, pod: &str) -> Option<Vec<CertificateDer<'static>>> {
-        self.0.lock().leaves.get(pod).map(|(chain, _)| chain.clone())
+        self.0
+            .lock()
+            .leaves
+            .get(pod)
+            .map(|(chain, _)| chain.clone())
     }
 
     /// Returns how many successive leaves a replica was observed to serve.
@@ -115,14 +136,23 @@ impl ObservedCerts {
     }
 
     fn ready_endpoints(&self) -> Vec<Endpoint> {
-        self.0.lock().endpoints.iter().filter(|endpoint| endpoint.ready).cloned().collect()
+        self.0
+            .lock()
+            .endpoints
+            .iter()
+            .filter(|endpoint| endpoint.ready)
+            .cloned()
+            .collect()
     }
 
     fn record_leaf(&self, pod: &str, chain: &[CertificateDer<'_>]) {
         let mut observations = self.0.lock();
         let (current_chain, count) = observations.leaves.entry(pod.to_owned()).or_default();
         if current_chain.as_slice() != chain {
-            *current_chain = chain.iter().map(|certificate| certificate.clone().into_owned()).collect();
+            *current_chain = chain
+                .iter()
+                .map(|certificate| certificate.clone().into_owned())
+                .collect();
             *count += 1;
         }
     }
@@ -131,28 +161,52 @@ impl ObservedCerts {
 impl Hammer {
     /// Starts dry-run evictions of `victim`, dry-run pod creations and handshakes. Belay must hold the eviction.
     pub(crate) async fn start(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<Self> {
-        let (tally, seen) = (Arc::new(Mutex::new(Tally::default())), ObservedCerts::default());
+        let (tally, seen) = (
+            Arc::new(Mutex::new(Tally::default())),
+            ObservedCerts::default(),
+        );
         let mut tasks = start_watches(ns, &seen);
-        ns.eventually("the endpoints and CA bundles are observed", SOON, async || {
-            ensure!(
-                !seen.ready_endpoints().is_empty() && seen.bundles().len() > 1,
-                "no ready endpoint, or too few bundles"
-            );
-            Ok(())
-        })
+        ns.eventually(
+            "the endpoints and CA bundles are observed",
+            SOON,
+            async || {
+                ensure!(
+                    !seen.ready_endpoints().is_empty() && seen.bundles().len() > 1,
+                    "no ready endpoint, or too few bundles"
+                );
+                Ok(())
+            },
+        )
         .await?;
         let runtime = ns.cluster().runtime();
         let mut spawn = |task: futures::future::BoxFuture<'static, ()>| {
             tasks.push(AbortOnDropHandle::new(runtime.spawn(task)));
         };
-        let calls = [Call::eviction(ns.name(), victim)?, Call::creation(ns.name(), victim)?].map(Arc::new);
+        let calls = [
+            Call::eviction(ns.name(), victim)?,
+            Call::creation(ns.name(), victim)?,
+        ]
+        .map(Arc::new);
         let started_at = tokio::time::Instant::now();
         for index in 0..CLIENTS {
             let call = calls[index % calls.len()].clone();
-            spawn(Box::pin(call_in_bursts(ns.client(), call, started_at, tally.clone())));
+            spawn(Box::pin(call_in_bursts(
+                ns.client(),
+                call,
+                started_at,
+                tally.clone(),
+            )));
         }
-        spawn(Box::pin(shake_hands(ns.cluster().network().clone(), seen.clone(), tally.clone())));
-        Ok(Self { tally, seen, _tasks: tasks })
+        spawn(Box::pin(shake_hands(
+            ns.cluster().network().clone(),
+            seen.clone(),
+            tally.clone(),
+        )));
+        Ok(Self {
+            tally,
+            seen,
+            _tasks: tasks,
+        })
     }
 
     /// Returns the observed bundles and certificates.
@@ -166,7 +220,11 @@ impl Hammer {
     }
 
     /// Waits for 100 more calls of each kind, and checks that no call has failed since the start.
-    pub(crate) async fn ensure_no_failures(&self, ns: &Namespace, after: &str) -> anyhow::Result<()> {
+    pub(crate) async fn ensure_no_failures(
+        &self,
+        ns: &Namespace,
+        after: &str,
+    ) -> anyhow::Result<()> {
         const MIN_NEW_CALLS: u64 = 100;
         let before = self.results();
         let tally = ns
@@ -185,7 +243,10 @@ impl Hammer {
             })
             .await?;
         eprintln!("after {after}: {tally}");
-        ensure!(tally.failed == 0, "calls failed by the end of {after}: {tally}");
+        ensure!(
+            tally.failed == 0,
+            "calls failed by the end of {after}: {tally}"
+        );
         Ok(())
     }
 }
@@ -202,9 +263,13 @@ struct Call {
 impl Call {
     fn eviction(namespace: &str, victim: &PodInfo) -> anyhow::Result<Self> {
         let metadata = json!({ "name": victim.name, "namespace": namespace });
-        let eviction = json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata });
+        let eviction =
+            json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata });
         Ok(Self {
-            path: format!("/api/v1/namespaces/{namespace}/pods/{}/eviction?dryRun=All", victim.name),
+            path: format!(
+                "/api/v1/namespaces/{namespace}/pods/{}/eviction?dryRun=All",
+                victim.name
+            ),
             body: serde_json::to_string(&eviction)?,
             warning: "would be held",
             count: |tally| &mut tally.evictions,
@@ -215,7 +280,10 @@ impl Call {
     fn creation(namespace: &str, victim: &PodInfo) -> anyhow::Result<Self> {
         let owners = &victim.pod.metadata.owner_references;
         let containers = victim.pod.spec.as_ref().map(|spec| &spec.containers);
-        let image = containers.and_then(|all| all.first()).and_then(|one| one.image.as_ref()).context("no image")?;
+        let image = containers
+            .and_then(|all| all.first())
+            .and_then(|one| one.image.as_ref())
+            .context("no image")?;
         let pod = json!({
             "apiVersion": "v1",
             "kind": "Pod",
@@ -232,37 +300,63 @@ impl Call {
 
     async fn send(&self, client: &Client) -> anyhow::Result<()> {
         let request = Request::post(&self.path).header("content-type", "application/json");
-        let response = client.send(request.body(Body::from(self.body.clone().into_bytes()))?).await?;
+        let response = client
+            .send(request.body(Body::from(self.body.clone().into_bytes()))?)
+            .await?;
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
             let body = body.collect_bytes().await?;
             bail!("HTTP {}: {}", head.status, String::from_utf8_lossy(&body));
         }
-        let warnings: Vec<_> = head.headers.get_all("warning").iter().filter_map(|value| value.to_str().ok()).collect();
-        ensure!(warnings.concat().contains(self.warning), "no `{}` in {warnings:?}", self.warning);
+        let warnings: Vec<_> = head
+            .headers
+            .get_all("warning")
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .collect();
+        ensure!(
+            warnings.concat().contains(self.warning),
+            "no `{}` in {warnings:?}",
+            self.warning
+        );
         Ok(())
     }
 }
 
 /// Sends a call at every tick. All clients share the start time, so their calls coincide.
-async fn call_in_bursts(client: Client, call: Arc<Call>, started_at: tokio::time::Instant, tally: Arc<Mutex<Tally>>) {
+async fn call_in_bursts(
+    client: Client,
+    call: Arc<Call>,
+    started_at: tokio::time::Instant,
+    tally: Arc<Mutex<Tally>>,
+) {
     let mut ticks = tokio::time::interval_at(started_at, BURST);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
         let outcome = call.send(&client).await;
-        record_outcome(&tally, call.count, outcome.with_context(|| format!("POST {}", call.path)));
+        record_outcome(
+            &tally,
+            call.count,
+            outcome.with_context(|| format!("POST {}", call.path)),
+        );
     }
 }
 
-fn record_outcome(tally: &Mutex<Tally>, count: fn(&mut Tally) -> &mut u64, outcome: anyhow::Result<()>) {
+fn record_outcome(
+    tally: &Mutex<Tally>,
+    count: fn(&mut Tally) -> &mut u64,
+    outcome: anyhow::Result<()>,
+) {
     let mut tally = tally.lock();
     match outcome {
         Ok(()) => *count(&mut tally) += 1,
         Err(error) => {
             tally.failed += 1;
             if tally.failures.len() < MAX_FAILURE_MESSAGES {
-                tally.failures.push(format!("{} {error:#}", belay_e2e::clock::now()));
+                tally
+                    .failures
+                    .push(format!("{} {error:#}", belay_e2e::clock::now()));
             }
         }
     }
@@ -276,16 +370,29 @@ async fn shake_hands(network: Arc<Network>, seen: ObservedCerts, tally: Arc<Mute
         ticks.tick().await;
         let (ready, bundles) = (seen.ready_endpoints(), seen.bundles());
         // Covers every combination of replica and entry.
-        let (Some(endpoint), Some((entry, bundle))) =
-            (ready.get(turn % ready.len().max(1)), bundles.get(turn / ready.len().max(1) % bundles.len().max(1)))
-        else {
-            let missing = anyhow::anyhow!("{} ready replicas, {} webhook entries", ready.len(), bundles.len());
+        let (Some(endpoint), Some((entry, bundle))) = (
+            ready.get(turn % ready.len().max(1)),
+            bundles.get(turn / ready.len().max(1) % bundles.len().max(1)),
+        ) else {
+            let missing = anyhow::anyhow!(
+                "{} ready replicas, {} webhook entries",
+                ready.len(),
+                bundles.len()
+            );
             record_outcome(&tally, |tally| &mut tally.handshakes, Err(missing));
             continue;
         };
-        let outcome = tokio::time::timeout(HANDSHAKE_TIMEOUT, connect(&network, endpoint, bundle)).await;
-        let outcome = outcome.context("the handshake timed out").and_then(|outcome| outcome);
-        let outcome = outcome.with_context(|| format!("handshake with {} using the caBundle of {entry}", endpoint.pod));
+        let outcome =
+            tokio::time::timeout(HANDSHAKE_TIMEOUT, connect(&network, endpoint, bundle)).await;
+        let outcome = outcome
+            .context("the handshake timed out")
+            .and_then(|outcome| outcome);
+        let outcome = outcome.with_context(|| {
+            format!(
+                "handshake with {} using the caBundle of {entry}",
+                endpoint.pod
+            )
+        });
         record_outcome(
             &tally,
             |tally| &mut tally.handshakes,
@@ -311,16 +418,26 @@ async fn connect(
     config.resumption = Resumption::disabled();
     let stream = TcpStream::connect(network.resolve(endpoint.address, endpoint.port)).await?;
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-    let tls = connector.connect(ServerName::try_from(NAME)?, stream).await?;
-    let served = tls.get_ref().1.peer_certificates().context("no certificate")?;
-    Ok(served.iter().map(|certificate| certificate.clone().into_owned()).collect())
+    let tls = connector
+        .connect(ServerName::try_from(NAME)?, stream)
+        .await?;
+    let served = tls
+        .get_ref()
+        .1
+        .peer_certificates()
+        .context("no certificate")?;
+    Ok(served
+        .iter()
+        .map(|certificate| certificate.clone().into_owned())
+        .collect())
 }
 
 /// Starts the watches that keep `seen` up to date.
 fn start_watches(ns: &Namespace, seen: &ObservedCerts) -> Vec<AbortOnDropHandle<()>> {
     let client = ns.client();
     let runtime = ns.cluster().runtime();
-    let spawn = |task: futures::future::BoxFuture<'static, ()>| AbortOnDropHandle::new(runtime.spawn(task));
+    let spawn =
+        |task: futures::future::BoxFuture<'static, ()>| AbortOnDropHandle::new(runtime.spawn(task));
     let belay_only = || watcher::Config::default().fields("metadata.name=belay");
     let (validating, mutating, slices) = (seen.clone(), seen.clone(), seen.clone());
     vec![
@@ -328,7 +445,10 @@ fn start_watches(ns: &Namespace, seen: &ObservedCerts) -> Vec<AbortOnDropHandle<
             let api: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
             for_each_applied(api, belay_only(), move |config| {
                 let entries = config.webhooks.into_iter().flatten();
-                validating.set_bundles("validating", entries.map(|one| (one.name, one.client_config)));
+                validating.set_bundles(
+                    "validating",
+                    entries.map(|one| (one.name, one.client_config)),
+                );
             })
         })),
         spawn(Box::pin({
@@ -340,17 +460,28 @@ fn start_watches(ns: &Namespace, seen: &ObservedCerts) -> Vec<AbortOnDropHandle<
         })),
         spawn(Box::pin({
             let api: Api<EndpointSlice> = Api::namespaced(client, SYSTEM);
-            let webhook_only = watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
+            let webhook_only =
+                watcher::Config::default().labels(&format!("{SERVICE_NAME}=belay-webhook"));
             for_each_applied(api, webhook_only, move |slice| {
-                slices.0.lock().endpoints = endpoints::from_slices(std::iter::once(&slice), "https");
+                slices.0.lock().endpoints =
+                    endpoints::from_slices(std::iter::once(&slice), "https");
             })
         })),
     ]
 }
 
 impl ObservedCerts {
-    fn set_bundles(&self, kind: &'static str, entries: impl Iterator<Item = (String, WebhookClientConfig)>) {
-        let bundles = entries.map(|(name, client)| (name, client.ca_bundle.map(|bundle| bundle.0).unwrap_or_default()));
+    fn set_bundles(
+        &self,
+        kind: &'static str,
+        entries: impl Iterator<Item = (String, WebhookClientConfig)>,
+    ) {
+        let bundles = entries.map(|(name, client)| {
+            (
+                name,
+                client.ca_bundle.map(|bundle| bundle.0).unwrap_or_default(),
+            )
+        });
         self.0.lock().bundles.insert(kind, bundles.collect());
     }
 }

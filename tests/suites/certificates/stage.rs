@@ -46,7 +46,11 @@ pub(crate) async fn victim(ns: &Namespace) -> anyhow::Result<PodInfo> {
 
 /// Creates Belay's namespace.
 pub(crate) async fn system_namespace(ns: &Namespace) -> anyhow::Result<()> {
-    ns.cluster().kubectl(["create", "namespace", SYSTEM]).ok().await.map(drop)
+    ns.cluster()
+        .kubectl(["create", "namespace", SYSTEM])
+        .ok()
+        .await
+        .map(drop)
 }
 
 /// Returns the API for Secrets in Belay's namespace.
@@ -57,21 +61,32 @@ pub(crate) fn secrets(ns: &Namespace) -> Api<Secret> {
 /// Reads a Secret's data.
 pub(crate) async fn read(ns: &Namespace, name: &str) -> anyhow::Result<SecretData> {
     let secret = secrets(ns).get(name).await?;
-    Ok(secret.data.into_iter().flatten().map(|(key, value)| (key, value.0)).collect())
+    Ok(secret
+        .data
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key, value.0))
+        .collect())
 }
 
 /// Creates a Secret, or replaces all of its data.
 pub(crate) async fn write(ns: &Namespace, name: &str, data: SecretData) -> anyhow::Result<()> {
     let api = secrets(ns);
-    let data = data.into_iter().map(|(key, value)| (key, ByteString(value))).collect();
+    let data = data
+        .into_iter()
+        .map(|(key, value)| (key, ByteString(value)))
+        .collect();
     match api.get_opt(name).await? {
         Some(mut secret) => {
             secret.data = Some(data);
             api.replace(name, &PostParams::default(), &secret).await?;
         }
         None => {
-            let mut secret =
-                Secret { type_: Some("kubernetes.io/tls".to_owned()), data: Some(data), ..Secret::default() };
+            let mut secret = Secret {
+                type_: Some("kubernetes.io/tls".to_owned()),
+                data: Some(data),
+                ..Secret::default()
+            };
             secret.metadata.name = Some(name.to_owned());
             api.create(&PostParams::default(), &secret).await?;
         }
@@ -82,7 +97,9 @@ pub(crate) async fn write(ns: &Namespace, name: &str, data: SecretData) -> anyho
 /// Writes one of a Secret's values.
 pub(crate) async fn set(ns: &Namespace, name: &str, key: &str, value: &str) -> anyhow::Result<()> {
     let patch = Patch::Merge(json!({ "data": { key: ByteString(value.as_bytes().to_vec()) } }));
-    secrets(ns).patch(name, &PatchParams::default(), &patch).await?;
+    secrets(ns)
+        .patch(name, &PatchParams::default(), &patch)
+        .await?;
     Ok(())
 }
 
@@ -92,14 +109,24 @@ pub(crate) async fn wait_for_bundle(
     observed_certs: &ObservedCerts,
     bundle: &[u8],
 ) -> anyhow::Result<()> {
-    ns.eventually("every webhook entry has the expected caBundle", SOON, async || {
-        let bundles = observed_certs.bundles();
-        ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
-        let mismatched: Vec<_> =
-            bundles.iter().filter(|(_, actual)| actual != bundle).map(|(entry, _)| entry).collect();
-        ensure!(mismatched.is_empty(), "{mismatched:?} have a different caBundle");
-        Ok(())
-    })
+    ns.eventually(
+        "every webhook entry has the expected caBundle",
+        SOON,
+        async || {
+            let bundles = observed_certs.bundles();
+            ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
+            let mismatched: Vec<_> = bundles
+                .iter()
+                .filter(|(_, actual)| actual != bundle)
+                .map(|(entry, _)| entry)
+                .collect();
+            ensure!(
+                mismatched.is_empty(),
+                "{mismatched:?} have a different caBundle"
+            );
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -110,14 +137,19 @@ pub(crate) async fn wait_for_leaves_signed_by(
     observed_certs: &ObservedCerts,
     bundle: &[u8],
 ) -> anyhow::Result<()> {
-    ns.eventually("every replica serves a leaf signed by the CA", PATIENCE, async || {
-        for pod in belay.webhook_pods().await? {
-            let chain =
-                observed_certs.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
-            verify(&chain, bundle, NAME, clock::now()).with_context(|| pod.name.clone())?;
-        }
-        Ok(())
-    })
+    ns.eventually(
+        "every replica serves a leaf signed by the CA",
+        PATIENCE,
+        async || {
+            for pod in belay.webhook_pods().await? {
+                let chain = observed_certs
+                    .leaf_of(&pod.name)
+                    .with_context(|| format!("no handshake with {} yet", pod.name))?;
+                verify(&chain, bundle, NAME, clock::now()).with_context(|| pod.name.clone())?;
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -129,14 +161,23 @@ pub(crate) async fn wait_for_served_certificate(
     certificate: &[u8],
 ) -> anyhow::Result<()> {
     let certificate = CertificateDer::from_pem_slice(certificate)?;
-    ns.eventually("every replica serves the new certificate", PATIENCE, async || {
-        for pod in belay.webhook_pods().await? {
-            let chain =
-                observed_certs.leaf_of(&pod.name).with_context(|| format!("no handshake with {} yet", pod.name))?;
-            ensure!(chain.first() == Some(&certificate), "{} serves a different certificate", pod.name);
-        }
-        Ok(())
-    })
+    ns.eventually(
+        "every replica serves the new certificate",
+        PATIENCE,
+        async || {
+            for pod in belay.webhook_pods().await? {
+                let chain = observed_certs
+                    .leaf_of(&pod.name)
+                    .with_context(|| format!("no handshake with {} yet", pod.name))?;
+                ensure!(
+                    chain.first() == Some(&certificate),
+                    "{} serves a different certificate",
+                    pod.name
+                );
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -147,25 +188,41 @@ pub(crate) async fn wait_for_trusted_cas(
     ca_pems: &[&str],
 ) -> anyhow::Result<()> {
     let expected = certificates(ca_pems.concat().as_bytes())?;
-    ns.eventually("every webhook configuration trusts these CAs", PATIENCE, async || {
-        let bundles = observed_certs.bundles();
-        ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
-        for (entry, bundle) in bundles {
-            let actual = certificates(&bundle)?;
-            ensure!(actual == expected, "{entry} trusts other CAs: has {}, expected {}", actual.len(), expected.len());
-        }
-        Ok(())
-    })
+    ns.eventually(
+        "every webhook configuration trusts these CAs",
+        PATIENCE,
+        async || {
+            let bundles = observed_certs.bundles();
+            ensure!(!bundles.is_empty(), "no webhook entry was observed yet");
+            for (entry, bundle) in bundles {
+                let actual = certificates(&bundle)?;
+                ensure!(
+                    actual == expected,
+                    "{entry} trusts other CAs: has {}, expected {}",
+                    actual.len(),
+                    expected.len()
+                );
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
 fn certificates(pem: &[u8]) -> anyhow::Result<BTreeSet<Vec<u8>>> {
-    CertificateDer::pem_slice_iter(pem).map(|certificate| Ok(certificate?.to_vec())).collect()
+    CertificateDer::pem_slice_iter(pem)
+        .map(|certificate| Ok(certificate?.to_vec()))
+        .collect()
 }
 
 /// Runs `kubectl rollout restart` on the webhook, and waits for the rollout to complete.
 pub(crate) async fn rolling_restart(ns: &Namespace) -> anyhow::Result<()> {
-    let kubectl = async |args: &[&str]| ns.cluster().kubectl([&["-n", SYSTEM, "rollout"], args].concat()).ok().await;
+    let kubectl = async |args: &[&str]| {
+        ns.cluster()
+            .kubectl([&["-n", SYSTEM, "rollout"], args].concat())
+            .ok()
+            .await
+    };
     kubectl(&["restart", "deployment/belay-webhook"]).await?;
     kubectl(&["status", "deployment/belay-webhook", "--timeout=180s"]).await?;
     Ok(())

@@ -26,7 +26,8 @@ use crate::support::SOON;
 const LONG_SETTLE: Duration = Duration::from_secs(8);
 
 /// The API server's metric for bindings that it allowed because the webhook did not respond.
-const FAILED_OPEN: &str = "apiserver_admission_webhook_fail_open_count{name=\"binding.cost.belay.dev\"";
+const FAILED_OPEN: &str =
+    "apiserver_admission_webhook_fail_open_count{name=\"binding.cost.belay.dev\"";
 
 #[test]
 fn new_pods_need_no_patch_after_binding() {
@@ -34,7 +35,9 @@ fn new_pods_need_no_patch_after_binding() {
         let order = ranked_nodes(ns, belay).await?;
         let web = ensure_scale_ups_need_no_patch(ns, belay, ns.web("web")).await?;
         ranked_in_order(ns, &web, &order.iter().collect::<Vec<_>>()).await?;
-        ensure_scale_ups_need_no_patch(ns, belay, over_zones(ns.web("spread"))).await.map(drop)
+        ensure_scale_ups_need_no_patch(ns, belay, over_zones(ns.web("spread")))
+            .await
+            .map(drop)
     });
 }
 
@@ -43,12 +46,22 @@ fn binding_keeps_the_cost_from_the_pod_template() {
     with_long_settle("template", async |ns: &Namespace, belay: &Belay| {
         ranked_nodes(ns, belay).await?;
         let writes_before = written_pods(ns)?.len();
-        let web = ns.web("web").replicas(3).grace(1).pod_annotation(COST, "42").create().await?;
+        let web = ns
+            .web("web")
+            .replicas(3)
+            .grace(1)
+            .pod_annotation(COST, "42")
+            .create()
+            .await?;
         web.available(SOON).await?;
         wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
         for pod in ready_pods(&web).await? {
             ensure!(cost(&pod) == 42, "{} has cost {}", pod.name, cost(&pod));
-            ensure!(crate::busy_support::record(&pod)?.is_empty(), "{} has a record", pod.name);
+            ensure!(
+                crate::busy_support::record(&pod)?.is_empty(),
+                "{} has a record",
+                pod.name
+            );
         }
         let patched = written_pods(ns)?.split_off(writes_before);
         ensure!(patched.is_empty(), "Belay patched the pods {patched:?}");
@@ -67,7 +80,11 @@ fn long_pending_pods_need_no_patch_after_binding() {
             .eventually("all pods wait for a node", SOON, async || {
                 let mut pods = ns.pods("app in (web, spread)").await?;
                 pods.retain(|pod| pod.node.is_empty());
-                ensure!(pods.len() == 12, "{} pods are unscheduled, expected 12", pods.len());
+                ensure!(
+                    pods.len() == 12,
+                    "{} pods are unscheduled, expected 12",
+                    pods.len()
+                );
                 Ok(pods)
             })
             .await?;
@@ -77,7 +94,9 @@ fn long_pending_pods_need_no_patch_after_binding() {
             let patch = Patch::Json::<()>(serde_json::from_value(
                 json!([{ "op": "remove", "path": "/spec/schedulingGates" }]),
             )?);
-            ns.api::<Pod>().patch(&pod.name, &PatchParams::default(), &patch).await?;
+            ns.api::<Pod>()
+                .patch(&pod.name, &PatchParams::default(), &patch)
+                .await?;
         }
         for name in ["web", "spread"] {
             wait_until_bound(ns, &Workload::named(ns, name)).await?;
@@ -95,7 +114,11 @@ fn with_long_settle(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> an
 }
 
 /// Scales a workload up by many pods and by one pod, and checks that Belay patches no pod after binding.
-async fn ensure_scale_ups_need_no_patch(ns: &Namespace, belay: &Belay, web: Web<'_>) -> anyhow::Result<Workload> {
+async fn ensure_scale_ups_need_no_patch(
+    ns: &Namespace,
+    belay: &Belay,
+    web: Web<'_>,
+) -> anyhow::Result<Workload> {
     let binds = Binds::start(ns, belay).await?;
     let workload = web.replicas(9).grace(1).create().await?;
     wait_until_bound(ns, &workload).await?;
@@ -110,8 +133,15 @@ async fn ensure_scale_ups_need_no_patch(ns: &Namespace, belay: &Belay, web: Web<
 /// Adds a scheduling gate to the pods.
 fn gated(web: Web<'_>) -> Web<'_> {
     web.replicas(6).grace(1).edit(|deployment| {
-        let gate = PodSchedulingGate { name: "test.belay.dev/later".into() };
-        deployment.spec.template.spec.get_or_insert_default().scheduling_gates = Some(vec![gate]);
+        let gate = PodSchedulingGate {
+            name: "test.belay.dev/later".into(),
+        };
+        deployment
+            .spec
+            .template
+            .spec
+            .get_or_insert_default()
+            .scheduling_gates = Some(vec![gate]);
     })
 }
 
@@ -121,29 +151,37 @@ async fn ranked_nodes(ns: &Namespace, belay: &Belay) -> anyhow::Result<Vec<Strin
     let nodes = nodes(ns, 3, 110).await?;
     for (index, node) in nodes.iter().enumerate() {
         let name = format!("base-{}", index + 1);
-        let base = only_on(ns.web(&name).replicas(4 + 12 * index as i32).grace(1), node).create().await?;
+        let base = only_on(ns.web(&name).replicas(4 + 12 * index as i32).grace(1), node)
+            .create()
+            .await?;
         base.available(SOON).await?;
     }
     wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
     let bases = ["base-1", "base-2", "base-3"].map(|name| Workload::named(ns, name));
-    ns.eventually("the nodes are ranked by their numbers of pods", PATIENCE, async || {
-        let mut ranks = Vec::new();
-        for base in &bases {
-            let pods = ready_pods(base).await?;
-            ranks.push(belay_cost(pods.first().context("no pod")?)?);
-        }
-        ensure!(ranks.is_sorted_by(|one, next| one < next), "{ranks:?}");
-        Ok(())
-    })
+    ns.eventually(
+        "the nodes are ranked by their numbers of pods",
+        PATIENCE,
+        async || {
+            let mut ranks = Vec::new();
+            for base in &bases {
+                let pods = ready_pods(base).await?;
+                ranks.push(belay_cost(pods.first().context("no pod")?)?);
+            }
+            ensure!(ranks.is_sorted_by(|one, next| one < next), "{ranks:?}");
+            Ok(())
+        },
+    )
     .await?;
     Ok(nodes)
 }
 
 /// Waits until all pods of a workload are bound and Ready.
 async fn wait_until_bound(ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
-    ns.eventually(&format!("all pods of {} are bound", workload.name()), SOON, async || {
-        ready_pods(workload).await.map(drop)
-    })
+    ns.eventually(
+        &format!("all pods of {} are bound", workload.name()),
+        SOON,
+        async || ready_pods(workload).await.map(drop),
+    )
     .await
 }
 
@@ -165,7 +203,9 @@ impl Binds {
         let task = ns.cluster().runtime().spawn(async move {
             let mut changes = std::pin::pin!(changes::<Pod>(pods, watcher::Config::default()));
             while let Some(change) = changes.next().await {
-                let Change::Applied(pod) = change else { continue };
+                let Change::Applied(pod) = change else {
+                    continue;
+                };
                 let pod = PodInfo::from(pod);
                 if pod.node.is_empty() {
                     continue;
@@ -188,21 +228,39 @@ impl Binds {
     }
 
     /// Checks that `count` pods were bound, and that each got its final deletion cost at binding.
-    async fn ensure_costs_set_at_binding(&self, ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
+    async fn ensure_costs_set_at_binding(
+        &self,
+        ns: &Namespace,
+        belay: &Belay,
+        count: u64,
+    ) -> anyhow::Result<()> {
         wait_until_settled_for(ns, belay, LONG_SETTLE).await?;
         let patched = written_pods(ns)?.split_off(self.writes_before);
         let cost_history = self.cost_history.lock().clone();
-        let changed: Vec<_> = patched.iter().map(|pod| (pod, cost_history.get(pod))).collect();
+        let changed: Vec<_> = patched
+            .iter()
+            .map(|pod| (pod, cost_history.get(pod)))
+            .collect();
         let failed_open_count = failed_open(ns).await? - self.failed_open_before;
         ensure!(
             failed_open_count == 0,
             "{failed_open_count} pods were bound without a response from Belay, and patched: {changed:?}"
         );
-        ensure!(patched.is_empty(), "{} of {count} pods were patched after binding: {changed:?}", patched.len());
+        ensure!(
+            patched.is_empty(),
+            "{} of {count} pods were patched after binding: {changed:?}",
+            patched.len()
+        );
         let stamped = stamped(belay).await? - self.stamped_before;
-        ensure!(stamped == count, "only {stamped} of {count} pods got their cost at binding");
+        ensure!(
+            stamped == count,
+            "only {stamped} of {count} pods got their cost at binding"
+        );
         for (pod, history) in cost_history {
-            ensure!(matches!(&history[..], [Some(_)]), "expected one cost on {pod} since binding, got {history:?}");
+            ensure!(
+                matches!(&history[..], [Some(_)]),
+                "expected one cost on {pod} since binding, got {history:?}"
+            );
         }
         Ok(())
     }
@@ -210,7 +268,11 @@ impl Binds {
 
 /// Returns how many bindings the API server allowed because the webhook did not respond.
 async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
-    let metrics = ns.cluster().kubectl(["get", "--raw", "/metrics"]).ok().await?;
+    let metrics = ns
+        .cluster()
+        .kubectl(["get", "--raw", "/metrics"])
+        .ok()
+        .await?;
     let mut sum = 0;
     for line in metrics.lines().filter(|line| line.starts_with(FAILED_OPEN)) {
         sum += line
@@ -225,5 +287,11 @@ async fn failed_open(ns: &Namespace) -> anyhow::Result<u64> {
 
 /// Returns how many pods got a deletion cost from the webhook at binding.
 async fn stamped(belay: &Belay) -> anyhow::Result<u64> {
-    belay.metric_sum(&belay.webhook_pods().await?, "belay_deletion_cost_stamps_total", "").await
+    belay
+        .metric_sum(
+            &belay.webhook_pods().await?,
+            "belay_deletion_cost_stamps_total",
+            "",
+        )
+        .await
 }

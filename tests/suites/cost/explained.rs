@@ -20,16 +20,26 @@ fn scale_down_deletes_the_pods_that_explain_predicts() {
         let test_nodes = nodes(ns, 3, 6).await?;
         wait_for_exclusive_pool(ns, &test_nodes).await?;
         let web = ns.web("web").replicas(9).grace(1).create().await?;
-        let spread = over_zones(ns.web("spread").replicas(9).grace(1)).create().await?;
+        let spread = over_zones(ns.web("spread").replicas(9).grace(1))
+            .create()
+            .await?;
         for workload in [&web, &spread] {
             workload.available(SOON).await?;
             backdate_readiness(ns, workload).await?;
         }
         let order = order(ns, belay, &web).await?;
-        for (workload, replicas) in [(&web, 6), (&spread, 8), (&spread, 5), (&web, 4), (&spread, 4), (&web, 1)] {
+        for (workload, replicas) in [
+            (&web, 6),
+            (&spread, 8),
+            (&spread, 5),
+            (&web, 4),
+            (&spread, 4),
+            (&web, 1),
+        ] {
             wait_until_settled(ns, belay).await?;
             let node = order.last().context("no nodes")?;
-            let prediction = PredictedOrder::from_report(&explain_node(belay, node).await?, workload).await?;
+            let prediction =
+                PredictedOrder::from_report(&explain_node(belay, node).await?, workload).await?;
             let before = describe_costs(&ready_pods(workload).await?);
             let deleted_pods = shrink(ns, workload, replicas).await?;
             prediction
@@ -48,27 +58,57 @@ fn explain_node_shows_group_rank_neighbors_and_blockers() {
         let web = ns.web("web").replicas(9).grace(1).create().await?;
         web.available(SOON).await?;
         let order = order(ns, belay, &web).await?;
-        let [first, second, third] = &order[..] else { bail!("{order:?}") };
+        let [first, second, third] = &order[..] else {
+            bail!("{order:?}")
+        };
         let report = explain_node(belay, second).await?;
         let rank = &report["rank"];
-        ensure!(report["group"] == "Normal" && report["enabled"] == true && report["pods"] == 3, "{report:#}");
+        ensure!(
+            report["group"] == "Normal" && report["enabled"] == true && report["pods"] == 3,
+            "{report:#}"
+        );
         ensure!(rank["place"] == 2 && rank["of"] == 3, "{report:#}");
-        ensure!(rank["before"]["name"] == **first && rank["after"]["name"] == **third, "{report:#}");
-        let pod_cost =
-            ready_pods(&web).await?.iter().find(|pod| pod.node == *second).map(belay_cost).context("no pod")??;
+        ensure!(
+            rank["before"]["name"] == **first && rank["after"]["name"] == **third,
+            "{report:#}"
+        );
+        let pod_cost = ready_pods(&web)
+            .await?
+            .iter()
+            .find(|pod| pod.node == *second)
+            .map(belay_cost)
+            .context("no pod")??;
         ensure!(
             rank["rank"].as_i64() == pod_cost.map(i64::from),
             "the rank is not the pod's cost {pod_cost:?}: {report:#}"
         );
 
-        ns.kubectl(["annotate", "node", second, "karpenter.sh/do-not-disrupt=true"]).ok().await?;
+        ns.kubectl([
+            "annotate",
+            "node",
+            second,
+            "karpenter.sh/do-not-disrupt=true",
+        ])
+        .ok()
+        .await?;
         let report = explain_node(belay, second).await?;
-        ensure!(report["group"] == "Protected" && report["rank"].is_null(), "{report:#}");
-        ensure!(report["because"].as_str().is_some_and(|why| why.contains("do-not-disrupt")), "{report:#}");
+        ensure!(
+            report["group"] == "Protected" && report["rank"].is_null(),
+            "{report:#}"
+        );
+        ensure!(
+            report["because"]
+                .as_str()
+                .is_some_and(|why| why.contains("do-not-disrupt")),
+            "{report:#}"
+        );
         ns.cordon(third).await?;
         ns.eventually("the cordoned node is ranked first", SOON, async || {
             let report = explain_node(belay, third).await?;
-            ensure!(report["group"] == "Draining" && report["rank"]["place"] == 1, "{report:#}");
+            ensure!(
+                report["group"] == "Draining" && report["rank"]["place"] == 1,
+                "{report:#}"
+            );
             Ok(())
         })
         .await?;
@@ -76,8 +116,15 @@ fn explain_node_shows_group_rank_neighbors_and_blockers() {
         for expected in ["Draining", "being removed", "web", first] {
             ensure!(text.contains(expected), "no {expected:?} in\n{text}");
         }
-        let exit = belay.run(["explain", "node", "nobody"]).await?.output().await?;
-        ensure!(exit.code == Some(1) && exit.text().contains("nobody"), "{exit}");
+        let exit = belay
+            .run(["explain", "node", "nobody"])
+            .await?
+            .output()
+            .await?;
+        ensure!(
+            exit.code == Some(1) && exit.text().contains("nobody"),
+            "{exit}"
+        );
         Ok(())
     });
 }
@@ -89,9 +136,19 @@ fn explain_node_shows_group_rank_neighbors_and_blockers() {
 async fn backdate_readiness(ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
     for (index, pod) in (0..).zip(ready_pods(workload).await?) {
         let since = clock::now() - SignedDuration::from_mins(7 * 60 * (1 + index % 2) + index);
-        let condition = json!({"type": "Ready", "lastTransitionTime": since.strftime("%FT%TZ").to_string()});
+        let condition =
+            json!({"type": "Ready", "lastTransitionTime": since.strftime("%FT%TZ").to_string()});
         let patch = json!({"status": {"conditions": [condition]}}).to_string();
-        ns.kubectl(["patch", "pod", &pod.name, "--subresource=status", "--patch", &patch]).ok().await?;
+        ns.kubectl([
+            "patch",
+            "pod",
+            &pod.name,
+            "--subresource=status",
+            "--patch",
+            &patch,
+        ])
+        .ok()
+        .await?;
     }
     Ok(())
 }
@@ -101,9 +158,17 @@ async fn wait_for_exclusive_pool(ns: &Namespace, test_nodes: &[String]) -> anyho
     ns.eventually("no other test has nodes", PATIENCE, async || {
         let nodes: Api<Node> = Api::all(ns.client());
         let pool_selector = ListParams::default().labels(&format!("{}={}", POOL.0, POOL.1));
-        let names = nodes.list(&pool_selector).await?.items.into_iter().filter_map(|node| node.metadata.name);
+        let names = nodes
+            .list(&pool_selector)
+            .await?
+            .items
+            .into_iter()
+            .filter_map(|node| node.metadata.name);
         let other_nodes: Vec<_> = names.filter(|name| !test_nodes.contains(name)).collect();
-        ensure!(other_nodes.is_empty(), "the nodes {other_nodes:?} still exist");
+        ensure!(
+            other_nodes.is_empty(),
+            "the nodes {other_nodes:?} still exist"
+        );
         Ok(())
     })
     .await
@@ -111,7 +176,11 @@ async fn wait_for_exclusive_pool(ns: &Namespace, test_nodes: &[String]) -> anyho
 
 /// Runs `belay explain node NODE -o json`.
 async fn explain_node(belay: &Belay, node: &str) -> anyhow::Result<Value> {
-    let text = belay.run(["explain", "node", node, "-o", "json"]).await?.ok().await?;
+    let text = belay
+        .run(["explain", "node", node, "-o", "json"])
+        .await?
+        .ok()
+        .await?;
     serde_json::from_str(&text).with_context(|| format!("the output is not JSON: {text}"))
 }
 
@@ -121,7 +190,12 @@ struct PredictedOrder(Vec<Vec<String>>);
 
 impl PredictedOrder {
     async fn from_report(report: &Value, workload: &Workload) -> anyhow::Result<Self> {
-        let set = workload.replica_sets().await?.into_iter().next().and_then(|set| set.metadata.name);
+        let set = workload
+            .replica_sets()
+            .await?
+            .into_iter()
+            .next()
+            .and_then(|set| set.metadata.name);
         let set = set.context("no ReplicaSet")?;
         let workloads = report["workloads"].as_array().context("no workloads")?;
         let entry = workloads.iter().find(|found| found["replicaSet"] == set);

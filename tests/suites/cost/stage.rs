@@ -29,15 +29,24 @@ pub(crate) const POOL: (&str, &str) = ("cloud.google.com/gke-nodepool", "tests")
 static STAGE: Mutex<()> = Mutex::new(());
 
 /// Runs a test exclusively, in a new namespace, with deletion costs enabled for the test nodes.
-pub(crate) fn cost_test(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
+pub(crate) fn cost_test(
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
+) {
     with_values(name, on(), body);
 }
 
 /// Like [`cost_test`], with custom chart values.
-pub(crate) fn with_values(name: &str, values: Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
+pub(crate) fn with_values(
+    name: &str,
+    values: Value,
+    body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
+) {
     // A failed test poisons the lock. That is harmless, because each test installs what it needs.
     let _guard = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    test_on(&Cluster::shared("cost"), name, async |ns: &Namespace| install_and_run(ns, values, body).await);
+    test_on(&Cluster::shared("cost"), name, async |ns: &Namespace| {
+        install_and_run(ns, values, body).await
+    });
 }
 
 /// Like [`with_values`], on a dedicated cluster. Use this if deleting the test's pods would take too long.
@@ -47,7 +56,9 @@ pub(crate) fn on_own_cluster(
     body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
 ) {
     let _guard = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    test_alone(name, async |ns: &Namespace| install_and_run(ns, values, body).await);
+    test_alone(name, async |ns: &Namespace| {
+        install_and_run(ns, values, body).await
+    });
 }
 
 async fn install_and_run(
@@ -90,12 +101,23 @@ pub(crate) async fn wait_until_running(ns: &Namespace, belay: &Belay) -> anyhow:
     ns.eventually("Belay is running", PATIENCE, async || {
         belay.leader().await?;
         for pod in belay.webhook_pods().await? {
-            ensure!(pod.ready && !pod.terminating, "{} is not ready or is terminating", pod.name);
+            ensure!(
+                pod.ready && !pod.terminating,
+                "{} is not ready or is terminating",
+                pod.name
+            );
         }
         let webhooks: Api<MutatingWebhookConfiguration> = Api::all(ns.client());
         for webhook in webhooks.get("belay").await?.webhooks.into_iter().flatten() {
-            let trusted = webhook.client_config.ca_bundle.is_some_and(|bundle| !bundle.0.is_empty());
-            ensure!(trusted, "the API server does not trust {} yet", webhook.name);
+            let trusted = webhook
+                .client_config
+                .ca_bundle
+                .is_some_and(|bundle| !bundle.0.is_empty());
+            ensure!(
+                trusted,
+                "the API server does not trust {} yet",
+                webhook.name
+            );
         }
         Ok(())
     })
@@ -105,7 +127,8 @@ pub(crate) async fn wait_until_running(ns: &Namespace, belay: &Belay) -> anyhow:
 /// Adds nodes with capacity for `pods` pods each, round-robin across three zones.
 pub(crate) async fn nodes(ns: &Namespace, count: usize, pods: u32) -> anyhow::Result<Vec<String>> {
     let capacity = json!({ "cpu": "16", "memory": "64Gi", "pods": pods.to_string() });
-    let overrides = json!({ "metadata": { "labels": { POOL.0: POOL.1 } }, "status": { "capacity": capacity } });
+    let overrides =
+        json!({ "metadata": { "labels": { POOL.0: POOL.1 } }, "status": { "capacity": capacity } });
     ns.nodes_with(count, &overrides).await
 }
 
@@ -118,14 +141,24 @@ pub(crate) async fn counted(belay: &Belay, metric: &str, labels: &str) -> anyhow
 
 /// Returns how many times Belay has ranked the nodes.
 pub(crate) async fn passes(belay: &Belay) -> anyhow::Result<u64> {
-    counted(belay, "belay_deletion_cost_passes_total", "result=\"Ranked\"").await
+    counted(
+        belay,
+        "belay_deletion_cost_passes_total",
+        "result=\"Ranked\"",
+    )
+    .await
 }
 
 /// Waits for `count` more ranking passes. A pass needs a watch event after [`SETTLE`] has elapsed, so this keeps
 /// changing an irrelevant node annotation.
 pub(crate) async fn after_passes(ns: &Namespace, belay: &Belay, count: u64) -> anyhow::Result<()> {
     let nodes: Api<Node> = Api::all(ns.client());
-    let pod = ns.pods("").await?.into_iter().find(|pod| !pod.node.is_empty()).context("this test has no pods")?;
+    let pod = ns
+        .pods("")
+        .await?
+        .into_iter()
+        .find(|pod| !pod.node.is_empty())
+        .context("this test has no pods")?;
     let before = passes(belay).await?;
     let mut attempt = 0;
     ns.eventually(&format!("Belay completes {count} ranking passes"), PATIENCE, async || {
@@ -146,15 +179,25 @@ pub(crate) async fn wait_until_settled(ns: &Namespace, belay: &Belay) -> anyhow:
 }
 
 /// Like [`wait_until_settled`], with a different settle period.
-pub(crate) async fn wait_until_settled_for(ns: &Namespace, belay: &Belay, settle: Duration) -> anyhow::Result<()> {
+pub(crate) async fn wait_until_settled_for(
+    ns: &Namespace,
+    belay: &Belay,
+    settle: Duration,
+) -> anyhow::Result<()> {
     let pods = ns.pods("").await?;
-    let youngest = pods.into_iter().filter_map(|pod| pod.pod.metadata.creation_timestamp).max();
+    let youngest = pods
+        .into_iter()
+        .filter_map(|pod| pod.pod.metadata.creation_timestamp)
+        .max();
     let youngest = youngest.context("this test has no pods")?.0;
     // Pods settle in batches, one to two settle periods after creation. Timestamps have one-second precision.
     let min_age_secs = 2 * settle.as_secs() as i64 + 1;
     ns.eventually("all pods have settled", PATIENCE, async || {
         let age = clock::now().duration_since(youngest);
-        ensure!(age.as_secs() >= min_age_secs, "the youngest pod is only {age:#} old");
+        ensure!(
+            age.as_secs() >= min_age_secs,
+            "the youngest pod is only {age:#} old"
+        );
         Ok(())
     })
     .await?;
@@ -164,8 +207,11 @@ pub(crate) async fn wait_until_settled_for(ns: &Namespace, belay: &Belay, settle
 /// Returns Belay's writes in the whole cluster, oldest first. Omits Leases, token and access reviews, and dry runs
 /// such as the self-probe.
 pub(crate) fn all_writes(ns: &Namespace) -> anyhow::Result<Vec<Write>> {
-    let mut writes = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
-    let is_ignored = |resource: &str| matches!(resource, "leases" | "tokenreviews" | "subjectaccessreviews");
+    let mut writes = ns
+        .cluster()
+        .writes_by("system:serviceaccount:belay-system:")?;
+    let is_ignored =
+        |resource: &str| matches!(resource, "leases" | "tokenreviews" | "subjectaccessreviews");
     writes.retain(|write| !write.dry_run && !is_ignored(&write.resource));
     Ok(writes)
 }

@@ -24,7 +24,10 @@ pub(crate) fn over_zones(web: Web<'_>) -> Web<'_> {
             when_unsatisfiable: "DoNotSchedule".into(),
             ..TopologySpreadConstraint::default()
         };
-        spec.template.spec.get_or_insert_default().topology_spread_constraints = Some(vec![constraint]);
+        spec.template
+            .spec
+            .get_or_insert_default()
+            .topology_spread_constraints = Some(vec![constraint]);
     })
 }
 
@@ -33,8 +36,12 @@ fn zone_skew_holds_at_every_step_down_to_one_pod() {
     cost_test("zones", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 6, 20).await?;
         let zones = Zones::new(&nodes);
-        let web = over_zones(ns.web("web").replicas(9).grace(1)).create().await?;
-        let api = over_zones(ns.web("api").replicas(8).grace(1)).create().await?;
+        let web = over_zones(ns.web("web").replicas(9).grace(1))
+            .create()
+            .await?;
+        let api = over_zones(ns.web("api").replicas(8).grace(1))
+            .create()
+            .await?;
         for workload in [&web, &api] {
             workload.available(SOON).await?;
         }
@@ -51,7 +58,9 @@ fn zone_skew_holds_at_every_step_down_to_one_pod() {
                 let before = describe_costs(&ready_pods(workload).await?);
                 shrink(ns, workload, replicas).await?;
                 let pods = ready_pods(workload).await?;
-                zones.ensure_balanced(&pods).with_context(|| format!("scaling down to {replicas} from {before:#?}"))?;
+                zones
+                    .ensure_balanced(&pods)
+                    .with_context(|| format!("scaling down to {replicas} from {before:#?}"))?;
             }
         }
         Ok(())
@@ -63,7 +72,9 @@ fn zone_skew_holds_across_large_scale_downs_and_ups() {
     cost_test("leaps", async |ns: &Namespace, belay: &Belay| {
         let nodes = nodes(ns, 6, 20).await?;
         let zones = Zones::new(&nodes);
-        let web = over_zones(ns.web("web").replicas(12).grace(1)).create().await?;
+        let web = over_zones(ns.web("web").replicas(12).grace(1))
+            .create()
+            .await?;
         web.available(SOON).await?;
         for (down, up) in [(7, 11), (4, 9), (2, 12), (1, 5)] {
             wait_until_settled(ns, belay).await?;
@@ -84,11 +95,20 @@ struct Zones(BTreeMap<String, usize>);
 
 impl Zones {
     fn new(nodes: &[String]) -> Self {
-        Self(nodes.iter().enumerate().map(|(index, node)| (node.clone(), index % 3)).collect())
+        Self(
+            nodes
+                .iter()
+                .enumerate()
+                .map(|(index, node)| (node.clone(), index % 3))
+                .collect(),
+        )
     }
 
     fn zone(&self, pod: &PodInfo) -> anyhow::Result<usize> {
-        self.0.get(&pod.node).copied().with_context(|| format!("{} is on {:?}", pod.name, pod.node))
+        self.0
+            .get(&pod.node)
+            .copied()
+            .with_context(|| format!("{} is on {:?}", pod.name, pod.node))
     }
 
     /// Checks that the zones' pod counts differ by at most one.
@@ -105,18 +125,28 @@ impl Zones {
     /// Waits until every pod has a cost, and the costs in each zone follow the node ranks.
     async fn wait_for_costs(&self, ns: &Namespace, workload: &Workload) -> anyhow::Result<()> {
         ns.eventually(
-            &format!("the costs of {} follow the ranks in each zone", workload.name()),
+            &format!(
+                "the costs of {} follow the ranks in each zone",
+                workload.name()
+            ),
             PATIENCE,
             async || {
                 let pods = ready_pods(workload).await?;
                 let mut costs_by_zone: BTreeMap<usize, Vec<(i32, i32)>> = BTreeMap::new();
                 for pod in &pods {
-                    let value = belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
-                    costs_by_zone.entry(self.zone(pod)?).or_default().push((value, rank(value)));
+                    let value =
+                        belay_cost(pod)?.with_context(|| format!("{} has no cost", pod.name))?;
+                    costs_by_zone
+                        .entry(self.zone(pod)?)
+                        .or_default()
+                        .push((value, rank(value)));
                 }
                 for (zone, values) in &mut costs_by_zone {
                     values.sort_unstable();
-                    ensure!(values.is_sorted_by_key(|(_, rank)| *rank), "zone {zone} is not in rank order: {values:?}");
+                    ensure!(
+                        values.is_sorted_by_key(|(_, rank)| *rank),
+                        "zone {zone} is not in rank order: {values:?}"
+                    );
                 }
                 Ok(())
             },

@@ -13,11 +13,24 @@ use crate::handover::surge::PATIENCE;
 use crate::support::SOON;
 
 /// Drains the pods' node without losing a request, and checks why they were detached.
-async fn ensure_detached_because(scene: Scene<'_>, reason: &str, flags: &[&str]) -> anyhow::Result<()> {
-    let exit = scene.ns.drain(&only_node(&scene.pods)?, flags).await?.exit(PATIENCE).await?;
+async fn ensure_detached_because(
+    scene: Scene<'_>,
+    reason: &str,
+    flags: &[&str],
+) -> anyhow::Result<()> {
+    let exit = scene
+        .ns
+        .drain(&only_node(&scene.pods)?, flags)
+        .await?
+        .exit(PATIENCE)
+        .await?;
     ensure!(exit.success(), "{exit}");
-    let status = handed_over(scene.ns, scene.pods.first().context("no pod")?).await?["status"].take();
-    ensure!(status["method"] == "Detach" && status["methodReason"] == reason, "{status}");
+    let status =
+        handed_over(scene.ns, scene.pods.first().context("no pod")?).await?["status"].take();
+    ensure!(
+        status["method"] == "Detach" && status["methodReason"] == reason,
+        "{status}"
+    );
     scene.ensure_served().await
 }
 
@@ -29,7 +42,10 @@ fn paused_deployment_with_a_lossy_strategy() {
         scene.web.patch(json!({"spec": {"paused": true}})).await?;
         ns.eventually("the policy shows the method", SOON, async || {
             let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
-            ensure!(status.contains("Auto uses Detach for web") && status.contains("Paused"), "{status}");
+            ensure!(
+                status.contains("Auto uses Detach for web") && status.contains("Paused"),
+                "{status}"
+            );
             Ok(())
         })
         .await?;
@@ -42,10 +58,16 @@ fn deployment_whose_last_rollout_failed() {
     detach("failed-rollout", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let scene = Scene::create(web(ns, 1), "handover: Auto").await?;
-        let never_ready = json!({"metadata": {"annotations": {"test.belay.dev/ready-after": "never"}}});
-        scene.web.patch(json!({"spec": {"progressDeadlineSeconds": 1, "template": never_ready}})).await?;
+        let never_ready =
+            json!({"metadata": {"annotations": {"test.belay.dev/ready-after": "never"}}});
+        scene
+            .web
+            .patch(json!({"spec": {"progressDeadlineSeconds": 1, "template": never_ready}}))
+            .await?;
         let failed = "--for=jsonpath={.status.conditions[?(@.type==\"Progressing\")].reason}=ProgressDeadlineExceeded";
-        ns.kubectl(["wait", "deployment/web", failed, "--timeout=60s"]).ok().await?;
+        ns.kubectl(["wait", "deployment/web", failed, "--timeout=60s"])
+            .ok()
+            .await?;
         ensure_detached_because(scene, "RolloutFailed", &[]).await
     });
 }
@@ -71,15 +93,26 @@ fn eviction_with_a_shorter_grace_period() {
     });
 }
 
-async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed: bool) -> anyhow::Result<()> {
+async fn drain_while_reverting(
+    ns: &Namespace,
+    replicas: i32,
+    is_visibly_managed: bool,
+) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     let mut web = web(ns, replicas);
     if is_visibly_managed {
-        web = web.annotation("argocd.argoproj.io/tracking-id", "shop:apps/Deployment:shop/web");
+        web = web.annotation(
+            "argocd.argoproj.io/tracking-id",
+            "shop:apps/Deployment:shop/web",
+        );
     }
     let scene = Scene::create(web, "handover: Auto").await?;
     ns.nodes(1).await?;
-    let reason = if is_visibly_managed { "ManagedWorkload" } else { "Preferred" };
+    let reason = if is_visibly_managed {
+        "ManagedWorkload"
+    } else {
+        "Preferred"
+    };
     tokio::select! {
         result = revert_drift(ns, replicas as usize, Duration::ZERO) => result.and(Err(anyhow::anyhow!("the watch ended"))),
         result = ensure_detached_because(scene, reason, &[]) => result,
@@ -88,10 +121,14 @@ async fn drain_while_reverting(ns: &Namespace, replicas: i32, is_visibly_managed
 
 #[test]
 fn deployment_that_a_gitops_tool_visibly_manages() {
-    detach("managed", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 2, true)).await);
+    detach("managed", async |ns: &Namespace| {
+        Box::pin(drain_while_reverting(ns, 2, true)).await
+    });
 }
 
 #[test]
 fn deployment_whose_drift_another_tool_reverts() {
-    detach("reverted", async |ns: &Namespace| Box::pin(drain_while_reverting(ns, 1, false)).await);
+    detach("reverted", async |ns: &Namespace| {
+        Box::pin(drain_while_reverting(ns, 1, false)).await
+    });
 }

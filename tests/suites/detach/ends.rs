@@ -23,10 +23,14 @@ fn pod_is_evicted_even_if_the_client_does_not_retry() {
 fn pod_is_returned_if_its_hold_is_deleted_or_its_deployment_opts_out() {
     detach("returned", async |ns: &Namespace| {
         let (web, victim) = detached_without_capacity(ns).await?;
-        ns.kubectl(["delete", "evictionholds", "--all"]).ok().await?;
+        ns.kubectl(["delete", "evictionholds", "--all"])
+            .ok()
+            .await?;
         returned(ns, &web, &victim).await?;
         evict_once(ns, &victim).await?;
-        ns.kubectl(["annotate", "deployment", "web", "belay.dev/handover=Off"]).ok().await?;
+        ns.kubectl(["annotate", "deployment", "web", "belay.dev/handover=Off"])
+            .ok()
+            .await?;
         returned(ns, &web, &victim).await
     });
 }
@@ -42,7 +46,11 @@ fn pod_ends_with_a_scale_down_a_rollout_or_its_deployment() {
             match name {
                 "scale-down" => web.scale(0).await.map(drop)?,
                 "rollout" => web.patch(json!({ "spec": rollout })).await.map(drop)?,
-                _ => ns.kubectl(["delete", "deployment", "web"]).ok().await.map(drop)?,
+                _ => ns
+                    .kubectl(["delete", "deployment", "web"])
+                    .ok()
+                    .await
+                    .map(drop)?,
             }
             gone(ns, &victim).await
         });
@@ -59,20 +67,44 @@ fn admission_policy_allows_the_controller_no_other_change_of_owners() {
         let owner = |kind: &str, name: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
         let label = json!({"belay.dev/detached": "true"});
         let table = [
-            (json!({"ownerReferences": owner("Deployment", "web"), "labels": label}), true),
-            (json!({"ownerReferences": owner("Deployment", "web")}), false),
-            (json!({"ownerReferences": owner("Deployment", "other"), "labels": label}), false),
-            (json!({"ownerReferences": owner("DaemonSet", "web"), "labels": label}), false),
+            (
+                json!({"ownerReferences": owner("Deployment", "web"), "labels": label}),
+                true,
+            ),
+            (
+                json!({"ownerReferences": owner("Deployment", "web")}),
+                false,
+            ),
+            (
+                json!({"ownerReferences": owner("Deployment", "other"), "labels": label}),
+                false,
+            ),
+            (
+                json!({"ownerReferences": owner("DaemonSet", "web"), "labels": label}),
+                false,
+            ),
             (json!({"ownerReferences": null, "labels": label}), false),
         ];
         for (metadata, is_allowed) in table {
-            let (patch, user) = (format!("--patch={}", json!({ "metadata": metadata })), format!("--as={CONTROLLER}"));
+            let (patch, user) = (
+                format!("--patch={}", json!({ "metadata": metadata })),
+                format!("--as={CONTROLLER}"),
+            );
             let exit = ns
-                .kubectl(["patch", "pod", &pod.name, "--type=merge", "--dry-run=server", &patch, &user])
+                .kubectl([
+                    "patch",
+                    "pod",
+                    &pod.name,
+                    "--type=merge",
+                    "--dry-run=server",
+                    &patch,
+                    &user,
+                ])
                 .output()
                 .await?;
             ensure!(
-                exit.success() == is_allowed && exit.text().contains("may not change owners") != is_allowed,
+                exit.success() == is_allowed
+                    && exit.text().contains("may not change owners") != is_allowed,
                 "{metadata}: {exit}"
             );
         }
@@ -96,9 +128,23 @@ fn documented_command_returns_the_pod() {
             .ok()
             .await?;
         let patch = format!(r#"--patch={{"metadata":{{"ownerReferences":[{owner}]}}}}"#);
-        let patched = ns.kubectl(["patch", "pod", &victim.name, "--type=merge", &patch, "--output=json"]).ok().await?;
-        let patched = serde_json::from_str::<k8s_openapi::api::core::v1::Pod>(&patched).context("not a pod")?;
-        ensure!(patched.metadata.owner_references == victim.pod.metadata.owner_references, "{patched:?}");
+        let patched = ns
+            .kubectl([
+                "patch",
+                "pod",
+                &victim.name,
+                "--type=merge",
+                &patch,
+                "--output=json",
+            ])
+            .ok()
+            .await?;
+        let patched = serde_json::from_str::<k8s_openapi::api::core::v1::Pod>(&patched)
+            .context("not a pod")?;
+        ensure!(
+            patched.metadata.owner_references == victim.pod.metadata.owner_references,
+            "{patched:?}"
+        );
         Ok(())
     });
 }

@@ -18,11 +18,19 @@ fn pod_with_a_local_volume_is_evicted_after_the_handover() {
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
             "spec": {"accessModes": modes, "volumeName": name, "resources": {"requests": size}}});
-        ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": [volume, claim]}).to_string()).await?;
+        ns.apply(
+            &json!({"apiVersion": "v1", "kind": "List", "items": [volume, claim]}).to_string(),
+        )
+        .await?;
         // A protected Recreate Deployment also shows that its restart waits.
         let database = ns.web("db").recreate().edit(|deployment| {
             let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
-            deployment.spec.template.spec.get_or_insert_default().volumes = serde_json::from_value(volumes).ok();
+            deployment
+                .spec
+                .template
+                .spec
+                .get_or_insert_default()
+                .volumes = serde_json::from_value(volumes).ok();
         });
         let (_, pinned) = protected_web(database, "handover: Restart").await?;
         let (web, victim) = protected_web(ns.web("web"), "handover: Detach").await?;
@@ -31,14 +39,30 @@ fn pod_with_a_local_volume_is_evicted_after_the_handover() {
         let gate = web.block_readiness();
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
         web.unready_pod(SOON).await?;
-        let denial = evict(ns, &pinned.name).await?.context("the pinned pod's eviction was allowed")?;
-        ensure!(denial.contains(&format!("waiting for the handover of pod {name}/{}", victim.name)), "{denial}");
+        let denial = evict(ns, &pinned.name)
+            .await?
+            .context("the pinned pod's eviction was allowed")?;
+        ensure!(
+            denial.contains(&format!(
+                "waiting for the handover of pod {name}/{}",
+                victim.name
+            )),
+            "{denial}"
+        );
         let holds = holds(ns).await?;
-        ensure!(holds.iter().all(|hold| hold["spec"]["victim"]["name"] == victim.name), "{holds:?}");
+        ensure!(
+            holds
+                .iter()
+                .all(|hold| hold["spec"]["victim"]["name"] == victim.name),
+            "{holds:?}"
+        );
 
         drop(gate);
         let exit = drain.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("so it is evicted last"), "{exit}");
+        ensure!(
+            exit.success() && exit.text().contains("so it is evicted last"),
+            "{exit}"
+        );
         Ok(())
     });
 }
@@ -51,24 +75,44 @@ fn cluster_autoscaler_evicts_a_daemon_set_pod_after_the_held_pod_is_gone() {
         let daemon = daemon_pod(ns, "agent", json!({})).await?;
         let web = ns.web("web").slow_startup().pre_stop(300).grace(300);
         let (web, victim) = protected_web(web, "handover: Auto").await?;
-        ns.kubectl(["taint", "node", &node, "ToBeDeletedByClusterAutoscaler=1:NoSchedule"]).ok().await?;
+        ns.kubectl([
+            "taint",
+            "node",
+            &node,
+            "ToBeDeletedByClusterAutoscaler=1:NoSchedule",
+        ])
+        .ok()
+        .await?;
         ns.nodes(1).await?;
         let gate = web.block_readiness();
         let waits_for = async |event: &str| {
-            ns.eventually(&format!("the DaemonSet's pod waits for the {event}"), SOON, async || {
-                let denial = evict(ns, &daemon.name).await?.context("the eviction was allowed")?;
-                ensure!(denial.contains(&format!("{event} of pod {}/{}", ns.name(), victim.name)), "{denial}");
-                Ok(())
-            })
+            ns.eventually(
+                &format!("the DaemonSet's pod waits for the {event}"),
+                SOON,
+                async || {
+                    let denial = evict(ns, &daemon.name)
+                        .await?
+                        .context("the eviction was allowed")?;
+                    ensure!(
+                        denial.contains(&format!("{event} of pod {}/{}", ns.name(), victim.name)),
+                        "{denial}"
+                    );
+                    Ok(())
+                },
+            )
             .await
         };
 
         waits_for("eviction").await?;
-        evict(ns, &victim.name).await?.context("the eviction was allowed")?;
+        evict(ns, &victim.name)
+            .await?
+            .context("the eviction was allowed")?;
         waits_for("handover").await?;
         gate.open();
         waits_for("termination").await?;
-        ns.kubectl(["delete", "pod", &victim.name, "--force"]).ok().await?;
+        ns.kubectl(["delete", "pod", &victim.name, "--force"])
+            .ok()
+            .await?;
         evict_until_allowed(ns, &daemon).await
     });
 }

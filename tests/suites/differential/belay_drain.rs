@@ -38,15 +38,27 @@ pub(super) struct BelayDrain<'a> {
 
 impl<'a> BelayDrain<'a> {
     pub(super) async fn start(scene: &'a Scene<'a>) -> anyhow::Result<Self> {
-        let nodes = scene.case.steps.iter().flatten().map(|&node| scene.nodes[node].clone()).collect();
+        let nodes = scene
+            .case
+            .steps
+            .iter()
+            .flatten()
+            .map(|&node| scene.nodes[node].clone())
+            .collect();
         let stalled = BTreeSet::new();
-        Ok(Self { scene, running: spawn(scene, nodes, &stalled).await?, stalled, transcript: Vec::new() })
+        Ok(Self {
+            scene,
+            running: spawn(scene, nodes, &stalled).await?,
+            stalled,
+            transcript: Vec::new(),
+        })
     }
 
     /// Waits until the current run has reported an event for a node. Starts another run if that one stops.
     pub(super) async fn wait_for(&mut self, event: &str, node: usize) -> anyhow::Result<()> {
         let name = &self.scene.nodes[node];
-        let is_reported = |lines: &[Line]| events(lines).any(|it| it["event"] == event && it["node"] == *name);
+        let is_reported =
+            |lines: &[Line]| events(lines).any(|it| it["event"] == event && it["node"] == *name);
         let deadline = Instant::now() + self.scene.case.limit.duration() + SOON;
         while !is_reported(&self.running.lines()) {
             if self.running.is_running() && Instant::now() < deadline {
@@ -55,7 +67,9 @@ impl<'a> BelayDrain<'a> {
             }
             let exit = self.running.exit(SOON).await?;
             if !is_reported(&exit.lines) {
-                self.follow_advice(&exit).await.with_context(|| exit.to_string())?;
+                self.follow_advice(&exit)
+                    .await
+                    .with_context(|| exit.to_string())?;
             }
         }
         Ok(())
@@ -71,16 +85,25 @@ impl<'a> BelayDrain<'a> {
             result = self.wait_for("NodeFinished", node) => result?,
             Err(error) = renew_lease(scene, node) => return Err(error),
         }
-        let node = Api::<Node>::all(scene.ns.client()).get(&scene.nodes[node]).await?;
-        let is_cordoned = node.spec.is_some_and(|spec| spec.unschedulable == Some(true));
-        Ok(Drain { is_finished: !is_cordoned, duration })
+        let node = Api::<Node>::all(scene.ns.client())
+            .get(&scene.nodes[node])
+            .await?;
+        let is_cordoned = node
+            .spec
+            .is_some_and(|spec| spec.unschedulable == Some(true));
+        Ok(Drain {
+            is_finished: !is_cordoned,
+            duration,
+        })
     }
 
     /// Waits for the last run to succeed, and adds the stops and the output to the outcome.
     pub(super) async fn finish(mut self, outcome: &mut Outcome) -> anyhow::Result<()> {
         let exit = self.running.exit(self.scene.case.limit.duration()).await?;
         ensure!(exit.success(), "{exit}");
-        self.check_run(&exit).await.with_context(|| exit.to_string())?;
+        self.check_run(&exit)
+            .await
+            .with_context(|| exit.to_string())?;
         self.transcript.push(exit.to_string());
         outcome.transcript = self.transcript;
         outcome.stalled = self.stalled;
@@ -88,7 +111,11 @@ impl<'a> BelayDrain<'a> {
     }
 
     async fn check_run(&self, exit: &Exit) -> anyhow::Result<()> {
-        agreement::check(self.scene, &events(&exit.lines).collect::<Vec<_>>(), &self.stalled)?;
+        agreement::check(
+            self.scene,
+            &events(&exit.lines).collect::<Vec<_>>(),
+            &self.stalled,
+        )?;
         ensure_unmarked(self.scene, exit.success() && self.transcript.is_empty()).await
     }
 
@@ -97,21 +124,44 @@ impl<'a> BelayDrain<'a> {
         ensure!(exit.code == Some(STOPPED), "the run ended early");
         self.check_run(exit).await?;
         let advised = advised_skips(&exit.lines, self.scene.ns.name());
-        ensure!(!advised.is_subset(&self.stalled), "the message has no new {SKIP_FLAG}");
+        ensure!(
+            !advised.is_subset(&self.stalled),
+            "the message has no new {SKIP_FLAG}"
+        );
         self.stalled.extend(advised);
         self.transcript.push(exit.to_string());
-        let mut summary = events(&exit.lines).find(|it| it["event"] == "Summary").context("there is no summary")?;
-        self.running = spawn(self.scene, serde_json::from_value(summary["remaining"].take())?, &self.stalled).await?;
+        let mut summary = events(&exit.lines)
+            .find(|it| it["event"] == "Summary")
+            .context("there is no summary")?;
+        self.running = spawn(
+            self.scene,
+            serde_json::from_value(summary["remaining"].take())?,
+            &self.stalled,
+        )
+        .await?;
         Ok(())
     }
 }
 
-async fn spawn(scene: &Scene<'_>, nodes: Vec<String>, skipped: &BTreeSet<String>) -> anyhow::Result<Running> {
+async fn spawn(
+    scene: &Scene<'_>,
+    nodes: Vec<String>,
+    skipped: &BTreeSet<String>,
+) -> anyhow::Result<Running> {
     // Every generated cluster can have downtime that no handover prevents, such as that of a pinned database.
-    let mut args = ["drain", "--yes", "--fail-on=blocked", "-o", "json"].map(str::to_owned).to_vec();
+    let mut args = ["drain", "--yes", "--fail-on=blocked", "-o", "json"]
+        .map(str::to_owned)
+        .to_vec();
     args.push(format!("--exec=sleep {}", scene.case.maintenance.as_secs()));
-    args.push(format!("--timeout={}s", scene.case.limit.duration().as_secs()));
-    args.extend(skipped.iter().map(|name| format!("{SKIP_FLAG}={}/{name}", scene.ns.name())));
+    args.push(format!(
+        "--timeout={}s",
+        scene.case.limit.duration().as_secs()
+    ));
+    args.extend(
+        skipped
+            .iter()
+            .map(|name| format!("{SKIP_FLAG}={}/{name}", scene.ns.name())),
+    );
     args.extend(nodes);
     let cluster = scene.ns.cluster();
     let belay = cluster.belay_binary().await?;
@@ -121,14 +171,28 @@ async fn spawn(scene: &Scene<'_>, nodes: Vec<String>, skipped: &BTreeSet<String>
 
 /// Returns the events, the latest first.
 fn events(lines: &[Line]) -> impl Iterator<Item = Value> {
-    lines.iter().rev().filter(|line| !line.stderr).filter_map(|line| serde_json::from_str(&line.text).ok())
+    lines
+        .iter()
+        .rev()
+        .filter(|line| !line.stderr)
+        .filter_map(|line| serde_json::from_str(&line.text).ok())
 }
 
 /// Returns the Deployments that the error message advises to drain without a handover.
 fn advised_skips(lines: &[Line], namespace: &str) -> BTreeSet<String> {
     let prefix = format!("{SKIP_FLAG} {namespace}/");
-    let values = lines.iter().filter(|line| line.stderr).flat_map(|line| line.text.split(&prefix).skip(1));
-    values.map(|value| value.chars().take_while(|&it| it.is_ascii_alphanumeric() || it == '-').collect()).collect()
+    let values = lines
+        .iter()
+        .filter(|line| line.stderr)
+        .flat_map(|line| line.text.split(&prefix).skip(1));
+    values
+        .map(|value| {
+            value
+                .chars()
+                .take_while(|&it| it.is_ascii_alphanumeric() || it == '-')
+                .collect()
+        })
+        .collect()
 }
 
 /// Renews a node's Lease forever, starting immediately, as a kubelet does after a reboot.
@@ -138,7 +202,9 @@ async fn renew_lease(scene: &Scene<'_>, node: usize) -> anyhow::Result<Infallibl
     let leases = Api::<Lease>::namespaced(scene.ns.client(), "kube-node-lease");
     loop {
         let patch = Patch::Merge(json!({"spec": {"renewTime": clock::micro_time()}}));
-        leases.patch(&scene.nodes[node], &PatchParams::default(), &patch).await?;
+        leases
+            .patch(&scene.nodes[node], &PatchParams::default(), &patch)
+            .await?;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -147,12 +213,29 @@ async fn renew_lease(scene: &Scene<'_>, node: usize) -> anyhow::Result<Infallibl
 /// leaves its progress, so that is checked only if the upgrade `is_one_run`.
 async fn ensure_unmarked(scene: &Scene<'_>, is_one_run: bool) -> anyhow::Result<()> {
     let pods = scene.ns.api::<Pod>().list(&ListParams::default()).await?;
-    let nodes = Api::<Node>::all(scene.ns.client()).list(&ListParams::default()).await?;
-    let nodes = nodes.into_iter().filter(|node| scene.nodes.contains(&node.name_any())).map(|node| node.metadata);
-    for metadata in pods.into_iter().map(|pod| pod.metadata).chain(nodes).filter(|it| it.deletion_timestamp.is_none()) {
-        let mut marks = metadata.labels.iter().chain(&metadata.annotations).flatten();
-        let is_expected = |key: &str| key == SIMULATED || (key == "belay.dev/drain-progress" && !is_one_run);
-        if let Some((key, _)) = marks.find(|(key, _)| key.starts_with("belay.dev/") && !is_expected(key)) {
+    let nodes = Api::<Node>::all(scene.ns.client())
+        .list(&ListParams::default())
+        .await?;
+    let nodes = nodes
+        .into_iter()
+        .filter(|node| scene.nodes.contains(&node.name_any()))
+        .map(|node| node.metadata);
+    for metadata in pods
+        .into_iter()
+        .map(|pod| pod.metadata)
+        .chain(nodes)
+        .filter(|it| it.deletion_timestamp.is_none())
+    {
+        let mut marks = metadata
+            .labels
+            .iter()
+            .chain(&metadata.annotations)
+            .flatten();
+        let is_expected =
+            |key: &str| key == SIMULATED || (key == "belay.dev/drain-progress" && !is_one_run);
+        if let Some((key, _)) =
+            marks.find(|(key, _)| key.starts_with("belay.dev/") && !is_expected(key))
+        {
             bail!("{} still has {key}", metadata.name.unwrap_or_default());
         }
     }

@@ -141,7 +141,13 @@ const OBSTACLES: [Trait; 18] = [
 
 impl Workload {
     pub(super) fn new(name: &str, nodes: &[usize], traits: &[Trait]) -> Self {
-        Self { name: name.to_owned(), nodes: nodes.to_vec(), startup: 10, shutdown: 2, traits: traits.to_vec() }
+        Self {
+            name: name.to_owned(),
+            nodes: nodes.to_vec(),
+            startup: 10,
+            shutdown: 2,
+            traits: traits.to_vec(),
+        }
     }
 
     pub(super) fn has(&self, wanted: Trait) -> bool {
@@ -156,12 +162,21 @@ impl Workload {
     /// Returns whether a generated workload's replacement can become ready only after the old pod is deleted.
     pub(super) fn excludes_replacement(&self) -> bool {
         use Trait::{FileLock, Gated, MaxReady, PodAffinity, Quota, Slots};
-        self.traits.iter().any(|it| matches!(it, FileLock | Gated | MaxReady(_) | PodAffinity | Quota | Slots(_)))
+        self.traits.iter().any(|it| {
+            matches!(
+                it,
+                FileLock | Gated | MaxReady(_) | PodAffinity | Quota | Slots(_)
+            )
+        })
     }
 
     /// Returns the number of ready pods while no node is drained.
     pub(super) fn normally_ready(&self) -> usize {
-        if self.has(Trait::MaxReady(1)) { 1 } else { self.nodes.len() }
+        if self.has(Trait::MaxReady(1)) {
+            1
+        } else {
+            self.nodes.len()
+        }
     }
 }
 
@@ -187,7 +202,8 @@ impl Case {
         let (nodes, count) = (4 + rng.below(3), 5 + rng.below(6));
         let mut case = Self::new(&format!("seed-{seed}"), nodes, Vec::new());
         case.add_database_and_client(rng);
-        case.workloads.push(Workload::new("web", &[rng.below(nodes)], &[]));
+        case.workloads
+            .push(Workload::new("web", &[rng.below(nodes)], &[]));
         let mut obstacles = OBSTACLES.to_vec();
         while case.workloads.len() < count {
             let obstacle = obstacles.swap_remove(rng.below(obstacles.len()));
@@ -200,30 +216,59 @@ impl Case {
             workload.shutdown = rng.choose(&[1, 2, 5]);
         }
         let order: Vec<usize> = (0..nodes).collect();
-        let steps = order.chunks(1 + rng.below(2)).map(<[usize]>::to_vec).collect();
-        Self { is_generated: true, steps, waits_for_pods: !rng.one_in(4), ..case }
+        let steps = order
+            .chunks(1 + rng.below(2))
+            .map(<[usize]>::to_vec)
+            .collect();
+        Self {
+            is_generated: true,
+            steps,
+            waits_for_pods: !rng.one_in(4),
+            ..case
+        }
     }
 
     /// Gives kubectl the order and the waits of `belay drain`, which would otherwise win just by being slower.
     pub(super) fn one_node_at_a_time(self) -> Self {
-        let steps = self.steps.iter().flatten().map(|&node| vec![node]).collect();
-        Self { steps, waits_for_pods: true, ..self }
+        let steps = self
+            .steps
+            .iter()
+            .flatten()
+            .map(|&node| vec![node])
+            .collect();
+        Self {
+            steps,
+            waits_for_pods: true,
+            ..self
+        }
     }
 
     fn add_database_and_client(&mut self, rng: &mut SeededRng) {
         let node = rng.below(self.nodes.len());
-        let traits: &[Trait] = if rng.one_in(5) { &[Trait::Unprotected] } else { &[Trait::Unprotected, Trait::Pinned] };
-        self.workloads.push(Workload::new(DATABASE, &[node], traits));
+        let traits: &[Trait] = if rng.one_in(5) {
+            &[Trait::Unprotected]
+        } else {
+            &[Trait::Unprotected, Trait::Pinned]
+        };
+        self.workloads
+            .push(Workload::new(DATABASE, &[node], traits));
         let need = rng.choose(&[Trait::NeedsDatabaseToStart, Trait::NeedsDatabaseToBeReady]);
-        let client_node = if rng.one_in(4) { rng.below(self.nodes.len()) } else { node };
-        self.workloads.push(Workload::new("client", &[client_node], &[need]));
+        let client_node = if rng.one_in(4) {
+            rng.below(self.nodes.len())
+        } else {
+            node
+        };
+        self.workloads
+            .push(Workload::new("client", &[client_node], &[need]));
     }
 
     fn add_workload(&mut self, rng: &mut SeededRng, obstacle: Trait) {
         let replicas = match obstacle {
             Trait::PodAffinity | Trait::FileLock | Trait::Recreate | Trait::Slots(_) => 1,
             Trait::MaxReady(_) => 1 + rng.below(2),
-            Trait::HostPort | Trait::HostSpread | Trait::ZoneSpread | Trait::AntiAffinity => 2 + rng.below(2),
+            Trait::HostPort | Trait::HostSpread | Trait::ZoneSpread | Trait::AntiAffinity => {
+                2 + rng.below(2)
+            }
             _ => 1 + rng.below(3),
         };
         let first = rng.below(self.nodes.len() - replicas + 1);
@@ -232,13 +277,21 @@ impl Case {
         let mut workload = Workload::new(&name, &nodes, &[obstacle]);
         // A budget that counts a pod that is never ready would block both drains.
         if workload.normally_ready() > 1 && obstacle != Trait::FailedRollout && !rng.one_in(3) {
-            workload.traits.push(rng.choose(&[Trait::HalfAvailable, Trait::MaxUnavailable(1)]));
+            workload
+                .traits
+                .push(rng.choose(&[Trait::HalfAvailable, Trait::MaxUnavailable(1)]));
         }
-        workload.traits.extend(rng.one_in(8).then_some(Trait::Unprotected));
+        workload
+            .traits
+            .extend(rng.one_in(8).then_some(Trait::Unprotected));
         self.workloads.push(workload);
         match obstacle {
             Trait::PodAffinity => {
-                self.workloads.push(Workload::new(&format!("{name}-peer"), &nodes, &[obstacle, Trait::Unprotected]));
+                self.workloads.push(Workload::new(
+                    &format!("{name}-peer"),
+                    &nodes,
+                    &[obstacle, Trait::Unprotected],
+                ));
             }
             Trait::Slots(slots) => self.nodes[first] = slots,
             _ => {}

@@ -26,15 +26,25 @@ pub(super) fn controller(ns: &Namespace, nodes: &[String], workload: &Workload) 
     if workload.has(Trait::Recreate) {
         spec["strategy"] = json!({"type": "Recreate"});
     }
-    let kind = if workload.has(Trait::Pinned) { "StatefulSet" } else { "Deployment" };
+    let kind = if workload.has(Trait::Pinned) {
+        "StatefulSet"
+    } else {
+        "Deployment"
+    };
     object("apps/v1", kind, &workload.name, json!({"spec": spec}))
 }
 
 fn template(ns: &Namespace, nodes: &[String], workload: &Workload) -> Value {
     // The scheduler breaks ties randomly. A preference for each node makes it choose the same one in both namespaces.
-    let ranked = nodes.iter().cycle().skip(workload.nodes[0]).take(nodes.len()).enumerate();
-    let preferred: Value =
-        ranked.map(|(rank, node)| json!({"weight": 100 - 15 * rank, "preference": on_node(node)})).collect();
+    let ranked = nodes
+        .iter()
+        .cycle()
+        .skip(workload.nodes[0])
+        .take(nodes.len())
+        .enumerate();
+    let preferred: Value = ranked
+        .map(|(rank, node)| json!({"weight": 100 - 15 * rank, "preference": on_node(node)}))
+        .collect();
     let mut pinned = PodSpec::default();
     ns.pin(&mut pinned);
     let mut spec = json!(pinned);
@@ -63,8 +73,12 @@ fn add_trait(template: &mut Value, ns: &Namespace, workload: &Workload, added: T
     };
     let container = &mut template["spec"]["containers"][0];
     let patch = match added {
-        Trait::HostPort => return container["ports"] = json!([{"containerPort": 8090, "hostPort": 8090}]),
-        Trait::Slots(count) => return container["resources"] = json!({"limits": {SLOTS: count.to_string()}}),
+        Trait::HostPort => {
+            return container["ports"] = json!([{"containerPort": 8090, "hostPort": 8090}]);
+        }
+        Trait::Slots(count) => {
+            return container["resources"] = json!({"limits": {SLOTS: count.to_string()}});
+        }
         Trait::Pinned => {
             container["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
             json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": workload.name}}]}})
@@ -84,7 +98,9 @@ fn add_trait(template: &mut Value, ns: &Namespace, workload: &Workload, added: T
         Trait::HostSpread => spread(HOSTNAME),
         Trait::ZoneSpread => spread(ZONE),
         Trait::Gated => json!({"spec": {"schedulingGates": [{"name": "example.com/queue"}]}}),
-        Trait::Quota | Trait::HighPriority => json!({"spec": {"priorityClassName": global_name(ns, workload)}}),
+        Trait::Quota | Trait::HighPriority => {
+            json!({"spec": {"priorityClassName": global_name(ns, workload)}})
+        }
         _ => return,
     };
     merge(template, &patch);
@@ -93,7 +109,14 @@ fn add_trait(template: &mut Value, ns: &Namespace, workload: &Workload, added: T
 /// Returns the objects that must exist before the workload's pods.
 pub(super) fn prerequisites(ns: &Namespace, nodes: &[String], workload: &Workload) -> Vec<Value> {
     let global_name = global_name(ns, workload);
-    let priority = |value: u32| object("scheduling.k8s.io/v1", "PriorityClass", &global_name, json!({"value": value}));
+    let priority = |value: u32| {
+        object(
+            "scheduling.k8s.io/v1",
+            "PriorityClass",
+            &global_name,
+            json!({"value": value}),
+        )
+    };
     let objects = workload.traits.iter().flat_map(|it| match it {
         Trait::Pinned => local_volume(ns, &nodes[workload.nodes[0]], workload),
         Trait::HighPriority => vec![priority(1000)],
@@ -113,16 +136,26 @@ fn local_volume(ns: &Namespace, node: &str, workload: &Workload) -> Vec<Value> {
         "volumeName": name});
     vec![
         object("v1", "PersistentVolume", &name, json!({"spec": volume})),
-        object("v1", "PersistentVolumeClaim", &workload.name, json!({"spec": claim})),
+        object(
+            "v1",
+            "PersistentVolumeClaim",
+            &workload.name,
+            json!({"spec": claim}),
+        ),
     ]
 }
 
 /// Returns the budgets, quotas and autoscalers of a workload.
 pub(super) fn limits(ns: &Namespace, workload: &Workload) -> Vec<Value> {
     let (name, replicas) = (&workload.name, workload.nodes.len());
-    let with_spec = |version: &str, kind: &str, spec: Value| object(version, kind, name, json!({"spec": spec}));
+    let with_spec =
+        |version: &str, kind: &str, spec: Value| object(version, kind, name, json!({"spec": spec}));
     let budget = |field: &str, value: Value| {
-        with_spec("policy/v1", "PodDisruptionBudget", json!({"selector": selector(workload), field: value}))
+        with_spec(
+            "policy/v1",
+            "PodDisruptionBudget",
+            json!({"selector": selector(workload), field: value}),
+        )
     };
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name});
     let objects = workload.traits.iter().filter_map(|it| match it {
@@ -149,11 +182,19 @@ pub(super) fn limits(ns: &Namespace, workload: &Workload) -> Vec<Value> {
 
 pub(super) fn policy(workload: &Workload) -> Value {
     let spec = json!({"targetRef": {"name": workload.name}, "handover": "Auto"});
-    object("belay.dev/v1alpha1", "HandoverPolicy", &workload.name, json!({"spec": spec}))
+    object(
+        "belay.dev/v1alpha1",
+        "HandoverPolicy",
+        &workload.name,
+        json!({"spec": spec}),
+    )
 }
 
 pub(super) fn object(api_version: &str, kind: &str, name: &str, mut fields: Value) -> Value {
-    merge(&mut fields, &json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}}));
+    merge(
+        &mut fields,
+        &json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}}),
+    );
     fields
 }
 

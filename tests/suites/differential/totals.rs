@@ -38,7 +38,13 @@ impl Totals {
         if let Ok(pair) = pair {
             print_details(case, pair, !problems.is_empty());
             let (plain, belay) = (&pair.plain, &pair.belay);
-            let cells = [drain_times(plain), drain_times(belay), outages(plain), outages(belay)].join(" | ");
+            let cells = [
+                drain_times(plain),
+                drain_times(belay),
+                outages(plain),
+                outages(belay),
+            ]
+            .join(" | ");
             let row = format!("| {} | {cells} | {} |", case.name, problems.len());
             println!("{row}");
             self.rows.insert(position, row);
@@ -52,13 +58,21 @@ impl Totals {
     }
 
     pub(super) fn ensure_clean(&self) -> anyhow::Result<()> {
-        ensure!(self.problems.is_empty(), "Belay made upgrades worse:\n{}", self.problems.join("\n"));
+        ensure!(
+            self.problems.is_empty(),
+            "Belay made upgrades worse:\n{}",
+            self.problems.join("\n")
+        );
         Ok(())
     }
 }
 
 fn print_details(case: &Case, Pair { plain, belay }: &Pair, with_timelines: bool) {
-    for (workload, (plain, belay)) in case.workloads.iter().zip(plain.workloads.iter().zip(&belay.workloads)) {
+    for (workload, (plain, belay)) in case
+        .workloads
+        .iter()
+        .zip(plain.workloads.iter().zip(&belay.workloads))
+    {
         println!(
             "  {} on {:?} {:?}: outage {:.0} s → {:.0} s, fewest ready pods {} → {}",
             workload.name,
@@ -69,8 +83,13 @@ fn print_details(case: &Case, Pair { plain, belay }: &Pair, with_timelines: bool
             plain.fewest_ready,
             belay.fewest_ready
         );
-        if with_timelines && (belay.outage > plain.outage || belay.fewest_ready < plain.fewest_ready) {
-            print!("  Without Belay:\n{}  With Belay:\n{}", plain.timeline, belay.timeline);
+        if with_timelines
+            && (belay.outage > plain.outage || belay.fewest_ready < plain.fewest_ready)
+        {
+            print!(
+                "  Without Belay:\n{}  With Belay:\n{}",
+                plain.timeline, belay.timeline
+            );
         }
     }
     for name in &belay.stalled {
@@ -89,17 +108,36 @@ fn print_details(case: &Case, Pair { plain, belay }: &Pair, with_timelines: bool
 /// Lists the seconds of each drain. Concurrent drains are separated by a slash.
 fn drain_times(outcome: &Outcome) -> String {
     let time = |drain: &Drain| {
-        format!("{:.0}{}", drain.duration.as_secs_f64(), if drain.is_finished { "" } else { " (unfinished)" })
+        format!(
+            "{:.0}{}",
+            drain.duration.as_secs_f64(),
+            if drain.is_finished {
+                ""
+            } else {
+                " (unfinished)"
+            }
+        )
     };
-    let steps = outcome.steps.iter().map(|step| step.drains.iter().map(time).collect::<Vec<_>>().join("/"));
+    let steps = outcome
+        .steps
+        .iter()
+        .map(|step| step.drains.iter().map(time).collect::<Vec<_>>().join("/"));
     steps.collect::<Vec<_>>().join(", ")
 }
 
 /// Lists the summed outage of each step in seconds, and their total.
 fn outages(outcome: &Outcome) -> String {
-    let steps: Vec<String> = outcome.steps.iter().map(|step| format!("{:.0}", step.outage.as_secs_f64())).collect();
+    let steps: Vec<String> = outcome
+        .steps
+        .iter()
+        .map(|step| format!("{:.0}", step.outage.as_secs_f64()))
+        .collect();
     let total = format!("{:.0}", outcome.outage().as_secs_f64());
-    if steps.len() > 1 { format!("{} = {total}", steps.join(" + ")) } else { total }
+    if steps.len() > 1 {
+        format!("{} = {total}", steps.join(" + "))
+    } else {
+        total
+    }
 }
 
 impl Sums {
@@ -120,10 +158,24 @@ impl fmt::Display for Totals {
             "| Case | Drains without Belay (s) | With Belay | Outage without Belay (s) | With Belay | Violations |"
         )?;
         writeln!(f, "|---|---|---|---|---|---|")?;
-        self.rows.values().try_for_each(|row| writeln!(f, "{row}"))?;
+        self.rows
+            .values()
+            .try_for_each(|row| writeln!(f, "{row}"))?;
         let sides = [&self.plain, &self.belay];
-        let drains = sides.map(|it| format!("{} ({} of {} finished)", it.duration.as_secs(), it.finished, it.drains));
+        let drains = sides.map(|it| {
+            format!(
+                "{} ({} of {} finished)",
+                it.duration.as_secs(),
+                it.finished,
+                it.drains
+            )
+        });
         let [plain, belay] = sides.map(|it| it.outage.as_secs());
-        writeln!(f, "| Total | {} | {plain} | {belay} | {} |", drains.join(" | "), self.problems.len())
+        writeln!(
+            f,
+            "| Total | {} | {plain} | {belay} | {} |",
+            drains.join(" | "),
+            self.problems.len()
+        )
     }
 }

@@ -19,8 +19,11 @@ use super::scene::{self, Scene, poll};
 use crate::support::SOON;
 
 /// The annotations that docs/operations/uninstall.md lists as remaining, and the rollout counter of Kubernetes.
-const REMAINING_ANNOTATIONS: [&str; 3] =
-    ["belay.dev/handovers", "belay.dev/restart", "deployment.kubernetes.io/revision"];
+const REMAINING_ANNOTATIONS: [&str; 3] = [
+    "belay.dev/handovers",
+    "belay.dev/restart",
+    "deployment.kubernetes.io/revision",
+];
 
 /// The time from the start of a step to a user's writes. A handover has started by then, and has usually not finished.
 const WRITE_AFTER: Duration = Duration::from_secs(6);
@@ -99,11 +102,19 @@ pub(super) struct Pair {
     pub(super) belay: Outcome,
 }
 
-pub(super) async fn run_pair(cluster: &Cluster, case: &Case, protection: Protection) -> anyhow::Result<Pair> {
+pub(super) async fn run_pair(
+    cluster: &Cluster,
+    case: &Case,
+    protection: Protection,
+) -> anyhow::Result<Pair> {
     let plain = scene::namespace(cluster, &format!("plain-{}", case.name)).await?;
     let protected = scene::namespace(cluster, &format!("belay-{}", case.name)).await?;
     let pair = Box::pin(run_in(case, protection, &plain, &protected));
-    let pair = if case.workloads.iter().any(|workload| workload.has(Trait::PodAffinity)) {
+    let pair = if case
+        .workloads
+        .iter()
+        .any(|workload| workload.has(Trait::PodAffinity))
+    {
         let spare = scene::namespace(cluster, &format!("spare-{}", case.name)).await?;
         let pair = tokio::select! {
             pair = pair => pair,
@@ -133,9 +144,16 @@ async fn wake_scheduler(ns: &Namespace) -> anyhow::Result<Infallible> {
     }
 }
 
-async fn run_in(case: &Case, protection: Protection, plain: &Namespace, protected: &Namespace) -> anyhow::Result<Pair> {
+async fn run_in(
+    case: &Case,
+    protection: Protection,
+    plain: &Namespace,
+    protected: &Namespace,
+) -> anyhow::Result<Pair> {
     let ignore = Patch::Merge(json!({"metadata": {"labels": {"belay.dev/ignore": "true"}}}));
-    Api::<NamespaceObject>::all(plain.client()).patch(plain.name(), &PatchParams::default(), &ignore).await?;
+    Api::<NamespaceObject>::all(plain.client())
+        .patch(plain.name(), &PatchParams::default(), &ignore)
+        .await?;
     let without_belay = async {
         let scene = Scene::create(plain, case, protection).await?;
         let mut outcome = upgrade(&scene).await?;
@@ -152,10 +170,13 @@ async fn run_in(case: &Case, protection: Protection, plain: &Namespace, protecte
         }
         let unprotected = scene.opt_in().await?;
         let mut outcome = upgrade(&scene).await?;
-        outcome.notes.extend(unprotected.into_iter().map(|line| (line.clone(), line)));
+        outcome
+            .notes
+            .extend(unprotected.into_iter().map(|line| (line.clone(), line)));
         anyhow::Ok((scene, outcome))
     };
-    let ((plain, expected), (scene, mut belay)) = tokio::try_join!(Box::pin(without_belay), Box::pin(with_belay))?;
+    let ((plain, expected), (scene, mut belay)) =
+        tokio::try_join!(Box::pin(without_belay), Box::pin(with_belay))?;
     settle(&scene, &mut belay, Some(&expected)).await?;
     change_replicas(&scene, &mut belay).await;
     Ok(Pair { plain, belay })
@@ -171,8 +192,12 @@ async fn upgrade(scene: &Scene<'_>) -> anyhow::Result<Outcome> {
         }
         close_step(scene, &mut outcome);
         let drains = try_join_all(nodes.iter().map(|&node| maintain(scene, node)));
-        let (drains, failed_writes) = tokio::try_join!(drains, write_during_drain(scene, index == 0))?;
-        outcome.steps.push(Step { drains, outage: Duration::ZERO });
+        let (drains, failed_writes) =
+            tokio::try_join!(drains, write_during_drain(scene, index == 0))?;
+        outcome.steps.push(Step {
+            drains,
+            outage: Duration::ZERO,
+        });
         outcome.failed_writes.extend(failed_writes);
         note_holds(scene, &mut outcome).await?;
     }
@@ -186,8 +211,12 @@ async fn upgrade_with_belay_drain(scene: &Scene<'_>) -> anyhow::Result<Outcome> 
     for (index, node) in scene.case.steps.concat().into_iter().enumerate() {
         command.wait_for("Cordoned", node).await?;
         close_step(scene, &mut outcome);
-        let (drain, failed_writes) = tokio::try_join!(command.follow(node), write_during_drain(scene, index == 0))?;
-        outcome.steps.push(Step { drains: vec![drain], outage: Duration::ZERO });
+        let (drain, failed_writes) =
+            tokio::try_join!(command.follow(node), write_during_drain(scene, index == 0))?;
+        outcome.steps.push(Step {
+            drains: vec![drain],
+            outage: Duration::ZERO,
+        });
         outcome.failed_writes.extend(failed_writes);
     }
     command.finish(&mut outcome).await?;
@@ -205,14 +234,25 @@ fn close_step(scene: &Scene<'_>, outcome: &mut Outcome) {
 /// Drains a node with kubectl, and uncordons it after its maintenance.
 async fn maintain(scene: &Scene<'_>, node: usize) -> anyhow::Result<Drain> {
     let limit = scene.case.limit.duration();
-    let kubectl = scene.ns.drain(&scene.nodes[node], &[&format!("--timeout={}s", limit.as_secs())]).await?;
+    let kubectl = scene
+        .ns
+        .drain(
+            &scene.nodes[node],
+            &[&format!("--timeout={}s", limit.as_secs())],
+        )
+        .await?;
     let exit = kubectl.exit(limit + SOON).await?;
     ensure!(exit.success() || exit.took >= limit, "{exit}");
     if exit.success() {
         tokio::time::sleep(scene.case.maintenance).await;
     }
-    scene.patch_node(node, json!({"spec": {"unschedulable": false}})).await?;
-    Ok(Drain { is_finished: exit.success(), duration: exit.took })
+    scene
+        .patch_node(node, json!({"spec": {"unschedulable": false}}))
+        .await?;
+    Ok(Drain {
+        is_finished: exit.success(),
+        duration: exit.took,
+    })
 }
 
 /// Makes the writes of users and appliers during a step. Returns the errors of the appliers.
@@ -224,7 +264,11 @@ async fn write_during_drain(scene: &Scene<'_>, is_first_step: bool) -> anyhow::R
     tokio::time::sleep(WRITE_AFTER).await;
     match interference {
         Some(Interference::BadRollout) => scene.start_bad_rollout(&scene.case.workloads[0]).await?,
-        Some(Interference::Cordon(node)) => scene.patch_node(node, json!({"spec": {"unschedulable": true}})).await?,
+        Some(Interference::Cordon(node)) => {
+            scene
+                .patch_node(node, json!({"spec": {"unschedulable": true}}))
+                .await?
+        }
         None => {}
     }
     Ok(reapply(scene, 0).await)
@@ -238,14 +282,26 @@ async fn change_replicas(scene: &Scene<'_>, outcome: &mut Outcome) {
 /// Applies the workloads that have an applier again. A Helm release gets a new image. Returns the errors.
 async fn reapply(scene: &Scene<'_>, added_replicas: usize) -> Vec<String> {
     let mut errors = Vec::new();
-    for workload in scene.case.workloads.iter().filter(|workload| workload.has_applier()) {
+    for workload in scene
+        .case
+        .workloads
+        .iter()
+        .filter(|workload| workload.has_applier())
+    {
         let edit = |spec: &mut Value| {
             spec["replicas"] = json!(workload.nodes.len() + added_replicas);
             if workload.has(Trait::Helm) {
-                spec["template"]["spec"]["containers"][0]["image"] = json!(format!("{IDLE_IMAGE}:2"));
+                spec["template"]["spec"]["containers"][0]["image"] =
+                    json!(format!("{IDLE_IMAGE}:2"));
             }
         };
-        errors.extend(scene.deploy(workload, edit).await.err().map(|error| format!("{error:#}")));
+        errors.extend(
+            scene
+                .deploy(workload, edit)
+                .await
+                .err()
+                .map(|error| format!("{error:#}")),
+        );
     }
     errors
 }
@@ -262,32 +318,57 @@ async fn note_holds(scene: &Scene<'_>, outcome: &mut Outcome) -> anyhow::Result<
             "/status/releasedAt",
             "/status/message",
         ];
-        let fields: Vec<&str> = paths.iter().filter_map(|path| hold.pointer(path)?.as_str()).collect();
-        outcome.notes.insert(fields[..fields.len().min(2)].join(" "), format!("hold {}", fields.join(" ")));
+        let fields: Vec<&str> = paths
+            .iter()
+            .filter_map(|path| hold.pointer(path)?.as_str())
+            .collect();
+        outcome.notes.insert(
+            fields[..fields.len().min(2)].join(" "),
+            format!("hold {}", fields.join(" ")),
+        );
     }
     Ok(())
 }
 
 /// Waits until the pods are at rest and the final state is the expected one. Then completes the outcome.
-async fn settle(scene: &Scene<'_>, outcome: &mut Outcome, expected: Option<&Value>) -> anyhow::Result<()> {
+async fn settle(
+    scene: &Scene<'_>,
+    outcome: &mut Outcome,
+    expected: Option<&Value>,
+) -> anyhow::Result<()> {
     let mut last_change = (Vec::new(), Instant::now());
     let is_settled = async || {
         let pods: Vec<_> = scene.pods.iter().flat_map(|pods| pods.pods()).collect();
-        let states: Vec<_> = pods.iter().map(|pod| (pod.uid.clone(), pod.node.clone(), pod.ready)).collect();
+        let states: Vec<_> = pods
+            .iter()
+            .map(|pod| (pod.uid.clone(), pod.node.clone(), pod.ready))
+            .collect();
         if states != last_change.0 {
             last_change = (states, Instant::now());
         }
         scene.ensure_ready()?;
-        ensure!(pods.iter().all(|pod| !pod.terminating), "a pod is terminating");
+        ensure!(
+            pods.iter().all(|pod| !pod.terminating),
+            "a pod is terminating"
+        );
         ensure!(last_change.1.elapsed() >= QUIET, "the pods keep changing");
-        let Some(expected) = expected else { return ensure_rolled_out(scene) };
+        let Some(expected) = expected else {
+            return ensure_rolled_out(scene);
+        };
         let current = final_state(scene).await?;
         for (key, value) in current.as_object().into_iter().flatten() {
-            ensure!(*value == expected[key], "{key} is {value}, but {} without Belay", expected[key]);
+            ensure!(
+                *value == expected[key],
+                "{key} is {value}, but {} without Belay",
+                expected[key]
+            );
         }
         Ok(())
     };
-    outcome.leftover = poll(SETTLED_WITHIN, is_settled).await.err().map(|error| format!("{error:#}"));
+    outcome.leftover = poll(SETTLED_WITHIN, is_settled)
+        .await
+        .err()
+        .map(|error| format!("{error:#}"));
     close_step(scene, outcome);
     let measurements = scene.pods.iter().map(|pods| Measurement {
         outage: pods.outage(),
@@ -301,8 +382,15 @@ async fn settle(scene: &Scene<'_>, outcome: &mut Outcome, expected: Option<&Valu
 
 /// Fails while the rollout of a Helm upgrade has a surge pod.
 fn ensure_rolled_out(scene: &Scene<'_>) -> anyhow::Result<()> {
-    for (workload, pods) in scene.workloads().filter(|(workload, _)| workload.has(Trait::Helm)) {
-        ensure!(pods.pods().len() == workload.nodes.len(), "the rollout of {} has not finished", workload.name);
+    for (workload, pods) in scene
+        .workloads()
+        .filter(|(workload, _)| workload.has(Trait::Helm))
+    {
+        ensure!(
+            pods.pods().len() == workload.nodes.len(),
+            "the rollout of {} has not finished",
+            workload.name
+        );
     }
     Ok(())
 }
@@ -310,32 +398,60 @@ fn ensure_rolled_out(scene: &Scene<'_>) -> anyhow::Result<()> {
 /// Returns everything that Belay must not change permanently, in a form that is the same in both namespaces.
 async fn final_state(scene: &Scene<'_>) -> anyhow::Result<Value> {
     let mut state = json!({});
-    for mut object in scene.ns.list("deployments,statefulsets,horizontalpodautoscalers").await? {
-        for path in ["/metadata/annotations", "/spec/template/metadata/annotations"] {
+    for mut object in scene
+        .ns
+        .list("deployments,statefulsets,horizontalpodautoscalers")
+        .await?
+    {
+        for path in [
+            "/metadata/annotations",
+            "/spec/template/metadata/annotations",
+        ] {
             if let Some(annotations) = object.pointer_mut(path).and_then(Value::as_object_mut) {
                 annotations.retain(|key, _| !REMAINING_ANNOTATIONS.contains(&key.as_str()));
             }
         }
         let metadata = &object["metadata"];
-        let annotations = metadata["annotations"].as_object().cloned().unwrap_or_default();
-        state[format!("{} {}", object["kind"], metadata["name"])] =
-            json!({"labels": metadata["labels"], "annotations": annotations, "spec": object["spec"]});
+        let annotations = metadata["annotations"]
+            .as_object()
+            .cloned()
+            .unwrap_or_default();
+        state[format!("{} {}", object["kind"], metadata["name"])] = json!({"labels": metadata["labels"], "annotations": annotations, "spec": object["spec"]});
     }
     for (workload, pods) in scene.workloads() {
-        let mut summaries: Vec<String> = pods.pods().iter().map(|pod| describe_pod(&pod.pod)).collect();
+        let mut summaries: Vec<String> = pods
+            .pods()
+            .iter()
+            .map(|pod| describe_pod(&pod.pod))
+            .collect();
         summaries.sort();
         state[format!("the list of pods of {}", workload.name)] = json!(summaries);
     }
     let holds = scene.holds().await?;
-    state["the number of open holds"] = json!(holds.iter().filter(|hold| hold["status"]["outcome"].is_null()).count());
-    Ok(serde_json::from_str(&state.to_string().replace(scene.ns.name(), "namespace"))?)
+    state["the number of open holds"] = json!(
+        holds
+            .iter()
+            .filter(|hold| hold["status"]["outcome"].is_null())
+            .count()
+    );
+    Ok(serde_json::from_str(
+        &state.to_string().replace(scene.ns.name(), "namespace"),
+    )?)
 }
 
 /// Returns the kinds of a pod's owners, and the keys of its labels and annotations.
 fn describe_pod(pod: &Pod) -> String {
-    let owners = pod.owner_references().iter().map(|owner| owner.kind.as_str());
-    let keys = pod.labels().keys().chain(pod.annotations().keys()).map(String::as_str);
+    let owners = pod
+        .owner_references()
+        .iter()
+        .map(|owner| owner.kind.as_str());
+    let keys = pod
+        .labels()
+        .keys()
+        .chain(pod.annotations().keys())
+        .map(String::as_str);
     // The other tool's webhook marks each pod that any client has updated.
-    let keys = keys.filter(|key| !REMAINING_ANNOTATIONS.contains(key) && !key.starts_with("example.com/"));
+    let keys =
+        keys.filter(|key| !REMAINING_ANNOTATIONS.contains(key) && !key.starts_with("example.com/"));
     owners.chain(keys).collect::<Vec<_>>().join(" ")
 }

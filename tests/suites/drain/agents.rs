@@ -15,8 +15,7 @@ fn unready_daemon_set_pod_keeps_the_second_node_from_starting() {
     test("daemon", async |ns: &Namespace| {
         let nodes = ns.nodes(2).await?;
         let _leases = renew_leases(ns, &nodes);
-        let spec =
-            json!({"selector": {"matchLabels": {"app": "agent"}}, "template": template(ns, "agent", &json!({}))?});
+        let spec = json!({"selector": {"matchLabels": {"app": "agent"}}, "template": template(ns, "agent", &json!({}))?});
         create::<DaemonSet>(ns.api(), "agent", json!({"spec": spec})).await?;
         let pod = ns
             .eventually("both agents are ready", SOON, async || {
@@ -35,12 +34,25 @@ fn unready_daemon_set_pod_keeps_the_second_node_from_starting() {
         let gate = Workload::named(ns, "agent").block_readiness();
         force_delete(ns, &pod).await?;
         script.clear(Mode::Blocked)?;
-        run.event("Waiting", &format!("DaemonSet/{}/agent is not ready again", ns.name())).await?;
+        run.event(
+            "Waiting",
+            &format!("DaemonSet/{}/agent is not ready again", ns.name()),
+        )
+        .await?;
         run.event("Uncordoned", &nodes[0]).await?;
         run.process.terminate();
         run.exits_with(130).await?;
-        ensure!(run.summary().await?["cordoned"] == json!([nodes[0]]), "{run}");
-        ensure!(operator.writes()?.iter().all(|write| write.name != nodes[1]), "{run}");
+        ensure!(
+            run.summary().await?["cordoned"] == json!([nodes[0]]),
+            "{run}"
+        );
+        ensure!(
+            operator
+                .writes()?
+                .iter()
+                .all(|write| write.name != nodes[1]),
+            "{run}"
+        );
 
         let run = operator.drain(&args).await?;
         run.event("Waiting", "is not ready again").await?;
@@ -58,9 +70,11 @@ fn unready_static_pod_stops_the_run_at_the_timeout_until_it_is_accepted() {
         let nodes = ns.nodes(2).await?;
         let _leases = renew_leases(ns, &nodes);
         let name = format!("store-{}", nodes[0]);
-        let metadata =
-            json!({"name": name, "labels": {"app": "store"}, "annotations": {"kubernetes.io/config.mirror": "1"}});
-        let start = async || ns.pod(json!({"metadata": metadata, "spec": {"nodeName": nodes[0]}})).await;
+        let metadata = json!({"name": name, "labels": {"app": "store"}, "annotations": {"kubernetes.io/config.mirror": "1"}});
+        let start = async || {
+            ns.pod(json!({"metadata": metadata, "spec": {"nodeName": nodes[0]}}))
+                .await
+        };
         let pod = start().await?;
         ns.ready(&name, SOON).await?;
         let (operator, script) = (Operator::create(ns).await?, Script::create(ns)?);
@@ -77,13 +91,26 @@ fn unready_static_pod_stops_the_run_at_the_timeout_until_it_is_accepted() {
         run.process.interrupt();
         run.exits_with(130).await?;
 
-        let run = operator.drain_adding(&args, &["--timeout=30s".to_owned()]).await?;
+        let run = operator
+            .drain_adding(&args, &["--timeout=30s".to_owned()])
+            .await?;
         run.exits_with(5).await?;
         let flag = format!("--accept {}/{name}", ns.name());
-        ensure!(run.stderr_contains("exceeded --timeout") && run.stderr_contains(&flag), "{run}");
-        ensure!(operator.writes()?.iter().all(|write| write.name != nodes[1]), "{run}");
+        ensure!(
+            run.stderr_contains("exceeded --timeout") && run.stderr_contains(&flag),
+            "{run}"
+        );
+        ensure!(
+            operator
+                .writes()?
+                .iter()
+                .all(|write| write.name != nodes[1]),
+            "{run}"
+        );
 
-        let run = operator.drain_adding(&args, &[flag.replace(' ', "=")]).await?;
+        let run = operator
+            .drain_adding(&args, &[flag.replace(' ', "=")])
+            .await?;
         run.exits_with(0).await?;
         ensure!(script.calls() == nodes, "{run}");
         Ok(())

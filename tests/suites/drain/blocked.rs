@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::operator::Operator;
 use super::scene::{
-    QUIET, Scene, add_budget_with, add_node, create, ensure_unchanged, force_delete, is_cordoned, patch,
-    start_spread_members, template, test,
+    QUIET, Scene, add_budget_with, add_node, create, ensure_unchanged, force_delete, is_cordoned,
+    patch, start_spread_members, template, test,
 };
 use crate::support::SOON;
 
@@ -27,8 +27,12 @@ fn starting_pod_behind_a_budget_is_awaited() {
             Ok(())
         })
         .await?;
-        add_budget_with(ns, "db", json!({"spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "db"}}}}))
-            .await?;
+        add_budget_with(
+            ns,
+            "db",
+            json!({"spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "db"}}}}),
+        )
+        .await?;
         ns.nodes(1).await?;
 
         let run = Operator::create(ns).await?.drain(&[&nodes[0]]).await?;
@@ -41,14 +45,24 @@ fn starting_pod_behind_a_budget_is_awaited() {
 }
 
 async fn set_role(ns: &Namespace, pod: &str, role: &str) -> anyhow::Result<()> {
-    patch::<Pod>(ns.api(), pod, json!({"metadata": {"labels": {"role": role}}})).await
+    patch::<Pod>(
+        ns.api(),
+        pod,
+        json!({"metadata": {"labels": {"role": role}}}),
+    )
+    .await
 }
 
 /// Makes a pod the primary, and adds a budget that selects the primary.
 async fn protect_primary(ns: &Namespace, primary: &str, labels: Value) -> anyhow::Result<()> {
     set_role(ns, primary, "primary").await?;
     let spec = json!({"minAvailable": 1, "selector": {"matchLabels": {"role": "primary"}}});
-    add_budget_with(ns, "db-primary", json!({"metadata": {"labels": labels}, "spec": spec})).await
+    add_budget_with(
+        ns,
+        "db-primary",
+        json!({"metadata": {"labels": labels}, "spec": spec}),
+    )
+    .await
 }
 
 /// Acts as an operator: promotes a ready standby on a schedulable node, if there is one.
@@ -86,14 +100,28 @@ fn pool_with_a_cloud_native_pg_primary_on_its_first_node_needs_no_flag() {
         let nodes = start_spread_members(ns, 3).await?;
         // The primary is on the node that is first in alphabetical order.
         let first = nodes.iter().min().context("no node")?;
-        let primary = format!("db-{}", nodes.iter().position(|node| node == first).context("no node")?);
+        let primary = format!(
+            "db-{}",
+            nodes
+                .iter()
+                .position(|node| node == first)
+                .context("no node")?
+        );
         protect_primary(ns, &primary, json!({"cnpg.io/cluster": "db"})).await?;
         for node in &nodes {
-            patch::<Node>(Api::all(ns.client()), node, json!({"metadata": {"labels": {"old": ns.name()}}})).await?;
+            patch::<Node>(
+                Api::all(ns.client()),
+                node,
+                json!({"metadata": {"labels": {"old": ns.name()}}}),
+            )
+            .await?;
         }
         ns.nodes(3).await?;
 
-        let run = Operator::create(ns).await?.drain(&["--selector", &format!("old={}", ns.name())]).await?;
+        let run = Operator::create(ns)
+            .await?
+            .drain(&["--selector", &format!("old={}", ns.name())])
+            .await?;
         run.event("Waiting", "disruption budget").await?;
         switch_over(ns, &primary).await?;
         run.exits_with(0).await?;
@@ -107,14 +135,24 @@ fn unreachable_node_is_skipped_or_drained_with_the_printed_flags() {
     test("unreachable", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;
         let lost = add_node(ns).await?;
-        ns.pod(json!({"metadata": {"name": "stuck"}, "spec": {"nodeName": lost}})).await?;
+        ns.pod(json!({"metadata": {"name": "stuck"}, "spec": {"nodeName": lost}}))
+            .await?;
         let nodes = Api::<Node>::all(ns.client());
         // Without this label, the node has no kubelet.
-        patch(nodes.clone(), &lost, json!({"metadata": {"labels": {SIMULATED: null}}})).await?;
+        patch(
+            nodes.clone(),
+            &lost,
+            json!({"metadata": {"labels": {SIMULATED: null}}}),
+        )
+        .await?;
         let status = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
         ns.eventually("the node is unreachable", SOON, async || {
-            let is_tainted = json!(nodes.get(&lost).await?.spec).to_string().contains("node.kubernetes.io/unreachable");
-            nodes.patch_status(&lost, &<_>::default(), &kube::api::Patch::Merge(&status)).await?;
+            let is_tainted = json!(nodes.get(&lost).await?.spec)
+                .to_string()
+                .contains("node.kubernetes.io/unreachable");
+            nodes
+                .patch_status(&lost, &<_>::default(), &kube::api::Patch::Merge(&status))
+                .await?;
             ensure!(is_tainted);
             Ok(())
         })
@@ -122,10 +160,16 @@ fn unreachable_node_is_skipped_or_drained_with_the_printed_flags() {
         let args = [&*lost, &scene.node];
         let flags = scene.operator.refused_flags(&args).await?;
 
-        let run = scene.operator.drain_adding(&args, &["--skip-blocked".to_owned()]).await?;
+        let run = scene
+            .operator
+            .drain_adding(&args, &["--skip-blocked".to_owned()])
+            .await?;
         run.exits_with(5).await?;
         let summary = run.summary().await?;
-        ensure!(summary["skipped"] == json!([lost]) && summary["finished"] == json!([scene.node]), "{run}");
+        ensure!(
+            summary["skipped"] == json!([lost]) && summary["finished"] == json!([scene.node]),
+            "{run}"
+        );
         ensure!(!is_cordoned(ns, &lost).await?, "{run}");
 
         let run = scene.operator.drain_adding(&args, &flags).await?;
@@ -144,13 +188,26 @@ fn job_that_starts_during_the_run_is_awaited() {
         let run = scene.operator.drain(&[&scene.node, &second]).await?;
         run.event("Detached", &scene.pod.name).await?;
 
-        let template = template(ns, "batch", &json!({"restartPolicy": "Never", "nodeName": second}))?;
+        let template = template(
+            ns,
+            "batch",
+            &json!({"restartPolicy": "Never", "nodeName": second}),
+        )?;
         create::<Job>(ns.api(), "batch", json!({"spec": {"template": template}})).await?;
-        let ready_pod = async || ns.pods("app=batch").await?.pop().filter(|pod| pod.ready).context("no ready pod");
+        let ready_pod = async || {
+            ns.pods("app=batch")
+                .await?
+                .pop()
+                .filter(|pod| pod.ready)
+                .context("no ready pod")
+        };
         let pod = ns.eventually("the Job runs", SOON, ready_pod).await?;
         gate.open();
         run.event("Waiting", "JobInterrupted").await?;
-        ns.throughout("the Job runs", QUIET, async || ensure_unchanged(ns, &pod).await).await?;
+        ns.throughout("the Job runs", QUIET, async || {
+            ensure_unchanged(ns, &pod).await
+        })
+        .await?;
         ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;
         run.exits_with(0).await?;
         ensure!(run.summary().await?["jobs"] == json!([]), "{run}");

@@ -7,7 +7,8 @@ use serde_json::json;
 
 use super::operator::Operator;
 use super::scene::{
-    ACCEPT_DOWNTIME, Scene, add_node, create, ensure_unchanged, start, start_database, template, test, web,
+    ACCEPT_DOWNTIME, Scene, add_node, create, ensure_unchanged, start, start_database, template,
+    test, web,
 };
 use crate::support::SOON;
 
@@ -21,15 +22,28 @@ fn flags_for_a_restart_do_not_accept_a_pool_without_a_successor() {
 
         let flags = operator.refused_flags(&[&node]).await?;
         ensure!(flags == ["--accept", "restarts"], "{flags:?}");
-        let whole_pool = operator.refused_flags(&[&node, &other, &flags[0], &flags[1]]).await?;
-        ensure!(whole_pool == ["--accept", &format!("{}/db", ns.name())], "{whole_pool:?}");
-        let mistyped = operator.drain(&[&node, "--accept", &format!("{}/bd", ns.name())]).await?;
+        let whole_pool = operator
+            .refused_flags(&[&node, &other, &flags[0], &flags[1]])
+            .await?;
+        ensure!(
+            whole_pool == ["--accept", &format!("{}/db", ns.name())],
+            "{whole_pool:?}"
+        );
+        let mistyped = operator
+            .drain(&[&node, "--accept", &format!("{}/bd", ns.name())])
+            .await?;
         mistyped.exits_with(1).await?;
-        operator.drain_adding(&[&node], &flags).await?.exits_with(0).await?;
+        operator
+            .drain_adding(&[&node], &flags)
+            .await?
+            .exits_with(0)
+            .await?;
 
         let run = operator.drain(&[&other, ACCEPT_DOWNTIME]).await?;
         run.exits_with(0).await?;
-        run.event("Warning", "do not return during the run").await.map(drop)
+        run.event("Warning", "do not return during the run")
+            .await
+            .map(drop)
     });
 }
 
@@ -41,11 +55,20 @@ fn restart_that_does_not_end_fails_the_run() {
         ns.nodes(1).await?;
         let _gate = Workload::named(ns, "db").block_readiness();
 
-        let run = Operator::create(ns).await?.drain(&[&node, "--accept=restarts", "--timeout=45s"]).await?;
+        let run = Operator::create(ns)
+            .await?
+            .drain(&[&node, "--accept=restarts", "--timeout=45s"])
+            .await?;
         run.exits_with(5).await?;
         let summary = run.summary().await?;
-        ensure!(summary["finished"] == json!([node]) && summary["workloads"][0]["ongoing"] == true, "{run}");
-        ensure!(run.stderr_contains(&format!("StatefulSet/{}/db", ns.name())), "{run}");
+        ensure!(
+            summary["finished"] == json!([node]) && summary["workloads"][0]["ongoing"] == true,
+            "{run}"
+        );
+        ensure!(
+            run.stderr_contains(&format!("StatefulSet/{}/db", ns.name())),
+            "{run}"
+        );
         Ok(())
     });
 }
@@ -55,9 +78,15 @@ fn copied_kubectl_command_works_and_the_summary_lists_the_job() {
     test("kubectl", async |ns: &Namespace| {
         let scene = Scene::on_only_node(web(ns, "web").pre_stop(300).grace(300)).await?;
         let bare = ns.pod(json!({"metadata": {"name": "bare"}})).await?;
-        ns.pod(json!({"metadata": {"name": "kept", "labels": {"keep": "true"}}})).await?;
+        ns.pod(json!({"metadata": {"name": "kept", "labels": {"keep": "true"}}}))
+            .await?;
         let template = template(ns, "batch", &json!({"restartPolicy": "Never"}))?;
-        create::<Job>(ns.api(), "batch", json!({"spec": {"backoffLimit": 0, "template": template}})).await?;
+        create::<Job>(
+            ns.api(),
+            "batch",
+            json!({"spec": {"backoffLimit": 0, "template": template}}),
+        )
+        .await?;
         ns.eventually("all pods are ready", SOON, async || {
             ensure!(ns.pods("").await?.iter().filter(|pod| pod.ready).count() == 4);
             Ok(())
@@ -66,19 +95,37 @@ fn copied_kubectl_command_works_and_the_summary_lists_the_job() {
         let kept = ns.pod_info("kept").await?;
         ns.nodes(1).await?;
 
-        let copied =
-            ["--ignore-daemonsets", "--delete-emptydir-data", "--force", "--grace-period=1", "--pod-selector=!keep"];
+        let copied = [
+            "--ignore-daemonsets",
+            "--delete-emptydir-data",
+            "--force",
+            "--grace-period=1",
+            "--pod-selector=!keep",
+        ];
         let args = [&[&*scene.node][..], &copied].concat();
         let flags = scene.operator.refused_flags(&args).await?;
-        ensure!(flags == ["--accept", &format!("{}/batch", ns.name())], "{flags:?}");
+        ensure!(
+            flags == ["--accept", &format!("{}/batch", ns.name())],
+            "{flags:?}"
+        );
         let run = scene.operator.drain_adding(&args, &flags).await?;
         run.exits_with(0).await?;
-        ensure!(run.summary().await?["jobs"][0]["workload"] == format!("Job/{}/batch", ns.name()), "{run}");
+        ensure!(
+            run.summary().await?["jobs"][0]["workload"] == format!("Job/{}/batch", ns.name()),
+            "{run}"
+        );
         run.event("Evicted", &bare.name).await?;
         ensure_unchanged(ns, &kept).await?;
 
-        let refused =
-            scene.operator.drain(&[&scene.node, "--pod-selector=!keep", "--exec=true", "--accept=restarts"]).await?;
+        let refused = scene
+            .operator
+            .drain(&[
+                &scene.node,
+                "--pod-selector=!keep",
+                "--exec=true",
+                "--accept=restarts",
+            ])
+            .await?;
         refused.exits_with(4).await?;
         refused.event("Refused", "PodLeftOnNode").await?;
         scene.ensure_moved(ns).await
@@ -88,8 +135,7 @@ fn copied_kubectl_command_works_and_the_summary_lists_the_job() {
 #[test]
 fn scale_up_hands_a_pod_over_to_a_node_that_does_not_exist_yet() {
     test("scale-up", async |ns: &Namespace| {
-        let labels =
-            json!({"eks.amazonaws.com/nodegroup": ns.name(), "node.kubernetes.io/instance-type": "m5.4xlarge"});
+        let labels = json!({"eks.amazonaws.com/nodegroup": ns.name(), "node.kubernetes.io/instance-type": "m5.4xlarge"});
         let member = json!({"metadata": {"labels": labels}});
         let node = ns.nodes_with(1, &member).await?.remove(0);
         let (workload, pod) = start(web(ns, "web")).await?;
@@ -99,12 +145,21 @@ fn scale_up_hands_a_pod_over_to_a_node_that_does_not_exist_yet() {
         let run = operator.drain(&[&node, "--scale-up"]).await?;
         run.event("Detached", &pod.name).await?;
         ns.eventually("the replacement is pending", SOON, async || {
-            workload.pods().await?.iter().any(|pod| pod.node.is_empty()).then_some(()).context("it does not exist")
+            workload
+                .pods()
+                .await?
+                .iter()
+                .any(|pod| pod.node.is_empty())
+                .then_some(())
+                .context("it does not exist")
         })
         .await?;
         let added = ns.nodes_with(1, &member).await?.remove(0);
         run.exits_with(0).await?;
-        ensure!(workload.only_pod().await?.node == added && run.observed_downtime("web").await? == 0.0, "{run}");
+        ensure!(
+            workload.only_pod().await?.node == added && run.observed_downtime("web").await? == 0.0,
+            "{run}"
+        );
         Ok(())
     });
 }

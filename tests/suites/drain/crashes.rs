@@ -13,7 +13,8 @@ use serde_json::json;
 use super::operator::Operator;
 use super::run::{RUN_WITHIN, Run};
 use super::scene::{
-    ACCEPT_DOWNTIME, Scene, add_node, clear, ensure_node_unmarked, is_cordoned, start_database, test, web,
+    ACCEPT_DOWNTIME, Scene, add_node, clear, ensure_node_unmarked, is_cordoned, start_database,
+    test, web,
 };
 use super::script::Script;
 use crate::support::SOON;
@@ -42,7 +43,11 @@ struct Case {
 
 impl Case {
     /// Runs a scenario until it is killed at write number `kill_at`, or otherwise to its end.
-    async fn run(cluster: &Cluster, scenario: Scenario, kill_at: Option<usize>) -> anyhow::Result<Self> {
+    async fn run(
+        cluster: &Cluster,
+        scenario: Scenario,
+        kill_at: Option<usize>,
+    ) -> anyhow::Result<Self> {
         let ns = cluster.namespace("crash").await?;
         let scene = Scene::on_only_node(web(&ns, "web")).await?;
         if scenario == Scenario::Maintenance {
@@ -52,11 +57,27 @@ impl Case {
         let gate = (scenario == Scenario::Interrupted).then(|| scene.web.block_readiness());
         let proxy = ApiProxy::start(cluster, &scene.operator.kubeconfig, kill_at).await?;
         let script = Script::create(&ns)?;
-        let case = Self { scenario, ns, scene, spare_node, gate, proxy, script };
+        let case = Self {
+            scenario,
+            ns,
+            scene,
+            spare_node,
+            gate,
+            proxy,
+            script,
+        };
 
-        let run = case.scene.operator.drain_with(case.proxy.kubeconfig(), &case.args()).await?;
+        let run = case
+            .scene
+            .operator
+            .drain_with(case.proxy.kubeconfig(), &case.args())
+            .await?;
         let last_write = case.ns.eventually("the last write", RUN_WITHIN, async || {
-            ensure!(Some(case.proxy.writes().len()) == kill_at, "{}: {run}", case.describe());
+            ensure!(
+                Some(case.proxy.writes().len()) == kill_at,
+                "{}: {run}",
+                case.describe()
+            );
             Ok(())
         });
         tokio::select! {
@@ -73,7 +94,13 @@ impl Case {
     fn args(&self) -> Vec<&str> {
         match self.scenario {
             Scenario::Maintenance => {
-                vec![&self.spare_node, &self.scene.node, ACCEPT_DOWNTIME, "--exec", &self.script.command]
+                vec![
+                    &self.spare_node,
+                    &self.scene.node,
+                    ACCEPT_DOWNTIME,
+                    "--exec",
+                    &self.script.command,
+                ]
             }
             Scenario::Interrupted => vec![&self.scene.node],
         }
@@ -90,25 +117,41 @@ impl Case {
     }
 
     fn describe(&self) -> String {
-        format!("{:?} after these writes:\n{}\n", self.scenario, self.proxy.writes().join("\n"))
+        format!(
+            "{:?} after these writes:\n{}\n",
+            self.scenario,
+            self.proxy.writes().join("\n")
+        )
     }
 
     async fn ensure_second_run_completes(&self) -> anyhow::Result<()> {
         let Self { ns, scene, .. } = self;
         let run = scene.operator.drain(&self.args()).await?;
         run.exits_with(0).await?;
-        ensure!(is_cordoned(ns, &scene.node).await? == (self.scenario == Scenario::Interrupted), "{run}");
+        ensure!(
+            is_cordoned(ns, &scene.node).await? == (self.scenario == Scenario::Interrupted),
+            "{run}"
+        );
         ensure!(!is_cordoned(ns, &self.spare_node).await?, "{run}");
         let maintained = self.script.successes();
         let is_once_each = maintained == [self.spare_node.as_str(), &scene.node];
-        ensure!(is_once_each || self.scenario == Scenario::Interrupted, "{maintained:?}: {run}");
+        ensure!(
+            is_once_each || self.scenario == Scenario::Interrupted,
+            "{maintained:?}: {run}"
+        );
         ensure_node_unmarked(ns, &self.spare_node).await?;
-        scene.ensure_moved(ns).await.with_context(|| run.to_string())
+        scene
+            .ensure_moved(ns)
+            .await
+            .with_context(|| run.to_string())
     }
 
     async fn ensure_reverted(&self, was_cordoned: bool) -> anyhow::Result<()> {
         let Self { ns, scene, .. } = self;
-        ensure!(is_cordoned(ns, &scene.node).await? == was_cordoned, "the cleanup changed the cordon");
+        ensure!(
+            is_cordoned(ns, &scene.node).await? == was_cordoned,
+            "the cleanup changed the cordon"
+        );
         ensure_node_unmarked(ns, &self.spare_node).await?;
         match self.scenario {
             // If both pods are Ready, the ReplicaSet can keep either.
@@ -125,8 +168,12 @@ async fn kill_points(cluster: &Cluster) -> anyhow::Result<Vec<(Scenario, usize)>
         let complete = Box::pin(Case::run(cluster, scenario, None)).await?;
         let writes = complete.proxy.writes();
         println!("{}", complete.describe());
-        let position =
-            |text| writes.iter().position(|it| it.contains(text)).with_context(|| format!("no write has {text}"));
+        let position = |text| {
+            writes
+                .iter()
+                .position(|it| it.contains(text))
+                .with_context(|| format!("no write has {text}"))
+        };
         let (cordon, detach) = (position("unschedulable")?, position("belay.dev/detached")?);
         ensure!(cordon < detach, "the pod was detached before the cordon");
         let numbers = match scenario {
@@ -146,11 +193,16 @@ async fn crash_at_each_write<T>(
     cluster: &Cluster,
     then: impl AsyncFn(Case) -> anyhow::Result<T>,
 ) -> anyhow::Result<Vec<T>> {
-    static POINTS: tokio::sync::OnceCell<Vec<(Scenario, usize)>> = tokio::sync::OnceCell::const_new();
+    static POINTS: tokio::sync::OnceCell<Vec<(Scenario, usize)>> =
+        tokio::sync::OnceCell::const_new();
     let points = POINTS.get_or_try_init(|| kill_points(cluster)).await?;
-    let crashes = stream::iter(points)
-        .map(async |&(scenario, write)| then(Box::pin(Case::run(cluster, scenario, Some(write))).await?).await);
-    crashes.buffer_unordered(CONCURRENT_CRASHES).try_collect().await
+    let crashes = stream::iter(points).map(async |&(scenario, write)| {
+        then(Box::pin(Case::run(cluster, scenario, Some(write))).await?).await
+    });
+    crashes
+        .buffer_unordered(CONCURRENT_CRASHES)
+        .try_collect()
+        .await
 }
 
 #[test]
@@ -158,7 +210,9 @@ fn second_run_completes_the_drain_after_sigkill_at_each_write() {
     test("rerun", async |ns: &Namespace| {
         let reruns = crash_at_each_write(ns.cluster(), async |mut case| {
             drop(case.gate.take());
-            case.ensure_second_run_completes().await.with_context(|| case.describe())?;
+            case.ensure_second_run_completes()
+                .await
+                .with_context(|| case.describe())?;
             clear(&case.ns).await
         });
         reruns.await.map(drop)
@@ -171,11 +225,18 @@ fn cleanup_reverts_the_drain_after_sigkill_at_each_write() {
     test_alone("cleanup", async |ns: &Namespace| {
         let cluster = ns.cluster();
         let cases = crash_at_each_write(cluster, async |case| Ok(case)).await?;
-        let cordons = try_join_all(cases.iter().map(|case| is_cordoned(ns, &case.scene.node))).await?;
+        let cordons =
+            try_join_all(cases.iter().map(|case| is_cordoned(ns, &case.scene.node))).await?;
         let kubeconfig = Operator::create(ns).await?.kubeconfig;
-        cluster.tool(&cluster.belay_binary().await?, ["cleanup"]).env("KUBECONFIG", kubeconfig).ok().await?;
+        cluster
+            .tool(&cluster.belay_binary().await?, ["cleanup"])
+            .env("KUBECONFIG", kubeconfig)
+            .ok()
+            .await?;
         for (case, was_cordoned) in cases.iter().zip(cordons) {
-            case.ensure_reverted(was_cordoned).await.with_context(|| case.describe())?;
+            case.ensure_reverted(was_cordoned)
+                .await
+                .with_context(|| case.describe())?;
         }
         Ok(())
     });

@@ -12,14 +12,17 @@ use serde_json::{Value, json};
 use super::operator::Operator;
 use super::run::Run;
 use super::scene::{
-    ACCEPT_DOWNTIME, EXCLUDED, QUIET, Scene, add_node, create, ensure_node_unmarked, force_delete, is_cordoned, patch,
-    renew_leases, start_database, test,
+    ACCEPT_DOWNTIME, EXCLUDED, QUIET, Scene, add_node, create, ensure_node_unmarked, force_delete,
+    is_cordoned, patch, renew_leases, start_database, test,
 };
 use super::script::{Mode, OUTPUT, Script};
 
 async fn ensure_not_started(ns: &Namespace, script: &Script, run: &Run) -> anyhow::Result<()> {
     ns.throughout("the command has not started", QUIET, async || {
-        ensure!(script.calls().is_empty() && run.process.is_running(), "{run}");
+        ensure!(
+            script.calls().is_empty() && run.process.is_running(),
+            "{run}"
+        );
         Ok(())
     })
     .await
@@ -29,14 +32,20 @@ async fn ensure_not_started(ns: &Namespace, script: &Script, run: &Run) -> anyho
 fn command_waits_for_a_terminating_pod_and_the_uncordon_waits_for_the_lease() {
     test("terminating", async |ns: &Namespace| {
         let node = add_node(ns).await?;
-        let container =
-            json!({"name": "db", "image": IDLE_IMAGE, "lifecycle": {"preStop": {"sleep": {"seconds": 300}}}});
-        let pod = start_database(ns, json!({"containers": [container], "terminationGracePeriodSeconds": 300})).await?;
+        let container = json!({"name": "db", "image": IDLE_IMAGE, "lifecycle": {"preStop": {"sleep": {"seconds": 300}}}});
+        let pod = start_database(
+            ns,
+            json!({"containers": [container], "terminationGracePeriodSeconds": 300}),
+        )
+        .await?;
         ns.nodes(1).await?;
         let script = Script::create(ns)?;
         script.set(Mode::Blocked)?;
 
-        let run = Operator::create(ns).await?.drain(&[&node, ACCEPT_DOWNTIME, "--exec", &script.command]).await?;
+        let run = Operator::create(ns)
+            .await?
+            .drain(&[&node, ACCEPT_DOWNTIME, "--exec", &script.command])
+            .await?;
         run.event("Evicted", &pod.name).await?;
         ensure_not_started(ns, &script, &run).await?;
         force_delete(ns, &pod).await?;
@@ -45,14 +54,21 @@ fn command_waits_for_a_terminating_pod_and_the_uncordon_waits_for_the_lease() {
         let paused = ns.cluster().node_agent().pause_lease(&node).await?;
         script.clear(Mode::Blocked)?;
         run.event("ExecFinished", &node).await?;
-        ns.throughout("the node remains cordoned, although it is Ready", QUIET, async || {
-            ensure!(is_cordoned(ns, &node).await?, "{run}");
-            Ok(())
-        })
+        ns.throughout(
+            "the node remains cordoned, although it is Ready",
+            QUIET,
+            async || {
+                ensure!(is_cordoned(ns, &node).await?, "{run}");
+                Ok(())
+            },
+        )
         .await?;
         drop(paused);
         run.exits_with(0).await?;
-        ensure!(script.calls() == [node.as_str()] && run.stderr_contains(OUTPUT), "{run}");
+        ensure!(
+            script.calls() == [node.as_str()] && run.stderr_contains(OUTPUT),
+            "{run}"
+        );
         ensure!(!is_cordoned(ns, &node).await?, "{run}");
         ensure_node_unmarked(ns, &node).await
     });
@@ -60,12 +76,17 @@ fn command_waits_for_a_terminating_pod_and_the_uncordon_waits_for_the_lease() {
 
 /// Creates a claim, and a CSI volume and a VolumeAttachment that are called `name`. Returns the volume for a pod spec.
 async fn attach_volume(ns: &Namespace, name: &str, node: &str) -> anyhow::Result<Value> {
-    let (driver, modes, size) = ("csi.example.com", json!(["ReadWriteOnce"]), json!({"storage": "1Gi"}));
+    let (driver, modes, size) = (
+        "csi.example.com",
+        json!(["ReadWriteOnce"]),
+        json!({"storage": "1Gi"}),
+    );
     let spec = json!({"accessModes": modes, "capacity": size, "csi": {"driver": driver, "volumeHandle": name}});
     create::<PersistentVolume>(Api::all(ns.client()), name, json!({"spec": spec})).await?;
     let spec = json!({"accessModes": modes, "volumeName": name, "resources": {"requests": size}});
     create::<PersistentVolumeClaim>(ns.api(), "data", json!({"spec": spec})).await?;
-    let spec = json!({"attacher": driver, "nodeName": node, "source": {"persistentVolumeName": name}});
+    let spec =
+        json!({"attacher": driver, "nodeName": node, "source": {"persistentVolumeName": name}});
     create::<VolumeAttachment>(Api::all(ns.client()), name, json!({"spec": spec})).await?;
     Ok(json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}}))
 }
@@ -74,7 +95,11 @@ async fn attach_volume(ns: &Namespace, name: &str, node: &str) -> anyhow::Result
 fn command_waits_only_for_the_volumes_of_evicted_pods() {
     test("attached", async |ns: &Namespace| {
         let (node, volume) = (add_node(ns).await?, format!("{}-data", ns.name()));
-        start_database(ns, json!({"volumes": [attach_volume(ns, &volume, &node).await?]})).await?;
+        start_database(
+            ns,
+            json!({"volumes": [attach_volume(ns, &volume, &node).await?]}),
+        )
+        .await?;
         ns.nodes(1).await?;
         let leaked = format!("{}-leaked", ns.name());
         let spec = json!({"attacher": "csi.example.com", "nodeName": node, "source": {"persistentVolumeName": "gone"}});
@@ -92,7 +117,9 @@ fn command_waits_only_for_the_volumes_of_evicted_pods() {
         let run = operator.drain(&args).await?;
         run.event("Waiting", &volume).await?;
         ensure_not_started(ns, &script, &run).await?;
-        Api::<VolumeAttachment>::all(ns.client()).delete(&volume, &DeleteParams::default()).await?;
+        Api::<VolumeAttachment>::all(ns.client())
+            .delete(&volume, &DeleteParams::default())
+            .await?;
         run.exits_with(0).await?;
         ensure!(script.calls() == [node], "{run}");
         run.event("Warning", &leaked).await.map(drop)
@@ -106,17 +133,32 @@ fn failed_command_stops_the_run() {
         let (second, script) = (add_node(ns).await?, Script::create(ns)?);
         script.set(Mode::Failing)?;
 
-        let run = scene.operator.drain(&[&scene.node, &second, "--exec", &script.command]).await?;
+        let run = scene
+            .operator
+            .drain(&[&scene.node, &second, "--exec", &script.command])
+            .await?;
         run.exits_with(5).await?;
         ensure!(script.calls() == [scene.node.as_str()], "{run}");
-        ensure!(run.summary().await?["cordoned"] == json!([scene.node]), "{run}");
-        ensure!(is_cordoned(ns, &scene.node).await? && !is_cordoned(ns, &second).await?, "{run}");
+        ensure!(
+            run.summary().await?["cordoned"] == json!([scene.node]),
+            "{run}"
+        );
+        ensure!(
+            is_cordoned(ns, &scene.node).await? && !is_cordoned(ns, &second).await?,
+            "{run}"
+        );
 
         script.clear(Mode::Failing)?;
         let _leases = renew_leases(ns, &[scene.node.clone(), second.clone()]);
-        let run = scene.operator.drain(&[&scene.node, &second, "--exec", &script.command]).await?;
+        let run = scene
+            .operator
+            .drain(&[&scene.node, &second, "--exec", &script.command])
+            .await?;
         run.exits_with(0).await?;
-        ensure!(script.successes() == [scene.node.as_str(), &second], "{run}");
+        ensure!(
+            script.successes() == [scene.node.as_str(), &second],
+            "{run}"
+        );
         scene.settled_pod(ns).await.map(drop)
     });
 }
@@ -126,12 +168,24 @@ fn node_that_the_command_deletes_is_finished() {
     test("deleted", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;
         let second = add_node(ns).await?;
-        let (kubectl, admin) = (ns.cluster().programs().kubectl.display(), ns.cluster().kubeconfig());
-        let command = format!(r#"'{kubectl}' --kubeconfig '{}' delete node "$BELAY_NODE""#, admin.display());
+        let (kubectl, admin) = (
+            ns.cluster().programs().kubectl.display(),
+            ns.cluster().kubeconfig(),
+        );
+        let command = format!(
+            r#"'{kubectl}' --kubeconfig '{}' delete node "$BELAY_NODE""#,
+            admin.display()
+        );
 
-        let run = scene.operator.drain(&[&scene.node, &second, "--exec", &command]).await?;
+        let run = scene
+            .operator
+            .drain(&[&scene.node, &second, "--exec", &command])
+            .await?;
         run.exits_with(0).await?;
-        ensure!(run.events("NodeFinished").len() == 2 && run.events("Uncordoned").is_empty(), "{run}");
+        ensure!(
+            run.events("NodeFinished").len() == 2 && run.events("Uncordoned").is_empty(),
+            "{run}"
+        );
         ensure!(run.summary().await?["cordoned"] == json!([]), "{run}");
         scene.ensure_moved(ns).await
     });
@@ -141,7 +195,11 @@ fn node_that_the_command_deletes_is_finished() {
 fn crashed_run_continues_at_its_node() {
     test("resumed", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;
-        let (finished, script, gate) = (add_node(ns).await?, Script::create(ns)?, scene.web.block_readiness());
+        let (finished, script, gate) = (
+            add_node(ns).await?,
+            Script::create(ns)?,
+            scene.web.block_readiness(),
+        );
         let args = [&finished, &scene.node, "--exec", &script.command];
         let crashed = scene.operator.drain(&args).await?;
         crashed.event("Detached", &scene.pod.name).await?;
@@ -155,8 +213,14 @@ fn crashed_run_continues_at_its_node() {
         run.exits_with(0).await?;
         run.event("Resumed", &finished).await?;
         let calls = script.calls();
-        ensure!(calls == [finished.as_str(), &scene.node, &scene.node], "{calls:?}: {run}");
-        ensure!(!is_cordoned(ns, &finished).await? && !is_cordoned(ns, &scene.node).await?, "{run}");
+        ensure!(
+            calls == [finished.as_str(), &scene.node, &scene.node],
+            "{calls:?}: {run}"
+        );
+        ensure!(
+            !is_cordoned(ns, &finished).await? && !is_cordoned(ns, &scene.node).await?,
+            "{run}"
+        );
         ensure_node_unmarked(ns, &finished).await?;
         scene.ensure_moved(ns).await
     });
@@ -169,16 +233,32 @@ fn node_leaves_its_load_balancers_for_the_maintenance_and_keeps_the_label_of_ano
         let names = ns.nodes(2).await?;
         let _leases = renew_leases(ns, &names);
         let nodes = Api::<Node>::all(ns.client());
-        patch(nodes.clone(), &names[0], json!({"metadata": {"labels": {EXCLUDED: ""}}})).await?;
-        create::<Service>(ns.api(), "front", json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}))
-            .await?;
-        let label = async |name: &str| anyhow::Ok(nodes.get(name).await?.labels().get(EXCLUDED).cloned());
+        patch(
+            nodes.clone(),
+            &names[0],
+            json!({"metadata": {"labels": {EXCLUDED: ""}}}),
+        )
+        .await?;
+        create::<Service>(
+            ns.api(),
+            "front",
+            json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}),
+        )
+        .await?;
+        let label =
+            async |name: &str| anyhow::Ok(nodes.get(name).await?.labels().get(EXCLUDED).cloned());
         let script = Script::create(ns)?;
         script.set_for(&names[1], Mode::Blocked, true)?;
 
-        let run = Operator::create(ns).await?.drain(&[&names[0], &names[1], "--exec", &script.command]).await?;
+        let run = Operator::create(ns)
+            .await?
+            .drain(&[&names[0], &names[1], "--exec", &script.command])
+            .await?;
         let waiting = run.event("Waiting", "load balancers").await?;
-        ensure!(waiting["node"] == names[1] && label(&names[1]).await?.is_some(), "{run}");
+        ensure!(
+            waiting["node"] == names[1] && label(&names[1]).await?.is_some(),
+            "{run}"
+        );
         script.wait_for_calls(&run, 2).await?;
         script.set_for(&names[1], Mode::Blocked, false)?;
         run.exits_with(0).await?;

@@ -20,13 +20,19 @@ fn controller_and_cli_each_hand_over_their_own_pod() {
         let run = scene.operator.drain(&[&scene.node]).await?;
         run.event("Detached", &scene.pod.name).await?;
         let waiting = run.event("Waiting", "holding").await?;
-        ensure!(waiting["pod"] == format!("{}/{}", ns.name(), held_pod.name), "{run}");
+        ensure!(
+            waiting["pod"] == format!("{}/{}", ns.name(), held_pod.name),
+            "{run}"
+        );
         protected.unready_pod(SOON).await?;
         hold_of(ns, &held_pod).await?;
         // The controller need not reconcile an unprotected Deployment, so the other one shows that it is working.
-        ns.throughout_and_after_reconcile("the CLI's pod remains detached", "protected", QUIET, async || {
-            ensure_detached(ns, &scene.pod).await
-        })
+        ns.throughout_and_after_reconcile(
+            "the CLI's pod remains detached",
+            "protected",
+            QUIET,
+            async || ensure_detached(ns, &scene.pod).await,
+        )
         .await?;
 
         drop(gates);

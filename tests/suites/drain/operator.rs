@@ -30,8 +30,11 @@ pub(super) struct Operator {
 pub(super) fn documented_rules() -> anyhow::Result<Vec<Value>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/drain-role.yaml");
     let objects: Vec<Value> = serde_saphyr::from_multiple(&std::fs::read_to_string(path)?)?;
-    let role = objects.iter().find(|it| it["kind"] == "ClusterRole" && it["metadata"]["name"] == "belay-drain");
-    role.and_then(|role| role["rules"].as_array().cloned()).context("the example has no ClusterRole belay-drain")
+    let role = objects
+        .iter()
+        .find(|it| it["kind"] == "ClusterRole" && it["metadata"]["name"] == "belay-drain");
+    role.and_then(|role| role["rules"].as_array().cloned())
+        .context("the example has no ClusterRole belay-drain")
 }
 
 impl Operator {
@@ -40,7 +43,11 @@ impl Operator {
         Self::with_rules(ns, "operator", &documented_rules()?).await
     }
 
-    pub(super) async fn with_rules(ns: &Namespace, account: &str, rules: &[Value]) -> anyhow::Result<Self> {
+    pub(super) async fn with_rules(
+        ns: &Namespace,
+        account: &str,
+        rules: &[Value],
+    ) -> anyhow::Result<Self> {
         let name = format!("{}-{account}", ns.name());
         create::<ServiceAccount>(ns.api(), account, json!({})).await?;
         create::<ClusterRole>(Api::all(ns.client()), &name, json!({"rules": rules})).await?;
@@ -49,24 +56,42 @@ impl Operator {
         create::<ClusterRoleBinding>(Api::all(ns.client()), &name, binding).await?;
 
         let request = serde_json::from_value(json!({"spec": {"audiences": []}}))?;
-        let response =
-            ns.api::<ServiceAccount>().create_token_request(account, &PostParams::default(), &request).await?;
+        let response = ns
+            .api::<ServiceAccount>()
+            .create_token_request(account, &PostParams::default(), &request)
+            .await?;
         let credentials = json!({"token": response.status.and_then(|status| status.token)});
         let control_plane = ns.cluster().control_plane();
         let kubeconfig = control_plane.work_dir().join(format!("{name}.kubeconfig"));
-        write_kubeconfig(&kubeconfig, control_plane.server(), &control_plane.ca_file(), "default", &credentials)?;
+        write_kubeconfig(
+            &kubeconfig,
+            control_plane.server(),
+            &control_plane.ca_file(),
+            "default",
+            &credentials,
+        )?;
 
         let nodes: Api<Node> = Api::all(client_from(&kubeconfig).await?);
-        ns.eventually("the role applies", SOON, async || Ok(nodes.list(&ListParams::default().limit(1)).await?))
-            .await?;
+        ns.eventually("the role applies", SOON, async || {
+            Ok(nodes.list(&ListParams::default().limit(1)).await?)
+        })
+        .await?;
         let user = format!("system:serviceaccount:{}:{account}", ns.name());
         let log_offset = control_plane.audit_log().metadata()?.len();
-        Ok(Self { cluster: ns.cluster().clone(), user, log_offset, kubeconfig })
+        Ok(Self {
+            cluster: ns.cluster().clone(),
+            user,
+            log_offset,
+            kubeconfig,
+        })
     }
 
     /// Prepares `belay drain` with only these arguments.
     pub(super) async fn command(&self, args: &[&str]) -> anyhow::Result<Tool> {
-        let tool = self.cluster.tool(&self.cluster.belay_binary().await?, ["drain"].iter().chain(args));
+        let tool = self.cluster.tool(
+            &self.cluster.belay_binary().await?,
+            ["drain"].iter().chain(args),
+        );
         Ok(tool.env("KUBECONFIG", &self.kubeconfig))
     }
 
@@ -77,23 +102,39 @@ impl Operator {
 
     /// Like [`Self::drain`], but with another kubeconfig.
     pub(super) async fn drain_with(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<Run> {
-        let tool = self.command(&[args, &["--yes", "-o", "json"]].concat()).await?;
-        Ok(Run { process: tool.env("KUBECONFIG", kubeconfig).start().await? })
+        let tool = self
+            .command(&[args, &["--yes", "-o", "json"]].concat())
+            .await?;
+        Ok(Run {
+            process: tool.env("KUBECONFIG", kubeconfig).start().await?,
+        })
     }
 
     /// Expects a refusal without any write, and returns the flags that it prints.
     pub(super) async fn refused_flags(&self, args: &[&str]) -> anyhow::Result<Vec<String>> {
         let run = self.drain(args).await?;
         run.exits_with(4).await?;
-        let flags: Vec<String> = serde_json::from_value(run.event("Refused", "").await?["flags"].take())?;
+        let flags: Vec<String> =
+            serde_json::from_value(run.event("Refused", "").await?["flags"].take())?;
         ensure!(run.stderr_contains(&flags.join(" ")), "{run}");
         self.ensure_no_writes()?;
         Ok(flags)
     }
 
     /// Like [`Self::drain`], with further flags.
-    pub(super) async fn drain_adding(&self, args: &[&str], flags: &[String]) -> anyhow::Result<Run> {
-        self.drain(&args.iter().copied().chain(flags.iter().map(String::as_str)).collect::<Vec<_>>()).await
+    pub(super) async fn drain_adding(
+        &self,
+        args: &[&str],
+        flags: &[String],
+    ) -> anyhow::Result<Run> {
+        self.drain(
+            &args
+                .iter()
+                .copied()
+                .chain(flags.iter().map(String::as_str))
+                .collect::<Vec<_>>(),
+        )
+        .await
     }
 
     /// Returns the account's writes, including rejected ones. Omits access reviews, which store nothing.
@@ -114,7 +155,10 @@ impl Operator {
     pub(super) fn ensure_only_evicted(&self, pod: &PodInfo) -> anyhow::Result<()> {
         let mut writes = self.writes()?;
         writes.retain(|write| write.name == pod.name);
-        ensure!(!writes.is_empty() && writes.iter().all(|write| write.resource == "pods/eviction"), "{writes:#?}");
+        ensure!(
+            !writes.is_empty() && writes.iter().all(|write| write.resource == "pods/eviction"),
+            "{writes:#?}"
+        );
         Ok(())
     }
 }

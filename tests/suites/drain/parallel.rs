@@ -7,10 +7,17 @@ use serde_json::json;
 
 use super::operator::Operator;
 use super::run::Run;
-use super::scene::{QUIET, ensure_node_unmarked, is_cordoned, renew_leases, start, start_spread_members, test, web};
+use super::scene::{
+    QUIET, ensure_node_unmarked, is_cordoned, renew_leases, start, start_spread_members, test, web,
+};
 use super::script::{Mode, OUTPUT, Script};
 
-async fn ensure_calls_remain(ns: &Namespace, script: &Script, run: &Run, count: usize) -> anyhow::Result<()> {
+async fn ensure_calls_remain(
+    ns: &Namespace,
+    script: &Script,
+    run: &Run,
+    count: usize,
+) -> anyhow::Result<()> {
     script.wait_for_calls(run, count).await?;
     ns.throughout("no further command starts", QUIET, async || {
         ensure!(script.calls().len() == count, "{:?}: {run}", script.calls());
@@ -25,15 +32,20 @@ fn concurrent_upgrade_keeps_a_quorum_and_a_single_replica() {
         let nodes = [start_spread_members(ns, 3).await?, ns.nodes(3).await?].concat();
         start(web(ns, "web")).await?;
         let _leases = renew_leases(ns, &nodes);
-        let availability = [Availability::watch(ns, "db").await?, Availability::watch(ns, "web").await?];
+        let availability = [
+            Availability::watch(ns, "db").await?,
+            Availability::watch(ns, "web").await?,
+        ];
         let script = Script::create(ns)?;
         for node in &nodes {
             script.set_for(node, Mode::Blocked, true)?;
         }
         let selector = format!("kubernetes.io/hostname in ({})", nodes.join(","));
 
-        let run =
-            Operator::create(ns).await?.drain(&["-l", &selector, "--parallel=33%", "--exec", &script.command]).await?;
+        let run = Operator::create(ns)
+            .await?
+            .drain(&["-l", &selector, "--parallel=33%", "--exec", &script.command])
+            .await?;
         ensure_calls_remain(ns, &script, &run, 1).await?;
         script.set_for(&script.calls()[0], Mode::Blocked, false)?;
         ensure_calls_remain(ns, &script, &run, 3).await?;
@@ -46,9 +58,15 @@ fn concurrent_upgrade_keeps_a_quorum_and_a_single_replica() {
             script.set_for(&script.calls()[last], Mode::Blocked, false)?;
         }
         run.exits_with(0).await?;
-        ensure!(run.stderr_contains(&format!("{} | {OUTPUT}", script.calls()[1])), "{run}");
+        ensure!(
+            run.stderr_contains(&format!("{} | {OUTPUT}", script.calls()[1])),
+            "{run}"
+        );
         for node in &nodes {
-            ensure!(!is_cordoned(ns, node).await? && script.successes().contains(node), "{run}");
+            ensure!(
+                !is_cordoned(ns, node).await? && script.successes().contains(node),
+                "{run}"
+            );
             ensure_node_unmarked(ns, node).await?;
         }
         availability[0].ensure_never_fewer_than(2)?;
@@ -66,7 +84,15 @@ fn failed_node_lets_a_running_maintenance_finish_and_no_other_node_start() {
             script.set_for(node, Mode::Blocked, true)?;
         }
         script.set_for(&nodes[1], Mode::Failing, true)?;
-        let args = [&*nodes[0], &nodes[1], &nodes[2], &nodes[3], "--parallel=2", "--exec", &script.command];
+        let args = [
+            &*nodes[0],
+            &nodes[1],
+            &nodes[2],
+            &nodes[3],
+            "--parallel=2",
+            "--exec",
+            &script.command,
+        ];
 
         let run = operator.drain(&args).await?;
         script.wait_for_calls(&run, 3).await?;
@@ -77,14 +103,18 @@ fn failed_node_lets_a_running_maintenance_finish_and_no_other_node_start() {
         run.exits_with(5).await?;
         let summary = run.summary().await?;
         ensure!(
-            summary["finished"] == json!([nodes[0], nodes[2]]) && summary["cordoned"] == json!([nodes[1]]),
+            summary["finished"] == json!([nodes[0], nodes[2]])
+                && summary["cordoned"] == json!([nodes[1]]),
             "{run}"
         );
 
         script.set_for(&nodes[1], Mode::Failing, false)?;
         let run = operator.drain(&args).await?;
         run.exits_with(0).await?;
-        ensure!(script.successes() == [0, 2, 1, 3].map(|position| &*nodes[position]), "{run}");
+        ensure!(
+            script.successes() == [0, 2, 1, 3].map(|position| &*nodes[position]),
+            "{run}"
+        );
         Ok(())
     });
 }

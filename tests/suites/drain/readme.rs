@@ -34,7 +34,8 @@ fn readme_shows_a_real_run() {
         let cluster = ns.cluster();
         let shop = cluster.namespace_named("shop".to_owned()).await?;
         cluster.add_nodes(&["node-1".to_owned()]).await?;
-        let resources = serde_json::from_value(json!({"requests": {"cpu": "100m", "memory": "128Mi"}}))?;
+        let resources =
+            serde_json::from_value(json!({"requests": {"cpu": "100m", "memory": "128Mi"}}))?;
         let checkout = web(&shop, "checkout").pre_stop(1).edit(|deployment| {
             let pod = deployment.spec.template.spec.get_or_insert_default();
             (pod.node_selector, pod.containers[0].resources) = (None, resources);
@@ -44,37 +45,72 @@ fn readme_shows_a_real_run() {
         let (gate, operator) = (checkout.block_readiness(), Operator::create(ns).await?);
 
         let belay = cluster.belay_binary().await?.to_string_lossy().into_owned();
-        let words: Vec<&str> = [belay.as_str()].into_iter().chain(COMMAND.split(' ').skip(1)).collect();
-        let mut terminal = Terminal::start(cluster, &operator.kubeconfig, COLUMNS.get(), &words).await?;
+        let words: Vec<&str> = [belay.as_str()]
+            .into_iter()
+            .chain(COMMAND.split(' ').skip(1))
+            .collect();
+        let mut terminal =
+            Terminal::start(cluster, &operator.kubeconfig, COLUMNS.get(), &words).await?;
         ns.eventually("the command asks", SOON, async || {
-            ensure!(terminal.output().contains(QUESTION), "{}", terminal.output());
+            ensure!(
+                terminal.output().contains(QUESTION),
+                "{}",
+                terminal.output()
+            );
             Ok(())
         })
         .await?;
         terminal.press("y\n").await?;
         let replacement = checkout.unready_pod(SOON).await?;
         // The length of the ReplicaSet's hash varies, and determines the width of a column.
-        let [header, fixed_header] = [&*pod.name, POD].map(|name| format!("POD{}", " ".repeat(name.len())));
+        let [header, fixed_header] =
+            [&*pod.name, POD].map(|name| format!("POD{}", " ".repeat(name.len())));
         let waiting = async || {
             let screen = screen(&terminal.output().replace(&header, &fixed_header));
-            ensure!(screen.contents().trim_end().ends_with(WAITING), "{}", screen.contents());
+            ensure!(
+                screen.contents().trim_end().ends_with(WAITING),
+                "{}",
+                screen.contents()
+            );
             Ok(screen)
         };
-        let picture = svg::render(&ns.eventually("the view shows the replacement", SOON, waiting).await?);
+        let picture = svg::render(
+            &ns.eventually("the view shows the replacement", SOON, waiting)
+                .await?,
+        );
         gate.open();
-        ensure!(terminal.exit(RUN_WITHIN).await? == Some(0), "{}", terminal.output());
+        ensure!(
+            terminal.exit(RUN_WITHIN).await? == Some(0),
+            "{}",
+            terminal.output()
+        );
 
         let server = cluster.control_plane().server().ip().to_string();
         // The estimate includes the time that the first pod took to start.
-        let (_, estimate) = picture.split_once("will drain in ").with_context(|| picture.clone())?;
+        let (_, estimate) = picture
+            .split_once("will drain in ")
+            .with_context(|| picture.clone())?;
         let estimate = estimate.split('.').next().unwrap_or_default().to_owned();
-        let variable =
-            [(&*pod.name, POD), (&replacement.name, REPLACEMENT), (&server, "example.com"), (&estimate, "about 31 s")];
-        let picture = variable.iter().fold(picture, |picture, (actual, fixed)| picture.replace(actual, fixed));
+        let variable = [
+            (&*pod.name, POD),
+            (&replacement.name, REPLACEMENT),
+            (&server, "example.com"),
+            (&estimate, "about 31 s"),
+        ];
+        let picture = variable.iter().fold(picture, |picture, (actual, fixed)| {
+            picture.replace(actual, fixed)
+        });
         assert_generated("docs/images/drain-terminal.svg", &picture);
         let text = screen(&terminal.output()).contents();
-        let summary = text.find("Finished 1").map(|start| &text[start..]).with_context(|| text.clone())?;
-        assert_console_output("README.md", COMMAND, &format!("…\n{}\n", summary.trim_end()));
+        let summary = text
+            .find("Finished 1")
+            .map(|start| &text[start..])
+            .with_context(|| text.clone())?;
+        assert_console_output(
+            "README.md",
+            COMMAND,
+            &format!("…\n{}\n", summary.trim_end()),
+        );
         Ok(())
     });
 }

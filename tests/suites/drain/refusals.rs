@@ -5,7 +5,9 @@ use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
 use super::operator::{Operator, documented_rules};
-use super::scene::{ACCEPT_DOWNTIME, Scene, add_budget, ensure_detached, start_database, test, web};
+use super::scene::{
+    ACCEPT_DOWNTIME, Scene, add_budget, ensure_detached, start_database, test, web,
+};
 
 #[test]
 fn finding_refuses_the_drain_without_a_write() {
@@ -15,7 +17,10 @@ fn finding_refuses_the_drain_without_a_write() {
         ns.nodes(1).await?;
         let ensure_refused = async |args: &[&str], reason: &str| {
             let exit = operator.command(args).await?.output().await?;
-            ensure!(exit.code == Some(4) && exit.text().contains(reason), "{exit}");
+            ensure!(
+                exit.code == Some(4) && exit.text().contains(reason),
+                "{exit}"
+            );
             operator.ensure_no_writes()
         };
         ensure_refused(&[&node, "--yes"], "NoReplicaLeft").await?;
@@ -28,11 +33,31 @@ fn finding_refuses_the_drain_without_a_write() {
 #[test]
 fn dry_run_and_unconfirmed_run_do_not_write() {
     test("dry-run", async |ns: &Namespace| {
-        let Scene { node, pod, operator, .. } = Scene::create(ns).await?;
-        let exit = operator.command(&[&node, "--dry-run"]).await?.output().await?;
-        ensure!(exit.success() && exit.stdout().contains(&pod.name), "{exit}");
-        let exit = operator.command(&[&node]).await?.stdin("y\n").output().await?;
-        ensure!(exit.code == Some(2) && exit.text().contains("--yes"), "{exit}");
+        let Scene {
+            node,
+            pod,
+            operator,
+            ..
+        } = Scene::create(ns).await?;
+        let exit = operator
+            .command(&[&node, "--dry-run"])
+            .await?
+            .output()
+            .await?;
+        ensure!(
+            exit.success() && exit.stdout().contains(&pod.name),
+            "{exit}"
+        );
+        let exit = operator
+            .command(&[&node])
+            .await?
+            .stdin("y\n")
+            .output()
+            .await?;
+        ensure!(
+            exit.code == Some(2) && exit.text().contains("--yes"),
+            "{exit}"
+        );
         operator.ensure_no_writes()
     });
 }
@@ -43,9 +68,13 @@ fn rules_without(verb: &str, resource: &str) -> anyhow::Result<Vec<Value>> {
     for rule in documented_rules()? {
         let items = |field: &str| rule[field].as_array().into_iter().flatten();
         for granted in items("resources") {
-            let verbs: Vec<_> = items("verbs").filter(|it| *it != verb || granted != resource).collect();
+            let verbs: Vec<_> = items("verbs")
+                .filter(|it| *it != verb || granted != resource)
+                .collect();
             if !verbs.is_empty() {
-                rules.push(json!({"apiGroups": rule["apiGroups"], "resources": [granted], "verbs": verbs}));
+                rules.push(
+                    json!({"apiGroups": rule["apiGroups"], "resources": [granted], "verbs": verbs}),
+                );
             }
         }
     }

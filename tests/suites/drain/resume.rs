@@ -48,10 +48,18 @@ fn interruption_at_each_step_of_three_nodes_repeats_no_maintenance() {
             returning.event("ExecFinished", node).await?;
             interrupt(&returning).await?;
         }
-        let run = scene.operator.drain_adding(&args, &["--accept=restarts".to_owned()]).await?;
+        let run = scene
+            .operator
+            .drain_adding(&args, &["--accept=restarts".to_owned()])
+            .await?;
         run.exits_with(0).await?;
-        run.event("Resumed", &format!("skips {}, {};", nodes[0], nodes[1])).await?;
-        ensure!(script.successes() == nodes, "{:?}: {run}", script.successes());
+        run.event("Resumed", &format!("skips {}, {};", nodes[0], nodes[1]))
+            .await?;
+        ensure!(
+            script.successes() == nodes,
+            "{:?}: {run}",
+            script.successes()
+        );
         for node in &nodes {
             ensure!(!is_cordoned(ns, node).await?, "{run}");
             ensure_node_unmarked(ns, node).await?;
@@ -74,7 +82,11 @@ fn restart_forgets_the_progress_and_a_complete_run_leaves_none() {
         for flags in [vec!["--restart".to_owned()], Vec::new()] {
             let run = operator.drain_adding(&args, &flags).await?;
             run.exits_with(0).await?;
-            ensure!(run.events("Resumed").is_empty() && run.summary().await?["finished"] == json!(nodes), "{run}");
+            ensure!(
+                run.events("Resumed").is_empty()
+                    && run.summary().await?["finished"] == json!(nodes),
+                "{run}"
+            );
         }
         Ok(())
     });
@@ -86,17 +98,35 @@ fn nodes_that_replace_deleted_ones_are_not_replaced_again() {
         let old = ns.nodes(2).await?;
         let (operator, until) = (Operator::create(ns).await?, Script::create(ns)?);
         until.set_for(&old[1], Mode::Blocked, true)?;
-        let (kubectl, admin) = (ns.cluster().programs().kubectl.display(), ns.cluster().kubeconfig());
-        let delete = format!(r#"'{kubectl}' --kubeconfig '{}' delete node "$BELAY_NODE""#, admin.display());
-        let selector = format!("kubernetes.io/hostname in ({0}-node-1,{0}-node-2,{0}-node-3)", ns.name());
-        let args = ["-l", &selector, "--exec", &delete, "--until", &until.command];
+        let (kubectl, admin) = (
+            ns.cluster().programs().kubectl.display(),
+            ns.cluster().kubeconfig(),
+        );
+        let delete = format!(
+            r#"'{kubectl}' --kubeconfig '{}' delete node "$BELAY_NODE""#,
+            admin.display()
+        );
+        let selector = format!(
+            "kubernetes.io/hostname in ({0}-node-1,{0}-node-2,{0}-node-3)",
+            ns.name()
+        );
+        let args = [
+            "-l",
+            &selector,
+            "--exec",
+            &delete,
+            "--until",
+            &until.command,
+        ];
 
         let interrupted = operator.drain(&args).await?;
         until.wait_for_calls(&interrupted, 2).await?;
         // Creation timestamps have whole seconds, and the newest Node can be another test's.
         let started = clock::now().as_second();
         ns.eventually("the next second", SOON, async || {
-            (clock::now().as_second() > started).then_some(()).context("not yet")
+            (clock::now().as_second() > started)
+                .then_some(())
+                .context("not yet")
         })
         .await?;
         let new = add_node(ns).await?;

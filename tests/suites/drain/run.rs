@@ -18,14 +18,22 @@ pub(super) struct Run {
 impl Run {
     /// Returns the events of one kind so far.
     pub(super) fn events(&self, kind: &str) -> Vec<Value> {
-        let lines = self.process.lines().into_iter().filter(|line| !line.stderr && line.text.contains(kind));
+        let lines = self
+            .process
+            .lines()
+            .into_iter()
+            .filter(|line| !line.stderr && line.text.contains(kind));
         let events = lines.filter_map(|line| serde_json::from_str::<Value>(&line.text).ok());
         events.filter(|event| event["event"] == kind).collect()
     }
 
     /// Waits for an event that has `text` in any field. Fails as soon as the run exits without one.
     pub(super) async fn event(&self, kind: &str, text: &str) -> anyhow::Result<Value> {
-        let find = || self.events(kind).into_iter().find(|event| event.to_string().contains(text));
+        let find = || {
+            self.events(kind)
+                .into_iter()
+                .find(|event| event.to_string().contains(text))
+        };
         let what = format!("the event {kind} with {text:?}");
         eventually(&what, RUN_WITHIN, async || {
             ensure!(find().is_some() || !self.process.is_running(), "{self}");
@@ -45,7 +53,10 @@ impl Run {
         ensure!(exit.code == Some(code), "expected exit code {code}: {exit}");
         for line in exit.stdout().lines() {
             let event: Value = serde_json::from_str(line).unwrap_or_default();
-            ensure!(event["time"].is_string() && event["event"].is_string(), "not an event: {line}");
+            ensure!(
+                event["time"].is_string() && event["event"].is_string(),
+                "not an event: {line}"
+            );
         }
         Ok(exit)
     }
@@ -58,12 +69,20 @@ impl Run {
     pub(super) async fn observed_downtime(&self, name: &str) -> anyhow::Result<f64> {
         let (summary, suffix) = (self.summary().await?, format!("/{name}"));
         let mut rows = summary["workloads"].as_array().into_iter().flatten();
-        let row = rows.find(|row| row["workload"].as_str().is_some_and(|workload| workload.ends_with(&suffix)));
-        row.and_then(|row| row["observedSeconds"].as_f64()).with_context(|| format!("no {name} in {summary}"))
+        let row = rows.find(|row| {
+            row["workload"]
+                .as_str()
+                .is_some_and(|workload| workload.ends_with(&suffix))
+        });
+        row.and_then(|row| row["observedSeconds"].as_f64())
+            .with_context(|| format!("no {name} in {summary}"))
     }
 
     pub(super) fn stderr_contains(&self, text: &str) -> bool {
-        self.process.lines().iter().any(|line| line.stderr && line.text.contains(text))
+        self.process
+            .lines()
+            .iter()
+            .any(|line| line.stderr && line.text.contains(text))
     }
 
     /// Sends SIGKILL, and waits until the process has exited. Its `--exec` command can still be running.
@@ -79,6 +98,9 @@ impl Run {
 
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.process.lines().iter().try_for_each(|line| write!(f, "\n  {}", line.text))
+        self.process
+            .lines()
+            .iter()
+            .try_for_each(|line| write!(f, "\n  {}", line.text))
     }
 }

@@ -41,8 +41,15 @@ pub(super) fn test(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Res
 
 /// Deletes the objects that every later run would otherwise read.
 pub(super) async fn clear(ns: &Namespace) -> anyhow::Result<()> {
-    let kinds =
-        ["services", "poddisruptionbudgets", "deployments", "replicasets", "statefulsets", "daemonsets", "jobs"];
+    let kinds = [
+        "services",
+        "poddisruptionbudgets",
+        "deployments",
+        "replicasets",
+        "statefulsets",
+        "daemonsets",
+        "jobs",
+    ];
     ns.clear(&kinds).await
 }
 
@@ -70,7 +77,13 @@ impl Scene {
         let (web, pod) = start(web).await?;
         add_budget(ns, "web").await?;
         let availability = Availability::watch(ns, "web").await?;
-        Ok(Self { node, web, pod, availability, operator: Operator::create(ns).await? })
+        Ok(Self {
+            node,
+            web,
+            pod,
+            availability,
+            operator: Operator::create(ns).await?,
+        })
     }
 
     /// Checks that `web` has moved to another node without downtime, and that no mark remains.
@@ -89,12 +102,22 @@ impl Scene {
     /// Waits until `web` has one pod, which a ReplicaSet owns. Checks that there was no downtime, and no mark remains.
     pub(super) async fn settled_pod(&self, ns: &Namespace) -> anyhow::Result<PodInfo> {
         let only_pod = async || match self.web.pods().await?.as_slice() {
-            [pod] if pod.ready && !pod.terminating && owner_kinds(pod) == ["ReplicaSet"] => Ok(pod.clone()),
-            pods => bail!("{:?}", pods.iter().map(|pod| (&pod.name, pod.ready, owner_kinds(pod))).collect::<Vec<_>>()),
+            [pod] if pod.ready && !pod.terminating && owner_kinds(pod) == ["ReplicaSet"] => {
+                Ok(pod.clone())
+            }
+            pods => bail!(
+                "{:?}",
+                pods.iter()
+                    .map(|pod| (&pod.name, pod.ready, owner_kinds(pod)))
+                    .collect::<Vec<_>>()
+            ),
         };
-        let pod = ns.eventually("web has one pod in its ReplicaSet", SOON, only_pod).await?;
+        let pod = ns
+            .eventually("web has one pod in its ReplicaSet", SOON, only_pod)
+            .await?;
         let original = &self.pod.pod;
-        let is_unmarked = pod.pod.labels() == original.labels() && pod.pod.annotations() == original.annotations();
+        let is_unmarked = pod.pod.labels() == original.labels()
+            && pod.pod.annotations() == original.annotations();
         ensure!(is_unmarked, "{:?}", pod.pod.metadata);
         ensure_node_unmarked(ns, &self.node).await?;
         self.availability.ensure_never_fewer_than(1)?;
@@ -121,7 +144,10 @@ pub(super) async fn start_on(web: Web<'_>, node: &str) -> anyhow::Result<(Worklo
     let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]});
     let preferred = json!({"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "preference": term}]});
     let affinity = serde_json::from_value(json!({"nodeAffinity": preferred}))?;
-    let web = web.edit(|it| it.spec.template.spec.get_or_insert_default().affinity = affinity).create().await?;
+    let web = web
+        .edit(|it| it.spec.template.spec.get_or_insert_default().affinity = affinity)
+        .create()
+        .await?;
     let placed_pod = async || {
         let pod = web.only_pod().await?;
         // kube-scheduler's cache can lack a new node.
@@ -131,7 +157,9 @@ pub(super) async fn start_on(web: Web<'_>, node: &str) -> anyhow::Result<(Worklo
         }
         Ok(pod)
     };
-    let pod = ns.eventually("the pod runs on its preferred node", SOON, placed_pod).await?;
+    let pod = ns
+        .eventually("the pod runs on its preferred node", SOON, placed_pod)
+        .await?;
     web.available(SOON).await?;
     Ok((web, pod))
 }
@@ -141,7 +169,12 @@ pub(super) async fn start_database(ns: &Namespace, overrides: Value) -> anyhow::
     let spec = json!({"selector": {"matchLabels": {"app": "db"}}, "template": template(ns, "db", &overrides)?});
     create::<StatefulSet>(ns.api(), "db", json!({"spec": spec})).await?;
     ns.eventually("the database is available", SOON, async || {
-        let status = ns.api::<StatefulSet>().get("db").await?.status.unwrap_or_default();
+        let status = ns
+            .api::<StatefulSet>()
+            .get("db")
+            .await?
+            .status
+            .unwrap_or_default();
         ensure!(status.available_replicas == Some(1), "{status:?}");
         ns.pod_info("db-0").await
     })
@@ -158,10 +191,14 @@ pub(super) fn template(ns: &Namespace, app: &str, overrides: &Value) -> anyhow::
 }
 
 /// Starts the StatefulSet `db` with one member on each of `count` new nodes. Returns those nodes by ordinal.
-pub(super) async fn start_spread_members(ns: &Namespace, count: usize) -> anyhow::Result<Vec<String>> {
+pub(super) async fn start_spread_members(
+    ns: &Namespace,
+    count: usize,
+) -> anyhow::Result<Vec<String>> {
     ns.nodes(count).await?;
     let term = json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "db"}}});
-    let affinity = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+    let affinity =
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
     start_database(ns, json!({"affinity": affinity})).await?;
     scale_database(ns, count).await?;
     let mut nodes = Vec::new();
@@ -179,7 +216,8 @@ pub(super) async fn patch<K>(api: Api<K>, name: &str, changes: Value) -> anyhow:
 where
     K: Resource + Clone + Debug + DeserializeOwned,
 {
-    api.patch(name, &PatchParams::default(), &Patch::Merge(changes)).await?;
+    api.patch(name, &PatchParams::default(), &Patch::Merge(changes))
+        .await?;
     Ok(())
 }
 
@@ -191,7 +229,12 @@ pub(super) fn renew_leases(ns: &Namespace, nodes: &[String]) -> AbortOnDropHandl
         loop {
             for node in &nodes {
                 // A failed renewal only delays the run.
-                let _ = patch(leases.clone(), node, json!({"spec": {"renewTime": clock::micro_time()}})).await;
+                let _ = patch(
+                    leases.clone(),
+                    node,
+                    json!({"spec": {"renewTime": clock::micro_time()}}),
+                )
+                .await;
             }
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
@@ -200,11 +243,20 @@ pub(super) fn renew_leases(ns: &Namespace, nodes: &[String]) -> AbortOnDropHandl
 
 /// Creates a budget with `minAvailable: 1`, and waits until its status counts the app's only pod.
 pub(super) async fn add_budget(ns: &Namespace, app: &str) -> anyhow::Result<()> {
-    add_budget_with(ns, app, json!({"spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": app}}}})).await
+    add_budget_with(
+        ns,
+        app,
+        json!({"spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": app}}}}),
+    )
+    .await
 }
 
 /// Creates a budget, and waits until its status counts one healthy pod.
-pub(super) async fn add_budget_with(ns: &Namespace, name: &str, budget: Value) -> anyhow::Result<()> {
+pub(super) async fn add_budget_with(
+    ns: &Namespace,
+    name: &str,
+    budget: Value,
+) -> anyhow::Result<()> {
     create::<PodDisruptionBudget>(ns.api(), name, budget).await?;
     ns.eventually("the budget has a status", SOON, async || {
         let status = json!(ns.api::<PodDisruptionBudget>().get(name).await?.status);
@@ -224,24 +276,39 @@ where
     K: Resource + Clone + Debug + Serialize + DeserializeOwned,
 {
     object["metadata"]["name"] = name.into();
-    api.create(&PostParams::default(), &serde_json::from_value(object)?).await?;
+    api.create(&PostParams::default(), &serde_json::from_value(object)?)
+        .await?;
     Ok(())
 }
 
 /// Deletes a pod without a grace period, which also ends its preStop sleep.
 pub(super) async fn force_delete(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
-    ns.api::<Pod>().delete(&pod.name, &DeleteParams::default().grace_period(0)).await?;
+    ns.api::<Pod>()
+        .delete(&pod.name, &DeleteParams::default().grace_period(0))
+        .await?;
     Ok(())
 }
 
 pub(super) async fn is_cordoned(ns: &Namespace, node: &str) -> anyhow::Result<bool> {
     let node = Api::<Node>::all(ns.client()).get(node).await?;
-    Ok(node.spec.is_some_and(|spec| spec.unschedulable == Some(true)))
+    Ok(node
+        .spec
+        .is_some_and(|spec| spec.unschedulable == Some(true)))
 }
 
 pub(super) async fn ensure_node_unmarked(ns: &Namespace, node: &str) -> anyhow::Result<()> {
-    let node = Api::<Node>::all(ns.client()).get_opt(node).await?.unwrap_or_default();
-    ensure!(!node.annotations().keys().any(|key| key.starts_with("belay.dev/")), "{:?}", node.annotations());
+    let node = Api::<Node>::all(ns.client())
+        .get_opt(node)
+        .await?
+        .unwrap_or_default();
+    ensure!(
+        !node
+            .annotations()
+            .keys()
+            .any(|key| key.starts_with("belay.dev/")),
+        "{:?}",
+        node.annotations()
+    );
     ensure!(!node.labels().contains_key(EXCLUDED), "{:?}", node.labels());
     Ok(())
 }
@@ -249,21 +316,43 @@ pub(super) async fn ensure_node_unmarked(ns: &Namespace, node: &str) -> anyhow::
 /// Fails if the pod was evicted, or has other owners, labels or annotations than before.
 pub(super) async fn ensure_unchanged(ns: &Namespace, before: &PodInfo) -> anyhow::Result<()> {
     let state = |it: &PodInfo| {
-        json!([it.uid, it.terminating, it.pod.owner_references(), it.pod.labels(), it.pod.annotations()])
+        json!([
+            it.uid,
+            it.terminating,
+            it.pod.owner_references(),
+            it.pod.labels(),
+            it.pod.annotations()
+        ])
     };
     let (expected, found) = (state(before), state(&ns.pod_info(&before.name).await?));
-    ensure!(found == expected, "{} changed from {expected} to {found}", before.name);
+    ensure!(
+        found == expected,
+        "{} changed from {expected} to {found}",
+        before.name
+    );
     Ok(())
 }
 
 /// Fails unless `belay drain` has detached the pod, and has not evicted it.
 pub(super) async fn ensure_detached(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
     let pod = ns.pod_info(&pod.name).await?;
-    let is_held = pod.pod.labels().get("belay.dev/held").is_some_and(|holder| holder == "drain");
-    ensure!(is_held && !pod.terminating && owner_kinds(&pod) == ["Deployment"], "{:?}", pod.pod.metadata);
+    let is_held = pod
+        .pod
+        .labels()
+        .get("belay.dev/held")
+        .is_some_and(|holder| holder == "drain");
+    ensure!(
+        is_held && !pod.terminating && owner_kinds(&pod) == ["Deployment"],
+        "{:?}",
+        pod.pod.metadata
+    );
     Ok(())
 }
 
 fn owner_kinds(pod: &PodInfo) -> Vec<&str> {
-    pod.pod.owner_references().iter().map(|owner| owner.kind.as_str()).collect()
+    pod.pod
+        .owner_references()
+        .iter()
+        .map(|owner| owner.kind.as_str())
+        .collect()
 }

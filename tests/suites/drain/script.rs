@@ -37,7 +37,10 @@ impl Script {
             [ ! -e Failing ] && [ ! -e "Failing-$BELAY_NODE" ] && echo "$BELAY_NODE" >> successes"#
         );
         std::fs::write(dir.join("script"), text)?;
-        Ok(Self { command: format!("sh '{}/script'", dir.display()), dir })
+        Ok(Self {
+            command: format!("sh '{}/script'", dir.display()),
+            dir,
+        })
     }
 
     pub(super) fn set(&self, mode: Mode) -> std::io::Result<()> {
@@ -51,7 +54,11 @@ impl Script {
     /// Sets or clears a mode for the calls of one node.
     pub(super) fn set_for(&self, node: &str, mode: Mode, is_set: bool) -> std::io::Result<()> {
         let path = self.dir.join(format!("{mode:?}-{node}"));
-        if is_set { std::fs::write(path, "") } else { std::fs::remove_file(path) }
+        if is_set {
+            std::fs::write(path, "")
+        } else {
+            std::fs::remove_file(path)
+        }
     }
 
     /// Returns the `BELAY_NODE` of each call so far.
@@ -65,17 +72,31 @@ impl Script {
     }
 
     fn lines(&self, file: &str) -> Vec<String> {
-        std::fs::read_to_string(self.dir.join(file)).unwrap_or_default().lines().map(str::to_owned).collect()
+        std::fs::read_to_string(self.dir.join(file))
+            .unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Waits until the script has started `count` times. Fails if the run exits first.
     pub(super) async fn wait_for_calls(&self, run: &Run, count: usize) -> anyhow::Result<()> {
-        eventually(&format!("{count} calls of the script"), RUN_WITHIN, async || {
-            ensure!(self.calls().len() >= count || !run.process.is_running(), "{run}");
-            Ok(())
-        })
+        eventually(
+            &format!("{count} calls of the script"),
+            RUN_WITHIN,
+            async || {
+                ensure!(
+                    self.calls().len() >= count || !run.process.is_running(),
+                    "{run}"
+                );
+                Ok(())
+            },
+        )
         .await?;
-        ensure!(self.calls().len() >= count, "the run exited before call {count}: {run}");
+        ensure!(
+            self.calls().len() >= count,
+            "the run exited before call {count}: {run}"
+        );
         Ok(())
     }
 }

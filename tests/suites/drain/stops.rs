@@ -5,7 +5,9 @@ use belay_e2e::api_proxy::ApiProxy;
 use belay_e2e::world::Namespace;
 use serde_json::json;
 
-use super::scene::{ACCEPT_DOWNTIME, Scene, add_budget, add_node, ensure_unchanged, start, start_on, test, web};
+use super::scene::{
+    ACCEPT_DOWNTIME, Scene, add_budget, add_node, ensure_unchanged, start, start_on, test, web,
+};
 use crate::support::SOON;
 
 #[test]
@@ -20,11 +22,16 @@ fn replacement_that_never_becomes_ready_stops_the_run_and_the_old_pod_serves() {
 
         let run = scene.operator.drain(&[&scene.node]).await?;
         run.exits_with(5).await?;
-        let has_hint = |name: &str| run.stderr_contains(&format!("--skip-handover {}/{name}", ns.name()));
+        let has_hint =
+            |name: &str| run.stderr_contains(&format!("--skip-handover {}/{name}", ns.name()));
         ensure!(has_hint("web") || has_hint("api"), "{run}");
-        ensure!(run.summary().await?["cordoned"] == json!([scene.node]), "{run}");
+        ensure!(
+            run.summary().await?["cordoned"] == json!([scene.node]),
+            "{run}"
+        );
         scene.ensure_returned(ns).await?;
-        ns.eventually("api has one pod", SOON, async || api.only_pod().await).await?;
+        ns.eventually("api has one pod", SOON, async || api.only_pod().await)
+            .await?;
         ensure_unchanged(ns, &api_pod).await?;
 
         load.wait_for_successes(2, SOON).await?;
@@ -49,9 +56,14 @@ fn interrupt_returns_every_detached_pod() {
 
         run.process.interrupt();
         run.exits_with(130).await?;
-        ensure!(run.events("Returned").len() == 2 && run.summary().await?["cordoned"] == json!([scene.node]), "{run}");
+        ensure!(
+            run.events("Returned").len() == 2
+                && run.summary().await?["cordoned"] == json!([scene.node]),
+            "{run}"
+        );
         scene.ensure_returned(ns).await?;
-        ns.eventually("api has one pod", SOON, async || api.only_pod().await).await?;
+        ns.eventually("api has one pod", SOON, async || api.only_pod().await)
+            .await?;
         ensure_unchanged(ns, &api_pod).await
     });
 }
@@ -64,7 +76,10 @@ fn budget_added_during_the_first_drain_stops_the_run_before_the_second_node() {
         let (_, blocked) = start_on(ns.web("queue").recreate(), &second).await?;
         let (_, evictable) = start_on(ns.web("cache").recreate(), &second).await?;
         let gate = scene.web.block_readiness();
-        let run = scene.operator.drain(&[&scene.node, &second, ACCEPT_DOWNTIME]).await?;
+        let run = scene
+            .operator
+            .drain(&[&scene.node, &second, ACCEPT_DOWNTIME])
+            .await?;
         run.event("Detached", &scene.pod.name).await?;
 
         add_budget(ns, "queue").await?;
@@ -72,9 +87,16 @@ fn budget_added_during_the_first_drain_stops_the_run_before_the_second_node() {
         let exit = run.exits_with(5).await?;
         ensure!(exit.text().contains("BudgetAllowsNone"), "{exit}");
         let summary = run.summary().await?;
-        ensure!(summary["cordoned"] == json!([scene.node, second]) && summary["remaining"] == json!([second]), "{run}");
+        ensure!(
+            summary["cordoned"] == json!([scene.node, second])
+                && summary["remaining"] == json!([second]),
+            "{run}"
+        );
         for write in scene.operator.writes()? {
-            ensure!(write.name != blocked.name && write.name != evictable.name, "{write:?}");
+            ensure!(
+                write.name != blocked.name && write.name != evictable.name,
+                "{write:?}"
+            );
         }
         scene.ensure_moved(ns).await
     });
@@ -88,7 +110,10 @@ fn persistent_conflict_is_reported_until_it_ends() {
         proxy.reject_writes(Some(
             json!({"status": "Failure", "code": 409, "reason": "Conflict", "message": "conflict"}),
         ));
-        let run = scene.operator.drain_with(proxy.kubeconfig(), &[&scene.node]).await?;
+        let run = scene
+            .operator
+            .drain_with(proxy.kubeconfig(), &[&scene.node])
+            .await?;
         run.event("Waiting", "modified concurrently").await?;
 
         proxy.reject_writes(None);

@@ -21,7 +21,12 @@ async fn ask(ns: &Namespace, scene: &Scene) -> anyhow::Result<Terminal> {
     let terminal = Terminal::start(ns.cluster(), &scene.operator.kubeconfig, 200, &words).await?;
     ns.eventually("the question follows the handovers", SOON, async || {
         let output = terminal.output();
-        ensure!(output.split_once(QUESTION).is_some_and(|(plan, _)| plan.contains(&scene.pod.name)), "{output}");
+        ensure!(
+            output
+                .split_once(QUESTION)
+                .is_some_and(|(plan, _)| plan.contains(&scene.pod.name)),
+            "{output}"
+        );
         Ok(())
     })
     .await?;
@@ -36,7 +41,11 @@ fn declined_drain_does_not_write() {
             let mut terminal = ask(ns, &scene).await?;
             terminal.press(keys).await?;
             let code = terminal.exit(SOON).await?;
-            ensure!(code == Some(expected), "exit code {code:?} after {keys:?}: {}", terminal.output());
+            ensure!(
+                code == Some(expected),
+                "exit code {code:?} after {keys:?}: {}",
+                terminal.output()
+            );
         }
         scene.operator.ensure_no_writes()
     });
@@ -50,22 +59,36 @@ fn confirmation_accepts_the_findings_and_the_live_view_shows_the_waiting_pods() 
         ns.nodes(1).await?;
         let gate = scene.web.block_readiness();
         let mut terminal = ask(ns, &scene).await?;
-        ensure!(terminal.output().contains("NoReplicaLeft"), "{}", terminal.output());
+        ensure!(
+            terminal.output().contains("NoReplicaLeft"),
+            "{}",
+            terminal.output()
+        );
         scene.operator.ensure_no_writes()?;
 
         terminal.press("y\n").await?;
-        ns.eventually("a redrawn view shows the node and both pods", SOON, async || {
-            let output = terminal.output();
-            let texts = [&scene.node, &scene.pod.name, "replacement", &database.name];
-            let mut frames = output.split(ERASE_LINE).skip(1);
-            ensure!(frames.any(|frame| texts.iter().all(|text| frame.contains(text))), "{output}");
-            Ok(())
-        })
+        ns.eventually(
+            "a redrawn view shows the node and both pods",
+            SOON,
+            async || {
+                let output = terminal.output();
+                let texts = [&scene.node, &scene.pod.name, "replacement", &database.name];
+                let mut frames = output.split(ERASE_LINE).skip(1);
+                ensure!(
+                    frames.any(|frame| texts.iter().all(|text| frame.contains(text))),
+                    "{output}"
+                );
+                Ok(())
+            },
+        )
         .await?;
         gate.open();
         let (code, output) = (terminal.exit(RUN_WITHIN).await?, terminal.output());
         let summary = output.rsplit(ERASE_LINE).next().unwrap_or_default();
-        ensure!(code == Some(0) && summary.contains(&format!("{}/db", ns.name())), "exit code {code:?}: {output}");
+        ensure!(
+            code == Some(0) && summary.contains(&format!("{}/db", ns.name())),
+            "exit code {code:?}: {output}"
+        );
         scene.ensure_moved(ns).await
     });
 }

@@ -14,8 +14,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use crate::busy_support::{
-    IDLE, RULE, WORKING, ensure_held, ensure_hints, patch_metadata, set_activity, try_evict, wait_for_hints, worker,
-    written_pods,
+    IDLE, RULE, WORKING, ensure_held, ensure_hints, patch_metadata, set_activity, try_evict,
+    wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, test_with_belay};
 
@@ -33,31 +33,55 @@ fn hints_follow_jobs_from_either_listener_with_one_write_per_job() {
         ] {
             let set = arc.create_set(name, &json!({})).await?;
             let runners = arc.create_runners(&set, 3, SOON).await?;
-            jobs.extend(runners.into_iter().zip(listeners.map(Some).into_iter().chain([None])));
+            jobs.extend(
+                runners
+                    .into_iter()
+                    .zip(listeners.map(Some).into_iter().chain([None])),
+            );
         }
         for runner in jobs.keys() {
             ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])?;
         }
-        ensure!(written_pods(ns)?.is_empty(), "Belay patched idle runners: {:?}", written_pods(ns)?);
+        ensure!(
+            written_pods(ns)?.is_empty(),
+            "Belay patched idle runners: {:?}",
+            written_pods(ns)?
+        );
         for (runner, listener) in &jobs {
             if let Some(listener) = listener {
                 arc.assign(runner, *listener).await?;
             }
         }
         for (runner, listener) in &jobs {
-            wait_for_hints(ns, runner, if listener.is_some() { WORKING } else { IDLE }, &[]).await?;
+            wait_for_hints(
+                ns,
+                runner,
+                if listener.is_some() { WORKING } else { IDLE },
+                &[],
+            )
+            .await?;
         }
         let mut written = written_pods(ns)?;
         written.sort();
-        let busy: Vec<_> = jobs.iter().filter(|(_, job)| job.is_some()).map(|(runner, _)| runner.clone()).collect();
-        ensure!(written == busy, "Belay patched {written:?}, but the busy runners are {busy:?}");
+        let busy: Vec<_> = jobs
+            .iter()
+            .filter(|(_, job)| job.is_some())
+            .map(|(runner, _)| runner.clone())
+            .collect();
+        ensure!(
+            written == busy,
+            "Belay patched {written:?}, but the busy runners are {busy:?}"
+        );
 
         for runner in &busy {
             arc.complete(runner).await?;
         }
         ns.eventually("the runners with a job are gone", SOON, async || {
             let remaining = ns.pods("actions-ephemeral-runner=True").await?.len();
-            ensure!(remaining == jobs.len() - busy.len(), "{remaining} runners are left");
+            ensure!(
+                remaining == jobs.len() - busy.len(),
+                "{remaining} runners are left"
+            );
             Ok(())
         })
         .await?;
@@ -80,12 +104,21 @@ fn unrelated_changes_cause_no_writes_to_an_idle_runner() {
         for round in 0..10 {
             for runner in idle_runners {
                 // Changes that ARC and other controllers make, unrelated to jobs.
-                let status = json!({ "status": { "message": format!("{round}"), "runnerId": 100 + round } });
-                arc.api().patch_status(runner, &PatchParams::default(), &Patch::Merge(status)).await?;
-                let labels = json!({ "metadata": { "labels": { "example.com/round": format!("{round}") } } });
-                arc.api().patch(runner, &PatchParams::default(), &Patch::Merge(labels)).await?;
-                patch_metadata(ns, runner, json!({ "annotations": { "example.com/round": format!("{round}") } }))
+                let status =
+                    json!({ "status": { "message": format!("{round}"), "runnerId": 100 + round } });
+                arc.api()
+                    .patch_status(runner, &PatchParams::default(), &Patch::Merge(status))
                     .await?;
+                let labels = json!({ "metadata": { "labels": { "example.com/round": format!("{round}") } } });
+                arc.api()
+                    .patch(runner, &PatchParams::default(), &Patch::Merge(labels))
+                    .await?;
+                patch_metadata(
+                    ns,
+                    runner,
+                    json!({ "annotations": { "example.com/round": format!("{round}") } }),
+                )
+                .await?;
             }
         }
         // Make one pod busy and another idle. Any write caused by the changes above would precede these two.
@@ -95,7 +128,10 @@ fn unrelated_changes_cause_no_writes_to_an_idle_runner() {
         wait_for_hints(ns, "pauses", IDLE, &[]).await?;
         let mut written = written_pods(ns)?;
         written.sort();
-        ensure!(written == [marker.as_str(), "pauses"], "Belay patched {written:?}");
+        ensure!(
+            written == [marker.as_str(), "pauses"],
+            "Belay patched {written:?}"
+        );
         Ok(())
     });
 }
@@ -118,15 +154,25 @@ fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
             Ok(())
         })
         .await?;
-        ns.api::<Pod>().delete(name, &DeleteParams::default().grace_period(0)).await?;
+        ns.api::<Pod>()
+            .delete(name, &DeleteParams::default().grace_period(0))
+            .await?;
         ns.eventually("a new pod has the same name", SOON, async || {
             let pod = ns.pod_info(name).await?;
-            ensure!(pod.uid != previous_pod.uid && pod.ready, "{} is not Ready", pod.uid);
+            ensure!(
+                pod.uid != previous_pod.uid && pod.ready,
+                "{} is not Ready",
+                pod.uid
+            );
             ensure_hints(&pod, IDLE, &[])
         })
         .await?;
         let runner = arc.runner(name).await?.context("no runner")?;
-        ensure!(runner.data["status"]["jobId"].is_string(), "ARC cleared the job: {}", runner.data["status"]);
+        ensure!(
+            runner.data["status"]["jobId"].is_string(),
+            "ARC cleared the job: {}",
+            runner.data["status"]
+        );
         // The webhook's live read also finds the pod idle, so Belay retires it.
         ns.eventually("the pod is being retired", SOON, async || {
             // If the first denial says that the pod is starting, the retirement can end before the next attempt.
@@ -148,7 +194,9 @@ fn workflow_pod_makes_its_runner_busy_without_a_reported_job() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &json!({})).await?;
         let names = arc.create_runners(&set, 2, SOON).await?;
-        let [busy_runner, idle_runner] = names.as_slice() else { anyhow::bail!("{names:?}") };
+        let [busy_runner, idle_runner] = names.as_slice() else {
+            anyhow::bail!("{names:?}")
+        };
         // The listener was unavailable when the job started, so the job is never reported.
         arc.start_job(busy_runner)?;
         let linked = arc.workflow_pod(busy_runner).await?;
@@ -172,7 +220,8 @@ fn workflow_pod_makes_its_runner_busy_without_a_reported_job() {
 fn runner_without_an_owner_is_treated_as_busy() {
     test_with_belay("no-owner", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let metadata = json!({ "name": "orphan", "labels": { "actions-ephemeral-runner": "True" } });
+        let metadata =
+            json!({ "name": "orphan", "labels": { "actions-ephemeral-runner": "True" } });
         ensure_hints(&ns.pod(json!({ "metadata": metadata })).await?, IDLE, &[])?;
         ns.ready("orphan", SOON).await?;
         // At first, Belay treats the pod as starting, because its cache may not have the owner yet.
@@ -200,25 +249,45 @@ fn kind_installed_after_belay_is_found_within_a_minute() {
             },
         });
         ns.cluster().install_crds(&crd.to_string()).await?;
-        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("late.example.com", "v1beta7", "Worker"));
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(
+            "late.example.com",
+            "v1beta7",
+            "Worker",
+        ));
         let workers: Api<DynamicObject> = ns.custom(&resource);
         let mut object = DynamicObject::new("late", &resource);
         object.data = json!({ "status": { "job": "one" } });
-        let uid = workers.create(&PostParams::default(), &object).await?.uid().context("no UID")?;
+        let uid = workers
+            .create(&PostParams::default(), &object)
+            .await?
+            .uid()
+            .context("no UID")?;
         let owner = json!({
             "apiVersion": resource.api_version, "kind": "Worker", "name": "late", "uid": uid, "controller": true,
         });
         ns.pod(json!({ "metadata": { "name": "late", "labels": { RULE: "late" }, "ownerReferences": [owner] } }))
             .await?;
-        ns.eventually("Belay discovers the Worker kind", DISCOVERY_TIMEOUT, async || {
-            ensure_hints(&ns.pod_info("late").await?, WORKING, &[])?;
-            // The reason must not be a missing owner.
-            let denial = try_evict(ns, "late").await?.context("the eviction was allowed")?;
-            ensure!(denial.cause == "PodBusy", "{denial:?}");
-            Ok(())
-        })
+        ns.eventually(
+            "Belay discovers the Worker kind",
+            DISCOVERY_TIMEOUT,
+            async || {
+                ensure_hints(&ns.pod_info("late").await?, WORKING, &[])?;
+                // The reason must not be a missing owner.
+                let denial = try_evict(ns, "late")
+                    .await?
+                    .context("the eviction was allowed")?;
+                ensure!(denial.cause == "PodBusy", "{denial:?}");
+                Ok(())
+            },
+        )
         .await?;
-        workers.patch("late", &PatchParams::default(), &Patch::Merge(json!({ "status": { "job": null } }))).await?;
+        workers
+            .patch(
+                "late",
+                &PatchParams::default(),
+                &Patch::Merge(json!({ "status": { "job": null } })),
+            )
+            .await?;
         wait_for_hints(ns, "late", IDLE, &[]).await?;
         Ok(())
     });
@@ -234,10 +303,17 @@ fn runner_deleted_by_another_client_keeps_its_job() {
         let name = names.first().context("no runner")?;
         arc.assign(name, Listener::Old).await?;
         wait_for_hints(ns, name, WORKING, &[]).await?;
-        ns.custom(&ephemeral_runners()).delete(name, &DeleteParams::default()).await?;
+        ns.custom(&ephemeral_runners())
+            .delete(name, &DeleteParams::default())
+            .await?;
         // GitHub does not remove a runner that has a job. The pod keeps running, so Belay denies its eviction.
-        let denial = try_evict(ns, name).await?.context("the eviction was allowed")?;
-        ensure!(["PodBusy", "OwnerRetiring"].contains(&denial.cause.as_str()), "{denial:?}");
+        let denial = try_evict(ns, name)
+            .await?
+            .context("the eviction was allowed")?;
+        ensure!(
+            ["PodBusy", "OwnerRetiring"].contains(&denial.cause.as_str()),
+            "{denial:?}"
+        );
         ensure_hints(&ns.pod_info(name).await?, WORKING, &[])?;
         arc.complete(name).await?;
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());

@@ -10,29 +10,47 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    IDLE, SLOW_READ, WORKING, ensure_held, ensure_hints, governed_by, try_evict, wait_for_hints, worker,
+    IDLE, SLOW_READ, WORKING, ensure_held, ensure_hints, governed_by, try_evict, wait_for_hints,
+    worker,
 };
-use crate::support::{SOON, events, evict, evict_until_allowed, hold_in_phase, holds, test_with_belay};
+use crate::support::{
+    SOON, events, evict, evict_until_allowed, hold_in_phase, holds, test_with_belay,
+};
 
 /// Waits until the pod's hold with the reason `Retire` is completed, and returns it. The pod also has a hold with the
 /// reason `Busy` if a webhook replica could not read its state in time.
 async fn completed_retirement(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Value> {
-    ns.eventually(&format!("the retirement of {} is completed", pod.name), SOON, async || {
-        let mut holds = holds(ns).await?;
-        holds.retain(|hold| hold["spec"]["victim"]["uid"] == *pod.uid && hold["spec"]["reason"] == "Retire");
-        ensure!(matches!(&holds[..], [hold] if hold["status"]["phase"] == "Completed"), "{holds:#?}");
-        Ok(holds.swap_remove(0))
-    })
+    ns.eventually(
+        &format!("the retirement of {} is completed", pod.name),
+        SOON,
+        async || {
+            let mut holds = holds(ns).await?;
+            holds.retain(|hold| {
+                hold["spec"]["victim"]["uid"] == *pod.uid && hold["spec"]["reason"] == "Retire"
+            });
+            ensure!(
+                matches!(&holds[..], [hold] if hold["status"]["phase"] == "Completed"),
+                "{holds:#?}"
+            );
+            Ok(holds.swap_remove(0))
+        },
+    )
     .await
 }
 
 /// Creates an idle and a busy runner on one node, and a second node for their replacements.
-async fn idle_and_busy(ns: &Namespace, arc: &ArcSimulator<'_>, template: &Value) -> anyhow::Result<(PodInfo, PodInfo)> {
+async fn idle_and_busy(
+    ns: &Namespace,
+    arc: &ArcSimulator<'_>,
+    template: &Value,
+) -> anyhow::Result<(PodInfo, PodInfo)> {
     ns.nodes(1).await?;
     let set = arc.create_set("linux", template).await?;
     let names = arc.create_runners(&set, 2, SOON).await?;
     ns.nodes(1).await?;
-    let [idle, busy] = names.as_slice() else { bail!("{names:?}") };
+    let [idle, busy] = names.as_slice() else {
+        bail!("{names:?}")
+    };
     arc.assign(busy, Listener::New).await?;
     wait_for_hints(ns, busy, WORKING, &[]).await?;
     Ok((ns.pod_info(idle).await?, ns.pod_info(busy).await?))
@@ -45,23 +63,48 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
         let (idle, busy) = idle_and_busy(ns, &arc, &governed_by("allow")).await?;
         ensure!(idle.node == busy.node, "the runners are on different nodes");
         let drain = ns.drain(&busy.node, &["--timeout=180s"]).await?;
-        drain.line(&format!("belay: holding {}: the pod is busy", busy.name), SOON).await?;
-        drain.line(&format!("pod/{} evicted", idle.name), SOON).await?;
+        drain
+            .line(
+                &format!("belay: holding {}: the pod is busy", busy.name),
+                SOON,
+            )
+            .await?;
+        drain
+            .line(&format!("pod/{} evicted", idle.name), SOON)
+            .await?;
         let hold = hold_in_phase(ns, &busy, "Active").await?;
-        ensure!(hold["spec"]["reason"] == "Busy" && hold["status"]["reason"] == "Busy", "{hold}");
-        ensure!(hold["spec"]["workload"]["kind"] == "EphemeralRunner", "{hold}");
-        ensure!(drain.is_running() && !ns.pod_info(&busy.name).await?.terminating, "the busy runner was evicted");
+        ensure!(
+            hold["spec"]["reason"] == "Busy" && hold["status"]["reason"] == "Busy",
+            "{hold}"
+        );
+        ensure!(
+            hold["spec"]["workload"]["kind"] == "EphemeralRunner",
+            "{hold}"
+        );
+        ensure!(
+            drain.is_running() && !ns.pod_info(&busy.name).await?.terminating,
+            "the busy runner was evicted"
+        );
 
         arc.complete(&busy.name).await?;
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         let text = exit.text();
-        ensure!(text.contains("at the latest") && text.contains("rule arc-allow, states["), "{exit}");
+        ensure!(
+            text.contains("at the latest") && text.contains("rule arc-allow, states["),
+            "{exit}"
+        );
         // Belay holds any pod whose state it cannot read in time, or that its cache still shows as starting.
-        let idle_denials: Vec<&str> =
-            text.lines().filter(|line| line.contains(&format!("holding {}", idle.name))).collect();
-        let is_state_unknown = |line: &&str| line.contains(SLOW_READ) || line.contains("the pod is starting");
-        ensure!(idle_denials.iter().all(is_state_unknown), "the idle runner was held: {exit}");
+        let idle_denials: Vec<&str> = text
+            .lines()
+            .filter(|line| line.contains(&format!("holding {}", idle.name)))
+            .collect();
+        let is_state_unknown =
+            |line: &&str| line.contains(SLOW_READ) || line.contains("the pod is starting");
+        ensure!(
+            idle_denials.iter().all(is_state_unknown),
+            "the idle runner was held: {exit}"
+        );
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         let hold = hold_in_phase(ns, &busy, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "JobEnded", "{hold}");
@@ -69,8 +112,14 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
         holds.retain(|hold| idle_denials.is_empty() || hold["spec"]["victim"]["uid"] != *idle.uid);
         ensure!(holds.len() == 1, "{holds:#?}");
         let pod_events = events(ns, &busy.name).await?;
-        let count = pod_events.iter().filter(|event| event.starts_with("EvictionHeld")).count();
-        ensure!(count == 1, "EvictionHeld was emitted {count} times: {pod_events:#?}");
+        let count = pod_events
+            .iter()
+            .filter(|event| event.starts_with("EvictionHeld"))
+            .count();
+        ensure!(
+            count == 1,
+            "EvictionHeld was emitted {count} times: {pod_events:#?}"
+        );
         Ok(())
     });
 }
@@ -84,7 +133,9 @@ fn drain_skips_a_busy_pod_that_was_recreated_on_another_node() {
         let drain = ns.drain(&old.node, &["--timeout=180s", "--force"]).await?;
         hold_in_phase(ns, &old, "Active").await?;
         // Like a StatefulSet, reuse the name before the next retry.
-        ns.api::<Pod>().delete("db-0", &kube::api::DeleteParams::default().grace_period(0)).await?;
+        ns.api::<Pod>()
+            .delete("db-0", &kube::api::DeleteParams::default().grace_period(0))
+            .await?;
         worker(ns, "db-0", "steady", "working").await?;
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
@@ -93,11 +144,22 @@ fn drain_skips_a_busy_pod_that_was_recreated_on_another_node() {
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
 
         let drain = ns.drain(&new.node, &["--timeout=180s", "--force"]).await?;
-        drain.line("belay: holding db-0: the pod is busy", SOON).await?;
+        drain
+            .line("belay: holding db-0: the pod is busy", SOON)
+            .await?;
         ns.eventually("the node has an Event", SOON, async || {
-            let selector = format!("--field-selector=involvedObject.name={},reason=EvictionHeld", new.node);
-            let events = ns.kubectl(["get", "events", "--all-namespaces", &*selector]).ok().await?;
-            ensure!(events.contains(&format!("Holding eviction of pod {}/db-0", ns.name())), "{events}");
+            let selector = format!(
+                "--field-selector=involvedObject.name={},reason=EvictionHeld",
+                new.node
+            );
+            let events = ns
+                .kubectl(["get", "events", "--all-namespaces", &*selector])
+                .ok()
+                .await?;
+            ensure!(
+                events.contains(&format!("Holding eviction of pod {}/db-0", ns.name())),
+                "{events}"
+            );
             Ok(())
         })
         .await
@@ -111,26 +173,59 @@ fn drain_retires_an_idle_runner_by_deleting_its_owner() {
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
         let owner = arc.runner(&idle.name).await?.context("no runner")?;
         let drain = ns.drain(&idle.node, &["--timeout=180s"]).await?;
-        drain.line(&format!("belay: holding {}: waiting for the deletion of the pod's owner", idle.name), SOON).await?;
+        drain
+            .line(
+                &format!(
+                    "belay: holding {}: waiting for the deletion of the pod's owner",
+                    idle.name
+                ),
+                SOON,
+            )
+            .await?;
         ns.eventually("the idle runner and its owner are gone", SOON, async || {
-            ensure!(arc.runner(&idle.name).await?.is_none(), "the EphemeralRunner still exists");
-            ensure!(ns.api::<Pod>().get_opt(&idle.name).await?.is_none(), "the pod still exists");
+            ensure!(
+                arc.runner(&idle.name).await?.is_none(),
+                "the EphemeralRunner still exists"
+            );
+            ensure!(
+                ns.api::<Pod>().get_opt(&idle.name).await?.is_none(),
+                "the pod still exists"
+            );
             Ok(())
         })
         .await?;
         let hold = completed_retirement(ns, &idle).await?;
         ensure!(hold["status"]["outcome"] == "Retired", "{hold}");
-        ensure!(hold["spec"]["workload"]["uid"] == json!(owner.uid()), "{hold}");
+        ensure!(
+            hold["spec"]["workload"]["uid"] == json!(owner.uid()),
+            "{hold}"
+        );
         let name = hold["metadata"]["name"].as_str().unwrap_or_default();
-        ensure!(name.starts_with(&idle.name) && name.ends_with("-retire"), "{name}");
-        ensure!(drain.is_running() && !ns.pod_info(&busy.name).await?.terminating, "the busy runner was evicted");
-        ensure!(arc.runner(&busy.name).await?.is_some_and(|runner| runner.metadata.deletion_timestamp.is_none()));
+        ensure!(
+            name.starts_with(&idle.name) && name.ends_with("-retire"),
+            "{name}"
+        );
+        ensure!(
+            drain.is_running() && !ns.pod_info(&busy.name).await?.terminating,
+            "the busy runner was evicted"
+        );
+        ensure!(
+            arc.runner(&busy.name)
+                .await?
+                .is_some_and(|runner| runner.metadata.deletion_timestamp.is_none())
+        );
         arc.complete(&busy.name).await?;
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         let pod_events = events(ns, &idle.name).await?;
-        let retired = pod_events.iter().filter(|event| event.starts_with("OwnerRetired")).count();
-        ensure!(retired == 1, "OwnerRetired was emitted {retired} times: {pod_events:#?}");
+        let retired = pod_events
+            .iter()
+            .filter(|event| event.starts_with("OwnerRetired"))
+            .count();
+        ensure!(
+            retired == 1,
+            "OwnerRetired was emitted {retired} times: {pod_events:#?}"
+        );
         Ok(())
     });
 }
@@ -150,21 +245,42 @@ fn job_that_starts_just_before_the_eviction_is_not_lost() {
         let drain = ns.drain(&runner.node, &["--timeout=180s"]).await?;
         drain.line(&format!("belay: holding {name}"), SOON).await?;
         ns.eventually("the owner is being deleted", SOON, async || {
-            let owner = arc.runner(name).await?.context("the owner was removed, so the job was lost")?;
-            ensure!(owner.metadata.deletion_timestamp.is_some(), "the owner has no deletionTimestamp");
+            let owner = arc
+                .runner(name)
+                .await?
+                .context("the owner was removed, so the job was lost")?;
+            ensure!(
+                owner.metadata.deletion_timestamp.is_some(),
+                "the owner has no deletionTimestamp"
+            );
             Ok(())
         })
         .await?;
         // The finalizer remains while the job runs, so the drain keeps retrying.
-        let denials_before = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
+        let denials_before = drain
+            .lines()
+            .iter()
+            .filter(|line| line.text.contains("belay: holding"))
+            .count();
         ns.eventually("the drain retries twice", SOON, async || {
-            let denial_count = drain.lines().iter().filter(|line| line.text.contains("belay: holding")).count();
-            ensure!(denial_count >= denials_before + 2, "only {denial_count} denials so far");
+            let denial_count = drain
+                .lines()
+                .iter()
+                .filter(|line| line.text.contains("belay: holding"))
+                .count();
+            ensure!(
+                denial_count >= denials_before + 2,
+                "only {denial_count} denials so far"
+            );
             Ok(())
         })
         .await?;
         let pod = ns.pod_info(name).await?;
-        ensure!(pod.uid == runner.uid && !pod.terminating && arc.lost().is_empty(), "{:?}", arc.lost());
+        ensure!(
+            pod.uid == runner.uid && !pod.terminating && arc.lost().is_empty(),
+            "{:?}",
+            arc.lost()
+        );
         arc.complete(name).await?;
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
@@ -182,7 +298,10 @@ fn live_read_sees_a_job_reported_just_before_the_eviction() {
         let arc = ArcSimulator::start(ns).await?;
         let set = arc.create_set("linux", &governed_by("allow")).await?;
         let names = arc.create_runners(&set, 12, SOON).await?;
-        for (name, listener) in names.iter().zip([Listener::Old, Listener::New].into_iter().cycle()) {
+        for (name, listener) in names
+            .iter()
+            .zip([Listener::Old, Listener::New].into_iter().cycle())
+        {
             arc.assign(name, listener).await?;
             // The eviction arrives before any watch event.
             ensure_held(ns, name, "PodBusy").await?;
@@ -227,11 +346,19 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         let ended: usize = futures::future::try_join_all(jobs).await?.into_iter().sum();
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
-        ensure!(arc.lost().is_empty(), "{ended} jobs ended, lost: {:#?}\n{exit}", arc.lost());
+        ensure!(
+            arc.lost().is_empty(),
+            "{ended} jobs ended, lost: {:#?}\n{exit}",
+            arc.lost()
+        );
         ensure!(ended > 0 && arc.running().is_empty(), "{ended} jobs ended");
         // A drain waits only for pods. A runner's finalizer is removed after its pod is gone.
         ns.eventually("no runner is left", SOON, async || {
-            let remaining = arc.api().list(&kube::api::ListParams::default()).await?.items;
+            let remaining = arc
+                .api()
+                .list(&kube::api::ListParams::default())
+                .await?
+                .items;
             ensure!(remaining.is_empty(), "{} runners remain", remaining.len());
             Ok(())
         })
@@ -265,10 +392,17 @@ fn dry_run_drain_reports_holds_and_changes_nothing() {
     test_with_belay("dry", async |ns: &Namespace| {
         let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
-        let exit = ns.drain(&busy.node, &["--dry-run=server"]).await?.exit(SOON).await?;
+        let exit = ns
+            .drain(&busy.node, &["--dry-run=server"])
+            .await?
+            .exit(SOON)
+            .await?;
         ensure!(exit.success(), "{exit}");
         for runner in [&idle, &busy] {
-            let expected_warning = format!("belay: dry run: the eviction of {} would be held", runner.name);
+            let expected_warning = format!(
+                "belay: dry run: the eviction of {} would be held",
+                runner.name
+            );
             ensure!(exit.text().contains(&expected_warning), "{exit}");
         }
         ensure!(!exit.text().contains("will retry"), "{exit}");
@@ -276,8 +410,14 @@ fn dry_run_drain_reports_holds_and_changes_nothing() {
         ensure_held(ns, &busy.name, "PodBusy").await?;
         hold_in_phase(ns, &busy, "Active").await?;
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
-        let owner = arc.runner(&idle.name).await?.context("the idle runner was retired")?;
-        ensure!(owner.metadata.deletion_timestamp.is_none(), "the idle runner was retired");
+        let owner = arc
+            .runner(&idle.name)
+            .await?
+            .context("the idle runner was retired")?;
+        ensure!(
+            owner.metadata.deletion_timestamp.is_none(),
+            "the idle runner was retired"
+        );
         Ok(())
     });
 }
@@ -288,7 +428,10 @@ fn done_or_overdue_pod_is_evicted() {
         ns.nodes(1).await?;
         worker(ns, "done", "patient", "ending").await?;
         ns.ready("done", SOON).await?;
-        ensure!(evict(ns, "done").await?.is_none(), "the eviction of the Done pod was denied");
+        ensure!(
+            evict(ns, "done").await?.is_none(),
+            "the eviction of the Done pod was denied"
+        );
         // Create this pod late, because its short maxBusy starts at its creation.
         worker(ns, "hung", "soon-too-long", "working").await?;
         let hung = ns.ready("hung", SOON).await?;
@@ -297,7 +440,10 @@ fn done_or_overdue_pod_is_evicted() {
         let hold = hold_in_phase(ns, &hung, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         let outcome = try_evict(ns, "hung").await;
-        ensure!(!matches!(outcome, Ok(Some(_))), "the eviction was denied again: {outcome:?}");
+        ensure!(
+            !matches!(outcome, Ok(Some(_))),
+            "the eviction was denied again: {outcome:?}"
+        );
         Ok(())
     });
 }

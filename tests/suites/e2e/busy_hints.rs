@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use crate::busy_support::{
-    ANY_TIME, BUSY, CAST, COST, DESCHEDULER, IDLE, KARPENTER, OCEAN, SAFE, SINCE, WORKING, ensure_held, ensure_hints,
-    mark, set_activity, try_evict, wait_for_hints, worker, written_pods,
+    ANY_TIME, BUSY, CAST, COST, DESCHEDULER, IDLE, KARPENTER, OCEAN, SAFE, SINCE, WORKING,
+    ensure_held, ensure_hints, mark, set_activity, try_evict, wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, events, test_with_belay};
 
@@ -30,7 +30,11 @@ const ALL: &[(&str, &str)] = &[
 fn each_state_sets_exact_hints_with_one_write_per_change() {
     test_with_belay("states", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_hints(&worker(ns, "worker", "all-hints", "nothing").await?, IDLE, &[])?;
+        ensure_hints(
+            &worker(ns, "worker", "all-hints", "nothing").await?,
+            IDLE,
+            &[],
+        )?;
         let table = [
             ("working", ALL),
             ("starting", IDLE),
@@ -42,7 +46,9 @@ fn each_state_sets_exact_hints_with_one_write_per_change() {
         ];
         for (count, (activity, expected)) in (1..).zip(table) {
             set_activity(ns, "worker", activity).await?;
-            wait_for_hints(ns, "worker", expected, &[]).await.with_context(|| format!("step {count}: {activity}"))?;
+            wait_for_hints(ns, "worker", expected, &[])
+                .await
+                .with_context(|| format!("step {count}: {activity}"))?;
             // A write can be read before it is in the audit log.
             ns.eventually("the write is logged", SOON, async || {
                 let writes = written_pods(ns)?.len();
@@ -59,10 +65,18 @@ fn each_state_sets_exact_hints_with_one_write_per_change() {
 fn pod_created_busy_gets_its_hints_at_admission() {
     test_with_belay("made-busy", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_hints(&worker(ns, "worker", "all-hints", "working").await?, ALL, &[])?;
+        ensure_hints(
+            &worker(ns, "worker", "all-hints", "working").await?,
+            ALL,
+            &[],
+        )?;
         ns.ready("worker", SOON).await?;
         // The controller handles the marker pod later, so any write to the worker would have happened by then.
-        ensure_hints(&worker(ns, "marker", "all-hints", "nothing").await?, IDLE, &[])?;
+        ensure_hints(
+            &worker(ns, "marker", "all-hints", "nothing").await?,
+            IDLE,
+            &[],
+        )?;
         set_activity(ns, "marker", "working").await?;
         wait_for_hints(ns, "marker", ALL, &[]).await?;
         ensure!(written_pods(ns)? == ["marker"], "{:?}", written_pods(ns)?);
@@ -85,14 +99,20 @@ fn idle_hints_are_written_only_after_the_debounce() {
             }
             set_activity(ns, "flickers", "working").await?;
             let writes = written_pods(ns)?;
-            ensure!(writes.iter().all(|name| name == "marker"), "round {round}: {writes:?}");
+            ensure!(
+                writes.iter().all(|name| name == "marker"),
+                "round {round}: {writes:?}"
+            );
         }
         worker(ns, "rests", "patient", "working").await?;
         let idle_since = clock::now();
         set_activity(ns, "rests", "nothing").await?;
         wait_for_hints(ns, "rests", IDLE, &[]).await?;
         let elapsed = clock::now().duration_since(idle_since);
-        ensure!(elapsed >= SignedDuration::from_secs(4), "hints changed after {elapsed:#}");
+        ensure!(
+            elapsed >= SignedDuration::from_secs(4),
+            "hints changed after {elapsed:#}"
+        );
         Ok(())
     });
 }
@@ -103,17 +123,29 @@ fn on_completion_is_set_only_after_a_minute_of_false() {
         ns.nodes(1).await?;
         let pod = worker(ns, "worker", "on-completion", "working").await?;
         ensure_hints(&pod, WORKING, &[])?;
-        let since: Timestamp = mark(&pod, SINCE).context("the pod has no busy-since annotation")?.parse()?;
+        let since: Timestamp = mark(&pod, SINCE)
+            .context("the pod has no busy-since annotation")?
+            .parse()?;
         let due = since + SignedDuration::from_secs(60);
         let mut expected_hints = WORKING.to_vec();
-        expected_hints.iter_mut().filter(|(key, _)| *key == SAFE).for_each(|(_, value)| *value = "on-completion");
+        expected_hints
+            .iter_mut()
+            .filter(|(key, _)| *key == SAFE)
+            .for_each(|(_, value)| *value = "on-completion");
         let observed_at = ns
-            .eventually("safe-to-evict changes to on-completion", Duration::from_mins(1) + SOON, async || {
-                ensure_hints(&ns.pod_info("worker").await?, &expected_hints, &[])?;
-                Ok(clock::now())
-            })
+            .eventually(
+                "safe-to-evict changes to on-completion",
+                Duration::from_mins(1) + SOON,
+                async || {
+                    ensure_hints(&ns.pod_info("worker").await?, &expected_hints, &[])?;
+                    Ok(clock::now())
+                },
+            )
             .await?;
-        ensure!(observed_at >= due, "on-completion was set at {observed_at}, less than a minute after {since}");
+        ensure!(
+            observed_at >= due,
+            "on-completion was set at {observed_at}, less than a minute after {since}"
+        );
         set_activity(ns, "worker", "ending").await?;
         wait_for_hints(ns, "worker", IDLE, &[]).await?;
         Ok(())
@@ -124,14 +156,21 @@ fn on_completion_is_set_only_after_a_minute_of_false() {
 fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
     test_with_belay("too-long", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        ensure_hints(&worker(ns, "hung", "soon-too-long", "working").await?, WORKING, &[])?;
+        ensure_hints(
+            &worker(ns, "hung", "soon-too-long", "working").await?,
+            WORKING,
+            &[],
+        )?;
         ns.ready("hung", SOON).await?;
         ensure_held(ns, "hung", "PodBusy").await?;
         // The busy-since annotation remains, so that the pod does not become busy again.
         wait_for_hints(ns, "hung", &[(SAFE, "true"), (SINCE, ANY_TIME)], &[]).await?;
         ns.eventually("a BusyTooLong Event is emitted", SOON, async || {
             let pod_events = events(ns, "hung").await?;
-            let count = pod_events.iter().filter(|event| event.starts_with("BusyTooLong")).count();
+            let count = pod_events
+                .iter()
+                .filter(|event| event.starts_with("BusyTooLong"))
+                .count();
             ensure!(count > 0, "{pod_events:#?}");
             Ok(())
         })
@@ -146,7 +185,9 @@ fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
 fn unselected_pods_get_no_hints() {
     test_with_belay("no-rule", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let pod = ns.pod(json!({ "metadata": { "name": "other", "labels": { "app": "other" } } })).await?;
+        let pod = ns
+            .pod(json!({ "metadata": { "name": "other", "labels": { "app": "other" } } }))
+            .await?;
         ensure_hints(&pod, &[], &[])?;
         worker(ns, "marker", "all-hints", "working").await?;
         set_activity(ns, "marker", "ending").await?;

@@ -15,8 +15,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    ANY_TIME, BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, WORKING, ensure_held, ensure_hints,
-    patch_metadata, record, try_evict, wait_for_hints, written_pods,
+    ANY_TIME, BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, WORKING, ensure_held,
+    ensure_hints, patch_metadata, record, try_evict, wait_for_hints, written_pods,
 };
 use crate::support::{SOON, test_with_belay};
 
@@ -24,7 +24,12 @@ use crate::support::{SOON, test_with_belay};
 const ARGO: &str = include_str!("../../fixtures/crds/argoproj.io.yaml");
 
 /// The hints of a busy pod whose own controller has already set `safe-to-evict`.
-const ALL_BUT_SAFE: &[(&str, &str)] = &[(KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, ANY_TIME)];
+const ALL_BUT_SAFE: &[(&str, &str)] = &[
+    (KARPENTER, "true"),
+    (DESCHEDULER, "true"),
+    (BUSY, "true"),
+    (SINCE, ANY_TIME),
+];
 
 /// Objects of a custom resource.
 struct Custom {
@@ -35,7 +40,10 @@ struct Custom {
 impl Custom {
     fn new(ns: &Namespace, group: &str, version: &str, kind: &str) -> Self {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
-        Self { api: ns.custom(&resource), resource }
+        Self {
+            api: ns.custom(&resource),
+            resource,
+        }
     }
 
     /// Creates an object, and returns a controller owner reference to it.
@@ -50,13 +58,17 @@ impl Custom {
     }
 
     async fn patch(&self, name: &str, patch: Value) -> anyhow::Result<()> {
-        self.api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await?;
+        self.api
+            .patch(name, &PatchParams::default(), &Patch::Merge(patch))
+            .await?;
         Ok(())
     }
 
     async fn patch_status(&self, name: &str, status: Value) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "status": status }));
-        self.api.patch_status(name, &PatchParams::default(), &patch).await?;
+        self.api
+            .patch_status(name, &PatchParams::default(), &patch)
+            .await?;
         Ok(())
     }
 }
@@ -68,19 +80,40 @@ async fn ensure_eviction_allowed(ns: &Namespace, pod: &str) -> anyhow::Result<()
 }
 
 /// Waits until a finished pod has no busy hints and its eviction is allowed.
-async fn ensure_finished_pod_evicts(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
-    ns.eventually("the pod has finished and has no busy hints", SOON, async || {
-        let actual_phase = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
-        ensure!(actual_phase.as_deref() == Some(phase), "the pod's phase is {actual_phase:?}");
-        let recorded = record(&ns.pod_info(&pod.name).await?)?;
-        ensure!(
-            recorded.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")),
-            "the record is {recorded:?}"
-        );
-        Ok(())
-    })
+async fn ensure_finished_pod_evicts(
+    ns: &Namespace,
+    pod: &PodInfo,
+    phase: &str,
+) -> anyhow::Result<()> {
+    ns.eventually(
+        "the pod has finished and has no busy hints",
+        SOON,
+        async || {
+            let actual_phase = ns
+                .pod_info(&pod.name)
+                .await?
+                .pod
+                .status
+                .and_then(|status| status.phase);
+            ensure!(
+                actual_phase.as_deref() == Some(phase),
+                "the pod's phase is {actual_phase:?}"
+            );
+            let recorded = record(&ns.pod_info(&pod.name).await?)?;
+            ensure!(
+                recorded
+                    .iter()
+                    .all(|(key, value)| key == SAFE && value.as_deref() == Some("true")),
+                "the record is {recorded:?}"
+            );
+            Ok(())
+        },
+    )
     .await?;
-    ns.eventually("the eviction is allowed", SOON, async || ensure_eviction_allowed(ns, &pod.name).await).await
+    ns.eventually("the eviction is allowed", SOON, async || {
+        ensure_eviction_allowed(ns, &pod.name).await
+    })
+    .await
 }
 
 #[test]
@@ -93,8 +126,11 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
             "container": "game", "eviction": { "safe": "OnUpgrade" }, "scheduling": "Packed",
             "template": { "spec": { "containers": [container] } },
         });
-        let status = json!({ "state": "Starting", "eviction": { "safe": "OnUpgrade" }, "nodeName": "" });
-        let owner = servers.create("arena", json!({ "spec": spec, "status": status })).await?;
+        let status =
+            json!({ "state": "Starting", "eviction": { "safe": "OnUpgrade" }, "nodeName": "" });
+        let owner = servers
+            .create("arena", json!({ "spec": spec, "status": status }))
+            .await?;
         // Agones sets this annotation once.
         let theirs = [(SAFE, "false")];
         let pod = ns
@@ -121,8 +157,12 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
             // The hints change after a debounce, so a server that is reallocated within seconds causes no write.
             ("Ready", NOTHING),
         ] {
-            servers.patch("arena", json!({ "status": { "state": state } })).await?;
-            wait_for_hints(ns, "arena", expected, &theirs).await.with_context(|| state.to_owned())?;
+            servers
+                .patch("arena", json!({ "status": { "state": state } }))
+                .await?;
+            wait_for_hints(ns, "arena", expected, &theirs)
+                .await
+                .with_context(|| state.to_owned())?;
             if expected == ALL_BUT_SAFE {
                 ensure_held(ns, "arena", "PodBusy").await?;
             }
@@ -138,7 +178,9 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
         ns.nodes(1).await?;
         let runs = Custom::new(ns, "tekton.dev", "v1", "TaskRun");
         for (name, outcome) in [("good", "True"), ("bad", "False")] {
-            let owner = runs.create(name, json!({ "spec": { "taskRef": { "name": "build" } } })).await?;
+            let owner = runs
+                .create(name, json!({ "spec": { "taskRef": { "name": "build" } } }))
+                .await?;
             let pod = format!("{name}-pod");
             let created_pod = ns
                 .pod(json!({
@@ -160,13 +202,17 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
                 .await?;
             ns.ready(&pod, SOON).await?;
             let running = json!({ "type": "Succeeded", "status": "Unknown", "reason": "Running" });
-            runs.patch_status(name, json!({ "podName": pod, "conditions": [running] })).await?;
+            runs.patch_status(name, json!({ "podName": pod, "conditions": [running] }))
+                .await?;
             wait_for_hints(ns, &pod, WORKING, &[]).await?;
             ensure_held(ns, &pod, "PodBusy").await?;
             // The step has ended; the sidecar runs on until Tekton stops it.
-            ns.cluster().node_agent().finish(ns.name(), &pod, Some("step-build"), 0)?;
+            ns.cluster()
+                .node_agent()
+                .finish(ns.name(), &pod, Some("step-build"), 0)?;
             let finished = json!({ "type": "Succeeded", "status": outcome, "reason": "Over" });
-            runs.patch_status(name, json!({ "podName": pod, "conditions": [finished] })).await?;
+            runs.patch_status(name, json!({ "podName": pod, "conditions": [finished] }))
+                .await?;
             wait_for_hints(ns, &pod, IDLE, &[]).await?;
             ensure!(!ns.pod_info(&pod).await?.terminating && !created_pod.terminating);
             ensure_eviction_allowed(ns, &pod).await?;
@@ -181,7 +227,9 @@ fn a_pod_of_a_workflow_is_busy_until_it_is_marked_as_completed() {
         ns.nodes(1).await?;
         ns.cluster().install_crds(ARGO).await?;
         let workflows = Custom::new(ns, "argoproj.io", "v1alpha1", "Workflow");
-        let owner = workflows.create("release", json!({ "spec": { "entrypoint": "main" } })).await?;
+        let owner = workflows
+            .create("release", json!({ "spec": { "entrypoint": "main" } }))
+            .await?;
         let pod = ns
             .pod(json!({
                 "metadata": {
@@ -203,7 +251,12 @@ fn a_pod_of_a_workflow_is_busy_until_it_is_marked_as_completed() {
         ensure_hints(&pod, WORKING, &[])?;
         ns.ready(&pod.name, SOON).await?;
         ensure_held(ns, &pod.name, "PodBusy").await?;
-        patch_metadata(ns, &pod.name, json!({ "labels": { "workflows.argoproj.io/completed": "true" } })).await?;
+        patch_metadata(
+            ns,
+            &pod.name,
+            json!({ "labels": { "workflows.argoproj.io/completed": "true" } }),
+        )
+        .await?;
         wait_for_hints(ns, &pod.name, IDLE, &[]).await?;
         ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
         ensure_eviction_allowed(ns, &pod.name).await
@@ -264,15 +317,21 @@ fn a_job_pod_of_buildkite_is_busy_until_it_ends() {
         ns.api().create(&PostParams::default(), &job).await?;
         let pod = ns
             .eventually("the Job has its pod", SOON, async || {
-                ns.pods("buildkite.com/job-uuid").await?.into_iter().find(|pod| pod.ready).context("no pod is Ready")
+                ns.pods("buildkite.com/job-uuid")
+                    .await?
+                    .into_iter()
+                    .find(|pod| pod.ready)
+                    .context("no pod is Ready")
             })
             .await?;
         // Buildkite sets safe-to-evict itself.
         ensure_hints(&pod, ALL_BUT_SAFE, &[(SAFE, "false")])?;
         ensure_held(ns, &pod.name, "PodBusy").await?;
-        ns.throughout("the eviction is denied", Duration::from_secs(1), async || {
-            ensure_held(ns, &pod.name, "PodBusy").await.map(drop)
-        })
+        ns.throughout(
+            "the eviction is denied",
+            Duration::from_secs(1),
+            async || ensure_held(ns, &pod.name, "PodBusy").await.map(drop),
+        )
         .await?;
         ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;
         ensure_finished_pod_evicts(ns, &pod, "Succeeded").await

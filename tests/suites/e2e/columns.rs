@@ -12,21 +12,38 @@ fn hold_shows_pod_node_and_deadline_and_can_be_selected() {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
         ns.kubectl(["cordon", &*victim.node]).ok().await?;
-        ensure!(evict(ns, &victim.name).await?.is_some(), "{} was not held", victim.name);
+        ensure!(
+            evict(ns, &victim.name).await?.is_some(),
+            "{} was not held",
+            victim.name
+        );
         let hold = hold_in_phase(ns, &victim, "Active").await?;
         let get = async |node: &str, phase: &str| {
             let selector = format!("--field-selector=spec.victim.node={node},status.phase={phase}");
             ns.kubectl(["get", "evictionholds", &*selector]).ok().await
         };
         let table = get(&victim.node, "Active").await?;
-        let rows: Vec<Vec<_>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
-        let [header, row] = &rows[..] else { anyhow::bail!("{table}") };
-        ensure!(*header == ["NAME", "POD", "NODE", "PHASE", "REASON", "DEADLINE", "AGE"], "{table}");
-        let [_, pod, node, "Active", _, deadline, _] = row[..] else { anyhow::bail!("{table}") };
+        let rows: Vec<Vec<_>> = table
+            .lines()
+            .map(|line| line.split_whitespace().collect())
+            .collect();
+        let [header, row] = &rows[..] else {
+            anyhow::bail!("{table}")
+        };
+        ensure!(
+            *header == ["NAME", "POD", "NODE", "PHASE", "REASON", "DEADLINE", "AGE"],
+            "{table}"
+        );
+        let [_, pod, node, "Active", _, deadline, _] = row[..] else {
+            anyhow::bail!("{table}")
+        };
         ensure!(pod == victim.name && node == victim.node, "{table}");
         ensure!(hold["spec"]["deadline"] == deadline, "{table}");
         for (node, phase) in [("other", "Active"), (&*victim.node, "Released")] {
-            ensure!(!get(node, phase).await?.contains(&victim.name), "selected by {node} and {phase}");
+            ensure!(
+                !get(node, phase).await?.contains(&victim.name),
+                "selected by {node} and {phase}"
+            );
         }
         Ok(())
     });
@@ -43,11 +60,22 @@ fn deadline_column_prefers_the_status() {
              {name: p, uid: u}, requestedAt: '2099-01-01T00:00:00Z', deadline: '2099-01-02T00:00:00Z'}\n",
         )
         .await?;
-        ns.kubectl(["patch", "evictionhold", "held", "--subresource=status", "--type=merge", "-p", STATUS])
-            .ok()
-            .await?;
+        ns.kubectl([
+            "patch",
+            "evictionhold",
+            "held",
+            "--subresource=status",
+            "--type=merge",
+            "-p",
+            STATUS,
+        ])
+        .ok()
+        .await?;
         let table = ns.kubectl(["get", "evictionholds"]).ok().await?;
-        ensure!(table.contains("2099-01-03T00:00:00Z") && !table.contains("2099-01-02"), "{table}");
+        ensure!(
+            table.contains("2099-01-03T00:00:00Z") && !table.contains("2099-01-02"),
+            "{table}"
+        );
         Ok(())
     });
 }
@@ -62,7 +90,11 @@ fn policy_target_column_shows_names_and_selectors() {
         };
         let table = [
             ("by-name", "targetRef: {name: web}", "web"),
-            ("by-labels", "selector: {matchLabels: {tier: front}}", r#"{"tier":"front"}"#),
+            (
+                "by-labels",
+                "selector: {matchLabels: {tier: front}}",
+                r#"{"tier":"front"}"#,
+            ),
             (
                 "by-expressions",
                 "selector: {matchExpressions: [{key: tier, operator: Exists}]}",
@@ -74,8 +106,10 @@ fn policy_target_column_shows_names_and_selectors() {
         }
         let output = ns.kubectl(["get", "handoverpolicies"]).ok().await?;
         for (name, _, target) in table {
-            let line =
-                output.lines().find(|line| line.starts_with(&format!("{name} "))).context("a policy has no row")?;
+            let line = output
+                .lines()
+                .find(|line| line.starts_with(&format!("{name} ")))
+                .context("a policy has no row")?;
             ensure!(line.split_whitespace().nth(1) == Some(target), "{output}");
         }
         Ok(())

@@ -10,8 +10,8 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SOON, condition, events, events_with, evict, evict_until_allowed, hold_in_phase, hold_of, holds, policy, protected,
-    protected_web, restarts, test_with_belay,
+    SOON, condition, events, events_with, evict, evict_until_allowed, hold_in_phase, hold_of,
+    holds, policy, protected, protected_web, restarts, test_with_belay,
 };
 
 #[test]
@@ -24,7 +24,8 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         web.available(SOON).await?;
         // Belay denies kubectl's attempts at 0, 5 and 10 s. By the last one, the scheduler has marked the replacement
         // as unschedulable, even on a loaded machine.
-        ns.apply(&policy("web", "readinessDeadlineSeconds: 14")).await?;
+        ns.apply(&policy("web", "readinessDeadlineSeconds: 14"))
+            .await?;
         ns.apply(
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec: {minAvailable: 1, selector: \
              {matchLabels: {app: web}}}",
@@ -38,24 +39,43 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
 
-        ns.eventually("the PodDisruptionBudget denies the eviction twice more", SOON, async || {
-            let lines = drain.lines();
-            let later_lines: Vec<_> = lines.iter().filter(|line| line.at > first_pdb_denial.at).collect();
-            ensure!(
-                later_lines.iter().all(|line| !line.text.contains("belay: holding")),
-                "held again: {later_lines:#?}"
-            );
-            let pdb_denials = later_lines.iter().filter(|line| line.text.contains("disruption budget")).count();
-            ensure!(pdb_denials >= 2, "only {pdb_denials} denials so far");
-            Ok(())
-        })
+        ns.eventually(
+            "the PodDisruptionBudget denies the eviction twice more",
+            SOON,
+            async || {
+                let lines = drain.lines();
+                let later_lines: Vec<_> = lines
+                    .iter()
+                    .filter(|line| line.at > first_pdb_denial.at)
+                    .collect();
+                ensure!(
+                    later_lines
+                        .iter()
+                        .all(|line| !line.text.contains("belay: holding")),
+                    "held again: {later_lines:#?}"
+                );
+                let pdb_denials = later_lines
+                    .iter()
+                    .filter(|line| line.text.contains("disruption budget"))
+                    .count();
+                ensure!(pdb_denials >= 2, "only {pdb_denials} denials so far");
+                Ok(())
+            },
+        )
         .await?;
-        ns.kubectl(["delete", "poddisruptionbudget", "web"]).ok().await?;
+        ns.kubectl(["delete", "poddisruptionbudget", "web"])
+            .ok()
+            .await?;
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         ensure!(restarts(ns, "web").await? == 1);
         let deployment_events = events(ns, "web").await?;
-        ensure!(deployment_events.iter().any(|event| event.starts_with("HandoverFailed")), "{deployment_events:#?}");
+        ensure!(
+            deployment_events
+                .iter()
+                .any(|event| event.starts_with("HandoverFailed")),
+            "{deployment_events:#?}"
+        );
         Ok(())
     });
 }
@@ -64,18 +84,39 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
 fn failed_handover_is_rolled_back_with_on_failure_roll_back() {
     test_with_belay("roll-back", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8\nonFailure: RollBack").await?;
+        let (web, victim) = protected_web(
+            ns.web("web"),
+            "readinessDeadlineSeconds: 8\nonFailure: RollBack",
+        )
+        .await?;
         ns.cordon(&victim.node).await?;
         ensure!(evict(ns, &victim.name).await?.is_some());
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("restart was rolled back"), "{hold}");
-        ns.eventually("the pod template is reverted and the original pod still serves", SOON, async || {
-            ensure!(restart_annotation(ns, "web").await?.is_null(), "the restart annotation remains");
-            let pod = web.only_pod().await?;
-            ensure!(pod.uid == victim.uid, "the original pod was replaced by {}", pod.name);
-            Ok(())
-        })
+        ensure!(
+            hold["status"]["message"]
+                .as_str()
+                .unwrap_or_default()
+                .contains("restart was rolled back"),
+            "{hold}"
+        );
+        ns.eventually(
+            "the pod template is reverted and the original pod still serves",
+            SOON,
+            async || {
+                ensure!(
+                    restart_annotation(ns, "web").await?.is_null(),
+                    "the restart annotation remains"
+                );
+                let pod = web.only_pod().await?;
+                ensure!(
+                    pod.uid == victim.uid,
+                    "the original pod was replaced by {}",
+                    pod.name
+                );
+                Ok(())
+            },
+        )
         .await?;
         ensure!(restarts(ns, "web").await? == 1);
         Ok(())
@@ -94,15 +135,33 @@ fn dry_run_drain_reports_the_hold_and_changes_nothing() {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web"), "").await?;
         let before = web.deployment().await?;
-        let exit = ns.drain(&victim.node, &["--dry-run=server"]).await?.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("would be held"), "{exit}");
+        let exit = ns
+            .drain(&victim.node, &["--dry-run=server"])
+            .await?
+            .exit(SOON)
+            .await?;
+        ensure!(
+            exit.success() && exit.text().contains("would be held"),
+            "{exit}"
+        );
         ensure!(!exit.text().contains("will retry"), "{exit}");
-        ns.throughout_and_after_reconcile("nothing changes", "web", Duration::from_secs(3), async || {
-            ensure!(holds(ns).await?.is_empty(), "a hold was recorded");
-            ensure!(web.deployment().await?.metadata.generation == before.metadata.generation, "the template changed");
-            ensure!(web.only_pod().await?.uid == victim.uid, "the pod was replaced");
-            Ok(())
-        })
+        ns.throughout_and_after_reconcile(
+            "nothing changes",
+            "web",
+            Duration::from_secs(3),
+            async || {
+                ensure!(holds(ns).await?.is_empty(), "a hold was recorded");
+                ensure!(
+                    web.deployment().await?.metadata.generation == before.metadata.generation,
+                    "the template changed"
+                );
+                ensure!(
+                    web.only_pod().await?.uid == victim.uid,
+                    "the pod was replaced"
+                );
+                Ok(())
+            },
+        )
         .await
     });
 }
@@ -130,7 +189,10 @@ fn rollout_in_progress_hands_over_its_old_pod() {
         ensure!(exit.success(), "{exit}");
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
+        ensure!(
+            restarts(ns, "web").await? == 0,
+            "Belay restarted during the rollout"
+        );
         ensure!(restart_annotation(ns, "web").await?.is_null());
         let load_results = load.stop().await;
         ensure!(load_results.failed() == 0, "{load_results}");
@@ -145,22 +207,38 @@ fn rollout_completes_before_its_new_pod_is_handed_over() {
         let (web, old) = protected_web(ns.web("web"), "").await?;
         // The new pod is not available until the test lowers minReadySeconds.
         let template = json!({ "metadata": { "annotations": { "example.com/version": "2" } } });
-        web.patch(json!({ "spec": { "minReadySeconds": 300, "template": template } })).await?;
+        web.patch(json!({ "spec": { "minReadySeconds": 300, "template": template } }))
+            .await?;
         let victim = ns
-            .eventually("the new pod is ready and not yet available", SOON, async || {
-                let pods = web.pods().await?;
-                pods.into_iter().find(|pod| pod.hash != old.hash && pod.ready).context("no new pod is Ready")
-            })
+            .eventually(
+                "the new pod is ready and not yet available",
+                SOON,
+                async || {
+                    let pods = web.pods().await?;
+                    pods.into_iter()
+                        .find(|pod| pod.hash != old.hash && pod.ready)
+                        .context("no new pod is Ready")
+                },
+            )
             .await?;
         ns.eventually("the new pod waits for its own rollout", SOON, async || {
-            let denial = evict(ns, &victim.name).await?.context("the new pod's eviction was allowed")?;
-            ensure!(denial.contains("waiting for the current rollout of Deployment web"), "{denial}");
+            let denial = evict(ns, &victim.name)
+                .await?
+                .context("the new pod's eviction was allowed")?;
+            ensure!(
+                denial.contains("waiting for the current rollout of Deployment web"),
+                "{denial}"
+            );
             Ok(())
         })
         .await?;
         ns.reconcile("web").await?;
-        ensure!(restarts(ns, "web").await? == 0, "Belay restarted during the rollout");
-        web.patch(json!({ "spec": { "minReadySeconds": 0 } })).await?;
+        ensure!(
+            restarts(ns, "web").await? == 0,
+            "Belay restarted during the rollout"
+        );
+        web.patch(json!({ "spec": { "minReadySeconds": 0 } }))
+            .await?;
         evict_until_allowed(ns, &victim).await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
@@ -181,9 +259,17 @@ fn paused_deployment_is_evicted_with_a_warning() {
         web.patch(json!({"spec": {"paused": true}})).await?;
         condition(ns, "web", "Protected", "False", "Paused").await?;
         let victim = web.only_pod().await?;
-        let exit = ns.drain(&victim.node, &["--timeout=120s"]).await?.exit(SOON).await?;
+        let exit = ns
+            .drain(&victim.node, &["--timeout=120s"])
+            .await?
+            .exit(SOON)
+            .await?;
         ensure!(exit.success(), "{exit}");
-        ensure!(exit.text().contains("belay: not protected (Paused)") && !exit.text().contains("will retry"), "{exit}");
+        ensure!(
+            exit.text().contains("belay: not protected (Paused)")
+                && !exit.text().contains("will retry"),
+            "{exit}"
+        );
         ensure!(holds(ns).await?.is_empty() && restarts(ns, "web").await? == 0);
         Ok(())
     });
@@ -198,13 +284,27 @@ fn restart_policy_on_three_replicas_reports_not_protected() {
         ns.apply(&policy("web", "")).await?;
         condition(ns, "web", "TargetSupported", "False", "MoreThanOneReplica").await?;
         condition(ns, "web", "Protected", "False", "MoreThanOneReplica").await?;
-        let described = ns.kubectl(["describe", "handoverpolicy", "web"]).ok().await?;
-        let expected = "web: the Deployment has 3 replicas, but handover: Restart supports only one";
+        let described = ns
+            .kubectl(["describe", "handoverpolicy", "web"])
+            .ok()
+            .await?;
+        let expected =
+            "web: the Deployment has 3 replicas, but handover: Restart supports only one";
         ensure!(described.contains(expected), "{described}");
         let pods = web.pods().await?;
         let node = &pods.first().context("no pod")?.node;
-        let exit = ns.drain(node, &["--timeout=120s"]).await?.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("belay: not protected (MoreThanOneReplica)"), "{exit}");
+        let exit = ns
+            .drain(node, &["--timeout=120s"])
+            .await?
+            .exit(SOON)
+            .await?;
+        ensure!(
+            exit.success()
+                && exit
+                    .text()
+                    .contains("belay: not protected (MoreThanOneReplica)"),
+            "{exit}"
+        );
         ensure!(restarts(ns, "web").await? == 0);
         Ok(())
     });
@@ -216,24 +316,52 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
         ns.cordon(&victim.node).await?;
-        ensure!(evict(ns, &victim.name).await?.is_some(), "the pod was not held");
-        ns.kubectl(["delete", "pod", &victim.name, "--force", "--grace-period=0", "--wait=false"]).ok().await?;
+        ensure!(
+            evict(ns, &victim.name).await?.is_some(),
+            "the pod was not held"
+        );
+        ns.kubectl([
+            "delete",
+            "pod",
+            &victim.name,
+            "--force",
+            "--grace-period=0",
+            "--wait=false",
+        ])
+        .ok()
+        .await?;
         let pods: Api<Pod> = ns.api();
         let mut spec = victim.pod.spec.clone().unwrap_or_default();
         spec.node_name = Some(victim.node.clone());
-        let mut same_name_pod = Pod { spec: Some(spec), ..Pod::default() };
+        let mut same_name_pod = Pod {
+            spec: Some(spec),
+            ..Pod::default()
+        };
         same_name_pod.metadata.name = Some(victim.name.clone());
         same_name_pod.metadata.annotations = victim.pod.metadata.annotations.clone();
-        ns.eventually("a new pod is created with the held pod's name", SOON, async || {
-            pods.create(&PostParams::default(), &same_name_pod).await?;
-            Ok(())
-        })
+        ns.eventually(
+            "a new pod is created with the held pod's name",
+            SOON,
+            async || {
+                pods.create(&PostParams::default(), &same_name_pod).await?;
+                Ok(())
+            },
+        )
         .await?;
         ns.eventually("the new pod is Ready", SOON, async || {
             let pod: Value = ns.get("pod", &victim.name).await?;
-            let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
-            let ready = conditions.iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
-            ensure!(pod["metadata"]["uid"] != *victim.uid && ready, "{}", pod["status"]);
+            let conditions = pod["status"]["conditions"]
+                .as_array()
+                .cloned()
+                .unwrap_or_default();
+            let ready = conditions
+                .iter()
+                .any(|one| one["type"] == "Ready" && one["status"] == "True");
+            ensure!(
+                pod["metadata"]["uid"] != *victim.uid && ready,
+                "{}",
+                pod["status"]
+            );
             Ok(())
         })
         .await?;
@@ -255,24 +383,53 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
 fn invalid_policy_is_rejected_or_reported_in_status() {
     test_with_belay("invalid", async |ns: &Namespace| {
         let apply_policy = |spec: &str| {
-            let yaml =
-                format!("apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {{name: bad}}\nspec: {spec}");
+            let yaml = format!(
+                "apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {{name: bad}}\nspec: {spec}"
+            );
             async move { ns.kubectl(["apply", "-f", "-"]).stdin(&yaml).output().await }
         };
         let table = [
-            ("both targets", "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}", "exactly one of targetRef"),
-            ("a target in another API group", "{targetRef: {apiVersion: batch/v1, name: a}}", "must be apps/v1"),
+            (
+                "both targets",
+                "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}",
+                "exactly one of targetRef",
+            ),
+            (
+                "a target in another API group",
+                "{targetRef: {apiVersion: batch/v1, name: a}}",
+                "must be apps/v1",
+            ),
             ("no target", "{}", "exactly one of targetRef"),
-            ("an empty selector", "{selector: {}}", "selector must not be empty"),
-            ("a zero deadline", "{targetRef: {name: a}, readinessDeadlineSeconds: 0}", "readinessDeadlineSeconds"),
-            ("a mode that does not exist", "{targetRef: {name: a}, handover: Move}", "Unsupported value"),
-            ("a misspelled field", "{targetRef: {name: a}, onFailed: Release}", "unknown field"),
+            (
+                "an empty selector",
+                "{selector: {}}",
+                "selector must not be empty",
+            ),
+            (
+                "a zero deadline",
+                "{targetRef: {name: a}, readinessDeadlineSeconds: 0}",
+                "readinessDeadlineSeconds",
+            ),
+            (
+                "a mode that does not exist",
+                "{targetRef: {name: a}, handover: Move}",
+                "Unsupported value",
+            ),
+            (
+                "a misspelled field",
+                "{targetRef: {name: a}, onFailed: Release}",
+                "unknown field",
+            ),
         ];
         for (name, spec, expected) in table {
             let exit = apply_policy(spec).await?;
-            ensure!(!exit.success() && exit.text().contains(expected), "{name}: {exit}");
+            ensure!(
+                !exit.success() && exit.text().contains(expected),
+                "{name}: {exit}"
+            );
         }
-        let hpa_style_target = apply_policy("{targetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}").await?;
+        let hpa_style_target =
+            apply_policy("{targetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}").await?;
         ensure!(hpa_style_target.success(), "{hpa_style_target}");
         // The status reports errors that the schema cannot detect.
         ns.apply(
@@ -283,8 +440,14 @@ fn invalid_policy_is_rejected_or_reported_in_status() {
         condition(ns, "odd", "Protected", "False", "InvalidPolicy").await?;
         ns.apply(&policy("nobody", "")).await?;
         condition(ns, "nobody", "Protected", "False", "TargetNotFound").await?;
-        let described = ns.kubectl(["describe", "handoverpolicy", "odd"]).ok().await?;
-        ensure!(described.contains("not a valid label selector"), "{described}");
+        let described = ns
+            .kubectl(["describe", "handoverpolicy", "odd"])
+            .ok()
+            .await?;
+        ensure!(
+            described.contains("not a valid label selector"),
+            "{described}"
+        );
         Ok(())
     });
 }
@@ -295,20 +458,40 @@ fn unschedulable_restart_is_rolled_back_and_blocks_no_rollout() {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
         ns.cordon(&victim.node).await?;
-        ensure!(evict(ns, &victim.name).await?.is_some(), "the pod was not held");
+        ensure!(
+            evict(ns, &victim.name).await?.is_some(),
+            "the pod was not held"
+        );
         evict_until_allowed(ns, &victim).await?;
         events_with(ns, "web", &["HandoverRolledBack"]).await?;
         ns.uncordon(&victim.node).await?;
-        ns.eventually("the restart is rolled back and the Deployment is available", SOON, async || {
-            ensure!(restart_annotation(ns, "web").await?.is_null(), "the restart annotation remains");
-            let pod = web.only_pod().await?;
-            ensure!(pod.uid != victim.uid && web.pods().await?.len() == 1, "{} is old or not the only pod", pod.name);
-            Ok(())
-        })
+        ns.eventually(
+            "the restart is rolled back and the Deployment is available",
+            SOON,
+            async || {
+                ensure!(
+                    restart_annotation(ns, "web").await?.is_null(),
+                    "the restart annotation remains"
+                );
+                let pod = web.only_pod().await?;
+                ensure!(
+                    pod.uid != victim.uid && web.pods().await?.len() == 1,
+                    "{} is old or not the only pod",
+                    pod.name
+                );
+                Ok(())
+            },
+        )
         .await?;
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ensure!(hold["status"]["message"].as_str().unwrap_or_default().contains("rolling back the restart"), "{hold}");
+        ensure!(
+            hold["status"]["message"]
+                .as_str()
+                .unwrap_or_default()
+                .contains("rolling back the restart"),
+            "{hold}"
+        );
         web.roll_out("2").await?;
         web.available(SOON).await?;
         ensure!(restarts(ns, "web").await? == 1);

@@ -8,38 +8,65 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::support::{
-    SOON, deletion_requested_at, events_with, evict, evict_until_allowed, hold_in_phase, holds, policy, protected,
-    protected_web, ready_since, restarts, test_with_belay,
+    SOON, deletion_requested_at, events_with, evict, evict_until_allowed, hold_in_phase, holds,
+    policy, protected, protected_web, ready_since, restarts, test_with_belay,
 };
 
 #[test]
 fn drain_waits_for_the_replacement_and_no_request_fails() {
     test_with_belay("rolling", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(3)).pre_stop(3), "").await?;
+        let (web, victim) = protected_web(
+            ns.web("web")
+                .ready_after(Duration::from_secs(3))
+                .pre_stop(3),
+            "",
+        )
+        .await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
 
         let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         let denial = drain.line("admission webhook", SOON).await?;
-        ensure!(denial.text.contains(&format!("belay: holding {}", victim.name)), "{}", denial.text);
+        ensure!(
+            denial
+                .text
+                .contains(&format!("belay: holding {}", victim.name)),
+            "{}",
+            denial.text
+        );
         ensure!(denial.text.contains("at the latest"), "{}", denial.text);
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
 
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        ensure!(hold["spec"]["evictor"].is_string() && hold["spec"]["workload"]["name"] == "web", "{hold}");
-        ensure!(web.only_pod().await?.node != victim.node, "the replacement is on the drained node");
+        ensure!(
+            hold["spec"]["evictor"].is_string() && hold["spec"]["workload"]["name"] == "web",
+            "{hold}"
+        );
+        ensure!(
+            web.only_pod().await?.node != victim.node,
+            "the replacement is on the drained node"
+        );
         ensure!(restarts(ns, "web").await? == 1);
         let load_results = load.stop().await;
-        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}");
+        ensure!(
+            load_results.failed() == 0 && load_results.ok > 0,
+            "{load_results}"
+        );
 
         let reasons = ["EvictionHeld", "HandoverStarted", "EvictionReleased"];
         let events = events_with(ns, "web", &reasons).await?;
         for reason in reasons {
-            let count = events.iter().filter(|event| event.starts_with(reason)).count();
-            ensure!(count == 1, "{reason} was emitted {count} times: {events:#?}");
+            let count = events
+                .iter()
+                .filter(|event| event.starts_with(reason))
+                .count();
+            ensure!(
+                count == 1,
+                "{reason} was emitted {count} times: {events:#?}"
+            );
         }
         Ok(())
     });
@@ -49,14 +76,21 @@ fn drain_waits_for_the_replacement_and_no_request_fails() {
 fn a_recreate_workload_is_restarted_and_never_runs_twice() {
     test_with_belay("recreate", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) = protected_web(ns.web("web").recreate().ready_after(Duration::from_secs(1)), "").await?;
+        let (web, victim) = protected_web(
+            ns.web("web").recreate().ready_after(Duration::from_secs(1)),
+            "",
+        )
+        .await?;
         let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         while drain.is_running() {
             let pods = web.pods().await?;
             ensure!(pods.len() <= 1, "two copies exist: {pods:?}");
         }
         let exit = drain.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+        ensure!(
+            exit.success() && exit.text().contains("belay: holding"),
+            "{exit}"
+        );
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         ensure!(restarts(ns, "web").await? == 1);
@@ -74,14 +108,25 @@ fn a_replacement_counts_only_after_min_ready_seconds() {
         let mut terminating_pod = None;
         while drain.is_running() {
             let pods = web.pods().await?;
-            terminating_pod = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(terminating_pod);
+            terminating_pod = pods
+                .into_iter()
+                .find(|pod| pod.uid == victim.uid && pod.terminating)
+                .or(terminating_pod);
         }
         let exit = drain.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("is not available yet (minReadySeconds: 12)"), "{exit}");
+        ensure!(
+            exit.success()
+                && exit
+                    .text()
+                    .contains("is not available yet (minReadySeconds: 12)"),
+            "{exit}"
+        );
 
-        let deleted_at = deletion_requested_at(&terminating_pod.context("the pod never terminated")?.pod)
-            .context("no deletionTimestamp")?;
-        let ready_at = ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
+        let deleted_at =
+            deletion_requested_at(&terminating_pod.context("the pod never terminated")?.pod)
+                .context("no deletionTimestamp")?;
+        let ready_at =
+            ready_since(&web.only_pod().await?.pod).context("the replacement is not ready")?;
         let overlap = deleted_at.duration_since(ready_at);
         ensure!(
             overlap >= SignedDuration::from_secs(11),
@@ -95,12 +140,19 @@ fn a_replacement_counts_only_after_min_ready_seconds() {
 fn a_workload_opts_in_by_its_annotation_alone() {
     test_with_belay("annotation", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let web = ns.web("web").annotation("belay.dev/handover", "Restart").create().await?;
+        let web = ns
+            .web("web")
+            .annotation("belay.dev/handover", "Restart")
+            .create()
+            .await?;
         web.available(SOON).await?;
         let victim = web.only_pod().await?;
         let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
         let exit = drain.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+        ensure!(
+            exit.success() && exit.text().contains("belay: holding"),
+            "{exit}"
+        );
         let hold = hold_in_phase(ns, &victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         Ok(())
@@ -111,8 +163,14 @@ fn a_workload_opts_in_by_its_annotation_alone() {
 fn concurrent_drains_cause_one_restart() {
     test_with_belay("two-drains", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) =
-            protected_web(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(3).slow_startup(), "").await?;
+        let (web, victim) = protected_web(
+            ns.web("web")
+                .ready_after(Duration::from_secs(2))
+                .pre_stop(3)
+                .slow_startup(),
+            "",
+        )
+        .await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
         let gate = web.block_readiness();
@@ -161,7 +219,10 @@ fn workloads_on_a_node_are_handed_over_concurrently() {
         }
         ns.eventually("every hold is completed", SOON, async || {
             let holds = holds(ns).await?;
-            let done = holds.iter().filter(|hold| hold["status"]["phase"] == "Completed").count();
+            let done = holds
+                .iter()
+                .filter(|hold| hold["status"]["phase"] == "Completed")
+                .count();
             ensure!(done == 3 && holds.len() == 3, "{holds:#?}");
             Ok(())
         })
@@ -227,7 +288,10 @@ fn replacement_avoids_the_uncordoned_node_of_the_held_pod() {
             Ok(pod)
         });
         let replacement: PodInfo = replacement.await?;
-        ensure!(replacement.node != victim.node, "the replacement is on the held pod's node");
+        ensure!(
+            replacement.node != victim.node,
+            "the replacement is on the held pod's node"
+        );
         Ok(())
     });
 }
@@ -239,22 +303,44 @@ fn nothing_is_written_while_nothing_changes() {
         let (web, victim) = protected_web(ns.web("web"), "").await?;
         evict_until_allowed(ns, &victim).await?;
         hold_in_phase(ns, &victim, "Completed").await?;
-        ns.eventually("the handover is cleaned up and reported", SOON, async || {
-            ensure!(web.replica_sets().await?.len() == 1, "the old ReplicaSet remains");
-            let policy = ns.get("handoverpolicies.belay.dev", "web").await?;
-            ensure!(policy["status"]["lastHandover"]["victim"] == *victim.name, "{policy}");
-            Ok(())
-        })
+        ns.eventually(
+            "the handover is cleaned up and reported",
+            SOON,
+            async || {
+                ensure!(
+                    web.replica_sets().await?.len() == 1,
+                    "the old ReplicaSet remains"
+                );
+                let policy = ns.get("handoverpolicies.belay.dev", "web").await?;
+                ensure!(
+                    policy["status"]["lastHandover"]["victim"] == *victim.name,
+                    "{policy}"
+                );
+                Ok(())
+            },
+        )
         .await?;
         events_with(ns, "web", &["EvictionReleased"]).await?;
         ns.reconcile("web").await?;
         let before = ns.writes_by(BELAY_USER_PREFIX)?;
-        ensure!(!before.is_empty(), "the audit log lacks the writes of the handover itself");
-        ns.throughout_and_after_reconcile("nothing is written", "web", Duration::from_secs(15), async || {
-            let current = ns.writes_by(BELAY_USER_PREFIX)?;
-            ensure!(current.len() == before.len(), "unexpected writes: {:?}", &current[before.len()..]);
-            Ok(())
-        })
+        ensure!(
+            !before.is_empty(),
+            "the audit log lacks the writes of the handover itself"
+        );
+        ns.throughout_and_after_reconcile(
+            "nothing is written",
+            "web",
+            Duration::from_secs(15),
+            async || {
+                let current = ns.writes_by(BELAY_USER_PREFIX)?;
+                ensure!(
+                    current.len() == before.len(),
+                    "unexpected writes: {:?}",
+                    &current[before.len()..]
+                );
+                Ok(())
+            },
+        )
         .await
     });
 }
@@ -276,9 +362,11 @@ fn unprotected_pod_is_evicted_immediately() {
 fn ignored_eviction_client_is_not_held() {
     test_with_belay("ignored", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (_, pod) =
-            protected_web(ns.web("web"), "ignoreEvictors: [\"system:serviceaccount:kube-system:*\", \"belay-*\"]")
-                .await?;
+        let (_, pod) = protected_web(
+            ns.web("web"),
+            "ignoreEvictors: [\"system:serviceaccount:kube-system:*\", \"belay-*\"]",
+        )
+        .await?;
         // This client is the user `belay-admin`.
         ensure!(evict(ns, &pod.name).await?.is_none());
         ensure!(holds(ns).await?.is_empty() && restarts(ns, "web").await? == 0);
@@ -290,13 +378,22 @@ fn ignored_eviction_client_is_not_held() {
 fn restart_uses_the_policys_field_manager() {
     test_with_belay("manager", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) = protected_web(ns.web("web"), "fieldManager: flux-client-side-apply").await?;
+        let (web, victim) =
+            protected_web(ns.web("web"), "fieldManager: flux-client-side-apply").await?;
         evict_until_allowed(ns, &victim).await?;
-        let fields = web.deployment().await?.metadata.managed_fields.unwrap_or_default();
+        let fields = web
+            .deployment()
+            .await?
+            .metadata
+            .managed_fields
+            .unwrap_or_default();
         let managers: Vec<_> = fields
             .iter()
             .filter(|entry| {
-                entry.fields_v1.as_ref().is_some_and(|fields| fields.0.to_string().contains("belay.dev/restart"))
+                entry
+                    .fields_v1
+                    .as_ref()
+                    .is_some_and(|fields| fields.0.to_string().contains("belay.dev/restart"))
             })
             .filter_map(|entry| entry.manager.clone())
             .collect();

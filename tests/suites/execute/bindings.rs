@@ -46,7 +46,9 @@ impl<'a> Backstop<'a> {
                 let pod = pods.get(request["name"].as_str()?).await.ok()?;
                 let age = clock::now().duration_since(pod.metadata.creation_timestamp?.0);
                 let nominated = pod.status.and_then(|status| status.nominated_node_name);
-                if age >= NOMINATION_WINDOW || nominated.as_deref() == request["object"]["target"]["name"].as_str() {
+                if age >= NOMINATION_WINDOW
+                    || nominated.as_deref() == request["object"]["target"]["name"].as_str()
+                {
                     return None;
                 }
                 counter.fetch_add(1, Ordering::Relaxed);
@@ -54,19 +56,27 @@ impl<'a> Backstop<'a> {
             }
         };
         let webhook = install_webhook(ns, SCHEDULER, &["pods/binding"], deny).await?;
-        Ok(Self { ns, denials, _webhook: webhook })
+        Ok(Self {
+            ns,
+            denials,
+            _webhook: webhook,
+        })
     }
 
     /// Removes the backstop, and checks that it did not hide a webhook of Belay that denies nothing.
     pub(crate) async fn finish(self, belay: &Belay) -> anyhow::Result<()> {
         allow_writes(self.ns).await?;
-        let text = self.ns.client().request_text(http::Request::get("/metrics").body(Vec::new())?).await?;
+        let text = self
+            .ns
+            .client()
+            .request_text(http::Request::get("/metrics").body(Vec::new())?)
+            .await?;
         let by_belay = metrics::sum(&text, REJECTIONS, r#"name="binding.steering.belay.dev""#)?;
         let by_backstop = self.denials.load(Ordering::Relaxed);
-        let has_failed_open = belay
-            .logs()
-            .lines()
-            .any(|line| line.contains("binding allowed without steering") && line.contains("did not respond in time"));
+        let has_failed_open = belay.logs().lines().any(|line| {
+            line.contains("binding allowed without steering")
+                && line.contains("did not respond in time")
+        });
         ensure!(
             by_backstop == 0 || by_belay > 0.0 || has_failed_open,
             "Belay denied none of {by_backstop} bindings to a node that was not nominated"

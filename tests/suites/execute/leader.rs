@@ -6,7 +6,8 @@ use belay_e2e::world::{BELAY_USER_PREFIX, Namespace, test_on};
 use serde_json::json;
 
 use crate::execute::stage::{
-    ensure_replaced, install, open, patch, plan_event_notes, singleton, start_nodes, status, wait_for_launching,
+    ensure_replaced, install, open, patch, plan_event_notes, singleton, start_nodes, status,
+    wait_for_launching,
 };
 use crate::execute::writes::{intercept, kill_leaders_between_writes};
 use crate::karpenter::scene::{PATIENCE, cluster};
@@ -38,23 +39,34 @@ fn next_leader_completes_or_undoes_a_command_after_any_write() {
     test_on(&cluster, "leaders", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
         let executed_pools = [ns];
-        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
-        let (old_node, (_webhook, mut pending_writes)) = (web.only_pod().await?.node, intercept(ns).await?);
+        let (belay, (pool, web)) =
+            tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
+        let (old_node, (_webhook, mut pending_writes)) =
+            (web.only_pod().await?.node, intercept(ns).await?);
         open(ns).await?;
         // Without the last budget, Karpenter could remove the emptied node before Belay does.
         let budgets = json!([
             {"nodes": "100%"}, {"nodes": "0", "reasons": ["Underutilized"]}, {"nodes": "0", "reasons": ["Empty"]},
         ]);
-        patch(ns, "nodepool", ns.name(), &json!({"spec": {"disruption": {"budgets": budgets}}})).await?;
+        patch(
+            ns,
+            "nodepool",
+            ns.name(),
+            &json!({"spec": {"disruption": {"budgets": budgets}}}),
+        )
+        .await?;
 
         let is_done = async || ensure_replaced(ns, &pool, &old_node).await;
-        let mut attempted = kill_leaders_between_writes(ns, &belay, &mut pending_writes, &[], is_done).await?;
+        let mut attempted =
+            kill_leaders_between_writes(ns, &belay, &mut pending_writes, &[], is_done).await?;
         // kube-scheduler can bind the new pod before Belay nominates a node for it.
         attempted.retain(|write| !write.ends_with("nominated"));
         ensure!(attempted == WRITES, "{attempted:?}");
         web.available(PATIENCE).await?;
         let mut creations = cluster.writes_by(BELAY_USER_PREFIX)?;
-        creations.retain(|write| write.resource == "nodeclaims" && write.verb == "create" && write.code < 300);
+        creations.retain(|write| {
+            write.resource == "nodeclaims" && write.verb == "create" && write.code < 300
+        });
         ensure!(creations.len() == 1, "{creations:?}");
         Ok(())
     });
@@ -66,7 +78,8 @@ fn empty_replacement_is_kept_and_command_survives_api_outage() {
     test_on(&cluster, "outage", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
         let executed_pools = [ns];
-        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
+        let (belay, (pool, web)) =
+            tokio::try_join!(install(&cluster, &executed_pools), singleton(ns))?;
         let old_node = web.only_pod().await?.node;
         open(ns).await?;
         wait_for_launching(ns).await?;
@@ -76,14 +89,29 @@ fn empty_replacement_is_kept_and_command_survives_api_outage() {
         // If Karpenter has reported the node as not initialized, it suppresses further such Events for two minutes
         // (`pkg/events/recorder.go`, `defaultDedupeTimeout`).
         let within = std::time::Duration::from_mins(2) + PATIENCE;
-        ns.eventually("Karpenter reports that the empty node is blocked", within, async || {
-            let selector = format!("--field-selector=reason=DisruptionBlocked,involvedObject.name={new_node}");
-            let blocked_events = cluster.kubectl(["get", "events", "--all-namespaces", &selector]).ok().await?;
-            ensure!(blocked_events.contains("karpenter.sh/do-not-disrupt"), "{blocked_events}");
-            Ok(())
-        })
+        ns.eventually(
+            "Karpenter reports that the empty node is blocked",
+            within,
+            async || {
+                let selector = format!(
+                    "--field-selector=reason=DisruptionBlocked,involvedObject.name={new_node}"
+                );
+                let blocked_events = cluster
+                    .kubectl(["get", "events", "--all-namespaces", &selector])
+                    .ok()
+                    .await?;
+                ensure!(
+                    blocked_events.contains("karpenter.sh/do-not-disrupt"),
+                    "{blocked_events}"
+                );
+                Ok(())
+            },
+        )
         .await?;
-        ensure!(karpenter.decisions()?.is_empty() && status(ns).await?["execution"]["step"] == "Launching");
+        ensure!(
+            karpenter.decisions()?.is_empty()
+                && status(ns).await?["execution"]["step"] == "Launching"
+        );
 
         // Start the outage when the leader has decided to drain the node. It must validate the command again afterward.
         let (webhook, mut pending_writes) = intercept(ns).await?;
@@ -97,19 +125,31 @@ fn empty_replacement_is_kept_and_command_survives_api_outage() {
             }
             None
         });
-        let blocked_record = next_decision.await?.context("Belay never tried to start the evictions")?;
+        let blocked_record = next_decision
+            .await?
+            .context("Belay never tried to start the evictions")?;
         cluster.control_plane().lose_machine().await?;
         drop((blocked_record, pending_writes));
         cluster.control_plane().restore_machine().await?;
 
-        let replaced =
-            ns.eventually("the node is replaced", 2 * PATIENCE, async || ensure_replaced(ns, &pool, &old_node).await);
-        let (replaced, withdrawals) = (replaced.await, plan_event_notes(&cluster, "ConsolidationWithdrawn").await?);
-        ensure!(withdrawals.is_empty(), "the command was canceled: {withdrawals:?}");
+        let replaced = ns.eventually("the node is replaced", 2 * PATIENCE, async || {
+            ensure_replaced(ns, &pool, &old_node).await
+        });
+        let (replaced, withdrawals) = (
+            replaced.await,
+            plan_event_notes(&cluster, "ConsolidationWithdrawn").await?,
+        );
+        ensure!(
+            withdrawals.is_empty(),
+            "the command was canceled: {withdrawals:?}"
+        );
         replaced?;
         drop(webhook);
         web.available(PATIENCE).await?;
-        ensure!(web.only_pod().await?.node == new_node, "the pod is not on the replacement");
+        ensure!(
+            web.only_pod().await?.node == new_node,
+            "the pod is not on the replacement"
+        );
         Ok(())
     });
 }

@@ -9,9 +9,9 @@ use belay_e2e::world::{Belay, Namespace, Workload, test_on};
 use serde_json::{Value, json};
 
 use crate::execute::stage::{
-    INSTANCE_TYPE_LABEL, SIZES, create_instance_types, ensure_nothing_is_left, execution, instance_type,
-    kill_the_leader, open, patch, plan_event_notes, singleton, start_nodes, status, type_name, values,
-    wait_for_launching, wait_for_withdrawal,
+    INSTANCE_TYPE_LABEL, SIZES, create_instance_types, ensure_nothing_is_left, execution,
+    instance_type, kill_the_leader, open, patch, plan_event_notes, singleton, start_nodes, status,
+    type_name, values, wait_for_launching, wait_for_withdrawal,
 };
 use crate::execute::writes::{allow_writes, deny_writes, wait_for_denied_eviction};
 use crate::karpenter::scene::{PATIENCE, cluster};
@@ -42,11 +42,19 @@ impl<'a> Oversized<'a> {
             ensure!(record.is_null(), "{record}");
             Ok(())
         };
-        self.ns.eventually("the command has ended", PATIENCE, ended).await?;
+        self.ns
+            .eventually("the command has ended", PATIENCE, ended)
+            .await?;
         let nodes = self.pool.wait_until_initialized(1, PATIENCE).await?;
-        ensure!(nodes == [new_node], "the pool has {nodes:?} instead of {new_node}");
+        ensure!(
+            nodes == [new_node],
+            "the pool has {nodes:?} instead of {new_node}"
+        );
         self.web.available(PATIENCE).await?;
-        ensure!(self.web.only_pod().await?.node == new_node, "the pod is not on the replacement");
+        ensure!(
+            self.web.only_pod().await?.node == new_node,
+            "the pod is not on the replacement"
+        );
         Ok(())
     }
 }
@@ -56,7 +64,10 @@ fn commands_run_concurrently_and_check_the_launched_nodes() {
     let cluster = cluster();
     test_on(&cluster, "blocked", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
-        let (free, drivers) = (cluster.namespace("free").await?, cluster.namespace("drivers").await?);
+        let (free, drivers) = (
+            cluster.namespace("free").await?,
+            cluster.namespace("drivers").await?,
+        );
         let price = cluster.namespace("price").await?;
         let mut values = values("Execute", &[ns, &free, &drivers, &price]);
         values["consolidation"]["maxConcurrent"] = json!(2);
@@ -70,15 +81,22 @@ fn commands_run_concurrently_and_check_the_launched_nodes() {
         )?;
         let mut types = SIZES.map(instance_type);
         for one in &mut types {
-            one["resourceSlices"] = json!([{"driver": DRA_DRIVER, "devices": [{"name": "gpu-0"}, {"name": "gpu-1"}]}]);
+            one["resourceSlices"] =
+                json!([{"driver": DRA_DRIVER, "devices": [{"name": "gpu-0"}, {"name": "gpu-1"}]}]);
         }
         create_instance_types(&cluster, &types).await?;
 
-        blocked_drain_does_not_stall_another_pool(&blocked, &free, &belay).await.context("concurrent commands")?;
-        command_waits_for_drivers(&drivers, &belay).await.context("late drivers")?;
+        blocked_drain_does_not_stall_another_pool(&blocked, &free, &belay)
+            .await
+            .context("concurrent commands")?;
+        command_waits_for_drivers(&drivers, &belay)
+            .await
+            .context("late drivers")?;
         let withdrawals = plan_event_notes(&cluster, "ConsolidationWithdrawn").await?;
         ensure!(withdrawals.is_empty(), "{withdrawals:?}");
-        replacement_that_saves_nothing_is_deleted(&price).await.context("an expensive replacement")
+        replacement_that_saves_nothing_is_deleted(&price)
+            .await
+            .context("an expensive replacement")
     });
 }
 
@@ -88,7 +106,10 @@ async fn blocked_drain_does_not_stall_another_pool(
     belay: &Belay,
 ) -> anyhow::Result<()> {
     let ns = blocked.ns;
-    let (pod, _webhook) = (blocked.web.only_pod().await?, deny_writes(ns, &["Pod: evicted"]).await?);
+    let (pod, _webhook) = (
+        blocked.web.only_pod().await?,
+        deny_writes(ns, &["Pod: evicted"]).await?,
+    );
     open(ns).await?;
     wait_for_launching(ns).await?;
     let blocked_replacement = start_nodes(ns).await?;
@@ -98,20 +119,38 @@ async fn blocked_drain_does_not_stall_another_pool(
     wait_for_launching(free.ns).await?;
     let status = status(ns).await?;
     let further = status["concurrentExecutions"].as_array().map(Vec::len);
-    ensure!(status["execution"].is_object() && further == Some(1), "{status:#}");
+    ensure!(
+        status["execution"].is_object() && further == Some(1),
+        "{status:#}"
+    );
     kill_the_leader(ns, belay).await?;
-    free.wait_until_replaced_by(&start_nodes(free.ns).await?).await?;
+    free.wait_until_replaced_by(&start_nodes(free.ns).await?)
+        .await?;
 
     // The cleanup of the other command must not have changed this one.
     let (record, old_node) = (execution(ns).await?, ns.get("node", &pod.node).await?);
-    ensure!(record["step"] == "Evicting" && blocked.web.only_pod().await?.name == pod.name, "{record}");
-    ensure!(old_node["spec"]["taints"].to_string().contains("belay.dev/consolidating"), "{old_node}");
+    ensure!(
+        record["step"] == "Evicting" && blocked.web.only_pod().await?.name == pod.name,
+        "{record}"
+    );
+    ensure!(
+        old_node["spec"]["taints"]
+            .to_string()
+            .contains("belay.dev/consolidating"),
+        "{old_node}"
+    );
     let new_node = ns.get("node", &blocked_replacement).await?;
-    ensure!(new_node["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] == "true", "{new_node}");
+    ensure!(
+        new_node["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] == "true",
+        "{new_node}"
+    );
 
     allow_writes(ns).await?;
     blocked.wait_until_replaced_by(&blocked_replacement).await?;
-    ns.eventually("both commands are cleaned up", PATIENCE, async || ensure_nothing_is_left(ns).await).await
+    ns.eventually("both commands are cleaned up", PATIENCE, async || {
+        ensure_nothing_is_left(ns).await
+    })
+    .await
 }
 
 /// A node is initialized before its CSI and DRA drivers have started.
@@ -121,28 +160,46 @@ async fn command_waits_for_drivers(scene: &Oversized<'_>, belay: &Belay) -> anyh
     let pod = scene.web.only_pod().await?;
     open(ns).await?;
     let claim = wait_for_launching(ns).await?;
-    let claim = claim["metadata"]["name"].as_str().context("the NodeClaim has no name")?;
+    let claim = claim["metadata"]["name"]
+        .as_str()
+        .context("the NodeClaim has no name")?;
     let new_node = start_nodes(ns).await?;
     let ensure_waits_for = async |driver: &str| {
         let texts = ["waiting for a replacement node", new_node.as_str(), driver];
-        belay.wait_for_log_lines(clock::now(), &texts, SEVERAL_CHECKS).await?;
+        belay
+            .wait_for_log_lines(clock::now(), &texts, SEVERAL_CHECKS)
+            .await?;
         let record = execution(ns).await?;
-        ensure!(record["step"] == "Launching" && record["replacement"]["nodeClaim"] == claim, "{record}");
-        ensure!(ns.get("nodeclaim", claim).await?["metadata"]["deletionTimestamp"].is_null(), "{claim} is deleted");
-        ensure!(scene.web.only_pod().await?.name == pod.name, "the pod was evicted");
+        ensure!(
+            record["step"] == "Launching" && record["replacement"]["nodeClaim"] == claim,
+            "{record}"
+        );
+        ensure!(
+            ns.get("nodeclaim", claim).await?["metadata"]["deletionTimestamp"].is_null(),
+            "{claim} is deleted"
+        );
+        ensure!(
+            scene.web.only_pod().await?.name == pod.name,
+            "the pod was evicted"
+        );
         Ok(())
     };
 
     ns.apply(&resource_slice(&new_node).to_string()).await?;
     ensure_waits_for(CSI_DRIVER).await?;
-    ns.kubectl(["delete", "resourceslice", &new_node]).ok().await?;
+    ns.kubectl(["delete", "resourceslice", &new_node])
+        .ok()
+        .await?;
     ensure_waits_for(CSI_DRIVER).await?;
     ns.apply(&csi_node(&new_node).to_string()).await?;
     ensure_waits_for(DRA_DRIVER).await?;
     ns.apply(&resource_slice(&new_node).to_string()).await?;
 
     scene.wait_until_replaced_by(&new_node).await?;
-    ns.eventually("the command is cleaned up", PATIENCE, async || ensure_nothing_is_left(ns).await).await
+    ns.eventually("the command is cleaned up", PATIENCE, async || {
+        ensure_nothing_is_left(ns).await
+    })
+    .await
 }
 
 /// Karpenter launches no node for a pod with a ResourceClaim, so the pod gets its claim after its node exists.
@@ -165,12 +222,16 @@ async fn add_device_and_volume(scene: &Oversized<'_>) -> anyhow::Result<()> {
             "spec": {"storageClassName": "", "volumeName": "data", "accessModes": ["ReadWriteMany"],
                 "resources": {"requests": {"storage": "1Gi"}}}},
     ]);
-    ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string()).await?;
+    ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string())
+        .await?;
     let spec = json!({
         "resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gpu"}],
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
     });
-    scene.web.patch(json!({"spec": {"template": {"spec": spec}}})).await?;
+    scene
+        .web
+        .patch(json!({"spec": {"template": {"spec": spec}}}))
+        .await?;
     scene.web.available(PATIENCE).await?;
     ns.eventually("the previous pod is deleted", PATIENCE, async || {
         ensure!(scene.web.pods().await?.len() == 1, "there are several pods");
@@ -197,12 +258,19 @@ async fn replacement_that_saves_nothing_is_deleted(scene: &Oversized<'_>) -> any
     let (ns, pod) = (scene.ns, scene.web.only_pod().await?);
     open(ns).await?;
     let claim = wait_for_launching(ns).await?;
-    let claim = claim["metadata"]["name"].as_str().context("the NodeClaim has no name")?;
+    let claim = claim["metadata"]["name"]
+        .as_str()
+        .context("the NodeClaim has no name")?;
     let registered = async || {
         let claim = ns.get("nodeclaim", claim).await?;
-        claim["status"]["nodeName"].as_str().map(str::to_owned).context("the NodeClaim has no node")
+        claim["status"]["nodeName"]
+            .as_str()
+            .map(str::to_owned)
+            .context("the NodeClaim has no node")
     };
-    let new_node = ns.eventually("the replacement has registered", PATIENCE, registered).await?;
+    let new_node = ns
+        .eventually("the replacement has registered", PATIENCE, registered)
+        .await?;
     let labels = json!({"metadata": {"labels": {INSTANCE_TYPE_LABEL: type_name(4)}}});
     // The NodeClaim is first, because Karpenter copies its labels to the node if it repeats the registration.
     patch(ns, "nodeclaim", claim, &labels).await?;
@@ -211,7 +279,13 @@ async fn replacement_that_saves_nothing_is_deleted(scene: &Oversized<'_>) -> any
 
     let note = wait_for_withdrawal(ns, &[]).await?;
     ensure!(note.contains("(ReplacementChanged)"), "{note}");
-    ensure!(scene.pool.wait_until_initialized(1, PATIENCE).await? == [&*pod.node], "the node was replaced");
-    ensure!(scene.web.only_pod().await?.name == pod.name, "the pod was replaced");
+    ensure!(
+        scene.pool.wait_until_initialized(1, PATIENCE).await? == [&*pod.node],
+        "the node was replaced"
+    );
+    ensure!(
+        scene.web.only_pod().await?.name == pod.name,
+        "the pod was replaced"
+    );
     Ok(())
 }

@@ -10,16 +10,21 @@ use serde_json::json;
 
 use crate::execute::bindings::Backstop;
 use crate::execute::stage::{
-    INSTANCE_TYPE_LABEL, OVERSIZED, SIZES, allow_sizes, ensure_nothing_is_left, execution, install, kill_the_leader,
-    open_with_sizes, plan_event_notes, pool_with_startup_taint, request_cpu, start_nodes, type_name,
-    wait_for_withdrawal, written_node_claims,
+    INSTANCE_TYPE_LABEL, OVERSIZED, SIZES, allow_sizes, ensure_nothing_is_left, execution, install,
+    kill_the_leader, open_with_sizes, plan_event_notes, pool_with_startup_taint, request_cpu,
+    start_nodes, type_name, wait_for_withdrawal, written_node_claims,
 };
 use crate::execute::writes::{intercept, kill_leaders_between_writes};
 use crate::karpenter::scene::{PATIENCE, cluster};
 
 /// The writes that a command repeats for each new node or pod.
-const REPEATED: [&str; 5] =
-    ["NodeClaim: CREATE", "Pod: evicted", "Pod: nominated", "Node: unlabelled", "NodeClaim: UPDATE"];
+const REPEATED: [&str; 5] = [
+    "NodeClaim: CREATE",
+    "Pod: evicted",
+    "Pod: nominated",
+    "Node: unlabelled",
+    "NodeClaim: UPDATE",
+];
 
 /// The writes that must have preceded a kill. The others depend on how fast kube-scheduler and Karpenter act.
 const REQUIRED_KILLS: [&str; 8] = [
@@ -46,10 +51,19 @@ impl<'a> Tight<'a> {
     pub(crate) async fn create(ns: &'a Namespace) -> anyhow::Result<Self> {
         let pool = pool_with_startup_taint(ns).await?;
         allow_sizes(ns, &[OVERSIZED]).await?;
-        let large = request_cpu(ns.web("large").replicas(3).grace(1), "1290m").create().await?;
-        let small = request_cpu(ns.web("small").replicas(2).grace(1), "945m").create().await?;
+        let large = request_cpu(ns.web("large").replicas(3).grace(1), "1290m")
+            .create()
+            .await?;
+        let small = request_cpu(ns.web("small").replicas(2).grace(1), "945m")
+            .create()
+            .await?;
         let old_node = start_nodes(ns).await?;
-        let tight = Self { ns, pool, workloads: [large, small], old_node };
+        let tight = Self {
+            ns,
+            pool,
+            workloads: [large, small],
+            old_node,
+        };
         tight.wait_until_available().await?;
         tight.pool.wait_until_initialized(1, PATIENCE).await?;
         Ok(tight)
@@ -72,22 +86,34 @@ impl<'a> Tight<'a> {
         let launched = async || {
             let record = execution(self.ns).await?;
             ensure!(record["step"] == "Launching", "{record}");
-            ensure!(record["replacement"]["nodeClaim"] == record["replacements"][0]["nodeClaim"], "{record}");
+            ensure!(
+                record["replacement"]["nodeClaim"] == record["replacements"][0]["nodeClaim"],
+                "{record}"
+            );
             let mut names = BTreeSet::new();
             for replacement in record["replacements"].as_array().into_iter().flatten() {
-                let name = replacement["nodeClaim"].as_str().context("a replacement has no NodeClaim")?;
+                let name = replacement["nodeClaim"]
+                    .as_str()
+                    .context("a replacement has no NodeClaim")?;
                 self.ns.get("nodeclaim", name).await?;
                 names.insert(name.to_owned());
             }
             ensure!(names.len() == 2, "{record}");
             Ok(names)
         };
-        self.ns.eventually("a command waits for two replacements", PATIENCE, launched).await
+        self.ns
+            .eventually("a command waits for two replacements", PATIENCE, launched)
+            .await
     }
 
     pub(crate) async fn ensure_old_node_is_removed(&self) -> anyhow::Result<()> {
         let nodes = self.pool.nodes().await?;
-        ensure!(nodes.iter().all(|node| node.metadata.name.as_ref() != Some(&self.old_node)), "the old node remains");
+        ensure!(
+            nodes
+                .iter()
+                .all(|node| node.metadata.name.as_ref() != Some(&self.old_node)),
+            "the old node remains"
+        );
         ensure_nothing_is_left(self.ns).await
     }
 }
@@ -99,8 +125,11 @@ fn command_with_several_new_nodes_is_steered_undone_and_resumed() {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
         let other = cluster.namespace("interrupted").await?;
         let executed_pools = [ns, &other];
-        let (belay, steered, interrupted) =
-            tokio::try_join!(install(&cluster, &executed_pools), Tight::create(ns), Tight::create(&other))?;
+        let (belay, steered, interrupted) = tokio::try_join!(
+            install(&cluster, &executed_pools),
+            Tight::create(ns),
+            Tight::create(&other)
+        )?;
 
         steered.open().await?;
         failed_launch_deletes_all_replacements(&steered).await?;
@@ -112,12 +141,21 @@ fn command_with_several_new_nodes_is_steered_undone_and_resumed() {
 
 async fn failed_launch_deletes_all_replacements(tight: &Tight<'_>) -> anyhow::Result<()> {
     let ns = tight.ns;
-    let failed = tight.wait_for_replacements().await?.pop_last().context("no replacement")?;
+    let failed = tight
+        .wait_for_replacements()
+        .await?
+        .pop_last()
+        .context("no replacement")?;
     // Karpenter does this if there is no capacity or the launch times out.
-    ns.kubectl(["delete", "nodeclaim", &failed, "--wait=false"]).ok().await?;
+    ns.kubectl(["delete", "nodeclaim", &failed, "--wait=false"])
+        .ok()
+        .await?;
     let note = wait_for_withdrawal(ns, &[]).await?;
     ensure!(note.contains("(ReplacementFailed)"), "{note}");
-    ensure!(tight.pool.wait_until_initialized(1, PATIENCE).await? == [&*tight.old_node], "the node was replaced");
+    ensure!(
+        tight.pool.wait_until_initialized(1, PATIENCE).await? == [&*tight.old_node],
+        "the node was replaced"
+    );
     let mut evictions = ns.pod_writes()?;
     evictions.retain(|write| write.resource == "pods/eviction" && !write.dry_run);
     ensure!(evictions.is_empty(), "{evictions:?}");
@@ -133,7 +171,10 @@ async fn pods_move_to_the_planned_nodes(tight: &Tight<'_>, belay: &Belay) -> any
     for _ in &planned {
         start_nodes(ns).await?;
     }
-    ns.eventually("the old node is removed", PATIENCE, async || tight.ensure_old_node_is_removed().await).await?;
+    ns.eventually("the old node is removed", PATIENCE, async || {
+        tight.ensure_old_node_is_removed().await
+    })
+    .await?;
     let unplanned = written_node_claims(ns.cluster(), USER, "create", since)?;
     ensure!(unplanned.is_empty(), "Karpenter created {unplanned:?}");
     tight.wait_until_available().await?;
@@ -144,11 +185,18 @@ async fn pods_move_to_the_planned_nodes(tight: &Tight<'_>, belay: &Belay) -> any
         for pod in workload.pods().await? {
             let node = ns.get("node", &pod.node).await?;
             let instance_type = &node["metadata"]["labels"][INSTANCE_TYPE_LABEL];
-            ensure!(*instance_type == json!(type_name(cpus)), "{} runs on {instance_type}", pod.name);
+            ensure!(
+                *instance_type == json!(type_name(cpus)),
+                "{} runs on {instance_type}",
+                pod.name
+            );
         }
     }
     let deleted = written_node_claims(ns.cluster(), BELAY_USER_PREFIX, "delete", since)?;
-    ensure!(deleted.iter().all(|name| !planned.contains(name)), "Belay deleted {deleted:?}");
+    ensure!(
+        deleted.iter().all(|name| !planned.contains(name)),
+        "Belay deleted {deleted:?}"
+    );
     let withdrawals = plan_event_notes(ns.cluster(), "ConsolidationWithdrawn").await?;
     ensure!(withdrawals.len() == 1, "{withdrawals:?}");
     Ok(())
@@ -161,10 +209,20 @@ async fn command_converges_after_any_write(tight: &Tight<'_>, belay: &Belay) -> 
     tight.open().await?;
     let is_done = async || {
         let pods = tight.ns.pods("").await?;
-        ensure!(pods.len() == 5 && pods.iter().all(|pod| pod.ready && !pod.terminating), "pods are still moving");
+        ensure!(
+            pods.len() == 5 && pods.iter().all(|pod| pod.ready && !pod.terminating),
+            "pods are still moving"
+        );
         tight.ensure_old_node_is_removed().await
     };
-    let attempted = kill_leaders_between_writes(tight.ns, belay, &mut pending_writes, &REPEATED, is_done).await?;
-    ensure!(REQUIRED_KILLS.iter().all(|kill| attempted.iter().any(|write| write == kill)), "{attempted:?}");
+    let attempted =
+        kill_leaders_between_writes(tight.ns, belay, &mut pending_writes, &REPEATED, is_done)
+            .await?;
+    ensure!(
+        REQUIRED_KILLS
+            .iter()
+            .all(|kill| attempted.iter().any(|write| write == kill)),
+        "{attempted:?}"
+    );
     Ok(())
 }

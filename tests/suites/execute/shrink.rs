@@ -8,8 +8,8 @@ use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
 use belay_e2e::world::{BELAY_USER_PREFIX, Namespace, Workload, policy, test_on};
 
 use crate::execute::stage::{
-    ensure_nothing_is_left, install, nodes_and_cost, open, plan_event_notes, singleton, start_nodes, status,
-    wait_for_launching, written_node_claims,
+    ensure_nothing_is_left, install, nodes_and_cost, open, plan_event_notes, singleton,
+    start_nodes, status, wait_for_launching, written_node_claims,
 };
 use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
 
@@ -28,7 +28,8 @@ struct Underused<'a> {
 
 impl<'a> Underused<'a> {
     async fn create(shop: &'a Namespace, single: &'a Namespace) -> anyhow::Result<Self> {
-        let (shop, (single, web)) = tokio::try_join!(Scene::create(shop, NODES), singleton(single))?;
+        let (shop, (single, web)) =
+            tokio::try_join!(Scene::create(shop, NODES), singleton(single))?;
         shop.scale_down([NODES * PODS_PER_NODE / 4; 2]).await?;
         Ok(Self { shop, single, web })
     }
@@ -42,13 +43,21 @@ impl<'a> Underused<'a> {
 /// the first such evaluation can belong to a loop that started earlier.
 async fn wait_for_disruption_loop(ns: &Namespace, karpenter: &Karpenter) -> anyhow::Result<()> {
     let metric = "karpenter_voluntary_disruption_decision_evaluation_duration_seconds_count";
-    let evaluations = async || karpenter.metric_sum(metric, r#"consolidation_type="single""#).await;
+    let evaluations = async || {
+        karpenter
+            .metric_sum(metric, r#"consolidation_type="single""#)
+            .await
+    };
     let before = evaluations().await?;
-    ns.eventually("Karpenter completes two evaluations", PATIENCE, async || {
-        let completed = evaluations().await? - before;
-        ensure!(completed >= 2.0, "{completed} evaluations so far");
-        Ok(())
-    })
+    ns.eventually(
+        "Karpenter completes two evaluations",
+        PATIENCE,
+        async || {
+            let completed = evaluations().await? - before;
+            ensure!(completed >= 2.0, "{completed} evaluations so far");
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -57,10 +66,16 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
     let cluster = cluster();
     test_on(&cluster, "shop", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
-        let (single, kept) = (cluster.namespace("single").await?, cluster.namespace("kept").await?);
+        let (single, kept) = (
+            cluster.namespace("single").await?,
+            cluster.namespace("kept").await?,
+        );
         Pool::create(&kept, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
         let executed_pools = [ns, &single, &kept];
-        let (belay, pools) = tokio::try_join!(install(&cluster, &executed_pools), Underused::create(ns, &single))?;
+        let (belay, pools) = tokio::try_join!(
+            install(&cluster, &executed_pools),
+            Underused::create(ns, &single)
+        )?;
         single.apply(&policy("web", "")).await?;
         single.protected("web", PATIENCE).await?;
 
@@ -77,11 +92,19 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
         })
         .await?;
         pools.shop.filled(NODES / 2).await?;
-        let (node, name) =
-            (pools.web.only_pod().await?.node, replacement["metadata"]["name"].as_str().unwrap_or_default());
-        ensure!(ns.get("nodeclaim", name).await?["status"]["nodeName"] == *node, "the singleton runs on {node}");
+        let (node, name) = (
+            pools.web.only_pod().await?.node,
+            replacement["metadata"]["name"].as_str().unwrap_or_default(),
+        );
+        ensure!(
+            ns.get("nodeclaim", name).await?["status"]["nodeName"] == *node,
+            "the singleton runs on {node}"
+        );
         let load_results = load.stop().await;
-        ensure!(load_results.failed() == 0 && !single.holds().await?.is_empty(), "{load_results}");
+        ensure!(
+            load_results.failed() == 0 && !single.holds().await?.is_empty(),
+            "{load_results}"
+        );
 
         let (after, settled_at) = (pools.remaining().await?, clock::now());
         let ensure_unchanged = async || {
@@ -90,7 +113,11 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
             Ok(())
         };
         tokio::try_join!(
-            ns.throughout("the pools do not change", KARPENTER_CYCLE, &ensure_unchanged),
+            ns.throughout(
+                "the pools do not change",
+                KARPENTER_CYCLE,
+                &ensure_unchanged
+            ),
             wait_for_disruption_loop(ns, &karpenter),
         )?;
         ensure_unchanged().await?;
@@ -98,23 +125,40 @@ fn pools_shrink_without_failed_requests_or_karpenter_conflicts() {
             written_node_claims(&cluster, BELAY_USER_PREFIX, "create", since)?,
             written_node_claims(&cluster, BELAY_USER_PREFIX, "delete", since)?,
         ];
-        ensure!(by_belay[0] == [name] && !by_belay[1].contains(&name.to_owned()), "{by_belay:?}");
+        ensure!(
+            by_belay[0] == [name] && !by_belay[1].contains(&name.to_owned()),
+            "{by_belay:?}"
+        );
         let created = written_node_claims(&cluster, USER, "create", since)?;
         ensure!(created.is_empty(), "Karpenter created {created:?}");
         let decisions = karpenter.decisions()?;
-        ensure!(decisions.iter().all(|decision| decision.reason == "Empty"), "{decisions:?}");
+        ensure!(
+            decisions.iter().all(|decision| decision.reason == "Empty"),
+            "{decisions:?}"
+        );
         let mut evictions = Karpenter::pod_writes(&cluster)?;
         evictions.retain(|write| write.resource == "pods/eviction" && write.code < 300);
-        ensure!(evictions.is_empty(), "Karpenter evicted pods that Belay should have moved: {evictions:?}");
+        ensure!(
+            evictions.is_empty(),
+            "Karpenter evicted pods that Belay should have moved: {evictions:?}"
+        );
         let mut late_writes = cluster.writes_by(BELAY_USER_PREFIX)?;
         late_writes.retain(|write| write.at > settled_at && !write.dry_run);
-        late_writes.retain(|write| write.resource.starts_with("node") || write.resource.starts_with("pods/"));
+        late_writes.retain(|write| {
+            write.resource.starts_with("node") || write.resource.starts_with("pods/")
+        });
         ensure!(late_writes.is_empty(), "{late_writes:?}");
         let withdrawn = counted(&belay, "belay_consolidation_commands_withdrawn_total", "").await?;
         let started = plan_event_notes(&cluster, "ConsolidationStarted").await?;
-        ensure!(withdrawn == 0 && started.iter().any(|note| note.starts_with("Removing")), "{started:?}");
+        ensure!(
+            withdrawn == 0 && started.iter().any(|note| note.starts_with("Removing")),
+            "{started:?}"
+        );
         let refused = &status(ns).await?["refused"];
-        ensure!(refused.as_array().map(Vec::len) == Some(1) && refused[0]["nodePool"] == kept.name(), "{refused}");
+        ensure!(
+            refused.as_array().map(Vec::len) == Some(1) && refused[0]["nodePool"] == kept.name(),
+            "{refused}"
+        );
         Ok(())
     });
 }

@@ -32,7 +32,8 @@ pub(crate) fn type_name(cpus: u32) -> String {
 /// Returns an instance type as Karpenter's kwok provider defines it.
 pub(crate) fn instance_type(cpus: u32) -> Value {
     let price = f64::from(cpus) * (0.025 + 0.001 * 2.0 * f64::from(1 << 30) / 1e9);
-    let requirement = |key: &str, value: &str| json!({"key": key, "operator": "In", "values": [value]});
+    let requirement =
+        |key: &str, value: &str| json!({"key": key, "operator": "In", "values": [value]});
     let offerings = ["a", "b", "c", "d"].map(|zone| {
         let zone = requirement("topology.kubernetes.io/zone", &format!("test-zone-{zone}"));
         json!({"Price": price, "Requirements": [requirement("karpenter.sh/capacity-type", "on-demand"), zone]})
@@ -47,29 +48,49 @@ pub(crate) fn instance_type(cpus: u32) -> Value {
 /// cover them all.
 pub(crate) fn values(mode: &str, pools: &[&Namespace]) -> Value {
     let pools: Vec<&str> = pools.iter().map(|ns| ns.name()).collect();
-    let coverage = if pools.len() > 1 { "NodePool" } else { "Cluster" };
+    let coverage = if pools.len() > 1 {
+        "NodePool"
+    } else {
+        "Cluster"
+    };
     json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types", "coverage": coverage}})
 }
 
 /// Installs Belay in `Execute` mode for the pools of these namespaces.
 pub(crate) async fn install(cluster: &Cluster, pools: &[&Namespace]) -> anyhow::Result<Belay> {
     let belay = cluster.install_belay(values("Execute", pools)).await?;
-    let types: Vec<Value> = SIZES.into_iter().chain([OVERSIZED]).map(instance_type).collect();
+    let types: Vec<Value> = SIZES
+        .into_iter()
+        .chain([OVERSIZED])
+        .map(instance_type)
+        .collect();
     create_instance_types(cluster, &types).await?;
     Ok(belay)
 }
 
 /// Creates the ConfigMap that [`values`] specifies.
-pub(crate) async fn create_instance_types(cluster: &Cluster, types: &[Value]) -> anyhow::Result<()> {
+pub(crate) async fn create_instance_types(
+    cluster: &Cluster,
+    types: &[Value],
+) -> anyhow::Result<()> {
     let types = format!("--from-literal=types.json={}", json!(types));
-    cluster.kubectl(["create", "configmap", "types", "--namespace=belay-system", &types]).ok().await.map(drop)
+    cluster
+        .kubectl([
+            "create",
+            "configmap",
+            "types",
+            "--namespace=belay-system",
+            &types,
+        ])
+        .ok()
+        .await
+        .map(drop)
 }
 
 /// Creates a pool whose new nodes keep a startup taint until the test calls [`start_nodes`].
 pub(crate) async fn pool_with_startup_taint(ns: &Namespace) -> anyhow::Result<Pool<'_>> {
     let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
-    let taints =
-        json!({"spec": {"template": {"spec": {"startupTaints": [{"key": STARTUP_TAINT, "effect": "NoSchedule"}]}}}});
+    let taints = json!({"spec": {"template": {"spec": {"startupTaints": [{"key": STARTUP_TAINT, "effect": "NoSchedule"}]}}}});
     patch(ns, "nodepool", ns.name(), &taints).await?;
     Ok(pool)
 }
@@ -77,7 +98,8 @@ pub(crate) async fn pool_with_startup_taint(ns: &Namespace) -> anyhow::Result<Po
 pub(crate) fn request_cpu<'a>(web: Web<'a>, cpu: &'static str) -> Web<'a> {
     web.edit(move |deployment| {
         let spec = deployment.spec.template.spec.get_or_insert_default();
-        spec.containers[0].resources = serde_json::from_value(json!({"requests": {"cpu": cpu}})).ok();
+        spec.containers[0].resources =
+            serde_json::from_value(json!({"requests": {"cpu": cpu}})).ok();
     })
 }
 
@@ -85,7 +107,14 @@ pub(crate) fn request_cpu<'a>(web: Web<'a>, cpu: &'static str) -> Web<'a> {
 /// replacement need.
 pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workload)> {
     let pool = pool_with_startup_taint(ns).await?;
-    let web = request_cpu(ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(2), "400m").create().await?;
+    let web = request_cpu(
+        ns.web("web")
+            .ready_after(Duration::from_secs(2))
+            .pre_stop(2),
+        "400m",
+    )
+    .create()
+    .await?;
     start_nodes(ns).await?;
     web.available(PATIENCE).await?;
     pool.wait_until_initialized(1, PATIENCE).await?;
@@ -119,15 +148,32 @@ fn sizes_patch(sizes: &[u32]) -> Value {
     ]}}}})
 }
 
-pub(crate) async fn patch(ns: &Namespace, resource: &str, name: &str, patch: &Value) -> anyhow::Result<()> {
-    ns.kubectl(["patch", resource, name, "--type=merge", "-p", &patch.to_string()]).ok().await.map(drop)
+pub(crate) async fn patch(
+    ns: &Namespace,
+    resource: &str,
+    name: &str,
+    patch: &Value,
+) -> anyhow::Result<()> {
+    ns.kubectl([
+        "patch",
+        resource,
+        name,
+        "--type=merge",
+        "-p",
+        &patch.to_string(),
+    ])
+    .ok()
+    .await
+    .map(drop)
 }
 
 /// Waits for a starting node in the namespace's pool, removes its startup taint, and returns its name once it is
 /// initialized or deleted.
 pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
     let starting = async || start_node(ns).await?.context("no starting node");
-    let name = ns.eventually("a node is starting", PATIENCE, starting).await?;
+    let name = ns
+        .eventually("a node is starting", PATIENCE, starting)
+        .await?;
     // Karpenter adds the taint again if it repeats the node's registration, as it does after a failed status update.
     ns.eventually("the node is initialized", PATIENCE, async || {
         let nodes = ns.list("nodes").await?;
@@ -137,9 +183,13 @@ pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
                 && meta["deletionTimestamp"].is_null()
                 && meta["labels"]["karpenter.sh/initialized"] != "true"
         };
-        let Some(node) = nodes.iter().find(is_waiting) else { return Ok(()) };
+        let Some(node) = nodes.iter().find(is_waiting) else {
+            return Ok(());
+        };
         if node["spec"]["taints"].to_string().contains(STARTUP_TAINT) {
-            ns.kubectl(["taint", "node", &name, &format!("{STARTUP_TAINT}-")]).ok().await?;
+            ns.kubectl(["taint", "node", &name, &format!("{STARTUP_TAINT}-")])
+                .ok()
+                .await?;
         }
         anyhow::bail!("{name} is not initialized")
     })
@@ -151,38 +201,65 @@ pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
 pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>> {
     let nodes = ns.list("nodes").await?;
     let is_starting = |node: &&Value| {
-        let (labels, taints) = (&node["metadata"]["labels"], node["spec"]["taints"].to_string());
-        let is_not_disrupted =
-            node["metadata"]["deletionTimestamp"].is_null() && !taints.contains("karpenter.sh/disrupted");
+        let (labels, taints) = (
+            &node["metadata"]["labels"],
+            node["spec"]["taints"].to_string(),
+        );
+        let is_not_disrupted = node["metadata"]["deletionTimestamp"].is_null()
+            && !taints.contains("karpenter.sh/disrupted");
         labels["karpenter.sh/nodepool"] == ns.name()
             && labels["karpenter.sh/registered"] == "true"
             && taints.contains(STARTUP_TAINT)
             && is_not_disrupted
     };
-    let Some(name) = nodes.iter().find(is_starting).and_then(|node| node["metadata"]["name"].as_str()) else {
+    let Some(name) = nodes
+        .iter()
+        .find(is_starting)
+        .and_then(|node| node["metadata"]["name"].as_str())
+    else {
         return Ok(None);
     };
-    ns.kubectl(["taint", "node", name, &format!("{STARTUP_TAINT}-")]).ok().await?;
+    ns.kubectl(["taint", "node", name, &format!("{STARTUP_TAINT}-")])
+        .ok()
+        .await?;
     Ok(Some(name.to_owned()))
 }
 
 /// Kills the leader with SIGKILL, and deletes its Lease so that the next leader starts immediately. The next leader
 /// has no backoff state.
 pub(crate) async fn kill_the_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    belay.force_delete(&ns.eventually("a leader is elected", PATIENCE, async || belay.leader().await).await?).await?;
-    let delete_lease = ["delete", "lease/belay-controller", "--namespace=belay-system"];
+    belay
+        .force_delete(
+            &ns.eventually("a leader is elected", PATIENCE, async || {
+                belay.leader().await
+            })
+            .await?,
+        )
+        .await?;
+    let delete_lease = [
+        "delete",
+        "lease/belay-controller",
+        "--namespace=belay-system",
+    ];
     ns.cluster().kubectl(delete_lease).ok().await.map(drop)
 }
 
 /// Waits until a command is cleaned up and has one `ConsolidationWithdrawn` Event not in `before`. Returns its note.
-pub(crate) async fn wait_for_withdrawal(ns: &Namespace, before: &[String]) -> anyhow::Result<String> {
-    ns.eventually("the command is withdrawn with one Event", PATIENCE, async || {
-        ensure_nothing_is_left(ns).await?;
-        let mut notes = plan_event_notes(ns.cluster(), "ConsolidationWithdrawn").await?;
-        notes.retain(|note| !before.contains(note));
-        ensure!(notes.len() == 1, "{notes:?}");
-        Ok(notes.swap_remove(0))
-    })
+pub(crate) async fn wait_for_withdrawal(
+    ns: &Namespace,
+    before: &[String],
+) -> anyhow::Result<String> {
+    ns.eventually(
+        "the command is withdrawn with one Event",
+        PATIENCE,
+        async || {
+            ensure_nothing_is_left(ns).await?;
+            let mut notes = plan_event_notes(ns.cluster(), "ConsolidationWithdrawn").await?;
+            notes.retain(|note| !before.contains(note));
+            ensure!(notes.len() == 1, "{notes:?}");
+            Ok(notes.swap_remove(0))
+        },
+    )
     .await
 }
 
@@ -193,32 +270,60 @@ pub(crate) async fn status(ns: &Namespace) -> anyhow::Result<Value> {
 
 /// Returns the records of all running commands.
 fn executions(status: &Value) -> impl Iterator<Item = &Value> {
-    let concurrent = status["concurrentExecutions"].as_array().into_iter().flatten();
+    let concurrent = status["concurrentExecutions"]
+        .as_array()
+        .into_iter()
+        .flatten();
     status.get("execution").into_iter().chain(concurrent)
 }
 
 /// Returns the record of the command that removes nodes from the namespace's pool, or null.
 pub(crate) async fn execution(ns: &Namespace) -> anyhow::Result<Value> {
     let (status, pool) = (status(ns).await?, json!(ns.name()));
-    let is_in_pool = |record: &&Value| record["nodePools"].as_array().is_some_and(|pools| pools.contains(&pool));
-    Ok(executions(&status).find(is_in_pool).cloned().unwrap_or_default())
+    let is_in_pool = |record: &&Value| {
+        record["nodePools"]
+            .as_array()
+            .is_some_and(|pools| pools.contains(&pool))
+    };
+    Ok(executions(&status)
+        .find(is_in_pool)
+        .cloned()
+        .unwrap_or_default())
 }
 
 /// Waits until the pool's command is in the `Launching` step and its first replacement exists. Returns the NodeClaim.
 pub(crate) async fn wait_for_launching(ns: &Namespace) -> anyhow::Result<Value> {
-    ns.eventually("a command waits for its replacement", PATIENCE, async || {
-        let record = execution(ns).await?;
-        let status = status(ns).await?;
-        ensure!(record["step"] == "Launching", "{status:#}");
-        ns.get("nodeclaim", record["replacement"]["nodeClaim"].as_str().context("no NodeClaim yet")?).await
-    })
+    ns.eventually(
+        "a command waits for its replacement",
+        PATIENCE,
+        async || {
+            let record = execution(ns).await?;
+            let status = status(ns).await?;
+            ensure!(record["step"] == "Launching", "{status:#}");
+            ns.get(
+                "nodeclaim",
+                record["replacement"]["nodeClaim"]
+                    .as_str()
+                    .context("no NodeClaim yet")?,
+            )
+            .await
+        },
+    )
     .await
 }
 
 /// Checks that the pool has one node, which is not `old_node`, and that nothing is left of the command.
-pub(crate) async fn ensure_replaced(ns: &Namespace, pool: &Pool<'_>, old_node: &str) -> anyhow::Result<()> {
+pub(crate) async fn ensure_replaced(
+    ns: &Namespace,
+    pool: &Pool<'_>,
+    old_node: &str,
+) -> anyhow::Result<()> {
     let nodes = pool.nodes().await?;
-    ensure!(matches!(&nodes[..], [node] if node.metadata.name.as_deref() != Some(old_node)), "{} nodes", nodes.len());
+    ensure!(
+        matches!(&nodes[..], [node] if node.metadata.name.as_deref() != Some(old_node)),
+        "{} nodes",
+        nodes.len()
+    );
     ensure_nothing_is_left(ns).await
 }
 
@@ -229,9 +334,19 @@ pub(crate) async fn ensure_nothing_is_left(ns: &Namespace) -> anyhow::Result<()>
     let records: Vec<&Value> = executions(&status).collect();
     ensure!(records.is_empty(), "{}", json!(records));
     ensure_nodes_are_clean(ns).await?;
-    for pod in Api::<Pod>::all(ns.client()).list(&ListParams::default()).await? {
-        let nominated = pod.status.as_ref().and_then(|status| status.nominated_node_name.as_deref());
-        ensure!(nominated.is_none_or(str::is_empty), "{} is nominated for {nominated:?}", pod.name_any());
+    for pod in Api::<Pod>::all(ns.client())
+        .list(&ListParams::default())
+        .await?
+    {
+        let nominated = pod
+            .status
+            .as_ref()
+            .and_then(|status| status.nominated_node_name.as_deref());
+        ensure!(
+            nominated.is_none_or(str::is_empty),
+            "{} is nominated for {nominated:?}",
+            pod.name_any()
+        );
     }
     Ok(())
 }
@@ -240,24 +355,41 @@ pub(crate) async fn ensure_nothing_is_left(ns: &Namespace) -> anyhow::Result<()>
 pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()> {
     for object in ns.list("nodes,nodeclaims").await? {
         let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
-        let is_marked =
-            !meta["labels"][REPLACEMENT_LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
+        let is_marked = !meta["labels"][REPLACEMENT_LABEL].is_null()
+            || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
         ensure!(!is_marked && !taints.contains(TAINT), "{meta}: {taints}");
         ensure!(
             !taints.contains(STARTUP_TAINT) && meta["deletionTimestamp"].is_null(),
             "{} has not settled",
             meta["name"]
         );
-        ensure!(object["kind"] == "Node" || object["status"]["nodeName"].is_string(), "{} has no node", meta["name"]);
+        ensure!(
+            object["kind"] == "Node" || object["status"]["nodeName"].is_string(),
+            "{} has no node",
+            meta["name"]
+        );
     }
     Ok(())
 }
 
 /// Returns the notes of the ConsolidationPlan's Events with this reason.
-pub(crate) async fn plan_event_notes(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<String>> {
-    let selector = format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
+pub(crate) async fn plan_event_notes(
+    cluster: &Cluster,
+    reason: &str,
+) -> anyhow::Result<Vec<String>> {
+    let selector =
+        format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
     let output_format = r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
-    let exit = cluster.kubectl(["get", "events", "--all-namespaces", &selector, output_format]).output().await?;
+    let exit = cluster
+        .kubectl([
+            "get",
+            "events",
+            "--all-namespaces",
+            &selector,
+            output_format,
+        ])
+        .output()
+        .await?;
     ensure!(exit.success(), "{exit}");
     Ok(exit.stdout().lines().map(str::to_owned).collect())
 }
@@ -270,9 +402,18 @@ pub(crate) fn written_node_claims(
     since: Timestamp,
 ) -> anyhow::Result<Vec<String>> {
     let mut writes = cluster.writes_by(user)?;
-    writes
-        .retain(|write| write.at >= since && write.resource == "nodeclaims" && write.verb == verb && write.code < 300);
-    Ok(writes.into_iter().map(|write| write.name).collect::<BTreeSet<_>>().into_iter().collect())
+    writes.retain(|write| {
+        write.at >= since
+            && write.resource == "nodeclaims"
+            && write.verb == verb
+            && write.code < 300
+    });
+    Ok(writes
+        .into_iter()
+        .map(|write| write.name)
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect())
 }
 
 /// Returns the node count and the hourly cost of these pools.

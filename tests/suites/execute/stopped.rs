@@ -27,29 +27,53 @@ fn freeze_or_pod_without_a_place_stops_the_evictions() {
 
 async fn freeze(ns: &Namespace) -> anyhow::Result<()> {
     let (_pool, web) = singleton(ns).await?;
-    let (pod, _webhook) = (web.only_pod().await?, deny_writes(ns, &["Pod: evicted"]).await?);
+    let (pod, _webhook) = (
+        web.only_pod().await?,
+        deny_writes(ns, &["Pod: evicted"]).await?,
+    );
     start_evicting(ns).await?;
     let labels = ns.get("node", &pod.node).await?["metadata"]["labels"].take();
-    add_budget(ns, json!({"nodes": "0", "reasons": ["Drifted", "Empty", "Underutilized"]})).await?;
+    add_budget(
+        ns,
+        json!({"nodes": "0", "reasons": ["Drifted", "Empty", "Underutilized"]}),
+    )
+    .await?;
     wait_until_restored(ns, &pod.node, "(NoBudget)").await?;
-    ensure!(labels[EXCLUDED] == "belay", "the node was a load balancer target during the evictions: {labels}");
+    ensure!(
+        labels[EXCLUDED] == "belay",
+        "the node was a load balancer target during the evictions: {labels}"
+    );
     Ok(())
 }
 
 async fn lose_the_capacity(ns: &Namespace) -> anyhow::Result<()> {
     let (_pool, web) = singleton(ns).await?;
-    let (pod, _webhook) = (web.only_pod().await?, deny_writes(ns, &["Pod: evicted"]).await?);
+    let (pod, _webhook) = (
+        web.only_pod().await?,
+        deny_writes(ns, &["Pod: evicted"]).await?,
+    );
     let new_node = start_evicting(ns).await?;
     // Otherwise Karpenter would remove the emptied node itself.
     add_budget(ns, json!({"nodes": "0", "reasons": ["Empty"]})).await?;
-    patch(ns, "nodepool", ns.name(), &json!({"spec": {"limits": {"cpu": "1"}}})).await?;
+    patch(
+        ns,
+        "nodepool",
+        ns.name(),
+        &json!({"spec": {"limits": {"cpu": "1"}}}),
+    )
+    .await?;
     ns.kubectl(["cordon", &new_node]).ok().await?;
     // A handover would keep the pod until its replacement is ready.
-    ns.kubectl(["delete", "pod", &pod.name, "--wait=false"]).ok().await?;
+    ns.kubectl(["delete", "pod", &pod.name, "--wait=false"])
+        .ok()
+        .await?;
     allow_writes(ns).await?;
     wait_until_restored(ns, &pod.node, "(NoPlace)").await?;
     web.available(PATIENCE).await?;
-    ensure!(web.only_pod().await?.node == pod.node, "the pod did not return");
+    ensure!(
+        web.only_pod().await?.node == pod.node,
+        "the pod did not return"
+    );
     Ok(())
 }
 
@@ -64,7 +88,17 @@ async fn start_evicting(ns: &Namespace) -> anyhow::Result<String> {
 
 async fn add_budget(ns: &Namespace, budget: Value) -> anyhow::Result<()> {
     let add = json!([{"op": "add", "path": "/spec/disruption/budgets/-", "value": budget}]);
-    ns.kubectl(["patch", "nodepool", ns.name(), "--type=json", "-p", &add.to_string()]).ok().await.map(drop)
+    ns.kubectl([
+        "patch",
+        "nodepool",
+        ns.name(),
+        "--type=json",
+        "-p",
+        &add.to_string(),
+    ])
+    .ok()
+    .await
+    .map(drop)
 }
 
 async fn wait_until_restored(ns: &Namespace, name: &str, reason: &str) -> anyhow::Result<()> {
@@ -79,7 +113,12 @@ async fn wait_until_restored(ns: &Namespace, name: &str, reason: &str) -> anyhow
             "{node}"
         );
         let notes = plan_event_notes(ns.cluster(), "ConsolidationWithdrawn").await?;
-        ensure!(notes.iter().any(|note| note.contains(name) && note.contains(reason)), "{notes:?}");
+        ensure!(
+            notes
+                .iter()
+                .any(|note| note.contains(name) && note.contains(reason)),
+            "{notes:?}"
+        );
         Ok(())
     })
     .await

@@ -19,21 +19,39 @@ pub(crate) type PendingWrites = mpsc::UnboundedReceiver<(String, oneshot::Sender
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The resources that a command writes.
-const COMMAND_RESOURCES: [&str; 5] =
-    ["nodes", "nodeclaims", "consolidationplans/status", "pods/eviction", "pods/status"];
+const COMMAND_RESOURCES: [&str; 5] = [
+    "nodes",
+    "nodeclaims",
+    "consolidationplans/status",
+    "pods/eviction",
+    "pods/status",
+];
 
 /// Describes a write. Returns `None` if the write is not part of a command, or does not change the step.
 fn describe_write(request: &Value) -> Option<String> {
     let (old, new) = (&request["oldObject"], &request["object"]);
-    let step = |plan: &Value| plan["status"]["execution"]["step"].as_str().unwrap_or("none").to_owned();
-    let is_tainted = |node: &Value| node["spec"]["taints"].to_string().contains("belay.dev/consolidating");
+    let step = |plan: &Value| {
+        plan["status"]["execution"]["step"]
+            .as_str()
+            .unwrap_or("none")
+            .to_owned()
+    };
+    let is_tainted = |node: &Value| {
+        node["spec"]["taints"]
+            .to_string()
+            .contains("belay.dev/consolidating")
+    };
     match request["kind"]["kind"].as_str()? {
-        "ConsolidationPlan" => (step(old) != step(new)).then(|| format!("record: {} to {}", step(old), step(new))),
+        "ConsolidationPlan" => {
+            (step(old) != step(new)).then(|| format!("record: {} to {}", step(old), step(new)))
+        }
         "Node" if is_tainted(new) => Some("Node: tainted".to_owned()),
         "Node" if is_tainted(old) => Some("Node: not tainted".to_owned()),
         "Node" => Some("Node: unlabelled".to_owned()),
         "Eviction" => Some("Pod: evicted".to_owned()),
-        "Pod" if new["status"]["nominatedNodeName"].is_string() => Some("Pod: nominated".to_owned()),
+        "Pod" if new["status"]["nominatedNodeName"].is_string() => {
+            Some("Pod: nominated".to_owned())
+        }
         "Pod" => Some("Pod: not nominated".to_owned()),
         kind => Some(format!("{kind}: {}", request["operation"].as_str()?)),
     }
@@ -60,7 +78,8 @@ pub(crate) async fn install_webhook<F: Future<Output = Option<Value>> + Send + '
     let webhook = Webhook::serve(ns, "writes", review).await?;
     let resources = [resources, &["configmaps"]].concat();
     let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"], "resources": resources});
-    let match_expression = format!("request.userInfo.username.startsWith('{user_prefix}') || request.dryRun");
+    let match_expression =
+        format!("request.userInfo.username.startsWith('{user_prefix}') || request.dryRun");
     let configuration = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
         "metadata": {"name": ns.name()},
@@ -71,7 +90,10 @@ pub(crate) async fn install_webhook<F: Future<Output = Option<Value>> + Send + '
     });
     ns.apply(&configuration.to_string()).await?;
     ns.eventually("writes are intercepted", PATIENCE, async || {
-        let exit = ns.kubectl(["create", "configmap", "probe", "--dry-run=server"]).output().await?;
+        let exit = ns
+            .kubectl(["create", "configmap", "probe", "--dry-run=server"])
+            .output()
+            .await?;
         ensure!(exit.text().contains("intercepted"), "{exit}");
         Ok(())
     })
@@ -87,25 +109,40 @@ pub(crate) async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, Pendin
         async move {
             let (allow, allowed) = oneshot::channel();
             sender.send((describe_write(&request)?, allow)).ok()?;
-            allowed.await.err().map(|_| json!({"code": 503, "message": "the client was killed"}))
+            allowed
+                .await
+                .err()
+                .map(|_| json!({"code": 503, "message": "the client was killed"}))
         }
     };
-    Ok((install_webhook(ns, BELAY_USER_PREFIX, &COMMAND_RESOURCES, review).await?, pending_writes))
+    Ok((
+        install_webhook(ns, BELAY_USER_PREFIX, &COMMAND_RESOURCES, review).await?,
+        pending_writes,
+    ))
 }
 
 /// Denies these kinds of write with HTTP 429. Unlike a PodDisruptionBudget, a denial of `Pod: evicted` does not keep a
 /// command from starting.
-pub(crate) async fn deny_writes(ns: &Namespace, denied: &'static [&'static str]) -> anyhow::Result<Webhook> {
+pub(crate) async fn deny_writes(
+    ns: &Namespace,
+    denied: &'static [&'static str],
+) -> anyhow::Result<Webhook> {
     let deny = move |request: Value| {
-        let is_denied = describe_write(&request).is_some_and(|write| denied.contains(&write.as_str()));
-        std::future::ready(is_denied.then(|| json!({"code": 429, "message": "the test denies this write"})))
+        let is_denied =
+            describe_write(&request).is_some_and(|write| denied.contains(&write.as_str()));
+        std::future::ready(
+            is_denied.then(|| json!({"code": 429, "message": "the test denies this write"})),
+        )
     };
     install_webhook(ns, BELAY_USER_PREFIX, &COMMAND_RESOURCES, deny).await
 }
 
 /// Undoes [`install_webhook`] and [`deny_writes`].
 pub(crate) async fn allow_writes(ns: &Namespace) -> anyhow::Result<()> {
-    ns.kubectl(["delete", "validatingwebhookconfiguration", ns.name()]).ok().await.map(drop)
+    ns.kubectl(["delete", "validatingwebhookconfiguration", ns.name()])
+        .ok()
+        .await
+        .map(drop)
 }
 
 /// Waits until the command in the namespace's pool is in the `Evicting` step, and an eviction was denied.
@@ -114,7 +151,12 @@ pub(crate) async fn wait_for_denied_eviction(ns: &Namespace) -> anyhow::Result<(
         let record = execution(ns).await?;
         ensure!(record["step"] == "Evicting", "{record}");
         let writes = ns.pod_writes()?;
-        ensure!(writes.iter().any(|write| write.resource == "pods/eviction" && write.code == 429), "{writes:?}");
+        ensure!(
+            writes
+                .iter()
+                .any(|write| write.resource == "pods/eviction" && write.code == 429),
+            "{writes:?}"
+        );
         Ok(())
     })
     .await
@@ -143,7 +185,8 @@ pub(crate) async fn kill_leaders_between_writes(
                 continue;
             };
             let (write, allow) = write.context("the intercepting webhook stopped")?;
-            let is_first_of_several = repeated.contains(&write.as_str()) && !allowed_writes.contains(&write);
+            let is_first_of_several =
+                repeated.contains(&write.as_str()) && !allowed_writes.contains(&write);
             if !attempted.contains(&write) && !is_first_of_several {
                 kill_the_leader(ns, belay).await?;
                 attempted.push(write);
@@ -156,7 +199,8 @@ pub(crate) async fn kill_leaders_between_writes(
         }
     };
     let outcome = tokio::time::timeout(4 * PATIENCE, Box::pin(work)).await;
-    outcome.with_context(|| format!("the node was not replaced; attempted writes: {attempted:?}"))??;
+    outcome
+        .with_context(|| format!("the node was not replaced; attempted writes: {attempted:?}"))??;
     Ok(attempted)
 }
 

@@ -27,7 +27,10 @@ fn handover_survives_an_api_server_restart() {
         let hold = hold_in_phase(ns, &first_pod, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         let second_pod = scene.web.only_pod().await?;
-        ensure!(second_pod.node != first_pod.node, "the replacement is on the drained node");
+        ensure!(
+            second_pod.node != first_pod.node,
+            "the replacement is on the drained node"
+        );
 
         // The caches have recovered, so a second handover works normally.
         ns.uncordon(&first_pod.node).await?;
@@ -40,7 +43,10 @@ fn handover_survives_an_api_server_restart() {
         ensure!(count == 2, "{count} restarts for two held pods");
         ensure!((2..=3).contains(&revision), "revision {revision}");
         let load_results = scene.load.stop().await;
-        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}");
+        ensure!(
+            load_results.failed() == 0 && load_results.ok > 0,
+            "{load_results}"
+        );
         Ok(())
     });
 }
@@ -85,8 +91,14 @@ pub(crate) async fn start_api_server(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("the EndpointSlice controller runs", PATIENCE, async || {
         ns.apply(service).await?;
         let selector = "--selector=kubernetes.io/service-name=restored";
-        let slices = ns.kubectl(["get", "endpointslices", selector, "--output=name"]).ok().await?;
-        ensure!(!slices.trim().is_empty(), "the new Service has no EndpointSlice");
+        let slices = ns
+            .kubectl(["get", "endpointslices", selector, "--output=name"])
+            .ok()
+            .await?;
+        ensure!(
+            !slices.trim().is_empty(),
+            "the new Service has no EndpointSlice"
+        );
         Ok(())
     })
     .await
@@ -111,8 +123,14 @@ async fn finish_drain(ns: &Namespace, scene: &Scene, drain: Running) -> anyhow::
     }
     let text = exit.text();
     let caused_by_belay = ["failed calling webhook", "global timeout reached"];
-    ensure!(!caused_by_belay.iter().any(|error| text.contains(error)), "the outage did not fail the drain: {exit}");
-    ns.eventually("the API server responds", SOON, async || restarts(ns, "web").await.map(drop)).await?;
+    ensure!(
+        !caused_by_belay.iter().any(|error| text.contains(error)),
+        "the outage did not fail the drain: {exit}"
+    );
+    ns.eventually("the API server responds", SOON, async || {
+        restarts(ns, "web").await.map(drop)
+    })
+    .await?;
     let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
     ensure!(exit.success(), "the drain after the outage failed: {exit}");
     Ok(())

@@ -38,7 +38,13 @@ enum Kind {
     UnreadResponses,
 }
 
-const KINDS: [Kind; 5] = [Kind::Noise, Kind::SlowHead, Kind::HalfBody, Kind::LargeBody, Kind::UnreadResponses];
+const KINDS: [Kind; 5] = [
+    Kind::Noise,
+    Kind::SlowHead,
+    Kind::HalfBody,
+    Kind::LargeBody,
+    Kind::UnreadResponses,
+];
 
 #[test]
 fn drain_is_unaffected_by_hostile_webhook_clients() {
@@ -52,7 +58,12 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
         let mut attackers = JoinSet::new();
         for address in belay.replicas(ns).await? {
             for kind in KINDS.repeat(CLIENTS_PER_KIND) {
-                attackers.spawn(attack(kind, address, caller.clone(), Arc::clone(&handshakes)));
+                attackers.spawn(attack(
+                    kind,
+                    address,
+                    caller.clone(),
+                    Arc::clone(&handshakes),
+                ));
             }
         }
         ns.eventually("the hostile clients are connecting", SOON, async || {
@@ -68,13 +79,26 @@ fn drain_is_unaffected_by_hostile_webhook_clients() {
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         drop(attackers);
-        let restart_counts =
-            |pods: &[PodInfo]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts())).collect::<Vec<_>>();
+        let restart_counts = |pods: &[PodInfo]| {
+            pods.iter()
+                .map(|pod| (pod.uid.clone(), pod.restarts()))
+                .collect::<Vec<_>>()
+        };
         let after = belay.webhook_pods().await?;
-        ensure!(restart_counts(&before) == restart_counts(&after), "a replica restarted: {:?}", restart_counts(&after));
+        ensure!(
+            restart_counts(&before) == restart_counts(&after),
+            "a replica restarted: {:?}",
+            restart_counts(&after)
+        );
         let closed = closed_connections(belay, &after).await? - closed_before;
-        ensure!(closed == 0.0, "{closed} idle connections were closed at the connection limit");
-        eprintln!("{} hostile connections meanwhile", handshakes.load(Ordering::Relaxed));
+        ensure!(
+            closed == 0.0,
+            "{closed} idle connections were closed at the connection limit"
+        );
+        eprintln!(
+            "{} hostile connections meanwhile",
+            handshakes.load(Ordering::Relaxed)
+        );
         scene.ensure_handed_over(ns).await
     });
 }
@@ -89,7 +113,12 @@ async fn closed_connections(belay: &Belay, replicas: &[PodInfo]) -> anyhow::Resu
 }
 
 /// Opens connections one after another, until the task is dropped.
-async fn attack(kind: Kind, address: SocketAddr, caller: ReplicaClient, handshakes: Arc<AtomicUsize>) {
+async fn attack(
+    kind: Kind,
+    address: SocketAddr,
+    caller: ReplicaClient,
+    handshakes: Arc<AtomicUsize>,
+) {
     loop {
         // Reconnect regardless of the result.
         let _ = connect_once(kind, address, &caller, &handshakes).await;
@@ -116,19 +145,25 @@ async fn connect_once(
     match kind {
         Kind::Noise => {}
         Kind::SlowHead => {
-            stream.write_all(b"POST /validate/eviction HTTP/1.1\r\nx: ").await?;
+            stream
+                .write_all(b"POST /validate/eviction HTTP/1.1\r\nx: ")
+                .await?;
             while stream.write_all(b"x").await.is_ok() && stream.flush().await.is_ok() {
                 tokio::time::sleep(PAUSE).await;
             }
         }
         Kind::HalfBody => {
-            stream.write_all(head("content-length: 3000000\r\n").as_bytes()).await?;
+            stream
+                .write_all(head("content-length: 3000000\r\n").as_bytes())
+                .await?;
             stream.write_all(&vec![b' '; 1_500_000]).await?;
             stream.flush().await?;
             stream.read_to_end(&mut Vec::new()).await?;
         }
         Kind::LargeBody => {
-            stream.write_all(head("content-length: 200000\r\nconnection: close\r\n").as_bytes()).await?;
+            stream
+                .write_all(head("content-length: 200000\r\nconnection: close\r\n").as_bytes())
+                .await?;
             stream.write_all(&vec![b'['; 200_000]).await?;
             stream.flush().await?;
             stream.read_to_end(&mut Vec::new()).await?;
@@ -136,7 +171,11 @@ async fn connect_once(
         Kind::UnreadResponses => {
             let body = r#"{"request":{"uid":"u","name":"x","namespace":"default"}}"#;
             let raw_request = head(&format!("content-length: {}\r\n", body.len())) + body;
-            while stream.write_all(raw_request.repeat(100).as_bytes()).await.is_ok() {
+            while stream
+                .write_all(raw_request.repeat(100).as_bytes())
+                .await
+                .is_ok()
+            {
                 tokio::time::sleep(PAUSE).await;
             }
         }

@@ -8,7 +8,9 @@ use belay_e2e::arc::{ArcSimulator, Listener};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
-use crate::busy_support::{IDLE, WORKING, ensure_held, ensure_hints, marks, successfully_written_pods, written_pods};
+use crate::busy_support::{
+    IDLE, WORKING, ensure_held, ensure_hints, marks, successfully_written_pods, written_pods,
+};
 use crate::faults::api_server::{kill_api_server, start_api_server};
 use crate::faults::stage::{PATIENCE, SYSTEM, fault, finally, scale};
 use crate::faults::webhook::kill_and_await;
@@ -47,8 +49,15 @@ fn leader_failover_writes_each_of_a_hundred_pods_once() {
         let leader = belay.leader().await?;
         let before = written_pods(ns)?.len();
         belay.kill(&leader)?;
-        ensure!(before < runners.len(), "all {before} runners had their hints before the leader was killed");
-        let jobs: Vec<_> = runners.iter().enumerate().map(|(index, name)| (name.as_str(), index % 2 == 0)).collect();
+        ensure!(
+            before < runners.len(),
+            "all {before} runners had their hints before the leader was killed"
+        );
+        let jobs: Vec<_> = runners
+            .iter()
+            .enumerate()
+            .map(|(index, name)| (name.as_str(), index % 2 == 0))
+            .collect();
         wait_for_all_hints(ns, &jobs).await?;
         ensure_written_once(ns, &jobs)
     });
@@ -78,18 +87,31 @@ fn hints_are_correct_after_an_api_server_outage() {
             });
             assigned.await?;
         }
-        let busy = busy_before_outage.iter().chain(busy_after_outage).map(|name| (name.as_str(), true));
-        let jobs: Vec<_> = busy.chain(idle_runners.iter().map(|name| (name.as_str(), false))).collect();
+        let busy = busy_before_outage
+            .iter()
+            .chain(busy_after_outage)
+            .map(|name| (name.as_str(), true));
+        let jobs: Vec<_> = busy
+            .chain(idle_runners.iter().map(|name| (name.as_str(), false)))
+            .collect();
         wait_for_all_hints(ns, &jobs).await?;
         // Evictions also see the jobs that were reported after the outage.
         for runner in busy_after_outage {
             ensure_held(ns, runner, "PodBusy").await?;
         }
         let mut counts = BTreeMap::new();
-        successfully_written_pods(ns)?.into_iter().for_each(|name| *counts.entry(name).or_insert(0) += 1);
+        successfully_written_pods(ns)?
+            .into_iter()
+            .for_each(|name| *counts.entry(name).or_insert(0) += 1);
         // A write that was in flight when the API server was killed may be missing from the audit log.
-        ensure!(counts.values().all(|count| *count == 1), "written more than once: {counts:?}");
-        ensure!(idle_runners.iter().all(|name| !counts.contains_key(name)), "idle runners were patched: {counts:?}");
+        ensure!(
+            counts.values().all(|count| *count == 1),
+            "written more than once: {counts:?}"
+        );
+        ensure!(
+            idle_runners.iter().all(|name| !counts.contains_key(name)),
+            "idle runners were patched: {counts:?}"
+        );
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
         Ok(())
     });
@@ -103,15 +125,25 @@ fn pods_created_while_a_webhook_replica_dies_get_hints() {
         let set = arc.create_set("linux", &json!({})).await?;
         let replicas = belay.webhook_pods().await?;
         let dying = replicas.first().context("no webhook replica")?;
-        let (created, killed) = tokio::join!(arc.create_runners(&set, 40, PATIENCE), kill_and_await(ns, belay, dying));
+        let (created, killed) = tokio::join!(
+            arc.create_runners(&set, 40, PATIENCE),
+            kill_and_await(ns, belay, dying)
+        );
         let (runners, ()) = (created?, killed?);
         for runner in runners.iter().step_by(4) {
             arc.assign(runner, Listener::New).await?;
         }
-        let jobs: Vec<_> = runners.iter().enumerate().map(|(index, name)| (name.as_str(), index % 4 == 0)).collect();
+        let jobs: Vec<_> = runners
+            .iter()
+            .enumerate()
+            .map(|(index, name)| (name.as_str(), index % 4 == 0))
+            .collect();
         wait_for_all_hints(ns, &jobs).await?;
         let late = written_pods(ns)?.len() - runners.iter().step_by(4).count();
-        eprintln!("{late} of {} runners got their hints after creation", runners.len());
+        eprintln!(
+            "{late} of {} runners got their hints after creation",
+            runners.len()
+        );
         Ok(())
     });
 }
@@ -128,10 +160,14 @@ fn busy_pod_is_held_without_a_controller_and_gets_hints_later() {
             scale(ns, belay, "controller", 0).await?;
             arc.assign(runner, Listener::New).await?;
             ensure_held(ns, runner, "PodBusy").await?;
-            ns.throughout("the pod is held and has idle hints", Duration::from_secs(5), async || {
-                ensure_held(ns, runner, "PodBusy").await?;
-                ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])
-            })
+            ns.throughout(
+                "the pod is held and has idle hints",
+                Duration::from_secs(5),
+                async || {
+                    ensure_held(ns, runner, "PodBusy").await?;
+                    ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])
+                },
+            )
             .await
         };
         finally(body, scale(ns, belay, "controller", 2)).await?;
@@ -146,9 +182,13 @@ async fn wait_for_all_hints(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Re
     ns.eventually("every pod has the expected hints", PATIENCE, async || {
         let pods = ns.pods("actions-ephemeral-runner=True").await?;
         for (name, busy) in jobs {
-            let pod = pods.iter().find(|pod| pod.name == *name).with_context(|| format!("{name} is gone"))?;
-            ensure_hints(pod, if *busy { WORKING } else { IDLE }, &[])
-                .with_context(|| format!("{} of {} have hints", count_with_hints(&pods), jobs.len()))?;
+            let pod = pods
+                .iter()
+                .find(|pod| pod.name == *name)
+                .with_context(|| format!("{name} is gone"))?;
+            ensure_hints(pod, if *busy { WORKING } else { IDLE }, &[]).with_context(|| {
+                format!("{} of {} have hints", count_with_hints(&pods), jobs.len())
+            })?;
         }
         Ok(())
     })
@@ -161,20 +201,40 @@ fn count_with_hints(pods: &[belay_e2e::world::PodInfo]) -> usize {
 
 /// Checks that each of these pods was written exactly once.
 fn ensure_written_once(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
-    let (mut written, mut names) = (written_pods(ns)?, jobs.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+    let (mut written, mut names) = (
+        written_pods(ns)?,
+        jobs.iter().map(|(name, _)| *name).collect::<Vec<_>>(),
+    );
     written.sort();
     names.sort_unstable();
-    ensure!(written == names, "{} writes for {} pods: {written:?}", written.len(), names.len());
+    ensure!(
+        written == names,
+        "{} writes for {} pods: {written:?}",
+        written.len(),
+        names.len()
+    );
     Ok(())
 }
 
 /// Sets `writesPerSecond` for Belay processes that start after this call.
 async fn set_writes_per_second(ns: &Namespace, rate: u32) -> anyhow::Result<()> {
     let kubectl = |args: [&str; 3]| {
-        ns.cluster().kubectl(args.into_iter().chain(["--namespace", SYSTEM, "configmap/belay-config"]))
+        ns.cluster().kubectl(args.into_iter().chain([
+            "--namespace",
+            SYSTEM,
+            "configmap/belay-config",
+        ]))
     };
-    let config = kubectl(["get", "--output", r"jsonpath={.data.config\.yaml}"]).ok().await?;
-    let other_lines: Vec<&str> = config.lines().filter(|line| !line.starts_with("writesPerSecond:")).collect();
+    let config = kubectl(["get", "--output", r"jsonpath={.data.config\.yaml}"])
+        .ok()
+        .await?;
+    let other_lines: Vec<&str> = config
+        .lines()
+        .filter(|line| !line.starts_with("writesPerSecond:"))
+        .collect();
     let patch = json!({ "data": { "config.yaml": format!("{}\nwritesPerSecond: {rate}\n", other_lines.join("\n")) } });
-    kubectl(["patch", "--patch", &patch.to_string()]).ok().await.map(drop)
+    kubectl(["patch", "--patch", &patch.to_string()])
+        .ok()
+        .await
+        .map(drop)
 }

@@ -20,12 +20,15 @@ const PDB_DENIAL: &str = "would violate the pod's disruption budget";
 #[test]
 fn hold_expires_without_controllers_and_across_webhook_restarts() {
     fault("no-controllers", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(1), "readinessDeadlineSeconds: 12").await?;
+        let scene =
+            Scene::create(ns, Duration::from_secs(1), "readinessDeadlineSeconds: 12").await?;
         let body = Box::pin(async {
             strand_controllers(ns, belay, true).await?;
             ns.apply(PDB).await?;
             let drain = scene.drain(ns).await?;
-            drain.line(&format!("belay: holding {}", scene.victim.name), SOON).await?;
+            drain
+                .line(&format!("belay: holding {}", scene.victim.name), SOON)
+                .await?;
             drain.line("belay: the hold timed out", PATIENCE).await?;
             drain.line(PDB_DENIAL, PATIENCE).await?;
 
@@ -36,18 +39,33 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
             wait_for_two_more_denials(ns, &drain).await?;
             let mut released = 0.0;
             for replica in belay.webhook_pods().await? {
-                let series = "belay_eviction_reviews_total{decision=\"Allow\",reason=\"DeadlinePassed\"}";
+                let series =
+                    "belay_eviction_reviews_total{decision=\"Allow\",reason=\"DeadlinePassed\"}";
                 released += metric(belay, &replica, series).await?;
             }
             // The replicas read the deadline from the EvictionHold. The API server did not just fail open.
-            ensure!(released > 0.0, "no replica released the hold after the restarts");
-            let later: Vec<_> = drain.lines().split_off(lines_before).into_iter().map(|line| line.text).collect();
-            ensure!(!later.iter().any(|line| line.contains("belay: holding")), "held again: {later:#?}");
+            ensure!(
+                released > 0.0,
+                "no replica released the hold after the restarts"
+            );
+            let later: Vec<_> = drain
+                .lines()
+                .split_off(lines_before)
+                .into_iter()
+                .map(|line| line.text)
+                .collect();
+            ensure!(
+                !later.iter().any(|line| line.contains("belay: holding")),
+                "held again: {later:#?}"
+            );
 
             ns.kubectl(["delete", "pdb", "web"]).ok().await?;
             let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success(), "{exit}");
-            ensure!(restarts(ns, "web").await? == 0, "the Deployment was restarted");
+            ensure!(
+                restarts(ns, "web").await? == 0,
+                "the Deployment was restarted"
+            );
             Ok(())
         });
         finally(body, strand_controllers(ns, belay, false)).await?;
@@ -59,12 +77,24 @@ fn hold_expires_without_controllers_and_across_webhook_restarts() {
 
 /// Waits until the PodDisruptionBudget has denied the eviction two more times.
 async fn wait_for_two_more_denials(ns: &Namespace, drain: &Running) -> anyhow::Result<()> {
-    let denial_count = || drain.lines().iter().filter(|line| line.text.contains(PDB_DENIAL)).count();
+    let denial_count = || {
+        drain
+            .lines()
+            .iter()
+            .filter(|line| line.text.contains(PDB_DENIAL))
+            .count()
+    };
     let goal = denial_count() + 2;
-    ns.eventually("the PodDisruptionBudget denies the eviction twice more", PATIENCE, async || {
-        let count = denial_count();
-        ensure!(drain.is_running(), "the drain has exited");
-        (count >= goal).then_some(()).with_context(|| format!("only {count} of {goal} denials"))
-    })
+    ns.eventually(
+        "the PodDisruptionBudget denies the eviction twice more",
+        PATIENCE,
+        async || {
+            let count = denial_count();
+            ensure!(drain.is_running(), "the drain has exited");
+            (count >= goal)
+                .then_some(())
+                .with_context(|| format!("only {count} of {goal} denials"))
+        },
+    )
     .await
 }

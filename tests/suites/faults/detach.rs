@@ -17,22 +17,36 @@ async fn kill_leader(belay: &Belay) -> anyhow::Result<()> {
 #[test]
 fn leader_killed_after_each_write_leaves_no_detached_pod() {
     fault("detach", async |ns: &Namespace, belay: &Belay| {
-        let scene = Scene::create(ns, Duration::from_secs(1), "handover: Detach\nonBlocked: Wait").await?;
+        let scene = Scene::create(
+            ns,
+            Duration::from_secs(1),
+            "handover: Detach\nonBlocked: Wait",
+        )
+        .await?;
         // The replacement is unschedulable until the test adds a node.
-        for node in ns.list("nodes").await?.iter().filter_map(|node| node["metadata"]["name"].as_str()) {
+        for node in ns
+            .list("nodes")
+            .await?
+            .iter()
+            .filter_map(|node| node["metadata"]["name"].as_str())
+        {
             if node.starts_with(&format!("{}-node-", ns.name())) {
                 ns.cordon(node).await?;
             }
         }
         let to_detach = RevokedPermission::revoke(ns, "controller", "patch", "pods").await?;
         let after_hold_update = async {
-            ensure!(evict(ns, &scene.victim.name).await?.is_some(), "the eviction was allowed");
+            ensure!(
+                evict(ns, &scene.victim.name).await?.is_some(),
+                "the eviction was allowed"
+            );
             hold_in_phase(ns, &scene.victim, "Active").await?;
             kill_leader(belay).await
         };
         finally(after_hold_update, to_detach.restore()).await?;
 
-        let to_evict = RevokedPermission::revoke(ns, "controller", "create", "pods/eviction").await?;
+        let to_evict =
+            RevokedPermission::revoke(ns, "controller", "create", "pods/eviction").await?;
         let after_detachment_and_release = async {
             detached(ns, &scene.victim).await?;
             kill_leader(belay).await?;

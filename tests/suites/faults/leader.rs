@@ -7,7 +7,8 @@ use belay_e2e::world::{Belay, Namespace, Paused, PodInfo};
 use serde_json::Value;
 
 use crate::faults::stage::{
-    PATIENCE, RevokedPermission, Scene, fault, finally, metric, scale, strand_controllers, wait_for_other_leader,
+    PATIENCE, RevokedPermission, Scene, fault, finally, metric, scale, strand_controllers,
+    wait_for_other_leader,
 };
 use crate::support::{SOON, events, hold_in_phase};
 
@@ -28,9 +29,15 @@ fn standby_completes_the_handover_of_a_lost_leader() {
         scene.ensure_handed_over(ns).await?;
         for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
             let deployment_events = events(ns, "web").await?;
-            let count = deployment_events.iter().filter(|event| event.starts_with(reason)).count();
+            let count = deployment_events
+                .iter()
+                .filter(|event| event.starts_with(reason))
+                .count();
             // An Event may be lost with the leader that was about to write it, but it is never emitted twice.
-            ensure!(count <= 1, "{reason} was emitted {count} times: {deployment_events:#?}");
+            ensure!(
+                count <= 1,
+                "{reason} was emitted {count} times: {deployment_events:#?}"
+            );
         }
         Ok(())
     });
@@ -42,11 +49,18 @@ fn leader_killed_before_the_restart_restarts_the_workload_once() {
         let scene = Scene::create(ns, Duration::from_secs(2), "onBlocked: Wait").await?;
         // Without this permission, the leader activates the hold but cannot restart the Deployment. This is the only
         // external way to stop the leader between those two steps.
-        let permission = RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;
+        let permission =
+            RevokedPermission::revoke(ns, "controller", "patch", "deployments.apps").await?;
         let body = async {
             let drain = scene.drain(ns).await?;
             let hold = hold_in_phase(ns, &scene.victim, "Active").await?;
-            ensure!(matches!(hold["status"]["reason"].as_str(), Some("Restarting" | "RestartRefused")), "{hold}");
+            ensure!(
+                matches!(
+                    hold["status"]["reason"].as_str(),
+                    Some("Restarting" | "RestartRefused")
+                ),
+                "{hold}"
+            );
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };
@@ -83,17 +97,27 @@ fn controller_scaled_to_zero_allows_evictions_with_a_warning() {
         let scene = Scene::create(ns, Duration::from_secs(2), "").await?;
         let body = async {
             scale(ns, belay, "controller", 0).await?;
-            let explained = belay.run(["explain", "pod", &scene.victim.name, "-n", ns.name()]).await?.ok().await?;
+            let explained = belay
+                .run(["explain", "pod", &scene.victim.name, "-n", ns.name()])
+                .await?
+                .ok()
+                .await?;
             ensure!(explained.contains("allowed (NoController)"), "{explained}");
-            ns.eventually("the policy reports the stopped controller", SOON, async || {
-                let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
-                ensure!(status.contains("NoController"), "{status}");
-                Ok(())
-            })
+            ns.eventually(
+                "the policy reports the stopped controller",
+                SOON,
+                async || {
+                    let status = ns.get("handoverpolicy", "web").await?["status"].to_string();
+                    ensure!(status.contains("NoController"), "{status}");
+                    Ok(())
+                },
+            )
             .await?;
             let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
-            let (allowed_immediately, warned) =
-                (!exit.text().contains("holding"), exit.text().contains("controller is scaled to zero"));
+            let (allowed_immediately, warned) = (
+                !exit.text().contains("holding"),
+                exit.text().contains("controller is scaled to zero"),
+            );
             ensure!(exit.success() && allowed_immediately && warned, "{exit}");
             Ok(())
         };
@@ -113,7 +137,11 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
         let new_leader = ns
             .eventually("another replica is the leader", PATIENCE, async || {
                 let leader = belay.leader().await?;
-                ensure!(leader.name != stale.name, "{} is still the leader", stale.name);
+                ensure!(
+                    leader.name != stale.name,
+                    "{} is still the leader",
+                    stale.name
+                );
                 Ok(leader)
             })
             .await?;
@@ -136,13 +164,24 @@ fn paused_leader_writes_nothing_after_losing_its_lease() {
 
         let new_writes = written_by(ns, &stale)?.split_off(before);
         // A Lease renewal that was in flight when the process was paused fails with a conflict.
-        let is_lease_conflict =
-            |write: &Value| write["objectRef"]["resource"] == "leases" && write["responseStatus"]["code"] == 409;
+        let is_lease_conflict = |write: &Value| {
+            write["objectRef"]["resource"] == "leases" && write["responseStatus"]["code"] == 409
+        };
         // A self-probe that became due during the pause is a dry run, which changes nothing.
-        let is_dry_run = |write: &Value| write["requestURI"].as_str().is_some_and(|uri| uri.contains("dryRun=All"));
+        let is_dry_run = |write: &Value| {
+            write["requestURI"]
+                .as_str()
+                .is_some_and(|uri| uri.contains("dryRun=All"))
+        };
         let is_harmless = |write| is_lease_conflict(write) || is_dry_run(write);
-        ensure!(new_writes.iter().all(is_harmless), "the stale leader wrote {new_writes:#?}");
-        ensure!(belay.leader().await?.name == new_leader.name, "the leader has changed again");
+        ensure!(
+            new_writes.iter().all(is_harmless),
+            "the stale leader wrote {new_writes:#?}"
+        );
+        ensure!(
+            belay.leader().await?.name == new_leader.name,
+            "the leader has changed again"
+        );
         Ok(())
     });
 }
@@ -153,7 +192,10 @@ fn written_by(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<Vec<Value>> {
     // The last line may still be being written.
     let complete_lines = log.rfind('\n').map_or("", |end| &log[..end]);
     let mut writes = Vec::new();
-    for line in complete_lines.lines().filter(|line| line.contains(&pod.name)) {
+    for line in complete_lines
+        .lines()
+        .filter(|line| line.contains(&pod.name))
+    {
         let event: Value = serde_json::from_str(line)?;
         if event["user"]["extra"]["authentication.kubernetes.io/pod-name"][0] == *pod.name {
             writes.push(event);

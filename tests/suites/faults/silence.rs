@@ -16,7 +16,10 @@ fn workload_created_during_silence_is_handed_over() {
     fault("silence", async |ns: &Namespace, belay: &Belay| {
         ns.nodes(2).await?;
         // Leaves a connection in the pool for live reads.
-        ensure!(evict(ns, "absent").await?.is_none(), "a pod that does not exist is held");
+        ensure!(
+            evict(ns, "absent").await?.is_none(),
+            "a pod that does not exist is held"
+        );
         let pods = [belay.webhook_pods().await?, belay.controller_pods().await?].concat();
         let silenced = Silenced::connections_of(ns.cluster(), &pods)?;
 
@@ -28,18 +31,27 @@ fn workload_created_during_silence_is_handed_over() {
                         unreported.retain(|other| other.uid != pod.uid);
                     }
                 }
-                ensure!(unreported.is_empty(), "{} pods report no failing watch", unreported.len());
+                ensure!(
+                    unreported.is_empty(),
+                    "{} pods report no failing watch",
+                    unreported.len()
+                );
                 Ok(())
             }
         });
-        let closed = ns.eventually("the connections are closed", CLOSED_WITHIN, async || silenced.ensure_closed());
+        let closed = ns.eventually("the connections are closed", CLOSED_WITHIN, async || {
+            silenced.ensure_closed()
+        });
         let handed_over = async {
             ns.apply(&policy("web", "")).await?;
             let web = ns.web("web").create().await?;
             web.available(SOON).await?;
             let victim = web.only_pod().await?;
             ns.cordon(&victim.node).await?;
-            ensure!(evict(ns, &victim.name).await?.is_some(), "the protected pod was evicted without a hold");
+            ensure!(
+                evict(ns, &victim.name).await?.is_some(),
+                "the protected pod was evicted without a hold"
+            );
             evict_until_allowed(ns, &victim).await?;
             let hold = hold_in_phase(ns, &victim, "Completed").await?;
             ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
@@ -49,7 +61,11 @@ fn workload_created_during_silence_is_handed_over() {
 
         ns.eventually("no watch is failing", PATIENCE, async || {
             for pod in &pods {
-                ensure!(metric_sum(belay, pod, "belay_watch_failing", "").await? == 0.0, "{} has one", pod.name);
+                ensure!(
+                    metric_sum(belay, pod, "belay_watch_failing", "").await? == 0.0,
+                    "{} has one",
+                    pod.name
+                );
             }
             Ok(())
         })

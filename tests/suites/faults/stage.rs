@@ -32,7 +32,10 @@ static STAGE: Mutex<Option<Belay>> = Mutex::new(None);
 fn values() -> anyhow::Result<Value> {
     let election = json!({ "leaseDuration": "6s", "renewDeadline": "4s", "retryPeriod": "1s" });
     let mut values = busy_support::values()?;
-    merge(&mut values, &json!({ "controller": { "leaderElection": election }, "probe": { "interval": "5s" } }));
+    merge(
+        &mut values,
+        &json!({ "controller": { "leaderElection": election }, "probe": { "interval": "5s" } }),
+    );
     Ok(values)
 }
 
@@ -65,23 +68,50 @@ pub(crate) async fn finally<T>(
 }
 
 /// Scales one of Belay's Deployments, and waits until it has exactly that many pods.
-pub(crate) async fn scale(ns: &Namespace, belay: &Belay, component: &str, replicas: usize) -> anyhow::Result<()> {
+pub(crate) async fn scale(
+    ns: &Namespace,
+    belay: &Belay,
+    component: &str,
+    replicas: usize,
+) -> anyhow::Result<()> {
     belay.scale(ns, component, replicas, PATIENCE).await
 }
 
 /// Makes the controller pods unschedulable without changing the replica count, or reverts that.
-pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: bool) -> anyhow::Result<()> {
-    let (unavailable, selector_value) = if stranded { (2, json!("true")) } else { (0, Value::Null) };
+pub(crate) async fn strand_controllers(
+    ns: &Namespace,
+    belay: &Belay,
+    stranded: bool,
+) -> anyhow::Result<()> {
+    let (unavailable, selector_value) = if stranded {
+        (2, json!("true"))
+    } else {
+        (0, Value::Null)
+    };
     let patch = json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": unavailable}},
         "template": {"spec": {"nodeSelector": {"nowhere": selector_value}}}}});
-    let args =
-        ["--namespace", SYSTEM, "patch", "deployment/belay-controller", "--type=merge", "--patch", &patch.to_string()];
+    let args = [
+        "--namespace",
+        SYSTEM,
+        "patch",
+        "deployment/belay-controller",
+        "--type=merge",
+        "--patch",
+        &patch.to_string(),
+    ];
     ns.cluster().kubectl(args).ok().await?;
     if !stranded {
         return belay.wait_until_available(PATIENCE).await;
     }
     ns.eventually("no controller runs", PATIENCE, async || {
-        ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "a controller still runs");
+        ensure!(
+            belay
+                .controller_pods()
+                .await?
+                .iter()
+                .all(|pod| pod.node.is_empty()),
+            "a controller still runs"
+        );
         Ok(())
     })
     .await
@@ -106,15 +136,28 @@ impl<'a> RevokedPermission<'a> {
         resource: &'a str,
     ) -> anyhow::Result<Self> {
         let role = ns.get("clusterrole", &format!("belay-{component}")).await?;
-        let permission = Self { ns, component, verb, resource, rules: role["rules"].clone() };
+        let permission = Self {
+            ns,
+            component,
+            verb,
+            resource,
+            rules: role["rules"].clone(),
+        };
         let (qualified_resource, subresource) = split_subresource(resource);
         let plural = qualified_resource.split('.').next().unwrap_or_default();
-        let rule_resource = if subresource.is_empty() { plural.to_owned() } else { format!("{plural}/{subresource}") };
+        let rule_resource = if subresource.is_empty() {
+            plural.to_owned()
+        } else {
+            format!("{plural}/{subresource}")
+        };
         let mut reduced_rules = permission.rules.clone();
-        let rules = reduced_rules.as_array_mut().context("a ClusterRole without rules")?;
+        let rules = reduced_rules
+            .as_array_mut()
+            .context("a ClusterRole without rules")?;
         for rule in &mut *rules {
-            let covers_resource =
-                rule["resources"].as_array().is_some_and(|all| all.iter().any(|one| *one == *rule_resource));
+            let covers_resource = rule["resources"]
+                .as_array()
+                .is_some_and(|all| all.iter().any(|one| *one == *rule_resource));
             if let Some(verbs) = rule["verbs"].as_array_mut().filter(|_| covers_resource) {
                 verbs.retain(|one| *one != *verb);
             }
@@ -133,17 +176,35 @@ impl<'a> RevokedPermission<'a> {
     async fn apply_rules(&self, rules: &Value, expected: &str) -> anyhow::Result<()> {
         let role = format!("belay-{}", self.component);
         let patch = json!({ "rules": rules }).to_string();
-        self.ns.kubectl(["patch", "clusterrole", &role, "--type=merge", "--patch", &patch]).ok().await?;
+        self.ns
+            .kubectl([
+                "patch",
+                "clusterrole",
+                &role,
+                "--type=merge",
+                "--patch",
+                &patch,
+            ])
+            .ok()
+            .await?;
         let (verb, (resource, subresource)) = (self.verb, split_subresource(self.resource));
         let subresource = format!("--subresource={subresource}");
         let user = format!("--as=system:serviceaccount:{SYSTEM}:{role}");
         self.ns
-            .eventually(&format!("can-i {verb} {} is {expected} for {role}", self.resource), SOON, async || {
-                // Exits with code 1 if the answer is no.
-                let answer = self.ns.kubectl(["auth", "can-i", verb, resource, &subresource, &user]).output().await?;
-                ensure!(answer.stdout().trim() == expected, "{answer}");
-                Ok(())
-            })
+            .eventually(
+                &format!("can-i {verb} {} is {expected} for {role}", self.resource),
+                SOON,
+                async || {
+                    // Exits with code 1 if the answer is no.
+                    let answer = self
+                        .ns
+                        .kubectl(["auth", "can-i", verb, resource, &subresource, &user])
+                        .output()
+                        .await?;
+                    ensure!(answer.stdout().trim() == expected, "{answer}");
+                    Ok(())
+                },
+            )
             .await
     }
 }
@@ -163,9 +224,19 @@ pub(crate) struct Scene {
 impl Scene {
     /// Creates a protected single-replica workload whose pods become ready after `ready_after`. A terminating pod
     /// keeps serving until the endpoints have been updated.
-    pub(crate) async fn create(ns: &Namespace, ready_after: Duration, policy_spec: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn create(
+        ns: &Namespace,
+        ready_after: Duration,
+        policy_spec: &str,
+    ) -> anyhow::Result<Self> {
         ns.nodes(2).await?;
-        let web = ns.web("web").ready_after(ready_after).pre_stop(PRE_STOP).slow_startup().create().await?;
+        let web = ns
+            .web("web")
+            .ready_after(ready_after)
+            .pre_stop(PRE_STOP)
+            .slow_startup()
+            .create()
+            .await?;
         ns.apply(&policy("web", policy_spec)).await?;
         web.available(SOON).await?;
         protected(ns, "web").await?;
@@ -183,7 +254,8 @@ impl Scene {
     /// Waits until the pod's EvictionHold exists.
     pub(crate) async fn wait_for_hold(&self, ns: &Namespace) -> anyhow::Result<Value> {
         let label = format!("the hold of {} is recorded", self.victim.name);
-        ns.eventually(&label, SOON, async || hold_of(ns, &self.victim).await).await
+        ns.eventually(&label, SOON, async || hold_of(ns, &self.victim).await)
+            .await
     }
 
     /// Waits until Belay has restarted the Deployment.
@@ -200,17 +272,32 @@ impl Scene {
     pub(crate) async fn ensure_handed_over(self, ns: &Namespace) -> anyhow::Result<()> {
         let hold = hold_in_phase(ns, &self.victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        ensure!(self.web.only_pod().await?.node != self.victim.node, "the replacement is on the drained node");
+        ensure!(
+            self.web.only_pod().await?.node != self.victim.node,
+            "the replacement is on the drained node"
+        );
         self.ensure_restarted_once(ns).await?;
         let load_results = self.load.stop().await;
-        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}");
+        ensure!(
+            load_results.failed() == 0 && load_results.ok > 0,
+            "{load_results}"
+        );
         Ok(())
     }
 
     /// Returns the Deployment's revision.
     pub(crate) async fn revision(&self) -> anyhow::Result<usize> {
-        let annotations = self.web.deployment().await?.metadata.annotations.unwrap_or_default();
-        Ok(annotations.get("deployment.kubernetes.io/revision").map_or("0", String::as_str).parse()?)
+        let annotations = self
+            .web
+            .deployment()
+            .await?
+            .metadata
+            .annotations
+            .unwrap_or_default();
+        Ok(annotations
+            .get("deployment.kubernetes.io/revision")
+            .map_or("0", String::as_str)
+            .parse()?)
     }
 
     /// Checks for exactly one restart in Belay's records, the Deployment's revision and the audit log.
@@ -218,8 +305,10 @@ impl Scene {
         let recorded = restarts(ns, "web").await?;
         let revision = self.revision().await?;
         let patches = ns.writes_by(CONTROLLER)?;
-        let patches: Vec<_> =
-            patches.iter().filter(|write| write.resource == "deployments" && write.code < 300).collect();
+        let patches: Vec<_> = patches
+            .iter()
+            .filter(|write| write.resource == "deployments" && write.code < 300)
+            .collect();
         ensure!(
             recorded == 1 && revision == 2 && patches.len() == 1,
             "{recorded} restarts recorded, revision {revision}, and the controllers wrote {patches:?}"
@@ -232,26 +321,51 @@ impl Scene {
 /// the exposition format.
 pub(crate) async fn metric(belay: &Belay, pod: &PodInfo, series: &str) -> anyhow::Result<f64> {
     let text = belay.metrics(pod).await?;
-    let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-    value.map_or(Ok(0.0), |value| value.parse().with_context(|| format!("{series} is {value:?}")))
+    let value = text
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+    value.map_or(Ok(0.0), |value| {
+        value
+            .parse()
+            .with_context(|| format!("{series} is {value:?}"))
+    })
 }
 
 /// Sums the series of a pod's metric whose labels contain `labels`.
-pub(crate) async fn metric_sum(belay: &Belay, pod: &PodInfo, name: &str, labels: &str) -> anyhow::Result<f64> {
+pub(crate) async fn metric_sum(
+    belay: &Belay,
+    pod: &PodInfo,
+    name: &str,
+    labels: &str,
+) -> anyhow::Result<f64> {
     let text = belay.metrics(pod).await?;
-    let series = text.lines().filter(|line| line.starts_with(name) && line.contains(labels));
+    let series = text
+        .lines()
+        .filter(|line| line.starts_with(name) && line.contains(labels));
     series
         .map(|line| {
-            let (_, value) = line.rsplit_once(' ').with_context(|| format!("not a metric line: {line}"))?;
-            value.parse::<f64>().with_context(|| format!("the value is not a number: {line}"))
+            let (_, value) = line
+                .rsplit_once(' ')
+                .with_context(|| format!("not a metric line: {line}"))?;
+            value
+                .parse::<f64>()
+                .with_context(|| format!("the value is not a number: {line}"))
         })
         .sum()
 }
 
 /// Waits until a controller pod other than `lost` is the leader.
-pub(crate) async fn wait_for_other_leader(ns: &Namespace, belay: &Belay, lost: &PodInfo) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_other_leader(
+    ns: &Namespace,
+    belay: &Belay,
+    lost: &PodInfo,
+) -> anyhow::Result<()> {
     ns.eventually("another pod is the leader", PATIENCE, async || {
-        ensure!(belay.leader().await?.name != lost.name, "{} is still the leader", lost.name);
+        ensure!(
+            belay.leader().await?.name != lost.name,
+            "{} is still the leader",
+            lost.name
+        );
         Ok(())
     })
     .await

@@ -15,14 +15,27 @@ fn standby_entry_holds_eviction_when_a_replica_hangs() {
         let scene = Scene::create(ns, Duration::from_secs(1), "onBlocked: Wait").await?;
         ns.quota(1).await?;
         // The API server reuses its last connection, so one of the two requests below reaches the paused replica.
-        let mut denials = vec![evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?];
+        let mut denials = vec![
+            evict(ns, &scene.victim.name)
+                .await?
+                .context("an eviction was allowed")?,
+        ];
         for replica in belay.webhook_pods().await? {
             belay.wait_until_available(PATIENCE).await?;
             belay.wait_for_endpoints(SOON).await?;
             let _paused = Paused::stop(&replica)?;
-            denials.push(evict(ns, &scene.victim.name).await?.context("an eviction was allowed")?);
+            denials.push(
+                evict(ns, &scene.victim.name)
+                    .await?
+                    .context("an eviction was allowed")?,
+            );
         }
-        ensure!(denials.iter().any(|refusal| refusal.contains(".eviction.hold")), "no standby used: {denials:#?}");
+        ensure!(
+            denials
+                .iter()
+                .any(|refusal| refusal.contains(".eviction.hold")),
+            "no standby used: {denials:#?}"
+        );
         ns.thaw().await?;
         scene.ensure_handed_over(ns).await
     });
@@ -32,7 +45,15 @@ fn standby_entry_holds_eviction_when_a_replica_hangs() {
 fn pdb_and_on_doom_hand_over_a_pod_without_a_webhook() {
     fault("budget", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::create(ns, Duration::from_secs(1), "trigger: OnDoom").await?;
-        ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--min-available=1"]).ok().await?;
+        ns.kubectl([
+            "create",
+            "poddisruptionbudget",
+            "web",
+            "--selector=app=web",
+            "--min-available=1",
+        ])
+        .ok()
+        .await?;
         let body = async {
             scale(ns, belay, "webhook", 0).await?;
             let gate = scene.web.block_readiness();
@@ -40,7 +61,10 @@ fn pdb_and_on_doom_hand_over_a_pod_without_a_webhook() {
             drain.line("disruption budget", SOON).await?;
             gate.open();
             let exit = drain.exit(PATIENCE).await?;
-            ensure!(exit.success() && exit.text().contains("disruption budget"), "{exit}");
+            ensure!(
+                exit.success() && exit.text().contains("disruption budget"),
+                "{exit}"
+            );
             scene.ensure_handed_over(ns).await
         };
         finally(Box::pin(body), scale(ns, belay, "webhook", 2)).await
@@ -55,10 +79,14 @@ fn eviction_without_a_webhook_is_reported_with_and_without_a_hold() {
         let (_, unheld) = protected_web(ns.web("api"), "handover: Auto").await?;
         let counted = async || {
             let (name, labels) = ("belay_unprotected_evictions_total", r#"outcome="Bypassed""#);
-            belay.metric_sum(&belay.controller_pods().await?, name, labels).await
+            belay
+                .metric_sum(&belay.controller_pods().await?, name, labels)
+                .await
         };
         let (before, _gate) = (counted().await?, web.block_readiness());
-        evict(ns, &held.name).await?.context("the eviction was allowed")?;
+        evict(ns, &held.name)
+            .await?
+            .context("the eviction was allowed")?;
         hold_in_phase(ns, &held, "Active").await?;
         ns.cordon(&held.node).await?;
         ns.cordon(&unheld.node).await?;
@@ -68,7 +96,11 @@ fn eviction_without_a_webhook_is_reported_with_and_without_a_hold() {
                 evict_until_allowed(ns, pod).await?;
                 events_with(ns, workload, &["EvictedWithoutHandover"]).await?;
             }
-            ensure!(counted().await? == before + 2, "the metric went from {before} to {}", counted().await?);
+            ensure!(
+                counted().await? == before + 2,
+                "the metric went from {before} to {}",
+                counted().await?
+            );
             Ok(())
         };
         finally(Box::pin(body), scale(ns, belay, "webhook", 2)).await

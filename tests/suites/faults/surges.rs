@@ -7,7 +7,9 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 
-use crate::faults::stage::{CONTROLLER, PATIENCE, RevokedPermission, fault, finally, wait_for_other_leader};
+use crate::faults::stage::{
+    CONTROLLER, PATIENCE, RevokedPermission, fault, finally, wait_for_other_leader,
+};
 use crate::handover::scene::{Scene, spread, web};
 use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
@@ -28,9 +30,11 @@ struct Surge<'a> {
 impl<'a> Surge<'a> {
     async fn create(ns: &'a Namespace) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene =
-            Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(1))), "handover: Scale\nonBlocked: Wait")
-                .await?;
+        let scene = Scene::create(
+            spread(web(ns, 3).ready_after(Duration::from_secs(1))),
+            "handover: Scale\nonBlocked: Wait",
+        )
+        .await?;
         ns.nodes(1).await?;
         let victim = scene.pods.first().context("no pod")?.clone();
         Ok(Self { ns, scene, victim })
@@ -43,13 +47,24 @@ impl<'a> Surge<'a> {
     /// Waits until the surge pod exists and its readiness equals `ready`.
     async fn wait_for_surge_pod(&self, ready: bool) -> anyhow::Result<PodInfo> {
         self.ns
-            .eventually(&format!("a surge pod exists with ready: {ready}"), PATIENCE, async || {
-                let pods = self.scene.web.pods().await?;
-                let candidate = pods.into_iter().find(|pod| self.scene.pods.iter().all(|known| known.uid != pod.uid));
-                let surge_pod = candidate.context("no surge pod yet")?;
-                ensure!(surge_pod.ready == ready, "{} is ready: {}", surge_pod.name, surge_pod.ready);
-                Ok(surge_pod)
-            })
+            .eventually(
+                &format!("a surge pod exists with ready: {ready}"),
+                PATIENCE,
+                async || {
+                    let pods = self.scene.web.pods().await?;
+                    let candidate = pods
+                        .into_iter()
+                        .find(|pod| self.scene.pods.iter().all(|known| known.uid != pod.uid));
+                    let surge_pod = candidate.context("no surge pod yet")?;
+                    ensure!(
+                        surge_pod.ready == ready,
+                        "{} is ready: {}",
+                        surge_pod.name,
+                        surge_pod.ready
+                    );
+                    Ok(surge_pod)
+                },
+            )
             .await
     }
 
@@ -57,17 +72,23 @@ impl<'a> Surge<'a> {
     fn forbidden_writes(&self) -> anyhow::Result<usize> {
         let writes = self.ns.writes_by(CONTROLLER)?;
         let denied = writes.iter().filter(|write| write.code == 403);
-        Ok(denied.filter(|write| write.resource == "deployments").count())
+        Ok(denied
+            .filter(|write| write.resource == "deployments")
+            .count())
     }
 
     /// Waits until another of the controller's Deployment writes is forbidden.
     async fn wait_for_forbidden_write(&self) -> anyhow::Result<()> {
         let before = self.forbidden_writes()?;
         self.ns
-            .eventually("a replica count update is forbidden", PATIENCE, async || {
-                ensure!(self.forbidden_writes()? > before, "no new attempt");
-                Ok(())
-            })
+            .eventually(
+                "a replica count update is forbidden",
+                PATIENCE,
+                async || {
+                    ensure!(self.forbidden_writes()? > before, "no new attempt");
+                    Ok(())
+                },
+            )
             .await
     }
 
@@ -79,7 +100,10 @@ impl<'a> Surge<'a> {
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         let final_pods = self.scene.at_rest().await?;
         let on_drained_node = final_pods.iter().find(|pod| pod.node == self.victim.node);
-        ensure!(on_drained_node.is_none(), "{on_drained_node:?} is on the drained node");
+        ensure!(
+            on_drained_node.is_none(),
+            "{on_drained_node:?} is on the drained node"
+        );
         let written = written_by_belay(self.ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         self.scene.ensure_served().await
@@ -90,7 +114,9 @@ impl<'a> Surge<'a> {
 fn leader_killed_before_scaling_up_scales_up_once() {
     fault("surge-recorded", async |ns: &Namespace, belay: &Belay| {
         let surge = Surge::create(ns).await?;
-        let permission = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
+        let permission =
+            RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1)
+                .await?;
         let body = async {
             let drain = surge.drain().await?;
             surge.wait_for_forbidden_write().await?;
@@ -128,7 +154,9 @@ fn leader_killed_with_surge_pod_available_releases_the_hold() {
         surge.scene.surged().await?;
         // The leader sees that the pod can be released but cannot write. This is the only external way to stop it at
         // this point.
-        let permission = RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1).await?;
+        let permission =
+            RevokedPermission::revoke(ns, "controller", PATCH_DEPLOYMENTS.0, PATCH_DEPLOYMENTS.1)
+                .await?;
         gate.open();
         let body = async {
             surge.wait_for_surge_pod(true).await?;
@@ -148,7 +176,9 @@ fn leader_killed_after_scaling_back_completes_the_hold() {
         let gate = surge.scene.web.block_readiness();
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
-        let permission = RevokedPermission::revoke(ns, "controller", PATCH_HOLD_STATUS.0, PATCH_HOLD_STATUS.1).await?;
+        let permission =
+            RevokedPermission::revoke(ns, "controller", PATCH_HOLD_STATUS.0, PATCH_HOLD_STATUS.1)
+                .await?;
         gate.open();
         let body = async {
             ns.eventually("the replica count is restored", PATIENCE, async || {

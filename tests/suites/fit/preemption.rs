@@ -44,7 +44,13 @@ struct Situation {
 
 impl Situation {
     fn new(name: &str, preemptor: (i64, Value), running: Vec<Running>) -> Self {
-        Self { name: name.to_owned(), running, preemptor, disruptions_allowed: 0, has_urgent_follower: false }
+        Self {
+            name: name.to_owned(),
+            running,
+            preemptor,
+            disruptions_allowed: 0,
+            has_urgent_follower: false,
+        }
     }
 
     fn pod(&self, role: &str, cpus: i64, class: &str, overrides: &Value) -> Value {
@@ -64,7 +70,10 @@ impl Situation {
     }
 
     fn guarded_count(&self) -> usize {
-        self.running.iter().filter(|(.., overrides)| *overrides == label("guarded")).count()
+        self.running
+            .iter()
+            .filter(|(.., overrides)| *overrides == label("guarded"))
+            .count()
     }
 }
 
@@ -78,27 +87,73 @@ fn fixed_situations() -> Vec<Situation> {
     let needs = |cpus| (cpus, json!({}));
     let db = json!({"matchLabels": {"db": "true"}});
     let affinity = |kind: &str| {
-        let terms =
-            json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": HOST, "labelSelector": db}]});
+        let terms = json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": HOST, "labelSelector": db}]});
         json!({"spec": {"affinity": {kind: terms}}})
     };
     let mut spread = label("db");
     spread["spec"] = json!({"topologySpreadConstraints":
         [{"topologyKey": HOST, "maxSkew": 2, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": db}]});
-    let budget = vec![with(0, 2, 1, "guarded"), with(0, 2, 2, "guarded"), plain(1, 4, 9)];
+    let budget = vec![
+        with(0, 2, 1, "guarded"),
+        with(0, 2, 2, "guarded"),
+        plain(1, 4, 9),
+    ];
     vec![
         Situation::new("equal", needs(1), vec![plain(0, 4, PREEMPTOR)]),
-        Situation::new("never", (1, json!({"spec": {"priorityClassName": "never"}})), vec![plain(0, 4, 1)]),
+        Situation::new(
+            "never",
+            (1, json!({"spec": {"priorityClassName": "never"}})),
+            vec![plain(0, 4, 1)],
+        ),
         Situation::new("spared", needs(2), vec![plain(0, 1, 1), plain(0, 3, 2)]),
-        Situation::new("sum", needs(4), vec![plain(0, 2, 5), plain(0, 2, 4), plain(1, 2, 5), plain(1, 2, 3)]),
-        Situation::new("fewest", needs(4), vec![plain(0, 2, 5), plain(0, 2, 1), plain(1, 4, 5)]),
-        Situation::new("youngest", needs(4), vec![plain(0, 4, 5), with(1, 4, 5, "late")]),
-        Situation { disruptions_allowed: 1, ..Situation::new("budget", needs(4), budget) },
-        Situation::new("port", (1, label("port")), vec![with(0, 1, 2, "port"), plain(0, 1, 1)]),
-        Situation::new("apart", (1, affinity("podAntiAffinity")), vec![with(0, 1, 2, "db"), plain(0, 1, 1)]),
-        Situation::new("together", (1, affinity("podAffinity")), vec![with(0, 1, 2, "db"), plain(0, 3, 1)]),
-        Situation::new("spread", (1, spread), vec![with(0, 1, 2, "db"), with(0, 1, 1, "db"), plain(1, 4, 12)]),
-        Situation { has_urgent_follower: true, ..Situation::new("urgent", needs(4), vec![plain(0, 4, 1)]) },
+        Situation::new(
+            "sum",
+            needs(4),
+            vec![
+                plain(0, 2, 5),
+                plain(0, 2, 4),
+                plain(1, 2, 5),
+                plain(1, 2, 3),
+            ],
+        ),
+        Situation::new(
+            "fewest",
+            needs(4),
+            vec![plain(0, 2, 5), plain(0, 2, 1), plain(1, 4, 5)],
+        ),
+        Situation::new(
+            "youngest",
+            needs(4),
+            vec![plain(0, 4, 5), with(1, 4, 5, "late")],
+        ),
+        Situation {
+            disruptions_allowed: 1,
+            ..Situation::new("budget", needs(4), budget)
+        },
+        Situation::new(
+            "port",
+            (1, label("port")),
+            vec![with(0, 1, 2, "port"), plain(0, 1, 1)],
+        ),
+        Situation::new(
+            "apart",
+            (1, affinity("podAntiAffinity")),
+            vec![with(0, 1, 2, "db"), plain(0, 1, 1)],
+        ),
+        Situation::new(
+            "together",
+            (1, affinity("podAffinity")),
+            vec![with(0, 1, 2, "db"), plain(0, 3, 1)],
+        ),
+        Situation::new(
+            "spread",
+            (1, spread),
+            vec![with(0, 1, 2, "db"), with(0, 1, 1, "db"), plain(1, 4, 12)],
+        ),
+        Situation {
+            has_urgent_follower: true,
+            ..Situation::new("urgent", needs(4), vec![plain(0, 4, 1)])
+        },
     ]
 }
 
@@ -111,12 +166,24 @@ fn random_situation(name: &str, rng: &mut SeededRng) -> Situation {
         while free > 0 {
             let cpus = free.min(rng.choose(&[1, 2, 2, 3]));
             let priority = priorities.swap_remove(rng.below(priorities.len()));
-            running.push((node, cpus, priority, if rng.one_in(2) { label("guarded") } else { json!({}) }));
+            running.push((
+                node,
+                cpus,
+                priority,
+                if rng.one_in(2) {
+                    label("guarded")
+                } else {
+                    json!({})
+                },
+            ));
             free -= cpus;
         }
     }
     let preemptor = (rng.choose(&[1, 2, 3]), json!({}));
-    Situation { disruptions_allowed: rng.below(2), ..Situation::new(name, preemptor, running) }
+    Situation {
+        disruptions_allowed: rng.below(2),
+        ..Situation::new(name, preemptor, running)
+    }
 }
 
 /// Creates the nodes, running pods and PodDisruptionBudgets of all situations.
@@ -125,20 +192,35 @@ async fn create(ns: &Namespace, situations: &[Situation]) -> anyhow::Result<()> 
         json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
             "value": value, "preemptionPolicy": policy})
     };
-    let mut classes: Vec<Value> =
-        PRIORITIES.map(|value| class(&format!("p{value}"), value, "PreemptLowerPriority")).collect();
+    let mut classes: Vec<Value> = PRIORITIES
+        .map(|value| class(&format!("p{value}"), value, "PreemptLowerPriority"))
+        .collect();
     classes.push(class("never", PREEMPTOR, "Never"));
     ns.apply(&documents(&classes)).await?;
     let (mut pods, mut budgets) = (Vec::new(), Vec::new());
     for situation in situations {
-        let node_count = situation.running.iter().map(|(node, ..)| node + 1).max().unwrap_or_default();
+        let node_count = situation
+            .running
+            .iter()
+            .map(|(node, ..)| node + 1)
+            .max()
+            .unwrap_or_default();
         let machine = json!({"metadata": {"labels": {"situation": situation.name}},
             "status": {"capacity": {"cpu": CPUS.to_string(), "memory": "16Gi", "pods": "20"}}});
         let nodes = ns.nodes_with(node_count, &machine).await?;
         for (index, (node, cpus, priority, overrides)) in situation.running.iter().enumerate() {
-            let mut pod = situation.pod(&index.to_string(), *cpus, &format!("p{priority}"), overrides);
-            merge(&mut pod, &json!({"spec": {"nodeName": nodes[*node], "terminationGracePeriodSeconds": 3600}}));
-            pod["spec"]["containers"][0]["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 3600}}});
+            let mut pod = situation.pod(
+                &index.to_string(),
+                *cpus,
+                &format!("p{priority}"),
+                overrides,
+            );
+            merge(
+                &mut pod,
+                &json!({"spec": {"nodeName": nodes[*node], "terminationGracePeriodSeconds": 3600}}),
+            );
+            pod["spec"]["containers"][0]["lifecycle"] =
+                json!({"preStop": {"sleep": {"seconds": 3600}}});
             pods.push(pod);
         }
         if situation.guarded_count() > 0 {
@@ -148,8 +230,9 @@ async fn create(ns: &Namespace, situations: &[Situation]) -> anyhow::Result<()> 
                     "selector": {"matchLabels": {"situation": situation.name, "guarded": "true"}}}}));
         }
     }
-    let (late, early): (Vec<Value>, Vec<Value>) =
-        pods.into_iter().partition(|pod| pod["metadata"]["labels"].get("late").is_some());
+    let (late, early): (Vec<Value>, Vec<Value>) = pods
+        .into_iter()
+        .partition(|pod| pod["metadata"]["labels"].get("late").is_some());
     start(ns, &early).await?;
     // A start time has a resolution of one second.
     let early_start = clock::time().0;
@@ -160,21 +243,36 @@ async fn create(ns: &Namespace, situations: &[Situation]) -> anyhow::Result<()> 
     .await?;
     start(ns, &late).await?;
     ns.apply(&documents(&budgets)).await?;
-    ns.eventually("all PodDisruptionBudgets count their pods", SOON, async || {
-        for situation in situations.iter().filter(|situation| situation.guarded_count() > 0) {
-            let budget = ns.get("poddisruptionbudgets", &situation.name).await?;
-            ensure!(budget["status"]["currentHealthy"] == situation.guarded_count(), "{budget}");
-        }
-        Ok(())
-    })
+    ns.eventually(
+        "all PodDisruptionBudgets count their pods",
+        SOON,
+        async || {
+            for situation in situations
+                .iter()
+                .filter(|situation| situation.guarded_count() > 0)
+            {
+                let budget = ns.get("poddisruptionbudgets", &situation.name).await?;
+                ensure!(
+                    budget["status"]["currentHealthy"] == situation.guarded_count(),
+                    "{budget}"
+                );
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
 async fn start(ns: &Namespace, pods: &[Value]) -> anyhow::Result<()> {
     ns.apply(&documents(pods)).await?;
     ns.eventually("all pods are Ready", SOON, async || {
-        let unready: Vec<String> =
-            ns.pods("").await?.into_iter().filter(|pod| !pod.ready).map(|pod| pod.name).collect();
+        let unready: Vec<String> = ns
+            .pods("")
+            .await?
+            .into_iter()
+            .filter(|pod| !pod.ready)
+            .map(|pod| pod.name)
+            .collect();
         ensure!(unready.is_empty(), "not Ready: {unready:?}");
         Ok(())
     })
@@ -183,13 +281,27 @@ async fn start(ns: &Namespace, pods: &[Value]) -> anyhow::Result<()> {
 
 /// Runs `belay fit` for these pods, or for all pending pods if there are none.
 async fn predict(ns: &Namespace, pods: &[Value]) -> anyhow::Result<Outcomes> {
-    let args: &[&str] = if pods.is_empty() { &["fit"] } else { &["fit", "-n", ns.name(), "-f", "-"] };
+    let args: &[&str] = if pods.is_empty() {
+        &["fit"]
+    } else {
+        &["fit", "-n", ns.name(), "-f", "-"]
+    };
     let fit = belay_json(ns, args, &documents(pods)).await?;
     let short_name = |name: &Value| text(name).rsplit('/').next().unwrap_or_default().to_owned();
     let outcome = |pod: &Value| {
         // The name of a pod from a manifest can have a suffix, so pods are identified by their situation.
-        let situation = short_name(&pod["pod"]).split('-').next().unwrap_or_default().to_owned();
-        (situation, (text(&pod["on"]).to_owned(), items(&pod["preempts"]).map(short_name).collect::<Vec<_>>()))
+        let situation = short_name(&pod["pod"])
+            .split('-')
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        (
+            situation,
+            (
+                text(&pod["on"]).to_owned(),
+                items(&pod["preempts"]).map(short_name).collect::<Vec<_>>(),
+            ),
+        )
     };
     Ok(items(&fit["pods"]).map(outcome).collect())
 }
@@ -200,8 +312,16 @@ fn situation_of(pod: &PodInfo) -> String {
 
 /// Returns an error if kube-scheduler has not tried to schedule the pod yet.
 fn ensure_tried(pod: &PodInfo) -> anyhow::Result<()> {
-    let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    ensure!(conditions.any(|condition| condition.type_ == "PodScheduled"), "{} has not been tried", pod.name);
+    let mut conditions = pod
+        .pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
+    ensure!(
+        conditions.any(|condition| condition.type_ == "PodScheduled"),
+        "{} has not been tried",
+        pod.name
+    );
     Ok(())
 }
 
@@ -210,11 +330,19 @@ async fn nominations(ns: &Namespace) -> anyhow::Result<Outcomes> {
     let mut outcomes = Outcomes::new();
     for pod in ns.pods("role=preemptor").await? {
         ensure_tried(&pod)?;
-        let node = pod.pod.status.as_ref().and_then(|status| status.nominated_node_name.clone());
+        let node = pod
+            .pod
+            .status
+            .as_ref()
+            .and_then(|status| status.nominated_node_name.clone());
         outcomes.insert(situation_of(&pod), (node.unwrap_or_default(), Vec::new()));
     }
     for pod in ns.pods("").await?.into_iter().filter(|pod| pod.terminating) {
-        outcomes.get_mut(&situation_of(&pod)).context("a victim has no preemptor")?.1.push(pod.name);
+        outcomes
+            .get_mut(&situation_of(&pod))
+            .context("a victim has no preemptor")?
+            .1
+            .push(pod.name);
     }
     Ok(outcomes)
 }
@@ -224,48 +352,115 @@ fn nodes_and_victims_match_kube_scheduler() {
     test_alone("preemption", async |ns: &Namespace| {
         let mut rng = SeededRng::from_seed(SEED);
         let mut situations = fixed_situations();
-        situations.extend((0..RANDOM_SITUATIONS).map(|number| random_situation(&format!("random{number}"), &mut rng)));
+        situations.extend(
+            (0..RANDOM_SITUATIONS)
+                .map(|number| random_situation(&format!("random{number}"), &mut rng)),
+        );
         create(ns, &situations).await?;
 
-        let preemptor =
-            |one: &Situation| one.pod("preemptor", one.preemptor.0, &format!("p{PREEMPTOR}"), &one.preemptor.1);
+        let preemptor = |one: &Situation| {
+            one.pod(
+                "preemptor",
+                one.preemptor.0,
+                &format!("p{PREEMPTOR}"),
+                &one.preemptor.1,
+            )
+        };
         let preemptors: Vec<Value> = situations.iter().map(preemptor).collect();
         let predicted = predict(ns, &preemptors).await?;
-        ensure!(predicted.values().filter(|(_, victims)| !victims.is_empty()).count() >= 9, "{predicted:#?}");
+        ensure!(
+            predicted
+                .values()
+                .filter(|(_, victims)| !victims.is_empty())
+                .count()
+                >= 9,
+            "{predicted:#?}"
+        );
         ns.apply(&documents(&preemptors)).await?;
         ns.eventually("kube-scheduler preempts as predicted", SOON, async || {
             let actual = nominations(ns).await?;
-            ensure!(actual == predicted, "predicted {predicted:#?}, actual {actual:#?}");
+            ensure!(
+                actual == predicted,
+                "predicted {predicted:#?}, actual {actual:#?}"
+            );
             Ok(())
         })
         .await?;
         let (while_nominated, mut expected) = (predict(ns, &[]).await?, predicted.clone());
         // Spread constraints do not count terminating pods, so this preemptor no longer waits for its victim.
-        expected.get_mut("spread").context("no situation named spread")?.1.clear();
-        ensure!(while_nominated == expected, "expected {expected:#?}, while nominated {while_nominated:#?}");
+        expected
+            .get_mut("spread")
+            .context("no situation named spread")?
+            .1
+            .clear();
+        ensure!(
+            while_nominated == expected,
+            "expected {expected:#?}, while nominated {while_nominated:#?}"
+        );
 
-        let follower =
-            |one: &Situation| one.pod("follower", 1, if one.has_urgent_follower { "p12" } else { "never" }, &json!({}));
+        let follower = |one: &Situation| {
+            one.pod(
+                "follower",
+                1,
+                if one.has_urgent_follower {
+                    "p12"
+                } else {
+                    "never"
+                },
+                &json!({}),
+            )
+        };
         let followers: Vec<Value> = situations.iter().map(follower).collect();
         let predicted_followers = predict(ns, &followers).await?;
         ns.apply(&documents(&followers)).await?;
         ns.eventually("all followers are tried", SOON, async || {
-            ns.pods("role=follower").await?.iter().try_for_each(ensure_tried)
+            ns.pods("role=follower")
+                .await?
+                .iter()
+                .try_for_each(ensure_tried)
         })
         .await?;
-        let victims = predicted.values().flat_map(|(_, victims)| victims).map(String::as_str);
-        ns.kubectl(["delete", "pod", "--force", "--grace-period=0"].into_iter().chain(victims)).ok().await?;
-        ns.eventually("preemptors and followers are bound as predicted", SOON, async || {
-            for Situation { name, has_urgent_follower, .. } in &situations {
-                let expected = if *has_urgent_follower { "" } else { predicted[name].0.as_str() };
-                let node = ns.pod_info(&format!("{name}-preemptor")).await?.node;
-                ensure!(node == expected, "the preemptor of {name} is on {node:?}, not on {expected:?}");
-                let expected = &predicted_followers[name].0;
-                let node = ns.pod_info(&format!("{name}-follower")).await?.node;
-                ensure!(node == *expected, "the follower of {name} is on {node:?}, not on {expected:?}");
-            }
-            Ok(())
-        })
+        let victims = predicted
+            .values()
+            .flat_map(|(_, victims)| victims)
+            .map(String::as_str);
+        ns.kubectl(
+            ["delete", "pod", "--force", "--grace-period=0"]
+                .into_iter()
+                .chain(victims),
+        )
+        .ok()
+        .await?;
+        ns.eventually(
+            "preemptors and followers are bound as predicted",
+            SOON,
+            async || {
+                for Situation {
+                    name,
+                    has_urgent_follower,
+                    ..
+                } in &situations
+                {
+                    let expected = if *has_urgent_follower {
+                        ""
+                    } else {
+                        predicted[name].0.as_str()
+                    };
+                    let node = ns.pod_info(&format!("{name}-preemptor")).await?.node;
+                    ensure!(
+                        node == expected,
+                        "the preemptor of {name} is on {node:?}, not on {expected:?}"
+                    );
+                    let expected = &predicted_followers[name].0;
+                    let node = ns.pod_info(&format!("{name}-follower")).await?.node;
+                    ensure!(
+                        node == *expected,
+                        "the follower of {name} is on {node:?}, not on {expected:?}"
+                    );
+                }
+                Ok(())
+            },
+        )
         .await
     });
 }

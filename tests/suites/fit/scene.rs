@@ -37,12 +37,24 @@ pub(crate) async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
             "spec": {"limits": [{"type": "Container", "defaultRequest": {"cpu": "1"}, "default": {"memory": "256Mi"}}]}}),
     ];
     ns.apply(&documents(&objects)).await?;
-    ns.kubectl(["label", "namespace", ns.name(), "resource.kubernetes.io/admin-access=true"]).ok().await.map(drop)
+    ns.kubectl([
+        "label",
+        "namespace",
+        ns.name(),
+        "resource.kubernetes.io/admin-access=true",
+    ])
+    .ok()
+    .await
+    .map(drop)
 }
 
 /// Joins objects into one multi-document YAML string.
 pub(crate) fn documents(objects: &[Value]) -> String {
-    objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n")
+    objects
+        .iter()
+        .map(Value::to_string)
+        .collect::<Vec<_>>()
+        .join("\n---\n")
 }
 
 /// Returns a ResourceClaimTemplate for one GPU, with `overrides` merged into its request.
@@ -55,8 +67,15 @@ pub(crate) fn claim_template(name: &str, overrides: &Value) -> Value {
 
 /// Returns a Deployment, or a DaemonSet if `replicas` is `None`. Its pods use the ResourceClaimTemplate `claim`, and
 /// `overrides` is merged into their spec.
-pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, overrides: &Value) -> Value {
-    let keys = ["test.belay.dev/namespace"].into_iter().chain(replicas.is_none().then_some(STARTUP_TAINT));
+pub(crate) fn workload(
+    name: &str,
+    replicas: Option<usize>,
+    claim: &str,
+    overrides: &Value,
+) -> Value {
+    let keys = ["test.belay.dev/namespace"]
+        .into_iter()
+        .chain(replicas.is_none().then_some(STARTUP_TAINT));
     let mut pod = json!({
         "containers": [{"name": "main", "image": IDLE_IMAGE}],
         "tolerations": keys.map(|key| json!({"key": key, "operator": "Exists"})).collect::<Vec<_>>(),
@@ -66,7 +85,10 @@ pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, overrid
     let mut object = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name}, "spec": {
         "selector": {"matchLabels": {"app": name}}, "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}});
     if let Some(replicas) = replicas {
-        merge(&mut object, &json!({"kind": "Deployment", "spec": {"replicas": replicas}}));
+        merge(
+            &mut object,
+            &json!({"kind": "Deployment", "spec": {"replicas": replicas}}),
+        );
     }
     object
 }
@@ -82,19 +104,34 @@ pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<Strin
         "spec": {"taints": taints},
         "status": {"capacity": {"cpu": CPUS.to_string(), "memory": "16Gi", "pods": "20"}},
     });
-    let name = ns.nodes_with(1, &machine).await?.pop().context("no node was created")?;
+    let name = ns
+        .nodes_with(1, &machine)
+        .await?
+        .pop()
+        .context("no node was created")?;
     let device = |number| json!({"name": format!("gpu-{number}"), "capacity": {"memory": {"value": "80Gi"}}});
     let slice = json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice", "metadata": {"name": name}, "spec": {
         "driver": DRIVER, "nodeName": name, "pool": {"name": name, "generation": 1, "resourceSliceCount": 1},
         "devices": (0..GPUS).map(device).collect::<Vec<_>>()}});
     ns.apply(&slice.to_string()).await?;
-    ns.eventually(&format!("{name} has {daemons} DaemonSet pods"), SOON, async || {
-        let pod_count = ns.pods("").await?.into_iter().filter(|pod| pod.node == name).count();
-        ensure!(pod_count >= daemons, "the node has only {pod_count} pods");
-        Ok(())
-    })
+    ns.eventually(
+        &format!("{name} has {daemons} DaemonSet pods"),
+        SOON,
+        async || {
+            let pod_count = ns
+                .pods("")
+                .await?
+                .into_iter()
+                .filter(|pod| pod.node == name)
+                .count();
+            ensure!(pod_count >= daemons, "the node has only {pod_count} pods");
+            Ok(())
+        },
+    )
     .await?;
-    ns.kubectl(["taint", "node", &name, &format!("{STARTUP_TAINT}-")]).ok().await?;
+    ns.kubectl(["taint", "node", &name, &format!("{STARTUP_TAINT}-")])
+        .ok()
+        .await?;
     Ok(name)
 }
 
@@ -111,10 +148,16 @@ pub(crate) async fn settled(
         async || {
             let (mut nodes, mut pending) = (BTreeMap::new(), Vec::new());
             for pod in ns.pods(&format!("app={app}")).await? {
-                let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+                let mut conditions = pod
+                    .pod
+                    .status
+                    .iter()
+                    .flat_map(|status| status.conditions.iter().flatten());
                 if pod.ready {
                     *nodes.entry(pod.node).or_default() += 1;
-                } else if conditions.any(|one| one.reason.as_deref() == Some("Unschedulable")) && has_claims(&pod.pod) {
+                } else if conditions.any(|one| one.reason.as_deref() == Some("Unschedulable"))
+                    && has_claims(&pod.pod)
+                {
                     pending.push(pod.name);
                 }
             }
@@ -130,7 +173,9 @@ pub(crate) async fn settled(
 
 /// Returns whether the pod's ResourceClaims exist. Until then, the pod is unschedulable for that reason.
 fn has_claims(pod: &k8s_openapi::api::core::v1::Pod) -> bool {
-    pod.status.as_ref().is_some_and(|status| status.resource_claim_statuses.is_some())
+    pod.status
+        .as_ref()
+        .is_some_and(|status| status.resource_claim_statuses.is_some())
 }
 
 /// Returns the items of a JSON array.
@@ -144,7 +189,10 @@ pub(crate) fn text(value: &Value) -> &str {
 }
 
 /// Parses a quantity into thousandths. Returns 0 if it is absent.
-#[expect(clippy::expect_used, reason = "an amount that cannot be parsed fails the test")]
+#[expect(
+    clippy::expect_used,
+    reason = "an amount that cannot be parsed fails the test"
+)]
 pub(crate) fn milli(amount: &Value) -> i64 {
     const UNITS: [(&str, i64); 8] = [
         ("m", 1),
@@ -157,20 +205,36 @@ pub(crate) fn milli(amount: &Value) -> i64 {
         ("Ti", 1000 << 40),
     ];
     let amount = amount.as_str().unwrap_or("0");
-    let with_unit = UNITS.iter().find_map(|(suffix, factor)| Some((amount.strip_suffix(suffix)?, *factor)));
+    let with_unit = UNITS
+        .iter()
+        .find_map(|(suffix, factor)| Some((amount.strip_suffix(suffix)?, *factor)));
     let (number, factor) = with_unit.unwrap_or((amount, 1000));
-    number.parse::<i64>().expect("a whole number with a known unit") * factor
+    number
+        .parse::<i64>()
+        .expect("a whole number with a known unit")
+        * factor
 }
 
 /// Runs the CLI as cluster administrator, with `input` on standard input.
 pub(crate) async fn belay(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Exit> {
     let cluster = ns.cluster();
-    let tool = Tool::new(cluster.control_plane().spawner().clone(), &cluster.belay_binary().await?, args);
-    tool.env("KUBECONFIG", cluster.kubeconfig()).stdin(input).output().await
+    let tool = Tool::new(
+        cluster.control_plane().spawner().clone(),
+        &cluster.belay_binary().await?,
+        args,
+    );
+    tool.env("KUBECONFIG", cluster.kubeconfig())
+        .stdin(input)
+        .output()
+        .await
 }
 
 /// Like [`belay`], but returns the parsed JSON output.
-pub(crate) async fn belay_json(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Value> {
+pub(crate) async fn belay_json(
+    ns: &Namespace,
+    args: &[&str],
+    input: &str,
+) -> anyhow::Result<Value> {
     let exit = belay(ns, &[args, &["-o", "json"]].concat(), input).await?;
     ensure!(exit.success(), "{exit}");
     serde_json::from_str(&exit.stdout()).with_context(|| format!("the output is not JSON: {exit}"))

@@ -25,13 +25,28 @@ fn situations(namespace: &str) -> Vec<Situation> {
         ("second-claim", same(), class("missing-class"), false),
         ("too-small", small(), same(), false),
         ("block", same(), json!({"volumeMode": "Block"}), false),
-        ("many-writers", same(), json!({"accessModes": ["ReadWriteMany"]}), false),
+        (
+            "many-writers",
+            same(),
+            json!({"accessModes": ["ReadWriteMany"]}),
+            false,
+        ),
         ("selected", same(), tier("gold"), true),
         ("not-selected", same(), tier("iron"), false),
         ("no-class", class(""), class(""), true),
-        ("default-class", class("standard"), json!({"storageClassName": null}), true),
+        (
+            "default-class",
+            class("standard"),
+            json!({"storageClassName": null}),
+            true,
+        ),
         ("named", same(), json!({"volumeName": "named"}), true),
-        ("named-too-small", small(), json!({"volumeName": "named-too-small"}), false),
+        (
+            "named-too-small",
+            small(),
+            json!({"volumeName": "named-too-small"}),
+            false,
+        ),
         (
             "named-without-class",
             json!({"storageClassName": "", "capacity": {"storage": "20Gi"}}),
@@ -39,8 +54,18 @@ fn situations(namespace: &str) -> Vec<Situation> {
             false,
         ),
         ("reserved", reserved("reserved", ""), class("another"), true),
-        ("reserved-for-another", reserved("another", ""), same(), false),
-        ("released", reserved("released", "0c0ffee0-0000-4000-8000-000000000000"), same(), false),
+        (
+            "reserved-for-another",
+            reserved("another", ""),
+            same(),
+            false,
+        ),
+        (
+            "released",
+            reserved("released", "0c0ffee0-0000-4000-8000-000000000000"),
+            same(),
+            false,
+        ),
         ("immediate", same(), same(), true),
     ]
 }
@@ -67,7 +92,10 @@ fn claim_and_pod((name, _, overrides, _): &Situation) -> [Value; 2] {
         "containers": [{"name": "main", "image": IDLE_IMAGE}],
         "tolerations": [{"key": "test.belay.dev/namespace", "operator": "Exists"}],
         "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]}});
-    [json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}), pod]
+    [
+        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}),
+        pod,
+    ]
 }
 
 /// Returns the names of the objects for which `is_included` returns true.
@@ -92,30 +120,51 @@ fn pods_fit_if_the_controller_binds_their_claims() {
         let mut storage = vec![class("standard", true), class("immediate", false)];
         storage.extend(situations.iter().map(volume));
         let workloads: Vec<Value> = situations.iter().flat_map(claim_and_pod).collect();
-        let expected: BTreeSet<String> =
-            situations.iter().filter(|(.., is_bound)| *is_bound).map(|(name, ..)| (*name).to_owned()).collect();
+        let expected: BTreeSet<String> = situations
+            .iter()
+            .filter(|(.., is_bound)| *is_bound)
+            .map(|(name, ..)| (*name).to_owned())
+            .collect();
 
         let manifest = documents(&[storage.as_slice(), workloads.as_slice()].concat());
         let fit = belay_json(ns, &["fit", "-n", ns.name(), "-f", "-"], &manifest).await?;
         let fitting = items(&fit["pods"]).filter(|pod| pod["fits"] == true);
-        let predicted: BTreeSet<String> =
-            fitting.filter_map(|pod| Some(text(&pod["pod"]).split_once('/')?.1.to_owned())).collect();
-        ensure!(predicted == expected, "expected {expected:?} to fit: {fit:#}");
+        let predicted: BTreeSet<String> = fitting
+            .filter_map(|pod| Some(text(&pod["pod"]).split_once('/')?.1.to_owned()))
+            .collect();
+        ensure!(
+            predicted == expected,
+            "expected {expected:?} to fit: {fit:#}"
+        );
 
         ns.apply(&documents(&storage)).await?;
         ns.eventually("the controller has seen all volumes", SOON, async || {
-            let pending = names_where(ns, "persistentvolumes", |volume| volume["status"]["phase"] == "Pending").await?;
+            let pending = names_where(ns, "persistentvolumes", |volume| {
+                volume["status"]["phase"] == "Pending"
+            })
+            .await?;
             ensure!(pending.is_empty(), "{pending:?} are pending");
             Ok(())
         })
         .await?;
         ns.apply(&documents(&workloads)).await?;
-        ns.eventually("the predicted claims are bound and their pods are scheduled", SOON, async || {
-            let bound = names_where(ns, "persistentvolumeclaims", |claim| claim["status"]["phase"] == "Bound").await?;
-            let scheduled = names_where(ns, "pods", |pod| pod["spec"]["nodeName"].is_string()).await?;
-            ensure!(bound == expected && scheduled == expected, "bound: {bound:?}, scheduled: {scheduled:?}");
-            Ok(())
-        })
+        ns.eventually(
+            "the predicted claims are bound and their pods are scheduled",
+            SOON,
+            async || {
+                let bound = names_where(ns, "persistentvolumeclaims", |claim| {
+                    claim["status"]["phase"] == "Bound"
+                })
+                .await?;
+                let scheduled =
+                    names_where(ns, "pods", |pod| pod["spec"]["nodeName"].is_string()).await?;
+                ensure!(
+                    bound == expected && scheduled == expected,
+                    "bound: {bound:?}, scheduled: {scheduled:?}"
+                );
+                Ok(())
+            },
+        )
         .await
     });
 }

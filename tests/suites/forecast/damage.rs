@@ -41,7 +41,15 @@ const ERRORS: [&str; 16] = [
     r#"{"message":"Unauthorized"}"#,
 ];
 
-const UNKNOWN_EXTENSIONS: [&str; 7] = ["", ".txt", ".out", ".yam", ".yaml.bak", ".json.1", ".manifest"];
+const UNKNOWN_EXTENSIONS: [&str; 7] = [
+    "",
+    ".txt",
+    ".out",
+    ".yam",
+    ".yaml.bak",
+    ".json.1",
+    ".manifest",
+];
 
 #[derive(Clone, Copy, Debug)]
 enum Format {
@@ -52,17 +60,32 @@ enum Format {
 }
 
 impl Format {
-    const ALL: [Self; 4] = [Self::YamlDocuments, Self::YamlList, Self::JsonList, Self::JsonStream];
+    const ALL: [Self; 4] = [
+        Self::YamlDocuments,
+        Self::YamlList,
+        Self::JsonList,
+        Self::JsonStream,
+    ];
 
     /// Returns the extension and the text of a file.
     fn render(self, objects: &[Value]) -> (&'static str, String) {
         let yaml = |value: &Value| serde_saphyr::to_string(value).unwrap();
         let list = json!({"apiVersion": "v1", "items": objects, "kind": "List", "metadata": {"resourceVersion": ""}});
         match self {
-            Self::YamlDocuments => ("yaml", objects.iter().map(yaml).collect::<Vec<_>>().join("---\n")),
+            Self::YamlDocuments => (
+                "yaml",
+                objects.iter().map(yaml).collect::<Vec<_>>().join("---\n"),
+            ),
             Self::YamlList => ("yml", yaml(&list)),
             Self::JsonList => ("json", format!("{list:#}\n")),
-            Self::JsonStream => ("json", objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n")),
+            Self::JsonStream => (
+                "json",
+                objects
+                    .iter()
+                    .map(Value::to_string)
+                    .collect::<Vec<_>>()
+                    .join("\n"),
+            ),
         }
     }
 }
@@ -80,8 +103,14 @@ impl Input {
     /// Returns a dump and a directory of manifests in each format. The cause of the finding is last in each file.
     fn all() -> impl Iterator<Item = Self> {
         let cluster = |minimum: u32| {
-            let dump = Dump::new().deployment("api", &[1, 2]).budget("api", "api", &json!({"minAvailable": 1}));
-            dump.deployment("web", &[1, 2, 3]).budget("web", "web", &json!({"minAvailable": minimum})).to_json()
+            let dump = Dump::new().deployment("api", &[1, 2]).budget(
+                "api",
+                "api",
+                &json!({"minAvailable": 1}),
+            );
+            dump.deployment("web", &[1, 2, 3])
+                .budget("web", "web", &json!({"minAvailable": minimum}))
+                .to_json()
         };
         // Only the new replica count and the new budget of `web` together fail the check.
         let manifests = [("api", 1), ("web", 2)].map(|(name, minimum)| {
@@ -94,13 +123,24 @@ impl Input {
         });
         let dump: Value = serde_json::from_str(&cluster(3)).unwrap();
         let inputs = Format::ALL.into_iter().flat_map(move |format| {
-            let change = Self::new(manifests.as_flattened(), format, "--from cluster.json -f input");
+            let change = Self::new(
+                manifests.as_flattened(),
+                format,
+                "--from cluster.json -f input",
+            );
             change.directory.write("cluster.json", &cluster(1));
-            [Self::new(dump["items"].as_array().unwrap(), format, "--from input"), change]
+            [
+                Self::new(dump["items"].as_array().unwrap(), format, "--from input"),
+                change,
+            ]
         });
         inputs.inspect(|input| {
             let intact = input.check();
-            assert_eq!(intact.status.code(), Some(4), "the intact input must fail the check: {intact:?}");
+            assert_eq!(
+                intact.status.code(),
+                Some(4),
+                "the intact input must fail the check: {intact:?}"
+            );
         })
     }
 
@@ -108,18 +148,46 @@ impl Input {
     fn new(objects: &[Value], format: Format, args: &'static str) -> Self {
         let directory = TempDir::new();
         fs::create_dir(directory.path().join("input")).unwrap();
-        let files = ["Node", "Pod", "ReplicaSet", "Deployment", "PodDisruptionBudget"].iter().filter_map(|kind| {
-            let objects: Vec<Value> = objects.iter().filter(|object| object["kind"] == *kind).cloned().collect();
+        let files = [
+            "Node",
+            "Pod",
+            "ReplicaSet",
+            "Deployment",
+            "PodDisruptionBudget",
+        ]
+        .iter()
+        .filter_map(|kind| {
+            let objects: Vec<Value> = objects
+                .iter()
+                .filter(|object| object["kind"] == *kind)
+                .cloned()
+                .collect();
             let (extension, text) = format.render(&objects);
-            (!objects.is_empty())
-                .then(|| directory.write(&format!("input/{}s.{extension}", kind.to_lowercase()), &text))
+            (!objects.is_empty()).then(|| {
+                directory.write(
+                    &format!("input/{}s.{extension}", kind.to_lowercase()),
+                    &text,
+                )
+            })
         });
-        Self { files: files.collect(), directory, binary: belay_binary().unwrap(), args, format }
+        Self {
+            files: files.collect(),
+            directory,
+            binary: belay_binary().unwrap(),
+            args,
+            format,
+        }
     }
 
     fn check(&self) -> Output {
-        let args = "forecast --all --fail-on blocked -o json".split(' ').chain(self.args.split(' '));
-        Command::new(&self.binary).current_dir(self.directory.path()).args(args).output().unwrap()
+        let args = "forecast --all --fail-on blocked -o json"
+            .split(' ')
+            .chain(self.args.split(' '));
+        Command::new(&self.binary)
+            .current_dir(self.directory.path())
+            .args(args)
+            .output()
+            .unwrap()
     }
 
     /// Returns whether the check passes while a file has this content.
@@ -128,20 +196,34 @@ impl Input {
         fs::write(file, content).unwrap();
         let output = self.check();
         fs::write(file, intact).unwrap();
-        assert!(matches!(output.status.code(), Some(0 | 1 | 4)), "{}: {output:?}", content.escape_ascii());
+        assert!(
+            matches!(output.status.code(), Some(0 | 1 | 4)),
+            "{}: {output:?}",
+            content.escape_ascii()
+        );
         output.status.success()
     }
 
     /// Returns the file of the budgets. Without it, the check passes, so only detecting its damage can fail the check.
     fn budgets(&self) -> &Path {
         let file = self.files.last().unwrap();
-        let no_budgets = br#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudgetList", "items": []}"#;
-        assert!(self.passes_with(file, no_budgets), "{}: the check must pass without budgets", self.describe(file));
+        let no_budgets =
+            br#"{"apiVersion": "policy/v1", "kind": "PodDisruptionBudgetList", "items": []}"#;
+        assert!(
+            self.passes_with(file, no_budgets),
+            "{}: the check must pass without budgets",
+            self.describe(file)
+        );
         file
     }
 
     fn describe(&self, file: &Path) -> String {
-        format!("{}, {:?}, {}", self.args, self.format, file.file_name().unwrap().display())
+        format!(
+            "{}, {:?}, {}",
+            self.args,
+            self.format,
+            file.file_name().unwrap().display()
+        )
     }
 }
 
@@ -163,11 +245,16 @@ fn is_valid_and_complete(kubectl: &Path, content: &[u8]) -> bool {
 #[test]
 fn truncated_file_passes_only_if_kubectl_can_read_it() {
     let kubectl = Programs::ensure().unwrap().kubectl;
-    let count = number_from_env(TRUNCATIONS).unwrap().unwrap_or(DEFAULT_TRUNCATIONS);
+    let count = number_from_env(TRUNCATIONS)
+        .unwrap()
+        .unwrap_or(DEFAULT_TRUNCATIONS);
     let (mut rng, mut faults) = (SeededRng::from_seed(1), Vec::new());
     let (mut failed, mut excused) = (0, 0);
     for input in Input::all() {
-        assert!(is_valid_and_complete(&kubectl, &fs::read(input.budgets()).unwrap()));
+        assert!(is_valid_and_complete(
+            &kubectl,
+            &fs::read(input.budgets()).unwrap()
+        ));
         for file in &input.files {
             let intact = fs::read(file).unwrap();
             let mut lengths: Vec<usize> = (1..intact.len()).collect();
@@ -179,13 +266,21 @@ fn truncated_file_passes_only_if_kubectl_can_read_it() {
                     excused += 1;
                 } else {
                     let end = rest[rest.len().saturating_sub(60)..].escape_ascii();
-                    faults.push(format!("{}: {} bytes, ending in \"{end}\"", input.describe(file), rest.len()));
+                    faults.push(format!(
+                        "{}: {} bytes, ending in \"{end}\"",
+                        input.describe(file),
+                        rest.len()
+                    ));
                 }
             }
         }
     }
     eprintln!("{failed} truncations failed the check, and {excused} passed with a valid file");
-    assert!(faults.is_empty(), "the check passed:\n{}", faults.join("\n"));
+    assert!(
+        faults.is_empty(),
+        "the check passed:\n{}",
+        faults.join("\n")
+    );
     assert!(failed > excused, "most truncations must be detectable");
 }
 
@@ -202,7 +297,11 @@ fn empty_file_or_error_message_never_passes() {
             }
         }
     }
-    assert!(faults.is_empty(), "the check passed:\n{}", faults.join("\n"));
+    assert!(
+        faults.is_empty(),
+        "the check passed:\n{}",
+        faults.join("\n")
+    );
 }
 
 #[test]
@@ -217,16 +316,32 @@ fn file_with_unknown_extension_is_read_or_listed() {
             let output = input.check();
             fs::rename(&renamed, file).unwrap();
             let json: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            let mut not_checked = json["manifests"]["notChecked"].as_array().into_iter().flatten();
-            let is_listed = not_checked.any(|entry| entry["file"].as_str().unwrap().ends_with(&name));
+            let mut not_checked = json["manifests"]["notChecked"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            let is_listed =
+                not_checked.any(|entry| entry["file"].as_str().unwrap().ends_with(&name));
             let is_read = output.status.code() == Some(4) && json["result"] == "Blocked";
             // A dump has no `notChecked`, so the check must fail and report the file.
             let is_reported = output.status.code() == Some(1)
-                && [&output.stdout, &output.stderr].iter().any(|text| String::from_utf8_lossy(text).contains(&name));
-            if !(is_read || if input.args.contains(" -f ") { is_listed } else { is_reported }) {
+                && [&output.stdout, &output.stderr]
+                    .iter()
+                    .any(|text| String::from_utf8_lossy(text).contains(&name));
+            if !(is_read
+                || if input.args.contains(" -f ") {
+                    is_listed
+                } else {
+                    is_reported
+                })
+            {
                 faults.push(format!("{}: {}", input.describe(&renamed), output.status));
             }
         }
     }
-    assert!(faults.is_empty(), "the file was skipped:\n{}", faults.join("\n"));
+    assert!(
+        faults.is_empty(),
+        "the file was skipped:\n{}",
+        faults.join("\n")
+    );
 }

@@ -33,7 +33,13 @@ impl Dump {
     }
 
     /// Adds a namespaced object, with `fields` merged into it.
-    pub(super) fn object(mut self, api_version: &str, kind: &str, name: &str, fields: &Value) -> Self {
+    pub(super) fn object(
+        mut self,
+        api_version: &str,
+        kind: &str,
+        name: &str,
+        fields: &Value,
+    ) -> Self {
         let mut object = json!({"apiVersion": api_version, "kind": kind, "metadata": {
             "namespace": NAMESPACE, "name": name, "uid": format!("{kind}-{name}"), "creationTimestamp": CREATED}});
         merge(&mut object, fields);
@@ -42,15 +48,26 @@ impl Dump {
     }
 
     pub(super) fn namespace(self, name: &str) -> Self {
-        self.object("v1", "Namespace", name, &json!({"metadata": {"namespace": ""}}))
+        self.object(
+            "v1",
+            "Namespace",
+            name,
+            &json!({"metadata": {"namespace": ""}}),
+        )
     }
 
     /// Merges `fields` into each object of this kind whose name starts with `prefix`.
     pub(super) fn edit(mut self, kind: &str, prefix: &str, fields: &Value) -> Self {
         let is_selected = |object: &&mut Value| {
-            object["kind"] == kind && object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(prefix))
+            object["kind"] == kind
+                && object["metadata"]["name"]
+                    .as_str()
+                    .is_some_and(|name| name.starts_with(prefix))
         };
-        self.0.iter_mut().filter(is_selected).for_each(|object| merge(object, fields));
+        self.0
+            .iter_mut()
+            .filter(is_selected)
+            .for_each(|object| merge(object, fields));
         self
     }
 
@@ -59,11 +76,18 @@ impl Dump {
         let claim = json!({"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}},
             "spec": {"accessModes": ["ReadWriteOnce"], "volumeName": "disk"}, "status": {"phase": "Bound"}});
         let volume = json!({"metadata": {"namespace": ""}, "spec": source});
-        self.object("v1", "PersistentVolumeClaim", "data", &claim).object("v1", "PersistentVolume", "disk", &volume)
+        self.object("v1", "PersistentVolumeClaim", "data", &claim)
+            .object("v1", "PersistentVolume", "disk", &volume)
     }
 
     /// Adds one ready pod per entry of `nodes`, with `overrides` merged into each.
-    pub(super) fn pods(mut self, app: &str, owner: &Value, nodes: &[usize], overrides: &Value) -> Self {
+    pub(super) fn pods(
+        mut self,
+        app: &str,
+        owner: &Value,
+        nodes: &[usize],
+        overrides: &Value,
+    ) -> Self {
         for (index, node) in nodes.iter().enumerate() {
             let mut pod = template(app);
             let ready = json!({"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-05T08:00:10Z"});
@@ -88,23 +112,48 @@ impl Dump {
         let dump = self.object("apps/v1", "Deployment", name, &controller);
         controller["metadata"] = json!({"ownerReferences": [owner("apps/v1", "Deployment", name)]});
         let dump = dump.object("apps/v1", "ReplicaSet", &set, &controller);
-        dump.pods(name, &owner("apps/v1", "ReplicaSet", &set), nodes, overrides)
+        dump.pods(
+            name,
+            &owner("apps/v1", "ReplicaSet", &set),
+            nodes,
+            overrides,
+        )
     }
 
     pub(super) fn stateful_set(self, name: &str, nodes: &[usize], overrides: &Value) -> Self {
-        let dump = self.object("apps/v1", "StatefulSet", name, &controller(name, nodes.len()));
-        dump.pods(name, &owner("apps/v1", "StatefulSet", name), nodes, overrides)
+        let dump = self.object(
+            "apps/v1",
+            "StatefulSet",
+            name,
+            &controller(name, nodes.len()),
+        );
+        dump.pods(
+            name,
+            &owner("apps/v1", "StatefulSet", name),
+            nodes,
+            overrides,
+        )
     }
 
     /// Adds a PodDisruptionBudget for the pods of `app`. `limit` is merged into its spec.
     pub(super) fn budget(self, name: &str, app: &str, limit: &Value) -> Self {
         let mut spec = json!({"selector": {"matchLabels": {"app": app}}});
         merge(&mut spec, limit);
-        self.object("policy/v1", "PodDisruptionBudget", name, &json!({"spec": spec}))
+        self.object(
+            "policy/v1",
+            "PodDisruptionBudget",
+            name,
+            &json!({"spec": spec}),
+        )
     }
 
     pub(super) fn service(self, app: &str) -> Self {
-        self.object("v1", "Service", app, &json!({"spec": {"selector": {"app": app}, "ports": [{"port": 443}]}}))
+        self.object(
+            "v1",
+            "Service",
+            app,
+            &json!({"spec": {"selector": {"app": app}, "ports": [{"port": 443}]}}),
+        )
     }
 
     /// Adds an admission webhook that fails closed and is served by the pods of `app`.
@@ -123,8 +172,16 @@ impl Dump {
         let labels = |role: &str| json!({"cnpg.io/cluster": "pg", "cnpg.io/instanceRole": role});
         let nodes = [&[1_usize][..], standby_nodes].concat();
         let first_pod = self.0.len();
-        let mut dump = self.pods("pg", &cluster, &nodes, &json!({"metadata": {"labels": labels("replica")}}));
-        merge(&mut dump.0[first_pod], &json!({"metadata": {"labels": labels("primary")}}));
+        let mut dump = self.pods(
+            "pg",
+            &cluster,
+            &nodes,
+            &json!({"metadata": {"labels": labels("replica")}}),
+        );
+        merge(
+            &mut dump.0[first_pod],
+            &json!({"metadata": {"labels": labels("primary")}}),
+        );
         let budget = json!({"metadata": {"labels": {"cnpg.io/cluster": "pg"}, "ownerReferences": [cluster]},
             "spec": {"minAvailable": 1, "selector": {"matchLabels": labels("primary")}}});
         dump.object("policy/v1", "PodDisruptionBudget", "pg-primary", &budget)
@@ -137,12 +194,18 @@ impl Dump {
             "longhorn.io/instance-manager-type": "aio", "longhorn.io/managed-by": "longhorn-manager"});
         let manager = owner("longhorn.io/v1beta2", "InstanceManager", name);
         let budget = json!({"spec": {"minAvailable": 1, "selector": {"matchLabels": labels}}});
-        let dump = self.pods(name, &manager, &[1], &json!({"metadata": {"labels": labels}}));
+        let dump = self.pods(
+            name,
+            &manager,
+            &[1],
+            &json!({"metadata": {"labels": labels}}),
+        );
         dump.object("policy/v1", "PodDisruptionBudget", name, &budget)
     }
 
     pub(super) fn forecast(&self, binary: &Path, args: &str) -> anyhow::Result<Forecast> {
-        serde_json::from_str(&self.run(binary, &format!("-o json {args}"))?).context("the output is not a forecast")
+        serde_json::from_str(&self.run(binary, &format!("-o json {args}"))?)
+            .context("the output is not a forecast")
     }
 
     pub(super) fn to_json(&self) -> String {
@@ -153,8 +216,17 @@ impl Dump {
     pub(super) fn run(&self, binary: &Path, args: &str) -> anyhow::Result<String> {
         let directory = TempDir::new();
         let file = directory.write("dump.json", &self.to_json());
-        let output = Command::new(binary).args(["forecast", "--from"]).arg(file).args(args.split(' ')).output()?;
-        ensure!(output.status.success(), "{}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        let output = Command::new(binary)
+            .args(["forecast", "--from"])
+            .arg(file)
+            .args(args.split(' '))
+            .output()?;
+        ensure!(
+            output.status.success(),
+            "{}: {}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(String::from_utf8(output.stdout)?)
     }
 }

@@ -159,8 +159,17 @@ impl Scenario {
             3 => Order::BackToBack,
             _ => without_surge,
         };
-        let nodes = if matches!(order, Order::Concurrent | Order::BackToBack) { 3 } else { nodes };
-        let mut scenario = Self { seed, nodes, order, workloads: Vec::new() };
+        let nodes = if matches!(order, Order::Concurrent | Order::BackToBack) {
+            3
+        } else {
+            nodes
+        };
+        let mut scenario = Self {
+            seed,
+            nodes,
+            order,
+            workloads: Vec::new(),
+        };
         if seed.is_multiple_of(3) && order != Order::BackToBack {
             // The budget blocks the first drain, so there is always a fix to apply. An outage must ignore the budget.
             let replicas = 1 + rng.below(2);
@@ -169,7 +178,11 @@ impl Scenario {
                 kind: rng.choose(&[Kind::Deployment, Kind::StatefulSet]),
                 placement: Placement::Stacked,
                 replicas,
-                budget: rng.choose(&[Budget::MinAvailable(replicas), Budget::MaxUnavailable(0), Budget::Overlapping]),
+                budget: rng.choose(&[
+                    Budget::MinAvailable(replicas),
+                    Budget::MaxUnavailable(0),
+                    Budget::Overlapping,
+                ]),
                 extra: Extra::Plain,
             });
         }
@@ -193,7 +206,11 @@ impl Scenario {
             // With more replicas than nodes, the order of the evictions would decide whether a replacement fits.
             scenario.workloads.push(Workload {
                 name: SPREAD.to_owned(),
-                kind: if scenario.has_belay() { Kind::StatefulSet } else { Kind::Deployment },
+                kind: if scenario.has_belay() {
+                    Kind::StatefulSet
+                } else {
+                    Kind::Deployment
+                },
                 placement: Placement::Spread,
                 replicas: nodes - rng.below(2),
                 budget: rng.choose(&[Budget::Absent, Budget::MaxUnavailable(1)]),
@@ -227,15 +244,38 @@ impl Scenario {
             budget,
             extra,
         };
-        let can_hang = matches!(self.order, Order::Named | Order::Rolling | Order::Concurrent);
+        let can_hang = matches!(
+            self.order,
+            Order::Named | Order::Rolling | Order::Concurrent
+        );
         let added = match self.seed % 11 {
-            0 | 2 | 6 => {
-                workload("zonal", Kind::StatefulSet, Placement::ZonalVolume, 1 + rng.below(2), budget, Extra::Plain)
-            }
-            1 | 8 => workload(LIMITED, Kind::Deployment, Placement::Anywhere, 2, budget, Extra::OverQuota),
-            4 | 9 if can_hang => workload("held", Kind::Pod, Placement::Stacked, 1, Budget::Absent, Extra::Finalizer),
+            0 | 2 | 6 => workload(
+                "zonal",
+                Kind::StatefulSet,
+                Placement::ZonalVolume,
+                1 + rng.below(2),
+                budget,
+                Extra::Plain,
+            ),
+            1 | 8 => workload(
+                LIMITED,
+                Kind::Deployment,
+                Placement::Anywhere,
+                2,
+                budget,
+                Extra::OverQuota,
+            ),
+            4 | 9 if can_hang => workload(
+                "held",
+                Kind::Pod,
+                Placement::Stacked,
+                1,
+                Budget::Absent,
+                Extra::Finalizer,
+            ),
             3 | 5 => {
-                self.workloads.retain(|other| other.placement != Placement::Large);
+                self.workloads
+                    .retain(|other| other.placement != Placement::Large);
                 self.workloads.push(workload(
                     URGENT,
                     Kind::Deployment,
@@ -244,9 +284,23 @@ impl Scenario {
                     Budget::Absent,
                     Extra::Plain,
                 ));
-                workload(VICTIM, Kind::Deployment, Placement::Expendable, self.nodes - 1, Budget::Absent, Extra::Plain)
+                workload(
+                    VICTIM,
+                    Kind::Deployment,
+                    Placement::Expendable,
+                    self.nodes - 1,
+                    Budget::Absent,
+                    Extra::Plain,
+                )
             }
-            _ => workload("zones", Kind::StatefulSet, Placement::ZoneSpread, 2, budget, Extra::Plain),
+            _ => workload(
+                "zones",
+                Kind::StatefulSet,
+                Placement::ZoneSpread,
+                2,
+                budget,
+                Extra::Plain,
+            ),
         };
         self.workloads.push(added);
     }
@@ -271,20 +325,46 @@ impl Scenario {
     }
 
     fn generate_workload(&self, rng: &mut SeededRng) -> Workload {
-        let has_large = self.workloads.iter().any(|workload| workload.placement == Placement::Large);
+        let has_large = self
+            .workloads
+            .iter()
+            .any(|workload| workload.placement == Placement::Large);
         let free = rng.choose(&[Placement::Anywhere, Placement::Stacked]);
-        let constrained_kind =
-            if self.has_belay() { Kind::StatefulSet } else { rng.choose(&[Kind::Deployment, Kind::StatefulSet]) };
+        let constrained_kind = if self.has_belay() {
+            Kind::StatefulSet
+        } else {
+            rng.choose(&[Kind::Deployment, Kind::StatefulSet])
+        };
         let few = 1 + rng.below(3);
         let (kind, placement, replicas, extra) = match rng.below(12) {
             0 => (Kind::Pod, free, 1, Extra::Plain),
             1 => (Kind::Deployment, free, few, Extra::NeverReady),
-            2 => (constrained_kind, Placement::Pinned, 1 + rng.below(2), Extra::Plain),
-            3 => (constrained_kind, Placement::OnePerNode, self.nodes - rng.below(2), Extra::Plain),
-            4 if !has_large => (constrained_kind, Placement::Large, 2 * self.nodes - rng.below(3), Extra::Plain),
+            2 => (
+                constrained_kind,
+                Placement::Pinned,
+                1 + rng.below(2),
+                Extra::Plain,
+            ),
+            3 => (
+                constrained_kind,
+                Placement::OnePerNode,
+                self.nodes - rng.below(2),
+                Extra::Plain,
+            ),
+            4 if !has_large => (
+                constrained_kind,
+                Placement::Large,
+                2 * self.nodes - rng.below(3),
+                Extra::Plain,
+            ),
             5 | 6 => (Kind::StatefulSet, free, few, Extra::Plain),
             7..=9 => (Kind::Deployment, free, few, Extra::OptedIn),
-            _ => (Kind::Deployment, free, few, rng.choose(&[Extra::Plain, Extra::EmptyDir])),
+            _ => (
+                Kind::Deployment,
+                free,
+                few,
+                rng.choose(&[Extra::Plain, Extra::EmptyDir]),
+            ),
         };
         let budget = match (kind, extra, rng.below(12)) {
             (Kind::Pod, _, _) | (_, _, 0..=3) => Budget::Absent,
@@ -298,18 +378,29 @@ impl Scenario {
         // kubectl would not reach the second node after a blocked drain.
         let (placement, budget, extra) = match (self.order, extra) {
             (Order::BackToBack, Extra::NeverReady) => (free, Budget::Absent, extra),
-            (Order::BackToBack, _) if matches!(budget, Budget::MaxUnavailable(1)) => (free, budget, extra),
+            (Order::BackToBack, _) if matches!(budget, Budget::MaxUnavailable(1)) => {
+                (free, budget, extra)
+            }
             (Order::BackToBack, _) => (free, Budget::Absent, extra),
             // A budget that allows no eviction also denies that of a detached pod.
             (_, Extra::OptedIn)
-                if matches!(budget, Budget::Absent | Budget::MinAvailable(1) | Budget::MaxUnavailable(1))
-                    && self.seed % 4 == 1 =>
+                if matches!(
+                    budget,
+                    Budget::Absent | Budget::MinAvailable(1) | Budget::MaxUnavailable(1)
+                ) && self.seed % 4 == 1 =>
             {
                 (placement, budget, Extra::Detached)
             }
             _ => (placement, budget, extra),
         };
-        Workload { name: format!("app{}", self.workloads.len()), kind, placement, replicas, budget, extra }
+        Workload {
+            name: format!("app{}", self.workloads.len()),
+            kind,
+            placement,
+            replicas,
+            budget,
+            extra,
+        }
     }
 }
 
@@ -345,7 +436,11 @@ impl Workload {
             "spec": {"replicas": self.replicas, "selector": selector, "template": template}});
         match self.kind {
             Kind::Deployment if self.extra == Extra::OptedIn => {
-                let mode = if self.replicas == 1 { "Restart" } else { "Scale" };
+                let mode = if self.replicas == 1 {
+                    "Restart"
+                } else {
+                    "Scale"
+                };
                 object["metadata"]["annotations"] = json!({HANDOVER: mode});
             }
             Kind::Deployment if self.extra == Extra::Detached => {
@@ -354,13 +449,19 @@ impl Workload {
             Kind::Deployment => {}
             Kind::StatefulSet => {
                 // An unschedulable pod would stop an ordered StatefulSet from creating the pods after it.
-                let always_fits = matches!(self.placement, Placement::Anywhere | Placement::Stacked);
-                let policy = if always_fits { "OrderedReady" } else { "Parallel" };
+                let always_fits =
+                    matches!(self.placement, Placement::Anywhere | Placement::Stacked);
+                let policy = if always_fits {
+                    "OrderedReady"
+                } else {
+                    "Parallel"
+                };
                 let spec = json!({"serviceName": self.name, "podManagementPolicy": policy});
                 merge(&mut object, &json!({"kind": "StatefulSet", "spec": spec}));
             }
             Kind::Pod => {
-                object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": self.name}});
+                object =
+                    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": self.name}});
                 merge(&mut object, &template);
                 if self.extra == Extra::Finalizer {
                     object["metadata"]["finalizers"] = json!(["test.belay.dev/never"]);
@@ -377,8 +478,12 @@ impl Workload {
             Budget::Absent => Vec::new(),
             Budget::MaxUnavailable(count) => vec![json!({"maxUnavailable": count})],
             Budget::MinAvailable(count) => vec![json!({"minAvailable": count})],
-            Budget::MinAvailablePercent(percent) => vec![json!({"minAvailable": format!("{percent}%")})],
-            Budget::AlwaysAllow => vec![json!({"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow"})],
+            Budget::MinAvailablePercent(percent) => {
+                vec![json!({"minAvailable": format!("{percent}%")})]
+            }
+            Budget::AlwaysAllow => {
+                vec![json!({"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow"})]
+            }
             Budget::Overlapping => vec![json!({"maxUnavailable": 1}); 2],
         };
         let budgets = limits.into_iter().enumerate().map(|(index, mut spec)| {
@@ -387,7 +492,12 @@ impl Workload {
                 "metadata": {"name": format!("{}-{index}", self.name)}, "spec": spec})
         });
         let volume = (self.placement == Placement::ZonalVolume).then(|| zonal_volume(namespace));
-        volume.into_iter().flatten().chain([object]).chain(budgets).collect()
+        volume
+            .into_iter()
+            .flatten()
+            .chain([object])
+            .chain(budgets)
+            .collect()
     }
 
     /// Returns the ResourceQuota to create once the pods run.
@@ -440,13 +550,18 @@ impl Workload {
             spec["affinity"] = json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
         }
         if self.placement == Placement::ZonalVolume {
-            spec["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+            spec["volumes"] =
+                json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
         }
         if self.placement == Placement::Urgent || self.extra == Extra::OverQuota {
             spec["priorityClassName"] = json!(self.name);
         }
         if matches!(self.placement, Placement::Spread | Placement::ZoneSpread) {
-            let key = if self.placement == Placement::Spread { HOSTNAME } else { ZONE };
+            let key = if self.placement == Placement::Spread {
+                HOSTNAME
+            } else {
+                ZONE
+            };
             spec["topologySpreadConstraints"] = json!([{"topologyKey": key, "maxSkew": 1,
                 "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": labels}}]);
         }

@@ -22,7 +22,8 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::generate::{
-    HANDOVER, HOSTNAME, Kind, LIMITED, NODE_CPUS, Occupancy, Order, Scenario, URGENT, VICTIM, Workload, ZONE, zone,
+    HANDOVER, HOSTNAME, Kind, LIMITED, NODE_CPUS, Occupancy, Order, Scenario, URGENT, VICTIM,
+    Workload, ZONE, zone,
 };
 
 /// Timeout for one drain. It exceeds the 2 minutes for which a budget can list a recreated pod as disrupted.
@@ -72,7 +73,8 @@ impl History {
         match change {
             Change::Applied(pod) => {
                 let pod = PodInfo::from(pod);
-                self.versions.insert(pod.uid.clone(), pod.pod.resource_version());
+                self.versions
+                    .insert(pod.uid.clone(), pod.pod.resource_version());
                 if pod.ready && !pod.terminating {
                     self.ready.insert(pod.uid.clone(), app(&pod).to_owned());
                 } else {
@@ -89,14 +91,19 @@ impl History {
 
     fn mark_unready(&mut self, uid: &str) {
         if let Some(workload) = self.ready.remove(uid) {
-            let ready = self.ready.values().filter(|other| **other == workload).count();
+            let ready = self
+                .ready
+                .values()
+                .filter(|other| **other == workload)
+                .count();
             let fewest = self.fewest_ready.entry(workload).or_insert(ready);
             *fewest = ready.min(*fewest);
         }
     }
 
     fn is_at(&self, pods: &[PodInfo]) -> bool {
-        let is_current = |pod: &PodInfo| self.versions.get(&pod.uid) == Some(&pod.pod.metadata.resource_version);
+        let is_current =
+            |pod: &PodInfo| self.versions.get(&pod.uid) == Some(&pod.pod.metadata.resource_version);
         self.versions.len() == pods.len() && pods.iter().all(is_current)
     }
 }
@@ -124,18 +131,30 @@ impl Settled {
     }
 
     pub(super) fn is_opted_in(&self, workload: &str) -> bool {
-        let mut controllers = self.controllers.iter().filter(|object| object["metadata"]["name"] == *workload);
+        let mut controllers = self
+            .controllers
+            .iter()
+            .filter(|object| object["metadata"]["name"] == *workload);
         controllers.any(|object| object["metadata"]["annotations"][HANDOVER].is_string())
     }
 
     /// Returns why the budgets deny the evictions of a workload, and the HTTP status of such a denial.
     fn blocking_reason(&self, workload: &str) -> anyhow::Result<(&'static str, u16)> {
-        let budgets: Vec<&Value> = self.budgets.iter().filter(|budget| budget_app(budget) == workload).collect();
-        let controller = self.controllers.iter().find(|object| object["metadata"]["name"] == *workload);
+        let budgets: Vec<&Value> = self
+            .budgets
+            .iter()
+            .filter(|budget| budget_app(budget) == workload)
+            .collect();
+        let controller = self
+            .controllers
+            .iter()
+            .find(|object| object["metadata"]["name"] == *workload);
         let replicas = controller.map_or(0, |object| count(&object["spec"]["replicas"]));
         Ok(match budgets.as_slice() {
             [] => bail!("{workload} has no budget, and is not evicted yet"),
-            [budget] if count(&budget["status"]["desiredHealthy"]) >= replicas => ("BudgetAllowsNone", 429),
+            [budget] if count(&budget["status"]["desiredHealthy"]) >= replicas => {
+                ("BudgetAllowsNone", 429)
+            }
             [_] if self.unscheduled(workload) > 0 || self.count(workload) < replicas => {
                 ("BudgetUsedByPendingPods", 429)
             }
@@ -177,7 +196,10 @@ impl<'a> LiveCluster<'a> {
         }
         live.create_workloads(false).await?;
         if let Some(quota) = scenario.workloads.iter().find_map(Workload::quota) {
-            ns.kubectl(["create", "-f", "-"]).stdin(&quota.to_string()).ok().await?;
+            ns.kubectl(["create", "-f", "-"])
+                .stdin(&quota.to_string())
+                .ok()
+                .await?;
             poll("the quota to be counted", async || {
                 ensure!(
                     ns.get("resourcequotas", LIMITED).await?["status"]["used"]["pods"].is_string(),
@@ -195,11 +217,16 @@ impl<'a> LiveCluster<'a> {
     async fn create_workloads(&self, are_stacked: bool) -> anyhow::Result<()> {
         let workloads = self.scenario.workloads.iter();
         let selected = workloads.filter(|workload| workload.starts_on_first_node() == are_stacked);
-        let objects: Vec<Value> =
-            selected.flat_map(|workload| workload.objects(self.ns.name(), &self.nodes[0])).collect();
+        let objects: Vec<Value> = selected
+            .flat_map(|workload| workload.objects(self.ns.name(), &self.nodes[0]))
+            .collect();
         if !objects.is_empty() {
             let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});
-            self.ns.kubectl(["create", "-f", "-"]).stdin(&list.to_string()).ok().await?;
+            self.ns
+                .kubectl(["create", "-f", "-"])
+                .stdin(&list.to_string())
+                .ok()
+                .await?;
             self.settle().await?;
         }
         Ok(())
@@ -214,7 +241,10 @@ impl<'a> LiveCluster<'a> {
     pub(super) async fn wait_for_hold(&self, pod: &str) -> anyhow::Result<()> {
         poll("a dry run to confirm the forecast's handover", async || {
             let (status, warnings) = self.dry_run_eviction(pod).await?;
-            ensure!(warnings.contains("would be held"), "the response for {pod} is {status}, with {warnings:?}");
+            ensure!(
+                warnings.contains("would be held"),
+                "the response for {pod} is {status}, with {warnings:?}"
+            );
             Ok(())
         })
         .await
@@ -232,14 +262,29 @@ impl<'a> LiveCluster<'a> {
         let before = self.settle().await?;
         self.history.lock().fewest_ready.clear();
         let mut commands = Vec::new();
-        for group in nodes.chunks(if self.scenario.order == Order::BackToBack { nodes.len() } else { 1 }) {
-            let args: Vec<&str> = group[1..].iter().map(String::as_str).chain(["--force"]).collect();
+        for group in nodes.chunks(if self.scenario.order == Order::BackToBack {
+            nodes.len()
+        } else {
+            1
+        }) {
+            let args: Vec<&str> = group[1..]
+                .iter()
+                .map(String::as_str)
+                .chain(["--force"])
+                .collect();
             commands.push((group, self.ns.drain(&group[0], &args).await?));
         }
-        let after = poll("the drains to complete or be blocked", async || self.ended(&commands).await).await;
-        let output: Vec<String> =
-            commands.iter().flat_map(|(_, kubectl)| kubectl.lines()).map(|line| line.text).collect();
-        let after = after.with_context(|| format!("kubectl drain {nodes:?} printed:\n{}", output.join("\n")))?;
+        let after = poll("the drains to complete or be blocked", async || {
+            self.ended(&commands).await
+        })
+        .await;
+        let output: Vec<String> = commands
+            .iter()
+            .flat_map(|(_, kubectl)| kubectl.lines())
+            .map(|line| line.text)
+            .collect();
+        let after = after
+            .with_context(|| format!("kubectl drain {nodes:?} printed:\n{}", output.join("\n")))?;
         for (_, kubectl) in &commands {
             kubectl.kill();
             kubectl.exit(TIMEOUT).await?;
@@ -247,14 +292,25 @@ impl<'a> LiveCluster<'a> {
         let mut occurrences = self.occurrences(nodes, &before, &after)?;
         // This error fails the drain even if Belay removes the pod afterward.
         for line in output.iter().filter(|line| line.contains(MULTIPLE_BUDGETS)) {
-            for pod in before.pods.iter().filter(|pod| line.contains(&format!("pods/{:?}", pod.name))) {
+            for pod in before
+                .pods
+                .iter()
+                .filter(|pod| line.contains(&format!("pods/{:?}", pod.name)))
+            {
                 let workload = app(pod).to_owned();
-                occurrences.insert(Occurrence { workload, reason: "MultipleBudgets", is_blocking: true });
+                occurrences.insert(Occurrence {
+                    workload,
+                    reason: "MultipleBudgets",
+                    is_blocking: true,
+                });
             }
         }
         for node in nodes {
             for pod in after.pods_on(node) {
-                self.ns.api::<Pod>().delete(&pod.name, &DeleteParams::default()).await?;
+                self.ns
+                    .api::<Pod>()
+                    .delete(&pod.name, &DeleteParams::default())
+                    .await?;
             }
             if self.scenario.order == Order::Rolling {
                 self.settle().await?;
@@ -268,7 +324,10 @@ impl<'a> LiveCluster<'a> {
     }
 
     /// Deletes nodes and their pods without evictions, and returns what happened.
-    pub(super) async fn lose_nodes(&mut self, nodes: &[String]) -> anyhow::Result<BTreeSet<Occurrence>> {
+    pub(super) async fn lose_nodes(
+        &mut self,
+        nodes: &[String],
+    ) -> anyhow::Result<BTreeSet<Occurrence>> {
         // Cordon first, so that kube-scheduler does not bind a replacement pod to a deleted node.
         for node in nodes {
             self.set_cordon(node, true).await?;
@@ -279,8 +338,10 @@ impl<'a> LiveCluster<'a> {
             self.delete_node(node).await?;
         }
         let pods = self.ns.api::<Pod>();
-        let (at_once, lost) =
-            (DeleteParams::default().grace_period(0), nodes.iter().flat_map(|node| before.pods_on(node)));
+        let (at_once, lost) = (
+            DeleteParams::default().grace_period(0),
+            nodes.iter().flat_map(|node| before.pods_on(node)),
+        );
         futures::future::try_join_all(lost.map(|pod| pods.delete(&pod.name, &at_once))).await?;
         let after = self.settle().await?;
         self.occurrences(nodes, &before, &after)
@@ -298,8 +359,13 @@ impl<'a> LiveCluster<'a> {
 
     async fn add_node(&mut self, machine: &Value) -> anyhow::Result<()> {
         for node in self.ns.nodes_with(1, machine).await? {
-            self.zones
-                .insert(node.clone(), machine["metadata"]["labels"][ZONE].as_str().unwrap_or_default().to_owned());
+            self.zones.insert(
+                node.clone(),
+                machine["metadata"]["labels"][ZONE]
+                    .as_str()
+                    .unwrap_or_default()
+                    .to_owned(),
+            );
             self.nodes.push(node);
         }
         Ok(())
@@ -308,49 +374,90 @@ impl<'a> LiveCluster<'a> {
     /// Deletes a cordoned node.
     async fn delete_node(&mut self, name: &str) -> anyhow::Result<()> {
         self.deleted.insert(name.to_owned());
-        Api::<Node>::all(self.ns.client()).delete(name, &DeleteParams::default()).await?;
+        Api::<Node>::all(self.ns.client())
+            .delete(name, &DeleteParams::default())
+            .await?;
         Ok(())
     }
 
-    fn occurrences(&self, nodes: &[String], before: &Settled, after: &Settled) -> anyhow::Result<BTreeSet<Occurrence>> {
+    fn occurrences(
+        &self,
+        nodes: &[String],
+        before: &Settled,
+        after: &Settled,
+    ) -> anyhow::Result<BTreeSet<Occurrence>> {
         let fewest_ready = self.history.lock().fewest_ready.clone();
         let mut occurrences = BTreeSet::new();
         for workload in &self.scenario.workloads {
             let name = workload.name.as_str();
-            let is_on_nodes =
-                |state: &Settled| state.pods.iter().any(|pod| app(pod) == name && nodes.contains(&pod.node));
+            let is_on_nodes = |state: &Settled| {
+                state
+                    .pods
+                    .iter()
+                    .any(|pod| app(pod) == name && nodes.contains(&pod.node))
+            };
             let was_on_node = is_on_nodes(before);
             let is_lost = was_on_node && after.count(name) == 0;
             // In a rolling upgrade, the drained node returns and accepts the pods that found no other node.
-            let remains_pending =
-                self.scenario.order != Order::Rolling && after.unscheduled(name) > before.unscheduled(name);
+            let remains_pending = self.scenario.order != Order::Rolling
+                && after.unscheduled(name) > before.unscheduled(name);
             let runs_continuously = !matches!(workload.kind, Kind::Pod | Kind::Job);
-            let fell_below =
-                |required: usize| runs_continuously && fewest_ready.get(name).is_some_and(|fewest| *fewest < required);
+            let fell_below = |required: usize| {
+                runs_continuously
+                    && fewest_ready
+                        .get(name)
+                        .is_some_and(|fewest| *fewest < required)
+            };
             let has_quorum = workload.kind == Kind::StatefulSet && workload.replicas >= 3;
-            let mut bystanders =
-                before.pods.iter().filter(|pod| app(pod) == name && !pod.node.is_empty() && !nodes.contains(&pod.node));
+            let mut bystanders = before.pods.iter().filter(|pod| {
+                app(pod) == name && !pod.node.is_empty() && !nodes.contains(&pod.node)
+            });
             let reasons = [
                 ("NoReplicaLeft", fell_below(1)),
-                ("QuorumLost", has_quorum && fell_below(workload.replicas / 2 + 1)),
-                ("BelowBudget", self.scenario.order.is_outage() && fell_below(workload.required_pods())),
+                (
+                    "QuorumLost",
+                    has_quorum && fell_below(workload.replicas / 2 + 1),
+                ),
+                (
+                    "BelowBudget",
+                    self.scenario.order.is_outage() && fell_below(workload.required_pods()),
+                ),
                 ("NoNodeForReplacement", remains_pending),
-                ("ReplacementRejected", name == LIMITED && after.count(name) < before.count(name)),
+                (
+                    "ReplacementRejected",
+                    name == LIMITED && after.count(name) < before.count(name),
+                ),
                 (
                     "Preempted",
-                    name == VICTIM && bystanders.any(|pod| after.pods.iter().all(|other| other.uid != pod.uid)),
+                    name == VICTIM
+                        && bystanders
+                            .any(|pod| after.pods.iter().all(|other| other.uid != pod.uid)),
                 ),
-                ("UnknownFinalizer", after.stuck.iter().any(|pod| app(pod) == name)),
+                (
+                    "UnknownFinalizer",
+                    after.stuck.iter().any(|pod| app(pod) == name),
+                ),
                 ("UnmanagedPod", workload.kind == Kind::Pod && is_lost),
                 ("JobInterrupted", workload.kind == Kind::Job && is_lost),
                 ("LocalDataLost", was_on_node && workload.has_empty_dir()),
             ];
-            for (reason, _) in reasons.into_iter().filter(|(_, has_occurred)| *has_occurred) {
-                occurrences.insert(Occurrence { workload: name.to_owned(), reason, is_blocking: false });
+            for (reason, _) in reasons
+                .into_iter()
+                .filter(|(_, has_occurred)| *has_occurred)
+            {
+                occurrences.insert(Occurrence {
+                    workload: name.to_owned(),
+                    reason,
+                    is_blocking: false,
+                });
             }
             if is_on_nodes(after) {
                 let (reason, _) = after.blocking_reason(name)?;
-                occurrences.insert(Occurrence { workload: name.to_owned(), reason, is_blocking: true });
+                occurrences.insert(Occurrence {
+                    workload: name.to_owned(),
+                    reason,
+                    is_blocking: true,
+                });
             }
         }
         Ok(occurrences)
@@ -361,11 +468,18 @@ impl<'a> LiveCluster<'a> {
         let state = self.settled().await?;
         let mut is_denied = false;
         for (nodes, kubectl) in commands {
-            let remaining: Vec<&PodInfo> = nodes.iter().flat_map(|node| state.pods_on(node)).collect();
+            let remaining: Vec<&PodInfo> =
+                nodes.iter().flat_map(|node| state.pods_on(node)).collect();
             if remaining.is_empty() && state.stuck.iter().all(|pod| !nodes.contains(&pod.node)) {
-                ensure!(!kubectl.is_running(), "the node is empty, but kubectl is still running");
+                ensure!(
+                    !kubectl.is_running(),
+                    "the node is empty, but kubectl is still running"
+                );
                 let exit = kubectl.exit(TIMEOUT).await?;
-                ensure!(exit.success() || exit.to_string().contains(MULTIPLE_BUDGETS), "{exit}");
+                ensure!(
+                    exit.success() || exit.to_string().contains(MULTIPLE_BUDGETS),
+                    "{exit}"
+                );
             }
             for pod in remaining {
                 ensure!(
@@ -375,7 +489,11 @@ impl<'a> LiveCluster<'a> {
                 );
                 let (_, denial) = state.blocking_reason(app(pod))?;
                 let (status, _) = self.dry_run_eviction(&pod.name).await?;
-                ensure!(status == denial, "a dry run of the eviction of {} returns {status}", pod.name);
+                ensure!(
+                    status == denial,
+                    "a dry run of the eviction of {} returns {status}",
+                    pod.name
+                );
                 is_denied = true;
             }
         }
@@ -383,7 +501,10 @@ impl<'a> LiveCluster<'a> {
             // An eviction that succeeded in the meantime would explain the denials.
             let again = self.settled().await?;
             let pods = [state.pods.clone(), state.stuck.clone()].concat();
-            ensure!(self.history.lock().is_at(&pods) && again.budgets == state.budgets, "the cluster changed");
+            ensure!(
+                self.history.lock().is_at(&pods) && again.budgets == state.budgets,
+                "the cluster changed"
+            );
         }
         Ok(state)
     }
@@ -391,7 +512,9 @@ impl<'a> LiveCluster<'a> {
     /// Returns the cluster's objects, or an error that describes the work that a controller has left.
     async fn settled(&self) -> anyhow::Result<Settled> {
         let all = self.ns.pods("").await?;
-        let is_stuck = |pod: &PodInfo| pod.pod.metadata.deletion_grace_period_seconds == Some(0) && app(pod) == "held";
+        let is_stuck = |pod: &PodInfo| {
+            pod.pod.metadata.deletion_grace_period_seconds == Some(0) && app(pod) == "held"
+        };
         let (stuck, pods): (Vec<PodInfo>, Vec<PodInfo>) = all.iter().cloned().partition(is_stuck);
         for pod in &pods {
             self.ensure_pod_settled(pod, &pods)?;
@@ -402,47 +525,103 @@ impl<'a> LiveCluster<'a> {
             let (replicas, status) = (count(&object["spec"]["replicas"]), &object["status"]);
             let present = pods.iter().filter(|pod| app(pod) == name).count();
             // After the first eviction, the quota keeps one pod from being created.
-            let replicas =
-                if name == LIMITED && self.has_quota && present + 1 == replicas { present } else { replicas };
-            ensure!(is_observed(object) && present == replicas, "{name} has {present} of {replicas} pods");
-            ensure!(object["metadata"]["annotations"]["belay.dev/surge"].is_null(), "{name} has surge replicas");
-            let is_rolled_out = count(&status["updatedReplicas"]) == replicas && count(&status["replicas"]) == replicas;
-            ensure!(object["kind"] != "Deployment" || is_rolled_out, "the status of {name} is {status}");
+            let replicas = if name == LIMITED && self.has_quota && present + 1 == replicas {
+                present
+            } else {
+                replicas
+            };
+            ensure!(
+                is_observed(object) && present == replicas,
+                "{name} has {present} of {replicas} pods"
+            );
+            ensure!(
+                object["metadata"]["annotations"]["belay.dev/surge"].is_null(),
+                "{name} has surge replicas"
+            );
+            let is_rolled_out = count(&status["updatedReplicas"]) == replicas
+                && count(&status["replicas"]) == replicas;
+            ensure!(
+                object["kind"] != "Deployment" || is_rolled_out,
+                "the status of {name} is {status}"
+            );
         }
         for job in self.ns.list("jobs").await? {
-            let (name, status) = (job["metadata"]["name"].as_str().unwrap_or_default(), &job["status"]);
+            let (name, status) = (
+                job["metadata"]["name"].as_str().unwrap_or_default(),
+                &job["status"],
+            );
             let has_ended = count(&status["failed"]) + count(&status["succeeded"]) > 0;
-            ensure!(pods.iter().any(|pod| app(pod) == name) != has_ended, "the status of {name} is {status}");
+            ensure!(
+                pods.iter().any(|pod| app(pod) == name) != has_ended,
+                "the status of {name} is {status}"
+            );
         }
         let budgets = self.ns.list("poddisruptionbudgets").await?;
         for budget in &budgets {
             let (name, status) = (budget_app(budget), &budget["status"]);
             // Kubernetes updates only one of a pod's budgets, so the others can remain stale.
-            if budgets.iter().filter(|other| budget_app(other) == name).count() > 1 {
+            if budgets
+                .iter()
+                .filter(|other| budget_app(other) == name)
+                .count()
+                > 1
+            {
                 continue;
             }
-            let ready = pods.iter().filter(|pod| pod.ready && app(pod) == name).count();
-            let has_disruptions = status["disruptedPods"].as_object().is_some_and(|names| !names.is_empty());
-            let is_current = is_observed(budget) && count(&status["currentHealthy"]) == ready && !has_disruptions;
-            ensure!(is_current, "{name} has {ready} ready pods, but the status of its budget is {status}");
+            let ready = pods
+                .iter()
+                .filter(|pod| pod.ready && app(pod) == name)
+                .count();
+            let has_disruptions = status["disruptedPods"]
+                .as_object()
+                .is_some_and(|names| !names.is_empty());
+            let is_current = is_observed(budget)
+                && count(&status["currentHealthy"]) == ready
+                && !has_disruptions;
+            ensure!(
+                is_current,
+                "{name} has {ready} ready pods, but the status of its budget is {status}"
+            );
         }
-        ensure!(self.history.lock().is_at(&all), "the watch and the list of the pods differ");
-        Ok(Settled { pods, stuck, controllers, budgets })
+        ensure!(
+            self.history.lock().is_at(&all),
+            "the watch and the list of the pods differ"
+        );
+        Ok(Settled {
+            pods,
+            stuck,
+            controllers,
+            budgets,
+        })
     }
 
     fn ensure_pod_settled(&self, pod: &PodInfo, pods: &[PodInfo]) -> anyhow::Result<()> {
-        let workload = self.scenario.workloads.iter().find(|workload| workload.name == app(pod));
-        let workload = workload.with_context(|| format!("{} belongs to no generated workload", pod.name))?;
+        let workload = self
+            .scenario
+            .workloads
+            .iter()
+            .find(|workload| workload.name == app(pod));
+        let workload =
+            workload.with_context(|| format!("{} belongs to no generated workload", pod.name))?;
         let status = pod.pod.status.as_ref().context("a pod has no status")?;
         ensure!(!pod.terminating, "{} is terminating", pod.name);
         if pod.node.is_empty() {
             // The condition remains set after an uncordon, until kube-scheduler retries.
             let mut conditions = status.conditions.iter().flatten();
-            let is_unschedulable = conditions.any(|condition| condition.reason.as_deref() == Some("Unschedulable"));
-            ensure!(is_unschedulable && !self.has_capacity(workload, pods), "{} is not scheduled yet", pod.name);
+            let is_unschedulable =
+                conditions.any(|condition| condition.reason.as_deref() == Some("Unschedulable"));
+            ensure!(
+                is_unschedulable && !self.has_capacity(workload, pods),
+                "{} is not scheduled yet",
+                pod.name
+            );
         } else {
             let is_running = status.phase.as_deref() == Some("Running");
-            ensure!(is_running && pod.ready == workload.becomes_ready(), "{} is starting", pod.name);
+            ensure!(
+                is_running && pod.ready == workload.becomes_ready(),
+                "{} is starting",
+                pod.name
+            );
         }
         Ok(())
     }
@@ -450,18 +629,29 @@ impl<'a> LiveCluster<'a> {
     fn has_capacity(&self, workload: &Workload, pods: &[PodInfo]) -> bool {
         let of_workload = || pods.iter().filter(|pod| app(pod) == workload.name);
         let on_node = |node: &String| of_workload().filter(|pod| pod.node == *node).count();
-        let in_zone =
-            |node: &String| of_workload().filter(|pod| self.zones.get(&pod.node) == self.zones.get(node)).count();
-        let existing = || self.nodes.iter().filter(|node| !self.deleted.contains(*node));
-        existing().filter(|node| !self.cordoned.contains(*node)).any(|node| {
-            workload.fits(&Occupancy {
-                is_first_node: *node == self.nodes[0],
-                is_in_first_zone: self.zones[node] == self.zones[&self.nodes[0]],
-                has_urgent_pod: pods.iter().any(|pod| pod.node == *node && app(pod) == URGENT),
-                on_node: (on_node(node), existing().map(on_node).min().unwrap_or(0)),
-                in_zone: (in_zone(node), existing().map(in_zone).min().unwrap_or(0)),
+        let in_zone = |node: &String| {
+            of_workload()
+                .filter(|pod| self.zones.get(&pod.node) == self.zones.get(node))
+                .count()
+        };
+        let existing = || {
+            self.nodes
+                .iter()
+                .filter(|node| !self.deleted.contains(*node))
+        };
+        existing()
+            .filter(|node| !self.cordoned.contains(*node))
+            .any(|node| {
+                workload.fits(&Occupancy {
+                    is_first_node: *node == self.nodes[0],
+                    is_in_first_zone: self.zones[node] == self.zones[&self.nodes[0]],
+                    has_urgent_pod: pods
+                        .iter()
+                        .any(|pod| pod.node == *node && app(pod) == URGENT),
+                    on_node: (on_node(node), existing().map(on_node).min().unwrap_or(0)),
+                    in_zone: (in_zone(node), existing().map(in_zone).min().unwrap_or(0)),
+                })
             })
-        })
     }
 
     /// Cordons or uncordons a node, and waits until its taint matches.
@@ -475,9 +665,19 @@ impl<'a> LiveCluster<'a> {
         let patch = Patch::Merge(json!({"spec": {"unschedulable": is_cordoned}}));
         nodes.patch(name, &PatchParams::default(), &patch).await?;
         poll("the node's taint to match its cordon", async || {
-            let taints = nodes.get(name).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
-            let is_tainted = taints.iter().any(|taint| taint.key == "node.kubernetes.io/unschedulable");
-            ensure!(is_tainted == is_cordoned, "the taints of {name} are {taints:?}");
+            let taints = nodes
+                .get(name)
+                .await?
+                .spec
+                .and_then(|spec| spec.taints)
+                .unwrap_or_default();
+            let is_tainted = taints
+                .iter()
+                .any(|taint| taint.key == "node.kubernetes.io/unschedulable");
+            ensure!(
+                is_tainted == is_cordoned,
+                "the taints of {name} are {taints:?}"
+            );
             Ok(())
         })
         .await
@@ -485,18 +685,33 @@ impl<'a> LiveCluster<'a> {
 
     /// Returns the HTTP status and the warnings of a dry run of the pod's eviction.
     async fn dry_run_eviction(&self, pod: &str) -> anyhow::Result<(u16, String)> {
-        let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction?dryRun=All", self.ns.name());
-        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
-        let request = http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json");
-        let response = self.ns.client().send(request.body(Body::from(eviction.to_string().into_bytes()))?).await?;
+        let path = format!(
+            "/api/v1/namespaces/{}/pods/{pod}/eviction?dryRun=All",
+            self.ns.name()
+        );
+        let eviction =
+            json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
+        let request =
+            http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json");
+        let response = self
+            .ns
+            .client()
+            .send(request.body(Body::from(eviction.to_string().into_bytes()))?)
+            .await?;
         let warnings = response.headers().get_all(http::header::WARNING);
-        let warnings: Vec<_> = warnings.iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
+        let warnings: Vec<_> = warnings
+            .iter()
+            .map(|value| String::from_utf8_lossy(value.as_bytes()))
+            .collect();
         Ok((response.status().as_u16(), warnings.join("\n")))
     }
 }
 
 /// Like [`eventually`], but checks the condition at most once per [`POLL_INTERVAL`].
-async fn poll<T>(what: &str, mut condition: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+async fn poll<T>(
+    what: &str,
+    mut condition: impl AsyncFnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let mut interval = tokio::time::interval(POLL_INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     Box::pin(eventually(what, TIMEOUT, async || {
@@ -512,7 +727,9 @@ pub(super) fn app(pod: &PodInfo) -> &str {
 }
 
 fn budget_app(budget: &Value) -> &str {
-    budget["spec"]["selector"]["matchLabels"]["app"].as_str().unwrap_or_default()
+    budget["spec"]["selector"]["matchLabels"]["app"]
+        .as_str()
+        .unwrap_or_default()
 }
 
 fn count(value: &Value) -> usize {

@@ -40,7 +40,10 @@ pub(crate) struct Finding {
 impl Forecast {
     /// Returns the pods that the forecast expects on a node when its drain starts.
     pub(crate) fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a PodForecast> {
-        self.nodes.iter().filter(move |entry| entry.name == node).flat_map(|entry| &entry.pods)
+        self.nodes
+            .iter()
+            .filter(move |entry| entry.name == node)
+            .flat_map(|entry| &entry.pods)
     }
 }
 
@@ -52,7 +55,9 @@ pub(crate) fn workload_name(workload: &str) -> &str {
 /// Runs `belay forecast` against the namespace's cluster.
 pub(crate) async fn forecast_of(ns: &Namespace, args: &[String]) -> anyhow::Result<Forecast> {
     let binary = ns.cluster().belay_binary().await?;
-    let args = ["forecast", "-o", "json"].into_iter().chain(args.iter().map(String::as_str));
+    let args = ["forecast", "-o", "json"]
+        .into_iter()
+        .chain(args.iter().map(String::as_str));
     let exit = ns.cluster().tool(&binary, args).output().await?;
     ensure!(exit.success(), "{exit}");
     serde_json::from_str(&exit.stdout()).with_context(|| exit.to_string())
@@ -64,5 +69,9 @@ pub(crate) fn is_yaml(fix: &str) -> bool {
 
 /// Returns the YAML documents of a fix.
 pub(crate) fn patches(fix: &str) -> anyhow::Result<Vec<serde_json::Value>> {
-    if is_yaml(fix) { serde_saphyr::from_multiple(fix).with_context(|| fix.to_owned()) } else { Ok(Vec::new()) }
+    if is_yaml(fix) {
+        serde_saphyr::from_multiple(fix).with_context(|| fix.to_owned())
+    } else {
+        Ok(Vec::new())
+    }
 }

@@ -21,14 +21,18 @@ fn stuck_drains() -> Vec<Report> {
         // The upgrade hangs, because istiod has one replica and its budget requires one.
         (
             "hitachienergy/epiphany/issues/2380",
-            Dump::new().deployment("istiod", &[2]).budget("istiod", "istiod", &min_one),
+            Dump::new()
+                .deployment("istiod", &[2])
+                .budget("istiod", "istiod", &min_one),
             "--all",
             ["Blocked", "istiod", "BudgetAllowsNone"],
         ),
         // The operator creates a budget for a database of one pod, which blocks the drain before an upgrade.
         (
             "zalando/postgres-operator/pull/384",
-            Dump::new().stateful_set("db", &[1], &json!({})).budget("db", "db", &min_one),
+            Dump::new()
+                .stateful_set("db", &[1], &json!({}))
+                .budget("db", "db", &min_one),
             "node-1",
             ["Blocked", "db", "BudgetAllowsNone"],
         ),
@@ -51,26 +55,37 @@ fn stuck_drains() -> Vec<Report> {
             "longhorn/longhorn/issues/5910",
             Dump::new().instance_manager(),
             "node-1",
-            ["Completes", "instance-manager-4f1c", "BudgetManagedByOperator"],
+            [
+                "Completes",
+                "instance-manager-4f1c",
+                "BudgetManagedByOperator",
+            ],
         ),
         // Each volume adds a budget for the same storage pool pods.
         (
             "openebs/openebs/issues/3536",
-            Dump::new().deployment("pool", &[1, 2, 3]).budget("a", "pool", &max_one).budget("b", "pool", &max_one),
+            Dump::new()
+                .deployment("pool", &[1, 2, 3])
+                .budget("a", "pool", &max_one)
+                .budget("b", "pool", &max_one),
             "node-1",
             ["Blocked", "pool", "MultipleBudgets"],
         ),
         // Both replicas are in a crash loop, so the budget allows the eviction of neither.
         (
             "atlassian-labs/cyclops/issues/34",
-            Dump::new().deployment_with("api", &[1, 2], &crashing).budget("api", "api", &max_one),
+            Dump::new()
+                .deployment_with("api", &[1, 2], &crashing)
+                .budget("api", "api", &max_one),
             "node-1",
             ["Blocked", "api", "BudgetUsedByUnhealthyPods"],
         ),
         // The pods can only run on the drained node, so the first replacement is Pending and uses up the budget.
         (
             "kubernetes/kubernetes/issues/91141",
-            Dump::new().stateful_set("store", &[1, 1], &pinned).budget("store", "store", &max_one),
+            Dump::new()
+                .stateful_set("store", &[1, 1], &pinned)
+                .budget("store", "store", &max_one),
             "node-1",
             ["Blocked", "store", "BudgetUsedByPendingPods"],
         ),
@@ -82,7 +97,11 @@ fn outages() -> Vec<Report> {
         // The budget's selector does not match the only pod, so the drain takes the service down.
         (
             "kubernetes/kubernetes/issues/48307",
-            Dump::new().deployment("nginx", &[1]).budget("nginx", "other", &json!({"minAvailable": 1})),
+            Dump::new().deployment("nginx", &[1]).budget(
+                "nginx",
+                "other",
+                &json!({"minAvailable": 1}),
+            ),
             "node-1",
             ["Completes", "nginx", "NoReplicaLeft"],
         ),
@@ -114,15 +133,18 @@ fn outages() -> Vec<Report> {
 fn public_reports_get_their_cause() -> anyhow::Result<()> {
     let binary = belay_binary()?;
     let mut mismatches = Vec::new();
-    for (path, dump, args, [result, workload, reason]) in stuck_drains().into_iter().chain(outages()) {
+    for (path, dump, args, [result, workload, reason]) in
+        stuck_drains().into_iter().chain(outages())
+    {
         let url = format!("https://github.com/{path}");
         let forecast = dump.forecast(&binary, args).with_context(|| url.clone())?;
-        let has_cause = forecast
-            .findings
-            .iter()
-            .any(|finding| workload_name(&finding.workload) == workload && finding.reason == reason);
+        let has_cause = forecast.findings.iter().any(|finding| {
+            workload_name(&finding.workload) == workload && finding.reason == reason
+        });
         if forecast.result != result || !has_cause {
-            mismatches.push(format!("{url}: expected {result} with {reason} for {workload}, got {forecast:?}"));
+            mismatches.push(format!(
+                "{url}: expected {result} with {reason} for {workload}, got {forecast:?}"
+            ));
         }
     }
     ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
@@ -151,8 +173,14 @@ fn healthy_cluster_has_only_warnings() -> anyhow::Result<()> {
     ];
     for (args, result) in queries {
         let forecast = dump.forecast(&binary, args)?;
-        let has_only_warnings = forecast.findings.iter().all(|finding| finding.severity == "Warning");
-        ensure!(forecast.result == result && has_only_warnings, "{args}: {forecast:?}");
+        let has_only_warnings = forecast
+            .findings
+            .iter()
+            .all(|finding| finding.severity == "Warning");
+        ensure!(
+            forecast.result == result && has_only_warnings,
+            "{args}: {forecast:?}"
+        );
     }
     Ok(())
 }

@@ -5,7 +5,9 @@ mod alerts;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{ADMIN_PORT, BELAY_USER_PREFIX, Belay, Component, Namespace, merge, test_alone};
+use belay_e2e::world::{
+    ADMIN_PORT, BELAY_USER_PREFIX, Belay, Component, Namespace, merge, test_alone,
+};
 use belay_e2e::{clock, metrics, plain_http};
 use serde_json::{Value, json};
 
@@ -37,7 +39,11 @@ impl<'a> Installed<'a> {
     }
 
     async fn page(&self, path: &str) -> anyhow::Result<String> {
-        get(SocketAddr::new(self.address.ip(), self.address.port() + 1), path).await
+        get(
+            SocketAddr::new(self.address.ip(), self.address.port() + 1),
+            path,
+        )
+        .await
     }
 
     /// Returns the metrics of a forecast that starts after this call.
@@ -55,10 +61,17 @@ impl<'a> Installed<'a> {
     async fn ensure_kept(&self, error: &str) -> anyhow::Result<()> {
         let mut times = Vec::new();
         for _ in 0..2 {
-            self.belay.wait_for_log_lines(clock::now(), &["forecast failed", error], 1).await?;
+            self.belay
+                .wait_for_log_lines(clock::now(), &["forecast failed", error], 1)
+                .await?;
             let text = get(self.address, "/metrics").await?;
             ensure!(text.contains(BLOCKED), "{text}");
-            times.push(text.lines().find(|line| line.starts_with(TIMESTAMP)).context("no timestamp")?.to_owned());
+            times.push(
+                text.lines()
+                    .find(|line| line.starts_with(TIMESTAMP))
+                    .context("no timestamp")?
+                    .to_owned(),
+            );
         }
         ensure!(times[0] == times[1], "{times:?}");
         get(self.address, "/readyz").await.map(drop)
@@ -86,7 +99,10 @@ fn read_only_installation_exports_only_lasting_findings_and_survives_failed_read
         set_budget(ns, 1).await?;
         let ensure_quiet = async |installed: &Installed<'_>, situation: &str| {
             let text = installed.next_metrics().await?;
-            ensure!(!text.contains("belay_forecast_finding{"), "{situation}: {text}");
+            ensure!(
+                !text.contains("belay_forecast_finding{"),
+                "{situation}: {text}"
+            );
             Ok(())
         };
 
@@ -106,30 +122,67 @@ fn read_only_installation_exports_only_lasting_findings_and_survives_failed_read
 
         set_budget(ns, 0).await?;
         let text = installed.next_metrics().await?;
-        ensure!(text.contains(&format!(r#"{BLOCKED},workload_namespace="{}""#, ns.name())), "{text}");
-        ensure!(installed.page("/kubectl.html").await?.contains("maxUnavailable"));
-        ensure!(get(installed.address, "/kubectl.html").await.is_err(), "the page is on the metrics port");
+        ensure!(
+            text.contains(&format!(r#"{BLOCKED},workload_namespace="{}""#, ns.name())),
+            "{text}"
+        );
+        ensure!(
+            installed
+                .page("/kubectl.html")
+                .await?
+                .contains("maxUnavailable")
+        );
+        ensure!(
+            get(installed.address, "/kubectl.html").await.is_err(),
+            "the page is on the metrics port"
+        );
         let baseline = installed.page("/baseline.json").await?;
 
-        ns.cluster().control_plane().kill(Component::ApiServer).await?;
+        ns.cluster()
+            .control_plane()
+            .kill(Component::ApiServer)
+            .await?;
         installed.ensure_kept("cannot read the cluster").await?;
-        ns.cluster().control_plane().start_component(Component::ApiServer).await?;
+        ns.cluster()
+            .control_plane()
+            .start_component(Component::ApiServer)
+            .await?;
         set_budget(ns, 1).await?;
         ensure_quiet(&installed, "the fix").await?;
-        ensure!(installed.belay.pods("forecast").await?.iter().all(|pod| pod.restarts() == 0));
+        ensure!(
+            installed
+                .belay
+                .pods("forecast")
+                .await?
+                .iter()
+                .all(|pod| pod.restarts() == 0)
+        );
 
         set_budget(ns, 0).await?;
         installed.next_metrics().await?;
         let set_verb = async |verb: &str| {
-            let patch = json!([{"op": "replace", "path": "/rules/2/verbs/0", "value": verb}]).to_string();
-            let args = ["patch", "clusterrole/belay-forecast", "--type=json", "--patch", &patch];
+            let patch =
+                json!([{"op": "replace", "path": "/rules/2/verbs/0", "value": verb}]).to_string();
+            let args = [
+                "patch",
+                "clusterrole/belay-forecast",
+                "--type=json",
+                "--patch",
+                &patch,
+            ];
             ns.kubectl(args).ok().await
         };
         set_verb("get").await?;
-        installed.ensure_kept("poddisruptionbudgets.policy is forbidden").await?;
+        installed
+            .ensure_kept("poddisruptionbudgets.policy is forbidden")
+            .await?;
         set_verb("list").await?;
 
-        ensure_quiet(&Installed::new(ns, json!({"forecast": {"baseline": baseline}})).await?, "a baseline").await?;
+        ensure_quiet(
+            &Installed::new(ns, json!({"forecast": {"baseline": baseline}})).await?,
+            "a baseline",
+        )
+        .await?;
         let writes = ns.cluster().writes_by(BELAY_USER_PREFIX)?;
         ensure!(writes.is_empty(), "{writes:?}");
         Ok(())

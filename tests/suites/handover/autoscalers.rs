@@ -23,12 +23,25 @@ async fn create_hpa(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Resul
 
 /// Waits until the HorizontalPodAutoscaler has been reconciled.
 async fn wait_for_autoscaler(ns: &Namespace, name: &str) -> anyhow::Result<()> {
-    ns.eventually(&format!("the autoscaler {name} is reconciled"), SOON, async || {
-        let autoscaler = ns.get("horizontalpodautoscaler", name).await?;
-        let conditions = autoscaler["status"]["conditions"].as_array().into_iter().flatten();
-        ensure!(conditions.clone().any(|condition| condition["type"] == "AbleToScale"), "{}", autoscaler["status"]);
-        Ok(())
-    })
+    ns.eventually(
+        &format!("the autoscaler {name} is reconciled"),
+        SOON,
+        async || {
+            let autoscaler = ns.get("horizontalpodautoscaler", name).await?;
+            let conditions = autoscaler["status"]["conditions"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            ensure!(
+                conditions
+                    .clone()
+                    .any(|condition| condition["type"] == "AbleToScale"),
+                "{}",
+                autoscaler["status"]
+            );
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -45,13 +58,18 @@ async fn drain_and_check_handover(
     let gate = scene.web.block_readiness();
     let drain = ns.drain(&node, &["--timeout=180s"]).await?;
     let record = surge::begun(ns, scaler_resource, "web").await?;
-    ensure!(record["original"] == minimum && record["base"] == 3, "{record}");
+    ensure!(
+        record["original"] == minimum && record["base"] == 3,
+        "{record}"
+    );
     surge::ensure_none(ns, "deployment", "web").await?;
     gate.open();
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the minimum is restored", SOON, async || surge::ensure_none(ns, scaler_resource, "web").await)
-        .await?;
+    ns.eventually("the minimum is restored", SOON, async || {
+        surge::ensure_none(ns, scaler_resource, "web").await
+    })
+    .await?;
     let final_pods = scene.at_rest().await?;
     scene.ensure_moved(&final_pods, &[&node])?;
     for victim in &scene.pods {
@@ -65,7 +83,10 @@ async fn drain_and_check_handover(
     let object = ns.get(scaler_resource, "web").await?;
     ensure!(object["spec"][field] == minimum, "{}", object["spec"]);
     let peak_pods = scene.availability.max_non_terminating();
-    ensure!(peak_pods == 4, "the pod count peaked at {peak_pods}, expected 4");
+    ensure!(
+        peak_pods == 4,
+        "the pod count peaked at {peak_pods}, expected 4"
+    );
     scene.ensure_served().await
 }
 
@@ -73,7 +94,10 @@ async fn drain_and_check_handover(
 fn hpa_minimum_is_raised_and_restored() {
     handover("autoscaled", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
+        let web = web(ns, 3)
+            .ready_after(Duration::from_secs(2))
+            .create()
+            .await?;
         web.available(SOON).await?;
         // The workload has more replicas than the minimum, as after a scale-up.
         create_hpa(ns, 1, 8).await?;
@@ -87,7 +111,10 @@ fn hpa_minimum_is_raised_and_restored() {
 fn scaled_object_minimum_is_raised_without_patching_its_hpa() {
     handover("keda", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
+        let web = web(ns, 3)
+            .ready_after(Duration::from_secs(2))
+            .create()
+            .await?;
         web.available(SOON).await?;
         let keda = Keda::start(ns).await?;
         keda.scaled_object("web", 3, 8).await?;
@@ -96,11 +123,19 @@ fn scaled_object_minimum_is_raised_without_patching_its_hpa() {
         drain_and_check_handover(scene, "scaledobjects", "minReplicaCount", 3).await?;
         let written = written_by_belay(ns, "horizontalpodautoscalers", "minReplicas")?;
         ensure!(written.is_empty(), "{written:?}");
-        ns.eventually("KEDA has restored the autoscaler's minimum", SOON, async || {
-            let autoscaler = ns.get("horizontalpodautoscaler", "keda-hpa-web").await?;
-            ensure!(autoscaler["spec"]["minReplicas"] == 3, "{}", autoscaler["spec"]);
-            Ok(())
-        })
+        ns.eventually(
+            "KEDA has restored the autoscaler's minimum",
+            SOON,
+            async || {
+                let autoscaler = ns.get("horizontalpodautoscaler", "keda-hpa-web").await?;
+                ensure!(
+                    autoscaler["spec"]["minReplicas"] == 3,
+                    "{}",
+                    autoscaler["spec"]
+                );
+                Ok(())
+            },
+        )
         .await
     });
 }
@@ -125,8 +160,18 @@ fn eviction_at_autoscaler_maximum_is_allowed_with_warning() {
         let pods = web.pods().await?;
         let node = only_node(&pods)?;
         ns.nodes(1).await?;
-        let exit = ns.drain(&node, &["--timeout=120s"]).await?.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("belay: not protected (AutoscalerAtMaximum)"), "{exit}");
+        let exit = ns
+            .drain(&node, &["--timeout=120s"])
+            .await?
+            .exit(SOON)
+            .await?;
+        ensure!(
+            exit.success()
+                && exit
+                    .text()
+                    .contains("belay: not protected (AutoscalerAtMaximum)"),
+            "{exit}"
+        );
         ensure!(!exit.text().contains("will retry"), "{exit}");
         ensure!(holds(ns).await?.is_empty());
         ensure!(written_by_belay(ns, "horizontalpodautoscalers", "minReplicas")?.is_empty());
@@ -138,18 +183,26 @@ fn eviction_at_autoscaler_maximum_is_allowed_with_warning() {
 fn surge_is_capped_at_autoscaler_maximum() {
     handover("below-maximum", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let web = web(ns, 3).ready_after(Duration::from_secs(1)).create().await?;
+        let web = web(ns, 3)
+            .ready_after(Duration::from_secs(1))
+            .create()
+            .await?;
         web.available(SOON).await?;
         create_hpa(ns, 3, 4).await?;
         wait_for_autoscaler(ns, "web").await?;
-        ns.apply(&policy("web", "handover: Scale\nsurgeReplicas: 3")).await?;
+        ns.apply(&policy("web", "handover: Scale\nsurgeReplicas: 3"))
+            .await?;
         protected(ns, "web").await?;
         let scene = Scene::from_workload(ns, web).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         ns.cordon(&node).await?;
         for pod in &scene.pods {
-            ensure!(evict(ns, &pod.name).await?.is_some(), "{} was not held", pod.name);
+            ensure!(
+                evict(ns, &pod.name).await?.is_some(),
+                "{} was not held",
+                pod.name
+            );
         }
         scene.drained(&node, "--timeout=120s").await?;
         let written = written_by_belay(ns, "horizontalpodautoscalers", "minReplicas")?;
@@ -162,7 +215,10 @@ fn surge_is_capped_at_autoscaler_maximum() {
 fn rapid_eviction_retries_leave_no_extra_replicas() {
     handover("eager", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let web = web(ns, 3).ready_after(Duration::from_secs(2)).create().await?;
+        let web = web(ns, 3)
+            .ready_after(Duration::from_secs(2))
+            .create()
+            .await?;
         web.available(SOON).await?;
         create_hpa(ns, 3, 8).await?;
         wait_for_autoscaler(ns, "web").await?;
@@ -176,7 +232,11 @@ fn rapid_eviction_retries_leave_no_extra_replicas() {
         let final_pods = scene.at_rest().await?;
         scene.ensure_moved(&final_pods, &[&node])?;
         let autoscaler = ns.get("horizontalpodautoscaler", "web").await?;
-        ensure!(autoscaler["spec"]["minReplicas"] == 3, "{}", autoscaler["spec"]);
+        ensure!(
+            autoscaler["spec"]["minReplicas"] == 3,
+            "{}",
+            autoscaler["spec"]
+        );
         scene.ensure_served().await
     });
 }

@@ -14,7 +14,11 @@ use crate::support::{SOON, holds};
 fn uncordon_does_not_end_surge() {
     handover("uncordoned", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(1)), "handover: Scale").await?;
+        let scene = Scene::create(
+            web(ns, 3).ready_after(Duration::from_secs(1)),
+            "handover: Scale",
+        )
+        .await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let gate = scene.web.block_readiness();

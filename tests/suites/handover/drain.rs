@@ -17,7 +17,11 @@ const SCALE: &str = "handover: Scale";
 fn drained_pod_is_replaced_and_removed_by_scale_down() {
     handover("one-of-three", async |ns: &Namespace| {
         ns.nodes(3).await?;
-        let scene = Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(3))), SCALE).await?;
+        let scene = Scene::create(
+            spread(web(ns, 3).ready_after(Duration::from_secs(3))),
+            SCALE,
+        )
+        .await?;
         ns.nodes(1).await?;
         let node = scene.pods.first().context("no pod")?.node.clone();
         let [victim] = scene.original_pods_on(&[&node])[..] else {
@@ -26,7 +30,13 @@ fn drained_pod_is_replaced_and_removed_by_scale_down() {
         let victim = victim.clone();
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
         let denial = drain.line("admission webhook", SOON).await?;
-        ensure!(denial.text.contains(&format!("belay: holding {}", victim.name)), "{}", denial.text);
+        ensure!(
+            denial
+                .text
+                .contains(&format!("belay: holding {}", victim.name)),
+            "{}",
+            denial.text
+        );
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
 
@@ -34,13 +44,22 @@ fn drained_pod_is_replaced_and_removed_by_scale_down() {
         let final_pods = scene.at_rest().await?;
         scene.ensure_moved(&final_pods, &[&node])?;
         let peak_pods = scene.availability.max_non_terminating();
-        ensure!(peak_pods == 4, "the pod count peaked at {peak_pods}, expected 4");
+        ensure!(
+            peak_pods == 4,
+            "the pod count peaked at {peak_pods}, expected 4"
+        );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         for reason in ["EvictionHeld", "EvictionReleased"] {
             let deployment_events = events_with(ns, "web", &[reason]).await?;
-            let count = deployment_events.iter().filter(|event| event.starts_with(reason)).count();
-            ensure!(count == 1, "{reason} was emitted {count} times: {deployment_events:#?}");
+            let count = deployment_events
+                .iter()
+                .filter(|event| event.starts_with(reason))
+                .count();
+            ensure!(
+                count == 1,
+                "{reason} was emitted {count} times: {deployment_events:#?}"
+            );
         }
         scene.ensure_served().await
     });
@@ -60,7 +79,10 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
             handed_over(ns, victim).await?;
         }
         let peak_pods = scene.availability.max_non_terminating();
-        ensure!(peak_pods == 4, "the pod count peaked at {peak_pods}, expected 4");
+        ensure!(
+            peak_pods == 4,
+            "the pod count peaked at {peak_pods}, expected 4"
+        );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3).repeat(3), "{written:?}");
         scene.ensure_served().await
@@ -71,10 +93,15 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
 fn concurrent_drains_cause_no_downtime() {
     handover("two-drains", async |ns: &Namespace| {
         ns.nodes(3).await?;
-        let scene = Scene::create(spread(web(ns, 3).ready_after(Duration::from_secs(2))), SCALE).await?;
+        let scene = Scene::create(
+            spread(web(ns, 3).ready_after(Duration::from_secs(2))),
+            SCALE,
+        )
+        .await?;
         ns.nodes(2).await?;
         let nodes = [scene.pods[0].node.clone(), scene.pods[1].node.clone()];
-        let (first_drain, second_drain) = tokio::try_join!(ns.drain(&nodes[0], &[]), ns.drain(&nodes[1], &[]))?;
+        let (first_drain, second_drain) =
+            tokio::try_join!(ns.drain(&nodes[0], &[]), ns.drain(&nodes[1], &[]))?;
         for drain in [first_drain, second_drain] {
             let exit = drain.exit(PATIENCE).await?;
             ensure!(exit.success(), "{exit}");
@@ -107,15 +134,26 @@ fn surge_replicas_sets_number_of_concurrent_handovers() {
             gate.open();
             Ok(())
         };
-        tokio::try_join!(scene.drained(&node, "--timeout=180s"), open_at_two_surge_pods)?;
+        tokio::try_join!(
+            scene.drained(&node, "--timeout=180s"),
+            open_at_two_surge_pods
+        )?;
         let peak_pods = scene.availability.max_non_terminating();
-        ensure!(peak_pods == 5, "the pod count peaked at {peak_pods}, expected 5");
+        ensure!(
+            peak_pods == 5,
+            "the pod count peaked at {peak_pods}, expected 5"
+        );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(
-            written.iter().all(|number| number.as_i64().is_some_and(|number| (3..=5).contains(&number))),
+            written.iter().all(|number| number
+                .as_i64()
+                .is_some_and(|number| (3..=5).contains(&number))),
             "{written:?}"
         );
-        ensure!(written.last().is_some_and(|last| *last == 3), "the replica count was not restored: {written:?}");
+        ensure!(
+            written.last().is_some_and(|last| *last == 3),
+            "the replica count was not restored: {written:?}"
+        );
         scene.ensure_served().await
     });
 }
@@ -128,7 +166,10 @@ fn single_replica_is_handed_over_to_surge_pod() {
         let node = only_node(&scene.pods)?;
         ns.nodes(1).await?;
         let final_pods = scene.drained(&node, "--timeout=120s").await?;
-        ensure!(final_pods[0].hash == scene.pods[0].hash, "the template has changed");
+        ensure!(
+            final_pods[0].hash == scene.pods[0].hash,
+            "the template has changed"
+        );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(1), "{written:?}");
         scene.ensure_served().await
@@ -166,7 +207,10 @@ fn surge_pod_counts_only_after_min_ready_seconds() {
         let mut terminating_pod = None;
         while drain.is_running() {
             let pods = scene.web.pods().await?;
-            terminating_pod = pods.into_iter().find(|pod| pod.uid == victim.uid && pod.terminating).or(terminating_pod);
+            terminating_pod = pods
+                .into_iter()
+                .find(|pod| pod.uid == victim.uid && pod.terminating)
+                .or(terminating_pod);
         }
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
@@ -178,7 +222,10 @@ fn surge_pod_counts_only_after_min_ready_seconds() {
         let ready_at = ready_since(&final_pods[0].pod).context("the surge pod is not ready")?;
         let overlap = deleted_at.duration_since(ready_at);
         // Both timestamps have a resolution of one second.
-        ensure!(overlap.as_secs() >= 8, "deleted {overlap:#} after the surge pod was ready: {deleted_at}, {ready_at}");
+        ensure!(
+            overlap.as_secs() >= 8,
+            "deleted {overlap:#} after the surge pod was ready: {deleted_at}, {ready_at}"
+        );
         scene.ensure_served().await
     });
 }

@@ -26,8 +26,7 @@ impl<'a> Surging<'a> {
         ns.nodes(3).await?;
         let scene = Scene::create(spread(web(ns, 3)), "handover: Scale").await?;
         let spec = scene.web.deployment().await?.spec;
-        let manifest_json =
-            json!({ "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "web" }, "spec": spec });
+        let manifest_json = json!({ "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "web" }, "spec": spec });
         let user_manifest = manifest_json.to_string();
         ns.apply(&user_manifest).await?;
         ns.nodes(1).await?;
@@ -35,8 +34,18 @@ impl<'a> Surging<'a> {
         let gate = scene.web.block_readiness();
         let drain = ns.drain(&victim.node, &["--timeout=180s"]).await?;
         let record = scene.surged().await?;
-        ensure!(record["renewed"].is_null() && record["base"] == 3, "{record}");
-        Ok(Self { scene, victim, drain, gate, record, user_manifest })
+        ensure!(
+            record["renewed"].is_null() && record["base"] == 3,
+            "{record}"
+        );
+        Ok(Self {
+            scene,
+            victim,
+            drain,
+            gate,
+            record,
+            user_manifest,
+        })
     }
 
     /// Waits until Belay has raised the replica count again, to `replicas`.
@@ -45,8 +54,15 @@ impl<'a> Surging<'a> {
         ns.eventually("the surge is renewed", PATIENCE, async || {
             let record = self.scene.surged().await?;
             let deployment = ns.get("deployment", "web").await?;
-            ensure!(deployment["spec"]["replicas"] == replicas && record["renewed"] == true, "{record}");
-            ensure!(record["since"] == self.record["since"], "the surge restarted: {record}, was {}", self.record);
+            ensure!(
+                deployment["spec"]["replicas"] == replicas && record["renewed"] == true,
+                "{record}"
+            );
+            ensure!(
+                record["since"] == self.record["since"],
+                "the surge restarted: {record}, was {}",
+                self.record
+            );
             Ok(())
         })
         .await
@@ -64,7 +80,9 @@ fn surge_is_renewed_after_apply_resets_replicas() {
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;
         let final_pods = surging.scene.at_rest().await?;
-        surging.scene.ensure_moved(&final_pods, &[&surging.victim.node])?;
+        surging
+            .scene
+            .ensure_moved(&final_pods, &[&surging.victim.node])?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == [4, 4, 3], "{written:?}");
         surging.scene.ensure_served().await
@@ -78,11 +96,19 @@ fn second_replica_reset_ends_surge() {
         ns.apply(&surging.user_manifest).await?;
         surging.wait_for_renewal(4).await?;
         ns.apply(&surging.user_manifest).await?;
-        ns.eventually("the hold is Reverted and the surge record is removed", SOON, async || {
-            let hold = hold_of(ns, &surging.victim).await?;
-            ensure!(hold["status"]["outcome"] == "Reverted", "{}", hold["status"]);
-            surge::ensure_none(ns, "deployment", "web").await
-        })
+        ns.eventually(
+            "the hold is Reverted and the surge record is removed",
+            SOON,
+            async || {
+                let hold = hold_of(ns, &surging.victim).await?;
+                ensure!(
+                    hold["status"]["outcome"] == "Reverted",
+                    "{}",
+                    hold["status"]
+                );
+                surge::ensure_none(ns, "deployment", "web").await
+            },
+        )
         .await?;
         surging.gate.open();
         let exit = surging.drain.exit(PATIENCE).await?;
@@ -95,7 +121,12 @@ fn second_replica_reset_ends_surge() {
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == [4, 4], "{written:?}");
         let deployment_events = events(ns, "web").await?;
-        ensure!(deployment_events.iter().any(|event| event.starts_with("HandoverFailed")), "{deployment_events:#?}");
+        ensure!(
+            deployment_events
+                .iter()
+                .any(|event| event.starts_with("HandoverFailed")),
+            "{deployment_events:#?}"
+        );
         let load_results = surging.scene.load.stop().await;
         ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
@@ -107,20 +138,33 @@ fn surge_continues_from_replica_count_set_by_user() {
     handover("scaled-meanwhile", async |ns: &Namespace| {
         let surging = Surging::begin(ns).await?;
         ns.nodes(2).await?;
-        ns.kubectl(["scale", "deployment", "web", "--replicas=5"]).ok().await?;
+        ns.kubectl(["scale", "deployment", "web", "--replicas=5"])
+            .ok()
+            .await?;
         surging.wait_for_renewal(6).await?;
         surging.gate.open();
         let exit = surging.drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         handed_over(ns, &surging.victim).await?;
-        ns.eventually("the Deployment has the five replicas that the user set", PATIENCE, async || {
-            surge::ensure_none(ns, "deployment", "web").await?;
-            let deployment = surging.scene.web.complete().await?;
-            ensure!(deployment.spec.replicas == Some(5), "{:?}", deployment.spec.replicas);
-            let pods = surging.scene.web.pods().await?;
-            ensure!(pods.len() == 5 && pods.iter().all(|pod| pod.node != surging.victim.node), "{pods:?}");
-            Ok(())
-        })
+        ns.eventually(
+            "the Deployment has the five replicas that the user set",
+            PATIENCE,
+            async || {
+                surge::ensure_none(ns, "deployment", "web").await?;
+                let deployment = surging.scene.web.complete().await?;
+                ensure!(
+                    deployment.spec.replicas == Some(5),
+                    "{:?}",
+                    deployment.spec.replicas
+                );
+                let pods = surging.scene.web.pods().await?;
+                ensure!(
+                    pods.len() == 5 && pods.iter().all(|pod| pod.node != surging.victim.node),
+                    "{pods:?}"
+                );
+                Ok(())
+            },
+        )
         .await?;
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == [4, 6, 5], "{written:?}");

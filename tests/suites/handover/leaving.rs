@@ -26,9 +26,15 @@ fn uninstall_during_surge_restores_replica_counts() {
         let keda = Keda::start(&keda_ns).await?;
         let belay = cluster.install_belay(values()).await?;
         // The surge pods cannot be scheduled, so both surges last until the uninstall ends them.
-        let (plain, keda_scaled) = (create_protected_workload(ns).await?, create_protected_workload(&keda_ns).await?);
+        let (plain, keda_scaled) = (
+            create_protected_workload(ns).await?,
+            create_protected_workload(&keda_ns).await?,
+        );
         keda.scaled_object("web", 2, 8).await?;
-        let victims = [start_held_eviction(ns, &plain).await?, start_held_eviction(&keda_ns, &keda_scaled).await?];
+        let victims = [
+            start_held_eviction(ns, &plain).await?,
+            start_held_eviction(&keda_ns, &keda_scaled).await?,
+        ];
         let record = surge::begun(ns, "deployment", "web").await?;
         ensure!(record["original"] == 2, "{record}");
         let record = surge::begun(&keda_ns, "scaledobjects", "web").await?;
@@ -36,27 +42,40 @@ fn uninstall_during_surge_restores_replica_counts() {
         for (ns, victim) in [(ns, &victims[0]), (&keda_ns, &victims[1])] {
             ns.eventually("the held pod is annotated", SOON, async || {
                 let pod = ns.pod_info(&victim.name).await?.pod;
-                ensure!(pod.annotations().contains_key(COST) && pod.annotations().contains_key(MANAGED));
+                ensure!(
+                    pod.annotations().contains_key(COST) && pod.annotations().contains_key(MANAGED)
+                );
                 Ok(())
             })
             .await?;
         }
 
         belay.uninstall().await?;
-        ns.eventually("replica counts and pod annotations are restored", PATIENCE, async || {
-            surge::ensure_none(ns, "deployment", "web").await?;
-            surge::ensure_none(&keda_ns, "scaledobjects", "web").await?;
-            let object = keda_ns.get("scaledobjects", "web").await?;
-            ensure!(object["spec"]["minReplicaCount"] == 2, "{}", object["spec"]);
-            let replicas = plain.deployment().await?.spec.replicas;
-            ensure!(replicas == Some(2), "{replicas:?} replicas");
-            for (ns, victim) in [(ns, &victims[0]), (&keda_ns, &victims[1])] {
-                let pod = ns.pod_info(&victim.name).await?.pod;
-                let leftover = pod.annotations().keys().find(|key| [COST, MANAGED].contains(&key.as_str()));
-                ensure!(leftover.is_none(), "the annotation {leftover:?} remains on {}", victim.name);
-            }
-            Ok(())
-        })
+        ns.eventually(
+            "replica counts and pod annotations are restored",
+            PATIENCE,
+            async || {
+                surge::ensure_none(ns, "deployment", "web").await?;
+                surge::ensure_none(&keda_ns, "scaledobjects", "web").await?;
+                let object = keda_ns.get("scaledobjects", "web").await?;
+                ensure!(object["spec"]["minReplicaCount"] == 2, "{}", object["spec"]);
+                let replicas = plain.deployment().await?.spec.replicas;
+                ensure!(replicas == Some(2), "{replicas:?} replicas");
+                for (ns, victim) in [(ns, &victims[0]), (&keda_ns, &victims[1])] {
+                    let pod = ns.pod_info(&victim.name).await?.pod;
+                    let leftover = pod
+                        .annotations()
+                        .keys()
+                        .find(|key| [COST, MANAGED].contains(&key.as_str()));
+                    ensure!(
+                        leftover.is_none(),
+                        "the annotation {leftover:?} remains on {}",
+                        victim.name
+                    );
+                }
+                Ok(())
+            },
+        )
         .await
     });
 }
@@ -64,7 +83,10 @@ fn uninstall_during_surge_restores_replica_counts() {
 /// Creates a protected workload with two pods on the namespace's only node.
 async fn create_protected_workload(ns: &Namespace) -> anyhow::Result<Workload> {
     ns.nodes(1).await?;
-    let web = web(ns, 2).ready_after(Duration::from_secs(1)).create().await?;
+    let web = web(ns, 2)
+        .ready_after(Duration::from_secs(1))
+        .create()
+        .await?;
     web.available(SOON).await?;
     ns.apply(&policy("web", "handover: Scale")).await?;
     protected(ns, "web").await?;
@@ -75,6 +97,10 @@ async fn create_protected_workload(ns: &Namespace) -> anyhow::Result<Workload> {
 async fn start_held_eviction(ns: &Namespace, web: &Workload) -> anyhow::Result<PodInfo> {
     let victim = web.pods().await?.swap_remove(0);
     ns.cordon(&victim.node).await?;
-    ensure!(evict(ns, &victim.name).await?.is_some(), "{} was not held", victim.name);
+    ensure!(
+        evict(ns, &victim.name).await?.is_some(),
+        "{} was not held",
+        victim.name
+    );
     Ok(victim)
 }

@@ -21,13 +21,19 @@ const SOFT_TAINT: &str = "DeletionCandidateOfClusterAutoscaler";
 const HARD_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 
 async fn taint(ns: &Namespace, node: &str, taint: &str) -> anyhow::Result<()> {
-    ns.kubectl(["taint", "node", node, taint, "--overwrite"]).ok().await.map(drop)
+    ns.kubectl(["taint", "node", node, taint, "--overwrite"])
+        .ok()
+        .await
+        .map(drop)
 }
 
 /// Creates a single-replica workload that Belay restarts when its node is being removed.
 async fn single_replica_on_doom(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(1).await?;
-    let web = web(ns, 1).ready_after(Duration::from_secs(2)).create().await?;
+    let web = web(ns, 1)
+        .ready_after(Duration::from_secs(2))
+        .create()
+        .await?;
     web.available(SOON).await?;
     ns.apply(&policy("web", "trigger: OnDoom")).await?;
     protected(ns, "web").await?;
@@ -40,9 +46,19 @@ async fn single_replica_on_doom(ns: &Namespace) -> anyhow::Result<(Workload, Pod
 async fn wait_until_moved(ns: &Namespace, web: &Workload, victim: &PodInfo) -> anyhow::Result<()> {
     let hold = handed_over(ns, victim).await?;
     ensure!(hold["spec"]["trigger"] == "Doom", "{}", hold["spec"]);
-    ensure!(hold["spec"]["evictor"].as_str().unwrap_or_default().is_empty(), "unexpected evictor: {}", hold["spec"]);
+    ensure!(
+        hold["spec"]["evictor"]
+            .as_str()
+            .unwrap_or_default()
+            .is_empty(),
+        "unexpected evictor: {}",
+        hold["spec"]
+    );
     let replacement = web.only_pod().await?;
-    ensure!(replacement.node != victim.node && replacement.uid != victim.uid, "{replacement:?}");
+    ensure!(
+        replacement.node != victim.node && replacement.uid != victim.uid,
+        "{replacement:?}"
+    );
     ensure!(restarts(ns, "web").await? == 1 && holds(ns).await?.len() == 1);
     Ok(())
 }
@@ -55,9 +71,19 @@ fn cordon_moves_single_pod_before_drain() {
         load.wait_for_successes(20, SOON).await?;
         ns.cordon(&victim.node).await?;
         wait_until_moved(ns, &web, &victim).await?;
-        let exit = ns.drain(&victim.node, &["--timeout=60s"]).await?.exit(SOON).await?;
-        ensure!(exit.success() && !exit.text().contains("will retry"), "{exit}");
-        ensure!(restarts(ns, "web").await? == 1, "the drain restarted the Deployment again");
+        let exit = ns
+            .drain(&victim.node, &["--timeout=60s"])
+            .await?
+            .exit(SOON)
+            .await?;
+        ensure!(
+            exit.success() && !exit.text().contains("will retry"),
+            "{exit}"
+        );
+        ensure!(
+            restarts(ns, "web").await? == 1,
+            "the drain restarted the Deployment again"
+        );
         let load_results = load.stop().await;
         ensure!(load_results.failed() == 0, "{load_results}");
         Ok(())
@@ -101,8 +127,19 @@ fn soft_taint_starts_no_handover() {
         let generation = web.deployment().await?.metadata.generation;
         // Each taint outlasts `signalStability`, so only its kind can prevent a handover.
         for _ in 0..5 {
-            ns.reconcile_after("web", taint(ns, &pod.node, &format!("{SOFT_TAINT}=1:PreferNoSchedule"))).await?;
-            ensure_unchanged(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await?;
+            ns.reconcile_after(
+                "web",
+                taint(ns, &pod.node, &format!("{SOFT_TAINT}=1:PreferNoSchedule")),
+            )
+            .await?;
+            ensure_unchanged(
+                ns,
+                &web,
+                &pod,
+                generation,
+                STABILITY + Duration::from_secs(1),
+            )
+            .await?;
             taint(ns, &pod.node, &format!("{SOFT_TAINT}-")).await?;
         }
         ensure_unchanged(ns, &web, &pod, generation, Duration::from_secs(2)).await
@@ -115,17 +152,35 @@ fn unstable_signal_starts_no_handover() {
         let (web, pod) = single_replica_on_doom(ns).await?;
         let generation = web.deployment().await?.metadata.generation;
         let nodes: Api<Node> = Api::all(ns.client());
-        let original_taints = nodes.get(&pod.node).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
-        let signal = Taint { key: HARD_TAINT.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
+        let original_taints = nodes
+            .get(&pod.node)
+            .await?
+            .spec
+            .and_then(|spec| spec.taints)
+            .unwrap_or_default();
+        let signal = Taint {
+            key: HARD_TAINT.to_owned(),
+            effect: "NoSchedule".to_owned(),
+            ..Taint::default()
+        };
         let with_signal = [original_taints.clone(), vec![signal]].concat();
         // Each signal is shorter than `signalStability`, but their sum is longer. Patch the node directly, because
         // kubectl can take seconds on a loaded machine.
         for taints in [&with_signal, &original_taints].repeat(13) {
             let patch = Patch::Merge(json!({ "spec": { "taints": taints } }));
-            nodes.patch(&pod.node, &PatchParams::default(), &patch).await?;
+            nodes
+                .patch(&pod.node, &PatchParams::default(), &patch)
+                .await?;
             tokio::time::sleep(STABILITY / 12).await;
         }
-        ensure_unchanged(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await
+        ensure_unchanged(
+            ns,
+            &web,
+            &pod,
+            generation,
+            STABILITY + Duration::from_secs(1),
+        )
+        .await
     });
 }
 
@@ -139,7 +194,10 @@ async fn ensure_unchanged(
 ) -> anyhow::Result<()> {
     ns.throughout_and_after_reconcile("the workload is unchanged", "web", duration, async || {
         ensure!(holds(ns).await?.is_empty(), "a hold was created");
-        ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
+        ensure!(
+            web.deployment().await?.metadata.generation == generation,
+            "the Deployment was changed"
+        );
         ensure!(web.only_pod().await?.uid == pod.uid, "the pod was replaced");
         Ok(())
     })
@@ -162,8 +220,14 @@ fn to_be_deleted_taint_starts_handover() {
             "web",
             STABILITY + Duration::from_secs(2),
             async || {
-                ensure!(web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
-                ensure!(web.only_pod().await?.uid == replacement.uid, "the pod was replaced");
+                ensure!(
+                    web.deployment().await?.metadata.generation == generation,
+                    "the Deployment was changed"
+                );
+                ensure!(
+                    web.only_pod().await?.uid == replacement.uid,
+                    "the pod was replaced"
+                );
                 Ok(())
             },
         )
@@ -187,7 +251,10 @@ fn cordon_starts_no_handover_with_default_trigger() {
             STABILITY + Duration::from_secs(2),
             async || {
                 ensure!(holds(ns).await?.is_empty(), "a hold was created");
-                ensure!(scene.web.deployment().await?.metadata.generation == generation, "the Deployment was changed");
+                ensure!(
+                    scene.web.deployment().await?.metadata.generation == generation,
+                    "the Deployment was changed"
+                );
                 Ok(())
             },
         )

@@ -20,7 +20,10 @@ const RECORDS_POLICY: &str = "ValidatingAdmissionPolicy 'belay-records'";
 fn all_features() -> anyhow::Result<Value> {
     let mut merged = values();
     merge(&mut merged, &busy_support::values()?);
-    merge(&mut merged, &json!({ "admissionPolicy": { "enabled": true }, "deletionCost": { "enabled": true } }));
+    merge(
+        &mut merged,
+        &json!({ "admissionPolicy": { "enabled": true }, "deletionCost": { "enabled": true } }),
+    );
     Ok(merged)
 }
 
@@ -30,7 +33,10 @@ async fn ensure_denied(ns: &Namespace, args: &[&str], fragments: &[&str]) -> any
     let exit_text = exit.to_string();
     ensure!(!exit.success(), "{args:?} was allowed");
     for fragment in fragments {
-        ensure!(exit_text.contains(fragment), "{args:?}: `{fragment}` is not in: {exit_text}");
+        ensure!(
+            exit_text.contains(fragment),
+            "{args:?}: `{fragment}` is not in: {exit_text}"
+        );
     }
     Ok(())
 }
@@ -41,7 +47,11 @@ async fn ensure_allowed(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
 
 #[test]
 fn policy_protects_records() {
-    let cluster = Cluster::start(Options { type_checks_policies: true, ..Options::default() }).unwrap();
+    let cluster = Cluster::start(Options {
+        type_checks_policies: true,
+        ..Options::default()
+    })
+    .unwrap();
     test_on(&cluster, "policies", async |ns: &Namespace| {
         keda::install_crd(&cluster).await?;
         for crds in busy_support::PRESET_CRDS {
@@ -54,7 +64,9 @@ fn policy_protects_records() {
         let deployment_ns = cluster.namespace("policies-solo").await?;
         restart_and_rollouts_are_allowed(&deployment_ns).await?;
         for scaler_resource in ["deployment", "horizontalpodautoscaler"] {
-            let other = cluster.namespace(&format!("policies-{scaler_resource}")).await?;
+            let other = cluster
+                .namespace(&format!("policies-{scaler_resource}"))
+                .await?;
             surge_is_allowed(&other, scaler_resource).await?;
         }
         keda_annotation_copy_is_allowed(ns).await?;
@@ -62,7 +74,10 @@ fn policy_protects_records() {
         belay.uninstall().await?;
         let pod = ns.pod_info("busy").await?.pod;
         let remaining = serde_json::to_string(&pod.metadata.annotations)?;
-        ensure!(!remaining.contains("belay.dev/"), "Belay's annotations remain after the uninstall: {remaining}");
+        ensure!(
+            !remaining.contains("belay.dev/"),
+            "Belay's annotations remain after the uninstall: {remaining}"
+        );
         ns.eventually("the policies are gone", SOON, async || {
             ensure_allowed(ns, &["annotate", "pod", "busy", "belay.dev/managed={}"]).await
         })
@@ -75,15 +90,31 @@ async fn wait_for_policies(ns: &Namespace) -> anyhow::Result<()> {
     ns.nodes(1).await?;
     busy_support::worker(ns, "marked", "none", "nothing").await?;
     ns.eventually("a forged record is denied", SOON, async || {
-        ensure_denied(ns, &["annotate", "--dry-run=server", "pod", "marked", "belay.dev/managed={}"], &[RECORDS_POLICY])
-            .await
+        ensure_denied(
+            ns,
+            &[
+                "annotate",
+                "--dry-run=server",
+                "pod",
+                "marked",
+                "belay.dev/managed={}",
+            ],
+            &[RECORDS_POLICY],
+        )
+        .await
     })
     .await?;
     ns.eventually("the expressions are checked", SOON, async || {
         for policy in ["belay-records", "belay-limits"] {
             let policy = ns.get("validatingadmissionpolicy", policy).await?;
-            let (observed, current) = (&policy["status"]["observedGeneration"], &policy["metadata"]["generation"]);
-            ensure!(observed == current, "observedGeneration is {observed}, expected {current}");
+            let (observed, current) = (
+                &policy["status"]["observedGeneration"],
+                &policy["metadata"]["generation"],
+            );
+            ensure!(
+                observed == current,
+                "observedGeneration is {observed}, expected {current}"
+            );
             let warnings = &policy["status"]["typeChecking"]["expressionWarnings"];
             ensure!(warnings.is_null(), "{warnings}");
         }
@@ -99,15 +130,42 @@ async fn busy_pod_record_is_protected(ns: &Namespace) -> anyhow::Result<()> {
     busy_support::set_activity(ns, "busy", "working").await?;
     busy_support::wait_for_hints(ns, "busy", busy_support::WORKING, busy_support::NOTHING).await?;
     let denial = "only Belay writes the annotation belay.dev/managed";
-    ensure_denied(ns, &["annotate", "pod", "busy", "belay.dev/managed-"], &[RECORDS_POLICY, denial]).await?;
-    let remove_both = ["annotate", "pod", "busy", "belay.dev/managed-", "belay.dev/busy-since-"];
-    ensure_denied(ns, &remove_both, &["belay.dev/managed, belay.dev/busy-since"]).await?;
-    ensure_denied(ns, &["label", "pod", "busy", "belay.dev/busy-"], &["only Belay writes the label belay.dev/busy"])
-        .await?;
+    ensure_denied(
+        ns,
+        &["annotate", "pod", "busy", "belay.dev/managed-"],
+        &[RECORDS_POLICY, denial],
+    )
+    .await?;
+    let remove_both = [
+        "annotate",
+        "pod",
+        "busy",
+        "belay.dev/managed-",
+        "belay.dev/busy-since-",
+    ];
+    ensure_denied(
+        ns,
+        &remove_both,
+        &["belay.dev/managed, belay.dev/busy-since"],
+    )
+    .await?;
+    ensure_denied(
+        ns,
+        &["label", "pod", "busy", "belay.dev/busy-"],
+        &["only Belay writes the label belay.dev/busy"],
+    )
+    .await?;
     // Any client can change other systems' annotations and unrelated metadata.
     ensure_allowed(
         ns,
-        &["annotate", "--overwrite", "pod", "busy", "karpenter.sh/do-not-disrupt=false", "example.com/x=y"],
+        &[
+            "annotate",
+            "--overwrite",
+            "pod",
+            "busy",
+            "karpenter.sh/do-not-disrupt=false",
+            "example.com/x=y",
+        ],
     )
     .await?;
     ensure_allowed(ns, &["label", "pod", "busy", "example.com/x=y"]).await
@@ -121,22 +179,49 @@ async fn restart_and_rollouts_are_allowed(ns: &Namespace) -> anyhow::Result<()> 
     solo.available(PATIENCE).await?;
     let victim = solo.only_pod().await?;
     ns.nodes(1).await?;
-    let exit = ns.drain(&victim.node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
+    let exit = ns
+        .drain(&victim.node, &["--timeout=120s"])
+        .await?
+        .exit(PATIENCE)
+        .await?;
     ensure!(exit.success(), "{exit}");
     hold_in_phase(ns, &victim, "Completed").await?;
-    ensure!(restarts(ns, "solo").await? == 1, "expected exactly one restart");
+    ensure!(
+        restarts(ns, "solo").await? == 1,
+        "expected exactly one restart"
+    );
 
     let denial = "only Belay writes the annotation belay.dev/handovers";
-    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/handovers-"], &[RECORDS_POLICY, denial]).await?;
-    ensure_denied(ns, &["annotate", "deployment", "solo", "belay.dev/surge={}"], &[RECORDS_POLICY, "belay.dev/surge"])
-        .await?;
-    ensure_allowed(ns, &["annotate", "deployment", "solo", "belay.dev/handover=Off"]).await?;
+    ensure_denied(
+        ns,
+        &["annotate", "deployment", "solo", "belay.dev/handovers-"],
+        &[RECORDS_POLICY, denial],
+    )
+    .await?;
+    ensure_denied(
+        ns,
+        &["annotate", "deployment", "solo", "belay.dev/surge={}"],
+        &[RECORDS_POLICY, "belay.dev/surge"],
+    )
+    .await?;
+    ensure_allowed(
+        ns,
+        &["annotate", "deployment", "solo", "belay.dev/handover=Off"],
+    )
+    .await?;
     ensure_allowed(ns, &["scale", "deployment", "solo", "--replicas=2"]).await?;
     ensure_allowed(ns, &["scale", "deployment", "solo", "--replicas=1"]).await?;
     ensure_allowed(ns, &["rollout", "restart", "deployment", "solo"]).await?;
     // The rollback restores the first ReplicaSet's annotations, which have no handover record.
-    ensure_allowed(ns, &["rollout", "undo", "deployment", "solo", "--to-revision=1"]).await?;
-    ensure!(restarts(ns, "solo").await? == 0, "the rollback did not restore the old annotations");
+    ensure_allowed(
+        ns,
+        &["rollout", "undo", "deployment", "solo", "--to-revision=1"],
+    )
+    .await?;
+    ensure!(
+        restarts(ns, "solo").await? == 0,
+        "the rollback did not restore the old annotations"
+    );
     solo.available(PATIENCE).await.map(drop)
 }
 
@@ -157,12 +242,28 @@ async fn surge_is_allowed(ns: &Namespace, scaler_resource: &str) -> anyhow::Resu
     let record = surge::begun(ns, scaler_resource, "web").await?;
     ensure!(record["original"] == 2, "{record}");
     // The write is denied whether or not the record still exists.
-    let forged = ["annotate", "--overwrite", scaler_resource, "web", "belay.dev/surge={}"];
-    ensure_denied(ns, &forged, &[RECORDS_POLICY, "only Belay writes the annotation belay.dev/surge"]).await?;
+    let forged = [
+        "annotate",
+        "--overwrite",
+        scaler_resource,
+        "web",
+        "belay.dev/surge={}",
+    ];
+    ensure_denied(
+        ns,
+        &forged,
+        &[
+            RECORDS_POLICY,
+            "only Belay writes the annotation belay.dev/surge",
+        ],
+    )
+    .await?;
     let exit = drain.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
-    ns.eventually("the surge has ended", PATIENCE, async || surge::ensure_none(ns, scaler_resource, "web").await)
-        .await?;
+    ns.eventually("the surge has ended", PATIENCE, async || {
+        surge::ensure_none(ns, scaler_resource, "web").await
+    })
+    .await?;
     let final_pods = scene.at_rest().await?;
     scene.ensure_moved(&final_pods, &[&node])
 }
@@ -182,8 +283,22 @@ async fn keda_annotation_copy_is_allowed(ns: &Namespace) -> anyhow::Result<()> {
          maxReplicas: 6\n  scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: none}}"
     ))
     .await?;
-    ensure_denied(ns, &["annotate", "scaledobject", "web", "belay.dev/surge={}"], &[RECORDS_POLICY]).await?;
-    ensure_allowed(ns, &["annotate", "horizontalpodautoscaler", "keda-hpa-web", "belay.dev/surge={}"]).await?;
+    ensure_denied(
+        ns,
+        &["annotate", "scaledobject", "web", "belay.dev/surge={}"],
+        &[RECORDS_POLICY],
+    )
+    .await?;
+    ensure_allowed(
+        ns,
+        &[
+            "annotate",
+            "horizontalpodautoscaler",
+            "keda-hpa-web",
+            "belay.dev/surge={}",
+        ],
+    )
+    .await?;
     keda_exception_cannot_forge_records(ns, uid).await
 }
 
@@ -202,23 +317,51 @@ async fn keda_exception_cannot_forge_records(ns: &Namespace, uid: &str) -> anyho
     let surge = json!({ "belay.dev/surge": "{}" });
     let record = json!({ "belay.dev/managed": "{}" });
     let forged = [
-        ("pod/busy", json!({ "ownerReferences": owner(false), "annotations": record })),
-        ("pod/busy", json!({ "ownerReferences": owner(false), "labels": { "belay.dev/busy": null } })),
-        ("deployment/web", json!({ "ownerReferences": owner(true), "annotations": surge })),
-        ("horizontalpodautoscaler/own", json!({ "ownerReferences": owner(false), "annotations": surge })),
+        (
+            "pod/busy",
+            json!({ "ownerReferences": owner(false), "annotations": record }),
+        ),
+        (
+            "pod/busy",
+            json!({ "ownerReferences": owner(false), "labels": { "belay.dev/busy": null } }),
+        ),
+        (
+            "deployment/web",
+            json!({ "ownerReferences": owner(true), "annotations": surge }),
+        ),
+        (
+            "horizontalpodautoscaler/own",
+            json!({ "ownerReferences": owner(false), "annotations": surge }),
+        ),
         // Without the owner reference, Belay would stop ignoring the copied record.
-        ("horizontalpodautoscaler/keda-hpa-web", json!({ "ownerReferences": null })),
+        (
+            "horizontalpodautoscaler/keda-hpa-web",
+            json!({ "ownerReferences": null }),
+        ),
     ];
     for (object, metadata) in &forged {
         let patch = json!({ "metadata": metadata }).to_string();
-        ensure_denied(ns, &["patch", object, "--type=merge", "--patch", &patch], &[RECORDS_POLICY]).await?;
+        ensure_denied(
+            ns,
+            &["patch", object, "--type=merge", "--patch", &patch],
+            &[RECORDS_POLICY],
+        )
+        .await?;
     }
     // The status subresource is protected too.
     for object in ["pod/busy", "deployment/web", "horizontalpodautoscaler/own"] {
-        let patch = json!({ "metadata": { "annotations": { "belay.dev/surge": "{}" } } }).to_string();
+        let patch =
+            json!({ "metadata": { "annotations": { "belay.dev/surge": "{}" } } }).to_string();
         ensure_denied(
             ns,
-            &["patch", object, "--subresource=status", "--type=merge", "--patch", &patch],
+            &[
+                "patch",
+                object,
+                "--subresource=status",
+                "--type=merge",
+                "--patch",
+                &patch,
+            ],
             &[RECORDS_POLICY],
         )
         .await?;

@@ -17,7 +17,10 @@ const PRE_STOP: i64 = 4;
 
 /// Returns a builder for web servers that keep serving after termination starts, until endpoints are updated.
 pub(crate) fn web(ns: &Namespace, replicas: i32) -> Web<'_> {
-    ns.web("web").replicas(replicas).pre_stop(PRE_STOP).slow_startup()
+    ns.web("web")
+        .replicas(replicas)
+        .pre_stop(PRE_STOP)
+        .slow_startup()
 }
 
 /// Spreads the pods evenly across nodes.
@@ -63,16 +66,28 @@ impl<'a> Scene<'a> {
     /// Starts measuring the availability of an existing, protected Deployment.
     pub(crate) async fn from_workload(ns: &'a Namespace, web: Workload) -> anyhow::Result<Self> {
         let pods = web.pods().await?;
-        ensure!(pods.iter().all(|pod| pod.ready && !pod.terminating), "{pods:?}");
+        ensure!(
+            pods.iter().all(|pod| pod.ready && !pod.terminating),
+            "{pods:?}"
+        );
         let availability = Availability::watch(ns, "web").await?;
         let load = ns.load("web", 50).await?;
         load.wait_for_successes(20, SOON).await?;
-        Ok(Self { ns, web, pods, load, availability })
+        Ok(Self {
+            ns,
+            web,
+            pods,
+            load,
+            availability,
+        })
     }
 
     /// Returns the original pods on the given nodes.
     pub(crate) fn original_pods_on(&self, nodes: &[&str]) -> Vec<&PodInfo> {
-        self.pods.iter().filter(|pod| nodes.contains(&&*pod.node)).collect()
+        self.pods
+            .iter()
+            .filter(|pod| nodes.contains(&&*pod.node))
+            .collect()
     }
 
     /// Waits for a surge and returns its record.
@@ -84,24 +99,33 @@ impl<'a> Scene<'a> {
     pub(crate) async fn at_rest(&self) -> anyhow::Result<Vec<PodInfo>> {
         let wanted = self.pods.len();
         self.ns
-            .eventually("the surge has ended and all replicas are available", PATIENCE, async || {
-                surge::ensure_none(self.ns, "deployment", "web").await?;
-                let deployment = self.web.complete().await?;
-                let replicas = deployment.spec.replicas.unwrap_or(1);
-                let pods = self.web.pods().await?;
-                ensure!(
-                    replicas as usize == wanted && pods.len() == wanted,
-                    "{replicas} replicas, {} pods",
-                    pods.len()
-                );
-                Ok(pods)
-            })
+            .eventually(
+                "the surge has ended and all replicas are available",
+                PATIENCE,
+                async || {
+                    surge::ensure_none(self.ns, "deployment", "web").await?;
+                    let deployment = self.web.complete().await?;
+                    let replicas = deployment.spec.replicas.unwrap_or(1);
+                    let pods = self.web.pods().await?;
+                    ensure!(
+                        replicas as usize == wanted && pods.len() == wanted,
+                        "{replicas} replicas, {} pods",
+                        pods.len()
+                    );
+                    Ok(pods)
+                },
+            )
             .await
     }
 
     /// Drains a node with the given `--timeout` flag, waits until its pods have moved, and returns the current pods.
     pub(crate) async fn drained(&self, node: &str, timeout: &str) -> anyhow::Result<Vec<PodInfo>> {
-        let exit = self.ns.drain(node, &[timeout]).await?.exit(PATIENCE).await?;
+        let exit = self
+            .ns
+            .drain(node, &[timeout])
+            .await?
+            .exit(PATIENCE)
+            .await?;
         ensure!(exit.success(), "{exit}");
         let final_pods = self.at_rest().await?;
         self.ensure_moved(&final_pods, &[node])?;
@@ -109,19 +133,36 @@ impl<'a> Scene<'a> {
     }
 
     /// Checks that no pods remain on the drained nodes, and that all original pods on other nodes still exist.
-    pub(crate) fn ensure_moved(&self, current_pods: &[PodInfo], drained: &[&str]) -> anyhow::Result<()> {
-        let uids = |pods: &[PodInfo]| pods.iter().map(|pod| pod.uid.clone()).collect::<BTreeSet<_>>();
+    pub(crate) fn ensure_moved(
+        &self,
+        current_pods: &[PodInfo],
+        drained: &[&str],
+    ) -> anyhow::Result<()> {
+        let uids = |pods: &[PodInfo]| {
+            pods.iter()
+                .map(|pod| pod.uid.clone())
+                .collect::<BTreeSet<_>>()
+        };
         let (before, after) = (uids(&self.pods), uids(current_pods));
-        let expected_survivors: BTreeSet<String> =
-            self.pods.iter().filter(|pod| !drained.contains(&&*pod.node)).map(|pod| pod.uid.clone()).collect();
+        let expected_survivors: BTreeSet<String> = self
+            .pods
+            .iter()
+            .filter(|pod| !drained.contains(&&*pod.node))
+            .map(|pod| pod.uid.clone())
+            .collect();
         let survivors: BTreeSet<String> = before.intersection(&after).cloned().collect();
         ensure!(
             survivors == expected_survivors,
             "the wrong pods were replaced; before: {:?}, after: {current_pods:?}",
             self.pods
         );
-        let on_drained_node = current_pods.iter().find(|pod| drained.contains(&&*pod.node));
-        ensure!(on_drained_node.is_none(), "{on_drained_node:?} is on a drained node");
+        let on_drained_node = current_pods
+            .iter()
+            .find(|pod| drained.contains(&&*pod.node));
+        ensure!(
+            on_drained_node.is_none(),
+            "{on_drained_node:?} is on a drained node"
+        );
         Ok(())
     }
 
@@ -129,7 +170,11 @@ impl<'a> Scene<'a> {
     pub(crate) async fn ensure_served(self) -> anyhow::Result<()> {
         self.availability.ensure_never_fewer_than(self.pods.len())?;
         let load_results = self.load.stop().await;
-        ensure!(load_results.failed() == 0 && load_results.ok > 0, "{load_results}: {:?}", load_results.failures);
+        ensure!(
+            load_results.failed() == 0 && load_results.ok > 0,
+            "{load_results}: {:?}",
+            load_results.failures
+        );
         Ok(())
     }
 }
@@ -138,7 +183,10 @@ impl<'a> Scene<'a> {
 pub(crate) fn only_node(pods: &[PodInfo]) -> anyhow::Result<String> {
     let nodes: BTreeSet<&str> = pods.iter().map(|pod| pod.node.as_str()).collect();
     let node = nodes.first().context("no pods")?;
-    ensure!(nodes.len() == 1, "expected pods on one node, found {nodes:?}");
+    ensure!(
+        nodes.len() == 1,
+        "expected pods on one node, found {nodes:?}"
+    );
     Ok((*node).to_owned())
 }
 
@@ -146,7 +194,10 @@ pub(crate) fn only_node(pods: &[PodInfo]) -> anyhow::Result<String> {
 pub(crate) async fn wait_for_denied_retry(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("an eviction is denied twice", PATIENCE, async || {
         let attempts = evictions::attempts(ns)?;
-        ensure!(attempts.iter().any(|attempt| attempt.denials() >= 2), "{attempts:?}");
+        ensure!(
+            attempts.iter().any(|attempt| attempt.denials() >= 2),
+            "{attempts:?}"
+        );
         Ok(())
     })
     .await

@@ -16,10 +16,14 @@ pub(crate) fn values() -> Value {
 
 /// Runs a test in its own namespace with the shared Belay installation.
 pub(crate) fn handover(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
-    test_on(&Cluster::shared("handover"), name, async |ns: &Namespace| {
-        // Create the CRD first. A running Belay takes up to 30 seconds to discover a new kind.
-        keda::install_crd(ns.cluster()).await?;
-        ns.cluster().belay_with(values()).await?;
-        body(ns).await
-    });
+    test_on(
+        &Cluster::shared("handover"),
+        name,
+        async |ns: &Namespace| {
+            // Create the CRD first. A running Belay takes up to 30 seconds to discover a new kind.
+            keda::install_crd(ns.cluster()).await?;
+            ns.cluster().belay_with(values()).await?;
+            body(ns).await
+        },
+    );
 }

@@ -18,22 +18,36 @@ fn scaled_object_minimum_scales_workload_up() {
         let keda = Keda::start(ns).await?;
         keda.scaled_object("web", 2, 5).await?;
         let wait_for_replicas = async |replicas: i32| {
-            ns.eventually(&format!("the Deployment has {replicas} replicas"), SOON, async || {
-                let actual = web.deployment().await?.spec.replicas;
-                ensure!(actual == Some(replicas), "{actual:?}");
-                Ok(())
-            })
+            ns.eventually(
+                &format!("the Deployment has {replicas} replicas"),
+                SOON,
+                async || {
+                    let actual = web.deployment().await?.spec.replicas;
+                    ensure!(actual == Some(replicas), "{actual:?}");
+                    Ok(())
+                },
+            )
             .await
         };
         wait_for_replicas(2).await?;
         for (minimum, expected) in [(4, 4), (1, 4)] {
             let patch = Patch::Merge(json!({ "spec": { "minReplicaCount": minimum } }));
-            ns.custom(&scaled_objects()).patch("web", &PatchParams::default(), &patch).await?;
-            ns.eventually("the autoscaler has the ScaledObject's minimum", SOON, async || {
-                let autoscaler = ns.get("horizontalpodautoscaler", "keda-hpa-web").await?;
-                ensure!(autoscaler["spec"]["minReplicas"] == minimum, "{}", autoscaler["spec"]);
-                Ok(())
-            })
+            ns.custom(&scaled_objects())
+                .patch("web", &PatchParams::default(), &patch)
+                .await?;
+            ns.eventually(
+                "the autoscaler has the ScaledObject's minimum",
+                SOON,
+                async || {
+                    let autoscaler = ns.get("horizontalpodautoscaler", "keda-hpa-web").await?;
+                    ensure!(
+                        autoscaler["spec"]["minReplicas"] == minimum,
+                        "{}",
+                        autoscaler["spec"]
+                    );
+                    Ok(())
+                },
+            )
             .await?;
             // Without metrics, the autoscaler never scales down.
             wait_for_replicas(expected).await?;

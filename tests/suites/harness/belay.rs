@@ -14,25 +14,45 @@ fn belay_is_installed_killed_and_uninstalled() {
     world::test_on(&cluster, "belay", async |ns: &Namespace| {
         let started_at = std::time::Instant::now();
         let belay = ns.cluster().install_belay(json!({})).await?;
-        println!("belay installed after {:.1} s", started_at.elapsed().as_secs_f64());
+        println!(
+            "belay installed after {:.1} s",
+            started_at.elapsed().as_secs_f64()
+        );
         let webhooks = belay.webhook_pods().await?;
-        ensure!(webhooks.len() >= 2 && webhooks.iter().all(|pod| pod.ready), "{webhooks:?}");
+        ensure!(
+            webhooks.len() >= 2 && webhooks.iter().all(|pod| pod.ready),
+            "{webhooks:?}"
+        );
         ensure!(!belay.metrics(&webhooks[0]).await?.is_empty(), "no metrics");
 
-        let leader = ns.eventually("a leader is elected", SOON, async || belay.leader().await).await?;
+        let leader = ns
+            .eventually("a leader is elected", SOON, async || belay.leader().await)
+            .await?;
         belay.kill(&leader)?;
         ns.eventually("the killed leader has restarted", SOON, async || {
             let pods = belay.controller_pods().await?;
             let leader_pod = pods.iter().find(|pod| pod.uid == leader.uid);
-            let container_status = leader_pod.and_then(|pod| pod.pod.status.clone()?.container_statuses?.pop());
-            ensure!(container_status.is_some_and(|status| status.restart_count == 1 && status.ready));
+            let container_status =
+                leader_pod.and_then(|pod| pod.pod.status.clone()?.container_statuses?.pop());
+            ensure!(
+                container_status.is_some_and(|status| status.restart_count == 1 && status.ready)
+            );
             Ok(())
         })
         .await?;
-        ns.eventually("a leader is elected again", SOON, async || belay.leader().await).await?;
+        ns.eventually("a leader is elected again", SOON, async || {
+            belay.leader().await
+        })
+        .await?;
         ensure!(!belay.logs().is_empty(), "no logs");
         belay.uninstall().await?;
-        ensure!(belay.webhook_pods().await?.iter().all(|pod| pod.terminating));
+        ensure!(
+            belay
+                .webhook_pods()
+                .await?
+                .iter()
+                .all(|pod| pod.terminating)
+        );
         Ok(())
     });
 }

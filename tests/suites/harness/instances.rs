@@ -21,8 +21,13 @@ const RESOURCES_MARKER: &str = "facts: ";
 fn two_clusters_run_side_by_side_and_leave_nothing() {
     let started_at = Instant::now();
     let clusters = [(); 2].map(|()| Cluster::start(Options::default()).unwrap());
-    println!("two clusters started after {:.1} s", started_at.elapsed().as_secs_f64());
-    let octets = clusters.each_ref().map(|cluster| cluster.control_plane().octet());
+    println!(
+        "two clusters started after {:.1} s",
+        started_at.elapsed().as_secs_f64()
+    );
+    let octets = clusters
+        .each_ref()
+        .map(|cluster| cluster.control_plane().octet());
     assert_ne!(octets[0], octets[1]);
     for cluster in &clusters {
         world::test_on(cluster, "side-by-side", async |ns: &Namespace| {
@@ -39,14 +44,23 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
     first.block_on(async {
         let only_in_first = first.namespace("only-in-first").await.unwrap();
         let in_second: Api<NamespaceObject> = Api::all(second.client());
-        assert!(in_second.get_opt(only_in_first.name()).await.unwrap().is_none());
+        assert!(
+            in_second
+                .get_opt(only_in_first.name())
+                .await
+                .unwrap()
+                .is_none()
+        );
     });
 
     let cluster_resources = clusters.each_ref().map(resources_of);
     for cluster in clusters {
         let stop_started_at = Instant::now();
         drop(cluster);
-        println!("a cluster stopped after {:.1} s", stop_started_at.elapsed().as_secs_f64());
+        println!(
+            "a cluster stopped after {:.1} s",
+            stop_started_at.elapsed().as_secs_f64()
+        );
     }
     for resources in cluster_resources {
         resources.ensure_gone().unwrap();
@@ -56,27 +70,48 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
 #[test]
 fn cluster_is_cleaned_up_when_owner_is_killed() {
     let mut owner = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "harness::instances::owner_of_a_cluster", "--ignored", "--nocapture"])
+        .args([
+            "--exact",
+            "harness::instances::owner_of_a_cluster",
+            "--ignored",
+            "--nocapture",
+        ])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
     let output = BufReader::new(owner.stdout.take().unwrap());
     let resource_line = output
         .lines()
-        .find_map(|line| line.ok()?.split_once(RESOURCES_MARKER).map(|(_, facts)| facts.to_owned()))
+        .find_map(|line| {
+            line.ok()?
+                .split_once(RESOURCES_MARKER)
+                .map(|(_, facts)| facts.to_owned())
+        })
         .expect("the owner did not list its resources");
     let cluster_resources = ClusterResources::parse(&resource_line).expect(&resource_line);
-    assert_eq!(cluster_resources.processes.len(), 5, "expected four control plane components and one pod process");
+    assert_eq!(
+        cluster_resources.processes.len(),
+        5,
+        "expected four control plane components and one pod process"
+    );
     for process in &cluster_resources.processes {
-        assert!(Path::new(&format!("/proc/{process}")).exists(), "{process} does not run before its owner is killed");
+        assert!(
+            Path::new(&format!("/proc/{process}")).exists(),
+            "{process} does not run before its owner is killed"
+        );
     }
     owner.kill().unwrap();
     owner.wait().unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap();
     runtime
-        .block_on(eventually("the cluster is cleaned up", Duration::from_secs(10), async || {
-            cluster_resources.ensure_gone()
-        }))
+        .block_on(eventually(
+            "the cluster is cleaned up",
+            Duration::from_secs(10),
+            async || cluster_resources.ensure_gone(),
+        ))
         .unwrap();
 }
 
@@ -99,21 +134,37 @@ fn owner_of_a_cluster() {
 #[test]
 fn component_crash_is_reported_immediately() {
     let cluster = Cluster::start(Options::default()).unwrap();
-    let scheduler = cluster.control_plane().process_id(Component::Scheduler).unwrap();
+    let scheduler = cluster
+        .control_plane()
+        .process_id(Component::Scheduler)
+        .unwrap();
     let started_at = Instant::now();
     let panic = std::panic::catch_unwind(AssertUnwindSafe(|| {
         world::test_on(&cluster, "reported", async |ns: &Namespace| {
-            let kill = Command::new("sh").args(["-c", &format!("kill -9 {scheduler}")]).status()?;
+            let kill = Command::new("sh")
+                .args(["-c", &format!("kill -9 {scheduler}")])
+                .status()?;
             ensure!(kill.success(), "cannot kill the scheduler");
             ns.nodes(1).await?;
-            ns.web("web").create().await?.available(Duration::from_mins(1)).await?;
+            ns.web("web")
+                .create()
+                .await?
+                .available(Duration::from_mins(1))
+                .await?;
             Ok(())
         });
     }));
     let message = *panic.unwrap_err().downcast::<String>().unwrap();
-    assert!(message.contains("kube-scheduler ended by itself with signal 9"), "{message}");
+    assert!(
+        message.contains("kube-scheduler ended by itself with signal 9"),
+        "{message}"
+    );
     assert!(message.contains("its last lines:\n"), "{message}");
-    assert!(started_at.elapsed() < SOON, "the crash was reported only after {:?}", started_at.elapsed());
+    assert!(
+        started_at.elapsed() < SOON,
+        "the crash was reported only after {:?}",
+        started_at.elapsed()
+    );
 }
 
 #[test]
@@ -123,14 +174,26 @@ fn options_reach_every_program() {
         runtime_config: vec!["lifecycle.k8s.io/v1alpha1=true".into()],
         ..Options::default()
     });
-    let resources = ["api-resources", "--api-group=lifecycle.k8s.io", "--output=name"];
+    let resources = [
+        "api-resources",
+        "--api-group=lifecycle.k8s.io",
+        "--output=name",
+    ];
     let cluster = cluster.unwrap();
     let listed = cluster.block_on(cluster.kubectl(resources).ok()).unwrap();
-    assert!(listed.contains("evictionrequests.lifecycle.k8s.io"), "{listed}");
+    assert!(
+        listed.contains("evictionrequests.lifecycle.k8s.io"),
+        "{listed}"
+    );
 
-    let older = Options { emulated_version: Some("1.35".into()), ..Options::default() };
+    let older = Options {
+        emulated_version: Some("1.35".into()),
+        ..Options::default()
+    };
     let older = Cluster::start(older).unwrap();
-    let version = older.block_on(older.kubectl(["get", "--raw", "/version"]).ok()).unwrap();
+    let version = older
+        .block_on(older.kubectl(["get", "--raw", "/version"]).ok())
+        .unwrap();
     assert!(version.contains(r#""emulationMinor": "35""#), "{version}");
 }
 
@@ -143,7 +206,9 @@ struct ClusterResources {
 
 fn resources_of(cluster: &Cluster) -> ClusterResources {
     let control_plane = cluster.control_plane();
-    let running = Component::ALL.into_iter().filter_map(|component| control_plane.process_id(component));
+    let running = Component::ALL
+        .into_iter()
+        .filter_map(|component| control_plane.process_id(component));
     ClusterResources {
         octet: control_plane.octet(),
         work_dir: control_plane.work_dir().to_owned(),
@@ -154,7 +219,12 @@ fn resources_of(cluster: &Cluster) -> ClusterResources {
 impl ClusterResources {
     fn to_line(&self) -> String {
         let processes: Vec<String> = self.processes.iter().map(u32::to_string).collect();
-        format!("{} {} {}", self.octet, self.work_dir.display(), processes.join(" "))
+        format!(
+            "{} {} {}",
+            self.octet,
+            self.work_dir.display(),
+            processes.join(" ")
+        )
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -169,12 +239,26 @@ impl ClusterResources {
     fn ensure_gone(&self) -> anyhow::Result<()> {
         for process in &self.processes {
             // A zombie process holds no resources.
-            let state = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-            let state = state.rsplit_once(')').map(|(_, rest)| rest.trim_start().chars().next());
-            ensure!(matches!(state, None | Some(Some('Z'))), "the process {process} still runs");
+            let state =
+                std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+            let state = state
+                .rsplit_once(')')
+                .map(|(_, rest)| rest.trim_start().chars().next());
+            ensure!(
+                matches!(state, None | Some(Some('Z'))),
+                "the process {process} still runs"
+            );
         }
-        ensure!(!self.work_dir.exists(), "{} still exists", self.work_dir.display());
-        ensure!(!instance::owned_octets().contains(&self.octet), "127.{}.0.1 is still owned", self.octet);
+        ensure!(
+            !self.work_dir.exists(),
+            "{} still exists",
+            self.work_dir.display()
+        );
+        ensure!(
+            !instance::owned_octets().contains(&self.octet),
+            "127.{}.0.1 is still owned",
+            self.octet
+        );
         Ok(())
     }
 }
@@ -182,7 +266,10 @@ impl ClusterResources {
 #[test]
 fn a_component_is_stopped_and_started_again() {
     let cluster = Cluster::start(Options::default()).unwrap();
-    println!("a control plane started after {:.1} s", cluster.control_plane().startup_time().as_secs_f64());
+    println!(
+        "a control plane started after {:.1} s",
+        cluster.control_plane().startup_time().as_secs_f64()
+    );
     world::test_on(&cluster, "components", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
@@ -194,8 +281,13 @@ fn a_component_is_stopped_and_started_again() {
             ensure!(control_plane.process_id(component).is_none());
             let (stop_time, restarted_at) = (stop_started_at.elapsed(), Instant::now());
             control_plane.start_component(component).await?;
-            control_plane.process_id(component).context("the component is not running")?;
-            println!("{component}: stopped in {stop_time:.1?}, ready {:.1?} later", restarted_at.elapsed());
+            control_plane
+                .process_id(component)
+                .context("the component is not running")?;
+            println!(
+                "{component}: stopped in {stop_time:.1?}, ready {:.1?} later",
+                restarted_at.elapsed()
+            );
             let second_start = control_plane.start_component(component).await;
             ensure!(second_start.is_err(), "{component} was started twice");
         }

@@ -17,7 +17,10 @@ fn drain_moves_pod_to_another_node() {
         ns.cordon(&nodes[1]).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
-        ensure!(web.only_pod().await?.node == nodes[0], "a cordoned node got a pod");
+        ensure!(
+            web.only_pod().await?.node == nodes[0],
+            "a cordoned node got a pod"
+        );
         ns.uncordon(&nodes[1]).await?;
 
         let drain = ns.drain(&nodes[0], &["--timeout=60s"]).await?;
@@ -25,7 +28,10 @@ fn drain_moves_pod_to_another_node() {
         let exit = drain.exit(SOON).await?;
         ensure!(exit.success(), "{exit}");
         web.available(SOON).await?;
-        ensure!(web.only_pod().await?.node == nodes[1], "the new pod went to the drained node");
+        ensure!(
+            web.only_pod().await?.node == nodes[1],
+            "the new pod went to the drained node"
+        );
         Ok(())
     });
 }
@@ -37,7 +43,10 @@ fn two_hundred_pods_become_ready() {
         let started_at = Instant::now();
         let web = ns.web("web").replicas(200).create().await?;
         web.available(Duration::from_mins(2)).await?;
-        println!("200 pods available after {:.1} s", started_at.elapsed().as_secs_f64());
+        println!(
+            "200 pods available after {:.1} s",
+            started_at.elapsed().as_secs_f64()
+        );
         let scaled_down_at = Instant::now();
         web.scale(0).await?;
         ns.eventually("all pods are deleted", Duration::from_mins(2), async || {
@@ -46,7 +55,10 @@ fn two_hundred_pods_become_ready() {
             Ok(())
         })
         .await?;
-        println!("200 pods gone after {:.1} s", scaled_down_at.elapsed().as_secs_f64());
+        println!(
+            "200 pods gone after {:.1} s",
+            scaled_down_at.elapsed().as_secs_f64()
+        );
         Ok(())
     });
 }
@@ -59,13 +71,21 @@ fn pods_stop_serving_when_node_is_deleted() {
         web.available(SOON).await?;
         let pod = web.only_pod().await?;
         let address = ns.cluster().resolve(&pod.address, 8090)?;
-        Api::<Node>::all(ns.client()).delete(&nodes[0], &DeleteParams::default()).await?;
+        Api::<Node>::all(ns.client())
+            .delete(&nodes[0], &DeleteParams::default())
+            .await?;
         ns.eventually("the pod stops serving", SOON, async || {
-            ensure!(belay_e2e::plain_http::get(address, "/").await.is_err(), "the pod still serves");
+            ensure!(
+                belay_e2e::plain_http::get(address, "/").await.is_err(),
+                "the pod still serves"
+            );
             Ok(())
         })
         .await?;
-        ensure!(ns.api::<Pod>().get_opt(&pod.name).await?.is_some(), "the Pod was removed before garbage collection");
+        ensure!(
+            ns.api::<Pod>().get_opt(&pod.name).await?.is_some(),
+            "the Pod was removed before garbage collection"
+        );
         Ok(())
     });
 }
@@ -92,8 +112,15 @@ fn pods_and_nodes_survive_api_server_restart() {
         other.available(SOON).await?;
         delete_and_await_replacement(ns, &web).await?;
         let load_results = load.stop().await;
-        ensure!(load_results.failed() == 0, "pods should keep serving without an API server: {load_results}");
-        ensure!(control_plane.problems().all().is_empty(), "{:?}", control_plane.problems().all());
+        ensure!(
+            load_results.failed() == 0,
+            "pods should keep serving without an API server: {load_results}"
+        );
+        ensure!(
+            control_plane.problems().all().is_empty(),
+            "{:?}",
+            control_plane.problems().all()
+        );
         Ok(())
     });
 }
@@ -102,10 +129,15 @@ async fn delete_and_await_replacement(ns: &Namespace, web: &Workload) -> anyhow:
     let Some(victim) = web.pods().await?.pop() else {
         anyhow::bail!("no pods");
     };
-    ns.api::<Pod>().delete(&victim.name, &DeleteParams::default()).await?;
+    ns.api::<Pod>()
+        .delete(&victim.name, &DeleteParams::default())
+        .await?;
     ns.eventually("the deleted pod is gone", SOON, async || {
         let pods = web.pods().await?;
-        ensure!(pods.iter().all(|pod| pod.uid != victim.uid), "the pod still exists");
+        ensure!(
+            pods.iter().all(|pod| pod.uid != victim.uid),
+            "the pod still exists"
+        );
         Ok(())
     })
     .await?;

@@ -26,12 +26,20 @@ async fn serve_hook(ns: &Namespace, service: &str) -> anyhow::Result<Hook> {
     let counted = calls.clone();
     let deny = move |_| {
         counted.fetch_add(1, Ordering::SeqCst);
-        std::future::ready(Some(json!({ "code": 429, "reason": "TooManyRequests", "message": "held for a test" })))
+        std::future::ready(Some(
+            json!({ "code": 429, "reason": "TooManyRequests", "message": "held for a test" }),
+        ))
     };
-    Ok(Hook { calls, server: Webhook::serve(ns, service, deny).await? })
+    Ok(Hook {
+        calls,
+        server: Webhook::serve(ns, service, deny).await?,
+    })
 }
 
-fn configuration(ns: &Namespace, client_config: &Value) -> anyhow::Result<ValidatingWebhookConfiguration> {
+fn configuration(
+    ns: &Namespace,
+    client_config: &Value,
+) -> anyhow::Result<ValidatingWebhookConfiguration> {
     Ok(serde_json::from_value(json!({
         "metadata": { "name": ns.name() },
         "webhooks": [{
@@ -45,9 +53,15 @@ fn configuration(ns: &Namespace, client_config: &Value) -> anyhow::Result<Valida
 }
 
 async fn create_config_map(ns: &Namespace) -> kube::Result<ConfigMap> {
-    let object = ConfigMap { metadata: kube::api::ObjectMeta::default(), ..ConfigMap::default() };
     let object = ConfigMap {
-        metadata: kube::api::ObjectMeta { generate_name: Some("test-".into()), ..object.metadata },
+        metadata: kube::api::ObjectMeta::default(),
+        ..ConfigMap::default()
+    };
+    let object = ConfigMap {
+        metadata: kube::api::ObjectMeta {
+            generate_name: Some("test-".into()),
+            ..object.metadata
+        },
         ..object
     };
     ns.api().create(&PostParams::default(), &object).await
@@ -59,17 +73,28 @@ fn a_webhook_behind_a_service_is_called_by_the_api_server() {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         let hook = serve_hook(ns, "hook").await?;
         let object = configuration(ns, &hook.server.client_config)?;
-        configurations.create(&PostParams::default(), &object).await?;
-        let denial = ns
-            .eventually("the webhook denies a creation", SOON, async || match create_config_map(ns).await {
-                Err(kube::Error::Api(status)) => Ok(status),
-                other => anyhow::bail!("{other:?}"),
-            })
+        configurations
+            .create(&PostParams::default(), &object)
             .await?;
-        configurations.delete(ns.name(), &DeleteParams::default()).await?;
+        let denial = ns
+            .eventually(
+                "the webhook denies a creation",
+                SOON,
+                async || match create_config_map(ns).await {
+                    Err(kube::Error::Api(status)) => Ok(status),
+                    other => anyhow::bail!("{other:?}"),
+                },
+            )
+            .await?;
+        configurations
+            .delete(ns.name(), &DeleteParams::default())
+            .await?;
         ensure!(denial.code == 429, "{denial:?}");
         ensure!(denial.message.contains("held for a test"), "{denial:?}");
-        ensure!(hook.calls.load(Ordering::SeqCst) > 0, "the webhook was not called");
+        ensure!(
+            hook.calls.load(Ordering::SeqCst) > 0,
+            "the webhook was not called"
+        );
         Ok(())
     });
 }
@@ -78,25 +103,50 @@ fn a_webhook_behind_a_service_is_called_by_the_api_server() {
 fn webhook_without_endpoints_follows_failure_policy() {
     super::test("no-hook", async |ns: &Namespace| {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
-        ns.apply("{apiVersion: v1, kind: Service, metadata: {name: hook}, spec: {ports: [{port: 443}]}}").await?;
-        let ca_pem = rcgen::generate_simple_self_signed(["unused".to_owned()])?.cert.pem();
+        ns.apply(
+            "{apiVersion: v1, kind: Service, metadata: {name: hook}, spec: {ports: [{port: 443}]}}",
+        )
+        .await?;
+        let ca_pem = rcgen::generate_simple_self_signed(["unused".to_owned()])?
+            .cert
+            .pem();
         let ca_bundle = k8s_openapi::ByteString(ca_pem.into_bytes());
-        let client_config = json!({ "service": { "namespace": ns.name(), "name": "hook" }, "caBundle": ca_bundle });
+        let client_config =
+            json!({ "service": { "namespace": ns.name(), "name": "hook" }, "caBundle": ca_bundle });
         let mut object = configuration(ns, &client_config)?;
-        configurations.create(&PostParams::default(), &object).await?;
+        configurations
+            .create(&PostParams::default(), &object)
+            .await?;
         let expected = format!("no ready endpoints of Service {}/hook", ns.name());
-        ns.eventually("creating a ConfigMap fails", SOON, async || match create_config_map(ns).await {
-            Err(kube::Error::Api(status)) if status.message.contains(&expected) => Ok(()),
-            other => anyhow::bail!("{other:?}"),
-        })
+        ns.eventually(
+            "creating a ConfigMap fails",
+            SOON,
+            async || match create_config_map(ns).await {
+                Err(kube::Error::Api(status)) if status.message.contains(&expected) => Ok(()),
+                other => anyhow::bail!("{other:?}"),
+            },
+        )
         .await?;
 
-        configurations.delete(ns.name(), &DeleteParams::default()).await?;
-        let hook = object.webhooks.as_mut().and_then(|hooks| hooks.first_mut()).context("no webhook")?;
+        configurations
+            .delete(ns.name(), &DeleteParams::default())
+            .await?;
+        let hook = object
+            .webhooks
+            .as_mut()
+            .and_then(|hooks| hooks.first_mut())
+            .context("no webhook")?;
         hook.failure_policy = Some("Ignore".into());
-        configurations.create(&PostParams::default(), &object).await?;
-        ns.eventually("a ConfigMap is created", SOON, async || Ok(create_config_map(ns).await.map(drop)?)).await?;
-        configurations.delete(ns.name(), &DeleteParams::default()).await?;
+        configurations
+            .create(&PostParams::default(), &object)
+            .await?;
+        ns.eventually("a ConfigMap is created", SOON, async || {
+            Ok(create_config_map(ns).await.map(drop)?)
+        })
+        .await?;
+        configurations
+            .delete(ns.name(), &DeleteParams::default())
+            .await?;
         Ok(())
     });
 }

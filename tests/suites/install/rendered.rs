@@ -7,17 +7,32 @@ use serde_json::json;
 use crate::install::stage::{SYSTEM, belay_is_stopped, belay_works, job_succeeds, kubectl};
 
 async fn template(ns: &Namespace, tag: &str) -> anyhow::Result<String> {
-    let (chart, image) = (Belay::chart()?, format!("--set=image.pullPolicy=Never,image.tag={tag}"));
-    ns.cluster().helm(["template", "belay", &chart, SYSTEM, &image]).ok().await
+    let (chart, image) = (
+        Belay::chart()?,
+        format!("--set=image.pullPolicy=Never,image.tag={tag}"),
+    );
+    ns.cluster()
+        .helm(["template", "belay", &chart, SYSTEM, &image])
+        .ok()
+        .await
 }
 
 async fn apply(ns: &Namespace, manifest: &str) -> anyhow::Result<()> {
-    ns.cluster().kubectl(["apply", "--server-side", "--filename=-"]).stdin(manifest).ok().await.map(drop)
+    ns.cluster()
+        .kubectl(["apply", "--server-side", "--filename=-"])
+        .stdin(manifest)
+        .ok()
+        .await
+        .map(drop)
 }
 
 async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
     Belay::prepare(ns.cluster()).await?;
-    ns.cluster().kubectl(["create", "namespace", "belay-system"]).ok().await.map(drop)
+    ns.cluster()
+        .kubectl(["create", "namespace", "belay-system"])
+        .ok()
+        .await
+        .map(drop)
 }
 
 #[test]
@@ -27,15 +42,24 @@ fn rendered_chart_installs_idempotently_and_upgrades() {
         let manifest = template(ns, "one").await?;
         apply(ns, &manifest).await?;
         job_succeeds(ns, "cleanup").await?;
-        Belay::in_cluster(ns.cluster()).wait_until_available(crate::install::stage::PATIENCE).await?;
+        Belay::in_cluster(ns.cluster())
+            .wait_until_available(crate::install::stage::PATIENCE)
+            .await?;
         apply(ns, &manifest).await?;
-        let diff = ns.cluster().kubectl(["diff", "--server-side", "--filename=-"]).stdin(&manifest).output().await?;
+        let diff = ns
+            .cluster()
+            .kubectl(["diff", "--server-side", "--filename=-"])
+            .stdin(&manifest)
+            .output()
+            .await?;
         ensure!(diff.success(), "{diff}");
 
         apply(ns, &template(ns, "two").await?).await?;
         job_succeeds(ns, "cleanup").await?;
         job_succeeds(ns, "leftovers").await?;
-        kubectl(ns, &["rollout", "status", "deployments"]).ok().await?;
+        kubectl(ns, &["rollout", "status", "deployments"])
+            .ok()
+            .await?;
         belay_works(ns).await
     });
 }
@@ -49,22 +73,50 @@ fn kustomize_installs_belay_and_argo_cd_deletion_stops_it() {
         let chart = json!({"name": "belay", "releaseName": "belay", "namespace": "belay-system",
             "valuesInline": {"image": {"pullPolicy": "Never"}}});
         let chart_home = format!("{}/..", Belay::chart()?);
-        let kustomization = json!({"helmGlobals": {"chartHome": chart_home}, "helmCharts": [chart]});
+        let kustomization =
+            json!({"helmGlobals": {"chartHome": chart_home}, "helmCharts": [chart]});
         std::fs::write(dir.join("kustomization.yaml"), kustomization.to_string())?;
-        let (dir_arg, helm) = (dir.display().to_string(), ns.cluster().programs().helm.display().to_string());
-        let args =
-            ["kustomize", &dir_arg, "--enable-helm", "--helm-command", &helm, "--load-restrictor=LoadRestrictionsNone"];
+        let (dir_arg, helm) = (
+            dir.display().to_string(),
+            ns.cluster().programs().helm.display().to_string(),
+        );
+        let args = [
+            "kustomize",
+            &dir_arg,
+            "--enable-helm",
+            "--helm-command",
+            &helm,
+            "--load-restrictor=LoadRestrictionsNone",
+        ];
         let manifest = ns.cluster().kubectl(args).ok().await?;
         apply(ns, &manifest).await?;
         job_succeeds(ns, "cleanup").await?;
         belay_works(ns).await?;
 
         // Argo CD annotates the objects that it applies, and creates a `pre-delete` hook's Job only on deletion.
-        let tracking_annotation = "argocd.argoproj.io/tracking-id=belay:apps/Deployment:belay-system/belay-controller";
-        kubectl(ns, &["annotate", "deployment/belay-controller", tracking_annotation]).ok().await?;
+        let tracking_annotation =
+            "argocd.argoproj.io/tracking-id=belay:apps/Deployment:belay-system/belay-controller";
+        kubectl(
+            ns,
+            &[
+                "annotate",
+                "deployment/belay-controller",
+                tracking_annotation,
+            ],
+        )
+        .ok()
+        .await?;
         let cleanup_selector = "--selector=app.kubernetes.io/component=cleanup";
-        kubectl(ns, &["delete", "jobs", cleanup_selector]).ok().await?;
-        kubectl(ns, &["apply", "--server-side", cleanup_selector, "--filename=-"]).stdin(&manifest).ok().await?;
+        kubectl(ns, &["delete", "jobs", cleanup_selector])
+            .ok()
+            .await?;
+        kubectl(
+            ns,
+            &["apply", "--server-side", cleanup_selector, "--filename=-"],
+        )
+        .stdin(&manifest)
+        .ok()
+        .await?;
         belay_is_stopped(ns).await
     });
 }

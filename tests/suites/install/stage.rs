@@ -22,12 +22,22 @@ pub(crate) fn kubectl(ns: &Namespace, args: &[&str]) -> Tool {
 pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
     let belay = Belay::in_cluster(ns.cluster());
     belay.wait_until_available(PATIENCE).await?;
-    ns.eventually("evictions reach the webhook", SOON, async || belay.run(["probe"]).await?.ok().await).await?;
+    ns.eventually("evictions reach the webhook", SOON, async || {
+        belay.run(["probe"]).await?.ok().await
+    })
+    .await?;
     ns.nodes(2).await?;
     let (_, victim) = protected_web(ns.web("web"), "").await?;
     belay.held_by_all(ns, &victim.name, SOON).await?;
-    let exit = ns.drain(&victim.node, &["--pod-selector=app=web"]).await?.exit(SOON).await?;
-    ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+    let exit = ns
+        .drain(&victim.node, &["--pod-selector=app=web"])
+        .await?
+        .exit(SOON)
+        .await?;
+    ensure!(
+        exit.success() && exit.text().contains("belay: holding"),
+        "{exit}"
+    );
     Ok(())
 }
 
@@ -36,8 +46,17 @@ pub(crate) async fn belay_is_stopped(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("Belay is stopped", PATIENCE, async || {
         let kinds = "validatingwebhookconfigurations,mutatingwebhookconfigurations";
         let remaining = kubectl(ns, &["get", kinds, "--output=name"]).ok().await?;
-        ensure!(remaining.trim().is_empty(), "webhook configurations remain: {remaining}");
-        ensure!(Belay::in_cluster(ns.cluster()).controller_pods().await?.is_empty(), "a controller pod still exists");
+        ensure!(
+            remaining.trim().is_empty(),
+            "webhook configurations remain: {remaining}"
+        );
+        ensure!(
+            Belay::in_cluster(ns.cluster())
+                .controller_pods()
+                .await?
+                .is_empty(),
+            "a controller pod still exists"
+        );
         Ok(())
     })
     .await
@@ -46,5 +65,17 @@ pub(crate) async fn belay_is_stopped(ns: &Namespace) -> anyhow::Result<()> {
 /// Waits until every Job of a component has succeeded. Fails if there is none.
 pub(crate) async fn job_succeeds(ns: &Namespace, component: &str) -> anyhow::Result<()> {
     let selector = format!("--selector=app.kubernetes.io/component={component}");
-    kubectl(ns, &["wait", "jobs", &selector, "--for=condition=Complete", "--timeout=100s"]).ok().await.map(drop)
+    kubectl(
+        ns,
+        &[
+            "wait",
+            "jobs",
+            &selector,
+            "--for=condition=Complete",
+            "--timeout=100s",
+        ],
+    )
+    .ok()
+    .await
+    .map(drop)
 }

@@ -18,11 +18,15 @@ async fn deny_updates(
     dry_run: impl Fn() -> Tool,
 ) -> anyhow::Result<()> {
     let rule = json!({"apiGroups": [group], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": [resource]});
-    let only_kube_system = "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
+    let only_kube_system =
+        "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
     let policy = json!({"matchConstraints": {"resourceRules": [rule]},
         "validations": [{"expression": only_kube_system, "message": DENIAL_MESSAGE}]});
     let binding = json!({"policyName": "tickets", "validationActions": ["Deny"]});
-    for (kind, spec) in [("ValidatingAdmissionPolicy", policy), ("ValidatingAdmissionPolicyBinding", binding)] {
+    for (kind, spec) in [
+        ("ValidatingAdmissionPolicy", policy),
+        ("ValidatingAdmissionPolicyBinding", binding),
+    ] {
         let version = "admissionregistration.k8s.io/v1";
         ns.apply(
             &json!({"apiVersion": version, "kind": kind, "metadata": {"name": "tickets"}, "spec": spec}).to_string(),
@@ -38,10 +42,19 @@ async fn deny_updates(
 }
 
 async fn ensure_uninstall_fails(ns: &Namespace, expected_log: &str) -> anyhow::Result<()> {
-    let exit = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?.exit(PATIENCE).await?;
+    let exit = ns
+        .cluster()
+        .helm(["uninstall", "belay", SYSTEM])
+        .start()
+        .await?
+        .exit(PATIENCE)
+        .await?;
     // Read the logs directly. Helm would have to fetch the Job's log from a kubelet.
     let logs = Belay::in_cluster(ns.cluster()).logs();
-    ensure!(!exit.success() && logs.contains(DENIAL_MESSAGE) && logs.contains(expected_log), "{exit}\n{logs}");
+    ensure!(
+        !exit.success() && logs.contains(DENIAL_MESSAGE) && logs.contains(expected_log),
+        "{exit}\n{logs}"
+    );
     Ok(())
 }
 
@@ -57,13 +70,24 @@ fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
         worker(ns, "worker", "steady", "working").await?;
         ns.ready("worker", SOON).await?;
         wait_for_hints(ns, "worker", WORKING, &[]).await?;
-        deny_updates(ns, ("", "pods"), || ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])).await?;
+        deny_updates(ns, ("", "pods"), || {
+            ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])
+        })
+        .await?;
         ensure_uninstall_fails(ns, "Belay is stopped and no longer denies evictions").await?;
         belay_is_stopped(ns).await?;
-        ensure!(evict(ns, "worker").await?.is_none(), "the eviction was denied although Belay is stopped");
+        ensure!(
+            evict(ns, "worker").await?.is_none(),
+            "the eviction was denied although Belay is stopped"
+        );
 
-        ns.kubectl(["delete", "validatingadmissionpolicybinding/tickets"]).ok().await?;
-        ns.cluster().helm(["rollback", "belay", "2", SYSTEM, "--force-conflicts"]).ok().await?;
+        ns.kubectl(["delete", "validatingadmissionpolicybinding/tickets"])
+            .ok()
+            .await?;
+        ns.cluster()
+            .helm(["rollback", "belay", "2", SYSTEM, "--force-conflicts"])
+            .ok()
+            .await?;
         belay_works(ns).await
     });
 }
@@ -72,7 +96,17 @@ fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
 fn belay_keeps_working_if_controller_cannot_be_stopped() {
     test_alone("unstopped", async |ns: &Namespace| {
         ns.cluster().install_belay(json!({})).await?;
-        let scale = || kubectl(ns, &["scale", "deployment/belay-controller", "--replicas=0", "--dry-run=server"]);
+        let scale = || {
+            kubectl(
+                ns,
+                &[
+                    "scale",
+                    "deployment/belay-controller",
+                    "--replicas=0",
+                    "--dry-run=server",
+                ],
+            )
+        };
         deny_updates(ns, ("apps", "deployments/scale"), scale).await?;
         ensure_uninstall_fails(ns, "nothing was changed, and Belay is still running").await?;
         belay_works(ns).await
@@ -83,9 +117,18 @@ fn belay_keeps_working_if_controller_cannot_be_stopped() {
 fn killed_uninstall_stops_belay_and_retry_allows_reinstall() {
     test_alone("killed", async |ns: &Namespace| {
         let belay = ns.cluster().install_belay(json!({})).await?;
-        let helm = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?;
+        let helm = ns
+            .cluster()
+            .helm(["uninstall", "belay", SYSTEM])
+            .start()
+            .await?;
         ns.eventually("the cleanup Job is created", SOON, async || {
-            ensure!(kubectl(ns, &["get", "jobs", "--output=name"]).ok().await?.contains("cleanup"));
+            ensure!(
+                kubectl(ns, &["get", "jobs", "--output=name"])
+                    .ok()
+                    .await?
+                    .contains("cleanup")
+            );
             Ok(())
         })
         .await?;
@@ -95,9 +138,23 @@ fn killed_uninstall_stops_belay_and_retry_allows_reinstall() {
         belay.uninstall().await?;
 
         let chart = Belay::chart()?;
-        let install =
-            ["install", "rope", &chart, "--namespace=platform", "--create-namespace", "--set=image.pullPolicy=Never"];
-        ns.cluster().helm([&install[..], &["--take-ownership", "--wait"]].concat()).ok().await?;
-        belay.run(["explain", "node", "system-1"]).await?.ok().await.map(drop)
+        let install = [
+            "install",
+            "rope",
+            &chart,
+            "--namespace=platform",
+            "--create-namespace",
+            "--set=image.pullPolicy=Never",
+        ];
+        ns.cluster()
+            .helm([&install[..], &["--take-ownership", "--wait"]].concat())
+            .ok()
+            .await?;
+        belay
+            .run(["explain", "node", "system-1"])
+            .await?
+            .ok()
+            .await
+            .map(drop)
     });
 }

@@ -17,29 +17,53 @@ use crate::support::{SOON, daemon_pod, events_with, hold_of, protected_web};
 /// Starts a protected pod whose replacement takes longer than any test.
 async fn slow_pod(ns: &Namespace, grace_period: i64) -> anyhow::Result<PodInfo> {
     let (_, pod) = protected_web(ns.web("web").grace(grace_period), "handover: Detach").await?;
-    ns.kubectl(["patch", "deployment", "web", "--patch", r#"{"spec":{"minReadySeconds":500}}"#]).ok().await?;
+    ns.kubectl([
+        "patch",
+        "deployment",
+        "web",
+        "--patch",
+        r#"{"spec":{"minReadySeconds":500}}"#,
+    ])
+    .ok()
+    .await?;
     Ok(pod)
 }
 
 /// Deletes the only NodeClaim, and returns its name.
 async fn delete_node_claim(ns: &Namespace) -> anyhow::Result<String> {
-    let claim = ns.list("nodeclaims.karpenter.sh").await?.pop().context("no NodeClaim")?;
+    let claim = ns
+        .list("nodeclaims.karpenter.sh")
+        .await?
+        .pop()
+        .context("no NodeClaim")?;
     let name = claim["metadata"]["name"].as_str().context("no name")?;
-    ns.kubectl(["delete", "nodeclaim", name, "--wait=false"]).ok().await?;
+    ns.kubectl(["delete", "nodeclaim", name, "--wait=false"])
+        .ok()
+        .await?;
     Ok(name.to_owned())
 }
 
-async fn wait_for_deadline(ns: &Namespace, pod: &PodInfo, expected: Timestamp) -> anyhow::Result<()> {
+async fn wait_for_deadline(
+    ns: &Namespace,
+    pod: &PodInfo,
+    expected: Timestamp,
+) -> anyhow::Result<()> {
     ns.eventually(&format!("the hold ends at {expected}"), SOON, async || {
         let hold = hold_of(ns, pod).await?;
-        let deadline = hold["status"]["deadline"].as_str().or(hold["spec"]["deadline"].as_str());
+        let deadline = hold["status"]["deadline"]
+            .as_str()
+            .or(hold["spec"]["deadline"].as_str());
         ensure!(deadline == Some(&expected.to_string()), "{hold}");
         Ok(())
     })
     .await
 }
 
-fn with_karpenter(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
+fn with_karpenter(
+    name: &str,
+    values: &Value,
+    body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>,
+) {
     let cluster = cluster();
     test_on(&cluster, name, async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
@@ -55,7 +79,11 @@ async fn interrupt(ns: &Namespace, node: &str, seconds_ago: i64) -> anyhow::Resu
     let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "spot", "namespace": "default"},
         "reason": "SpotInterrupted", "type": "Warning", "firstTimestamp": noticed_at,
         "involvedObject": {"kind": "Node", "name": node}});
-    ns.cluster().kubectl(["create", "-f", "-"]).stdin(&event.to_string()).ok().await?;
+    ns.cluster()
+        .kubectl(["create", "-f", "-"])
+        .stdin(&event.to_string())
+        .ok()
+        .await?;
     delete_node_claim(ns).await?;
     Ok(noticed_at)
 }
@@ -65,10 +93,15 @@ fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
     with_karpenter("groups", &json!({}), async |ns: &Namespace| {
         let pod = slow_pod(ns, 30).await?;
         let daemon = daemon_pod(ns, "logs", json!({"terminationGracePeriodSeconds": 10})).await?;
-        let skipped = json!({"terminationGracePeriodSeconds": 600, "tolerations": [{"operator": "Exists"}]});
+        let skipped =
+            json!({"terminationGracePeriodSeconds": 600, "tolerations": [{"operator": "Exists"}]});
         daemon_pod(ns, "network", skipped).await?;
         let dns = ns.web("dns").grace(20).edit(|it| {
-            it.spec.template.spec.get_or_insert_default().priority_class_name = Some("system-cluster-critical".into());
+            it.spec
+                .template
+                .spec
+                .get_or_insert_default()
+                .priority_class_name = Some("system-cluster-critical".into());
         });
         let dns = dns.create().await?;
         dns.available(SOON).await?;
@@ -79,12 +112,20 @@ fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
         wait_for_deadline(ns, &pod, deadline).await?;
         let evicted_at = |pod: &PodInfo| {
             let mut attempts = evictions::attempts(ns)?.into_iter();
-            let attempt = attempts.find(|it| it.user == USER && it.pod == pod.name && it.was_allowed());
+            let attempt =
+                attempts.find(|it| it.user == USER && it.pod == pod.name && it.was_allowed());
             anyhow::Ok(attempt.context("no eviction")?.answers[0].0)
         };
-        let last = ns.eventually("the critical pod is evicted", PATIENCE, async || evicted_at(&critical)).await?;
+        let last = ns
+            .eventually("the critical pod is evicted", PATIENCE, async || {
+                evicted_at(&critical)
+            })
+            .await?;
         let times = [deadline, evicted_at(&daemon)?, last];
-        ensure!(times.is_sorted(), "Karpenter did not evict the groups in sequence: {times:?}");
+        ensure!(
+            times.is_sorted(),
+            "Karpenter did not evict the groups in sequence: {times:?}"
+        );
         Ok(())
     });
 }
@@ -95,22 +136,37 @@ fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_peri
     with_karpenter("spot", &values, async |ns: &Namespace| {
         let pod = slow_pod(ns, 40).await?;
         worker(ns, "worker", "job", "working").await?;
-        ensure!(ns.ready("worker", SOON).await?.node == pod.node, "the pods are on different nodes");
+        ensure!(
+            ns.ready("worker", SOON).await?.node == pod.node,
+            "the pods are on different nodes"
+        );
         wait_for_hints(ns, "worker", WORKING, &[]).await?;
         // Most of the two minutes have passed, which keeps the test short.
         let noticed_at = interrupt(ns, &pod.node, 55).await?;
 
         wait_for_deadline(ns, &pod, noticed_at + SignedDuration::from_secs(120 - 40)).await?;
         ns.eventually("both pods are evicted", PATIENCE, async || {
-            ensure!(ns.pods("").await?.iter().all(|other| other.node != pod.node), "a pod remains");
+            ensure!(
+                ns.pods("")
+                    .await?
+                    .iter()
+                    .all(|other| other.node != pod.node),
+                "a pod remains"
+            );
             Ok(())
         })
         .await?;
         events_with(ns, "worker", &["NodeTerminating"]).await?;
         let attempts = evictions::attempts(ns)?;
-        let of_worker = attempts.iter().find(|it| it.user == USER && it.pod == "worker").context("no eviction")?;
+        let of_worker = attempts
+            .iter()
+            .find(|it| it.user == USER && it.pod == "worker")
+            .context("no eviction")?;
         let is_after_deadline = of_worker.answers[0].0 >= noticed_at + Duration::from_secs(90);
-        ensure!(is_after_deadline && of_worker.was_allowed() && of_worker.deleted.is_none(), "{of_worker:?}");
+        ensure!(
+            is_after_deadline && of_worker.was_allowed() && of_worker.deleted.is_none(),
+            "{of_worker:?}"
+        );
         Ok(())
     });
 }
@@ -119,14 +175,32 @@ fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_peri
 fn termination_timestamp_bounds_the_hold() {
     with_karpenter("expiring", &json!({}), async |ns: &Namespace| {
         let patch = r#"{"spec":{"template":{"spec":{"terminationGracePeriod":"5m"}}}}"#;
-        ns.kubectl(["patch", "nodepool", ns.name(), "--type=merge", "--patch", patch]).ok().await?;
+        ns.kubectl([
+            "patch",
+            "nodepool",
+            ns.name(),
+            "--type=merge",
+            "--patch",
+            patch,
+        ])
+        .ok()
+        .await?;
         let pod = slow_pod(ns, 45).await?;
         let claim = delete_node_claim(ns).await?;
         let terminates_at: Timestamp = ns
-            .eventually("the NodeClaim has a termination timestamp", SOON, async || {
-                let annotations = ns.get("nodeclaims.karpenter.sh", &claim).await?["metadata"]["annotations"].take();
-                Ok(annotations["karpenter.sh/nodeclaim-termination-timestamp"].as_str().context("none")?.parse()?)
-            })
+            .eventually(
+                "the NodeClaim has a termination timestamp",
+                SOON,
+                async || {
+                    let annotations = ns.get("nodeclaims.karpenter.sh", &claim).await?["metadata"]
+                        ["annotations"]
+                        .take();
+                    Ok(annotations["karpenter.sh/nodeclaim-termination-timestamp"]
+                        .as_str()
+                        .context("none")?
+                        .parse()?)
+                },
+            )
             .await?;
         wait_for_deadline(ns, &pod, terminates_at - SignedDuration::from_secs(45)).await
     });

@@ -32,18 +32,32 @@ enum Disruption {
 
 async fn patch_pool(ns: &Namespace, spec: Value) -> anyhow::Result<()> {
     let patch = json!({"spec": spec}).to_string();
-    ns.kubectl(["patch", "nodepool", ns.name(), "--type=merge", "--patch", &patch]).ok().await.map(drop)
+    ns.kubectl([
+        "patch",
+        "nodepool",
+        ns.name(),
+        "--type=merge",
+        "--patch",
+        &patch,
+    ])
+    .ok()
+    .await
+    .map(drop)
 }
 
 /// Fills `nodes` nodes with Deployments of one replica.
 async fn fill(ns: &Namespace, nodes: usize) -> anyhow::Result<Vec<Workload>> {
     let mut workloads = Vec::new();
     for number in 0..nodes * PODS_PER_NODE {
-        let web =
-            ns.web(&format!("web-{number}")).grace(1).ready_after(STARTUP).annotation("belay.dev/handover", "Auto");
+        let web = ns
+            .web(&format!("web-{number}"))
+            .grace(1)
+            .ready_after(STARTUP)
+            .annotation("belay.dev/handover", "Auto");
         let web = web.edit(|deployment| {
             let spec = deployment.spec.template.spec.get_or_insert_default();
-            spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": CPU } })).ok();
+            spec.containers[0].resources =
+                serde_json::from_value(json!({ "requests": { "cpu": CPU } })).ok();
         });
         workloads.push(web.create().await?);
     }
@@ -54,7 +68,11 @@ async fn fill(ns: &Namespace, nodes: usize) -> anyhow::Result<Vec<Workload>> {
 }
 
 /// Deletes Deployments until the first node has one pod, and the second node has two.
-async fn thin_out(ns: &Namespace, workloads: Vec<Workload>, nodes: &[String]) -> anyhow::Result<Vec<Workload>> {
+async fn thin_out(
+    ns: &Namespace,
+    workloads: Vec<Workload>,
+    nodes: &[String],
+) -> anyhow::Result<Vec<Workload>> {
     let (mut surplus, mut kept) = ([2, 1], Vec::new());
     for workload in workloads {
         let surplus = &mut surplus[usize::from(workload.only_pod().await?.node != nodes[0])];
@@ -62,7 +80,14 @@ async fn thin_out(ns: &Namespace, workloads: Vec<Workload>, nodes: &[String]) ->
             kept.push(workload);
         } else {
             *surplus -= 1;
-            ns.kubectl(["delete", "deployment", workload.name(), "--cascade=foreground"]).ok().await?;
+            ns.kubectl([
+                "delete",
+                "deployment",
+                workload.name(),
+                "--cascade=foreground",
+            ])
+            .ok()
+            .await?;
         }
     }
     Ok(kept)
@@ -89,19 +114,39 @@ fn run(disruption: Disruption, has_belay: bool) -> usize {
             workloads = thin_out(ns, workloads, &old).await?;
         }
         // The default budget allows one node at a time. Immediate consolidation would move pods off an extra node.
-        patch_pool(ns, json!({"disruption": {"consolidateAfter": "0s", "budgets": [{"nodes": "10%"}]}})).await?;
+        patch_pool(
+            ns,
+            json!({"disruption": {"consolidateAfter": "0s", "budgets": [{"nodes": "10%"}]}}),
+        )
+        .await?;
         match disruption {
             Disruption::Consolidation => {}
             Disruption::Drift => {
-                patch_pool(ns, json!({"template": {"metadata": {"labels": {"revision": "2"}}}})).await?;
+                patch_pool(
+                    ns,
+                    json!({"template": {"metadata": {"labels": {"revision": "2"}}}}),
+                )
+                .await?;
             }
             // `expireAfter` is immutable. Karpenter expires a node by deleting its NodeClaim (`nodeclaim/expiration`).
-            Disruption::Expiry => drop(ns.kubectl(["delete", "nodeclaims", "--all", "--wait=false"]).ok().await?),
+            Disruption::Expiry => drop(
+                ns.kubectl(["delete", "nodeclaims", "--all", "--wait=false"])
+                    .ok()
+                    .await?,
+            ),
         }
         ns.eventually("the disruption is complete", DISRUPTED_WITHIN, async || {
-            let nodes: Vec<String> = pool.nodes().await?.iter().map(ResourceExt::name_any).collect();
+            let nodes: Vec<String> = pool
+                .nodes()
+                .await?
+                .iter()
+                .map(ResourceExt::name_any)
+                .collect();
             let is_replaced = after < before || !nodes.iter().any(|node| old.contains(node));
-            ensure!(nodes.len() == after && is_replaced, "the nodes are {nodes:?}");
+            ensure!(
+                nodes.len() == after && is_replaced,
+                "the nodes are {nodes:?}"
+            );
             for workload in &workloads {
                 workload.complete().await?;
             }
@@ -111,12 +156,19 @@ fn run(disruption: Disruption, has_belay: bool) -> usize {
         launched = launches(ns)? - initial;
         if has_belay {
             let holds = holds(ns).await?;
-            let mut names: Vec<String> =
-                holds.iter().map(|hold| hold["spec"]["workload"]["name"].to_string()).collect();
+            let mut names: Vec<String> = holds
+                .iter()
+                .map(|hold| hold["spec"]["workload"]["name"].to_string())
+                .collect();
             names.sort();
             names.dedup();
-            let are_handed_over = holds.iter().all(|hold| hold["status"]["outcome"] == "HandedOver");
-            ensure!(are_handed_over && names.len() == holds.len() && moved.contains(&names.len()), "{holds:#?}");
+            let are_handed_over = holds
+                .iter()
+                .all(|hold| hold["status"]["outcome"] == "HandedOver");
+            ensure!(
+                are_handed_over && names.len() == holds.len() && moved.contains(&names.len()),
+                "{holds:#?}"
+            );
         }
         Ok(())
     });
@@ -125,7 +177,10 @@ fn run(disruption: Disruption, has_belay: bool) -> usize {
 
 fn compare(disruption: Disruption, expected: usize) {
     let launched = [run(disruption, false), run(disruption, true)];
-    assert_eq!(launched, [expected; 2], "{disruption:?}: the launches without and with Belay");
+    assert_eq!(
+        launched, [expected; 2],
+        "{disruption:?}: the launches without and with Belay"
+    );
 }
 
 #[test]

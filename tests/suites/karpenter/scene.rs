@@ -36,7 +36,10 @@ pub(crate) fn cluster() -> Cluster {
 /// Returns how many NodeClaims Karpenter has created in the cluster.
 pub(crate) fn launches(ns: &Namespace) -> anyhow::Result<usize> {
     let writes = ns.cluster().writes_by(USER)?;
-    Ok(writes.iter().filter(|write| write.verb == "create" && write.resource == "nodeclaims").count())
+    Ok(writes
+        .iter()
+        .filter(|write| write.verb == "create" && write.resource == "nodeclaims")
+        .count())
 }
 
 impl<'a> Scene<'a> {
@@ -52,7 +55,11 @@ impl<'a> Scene<'a> {
             });
             web.create().await
         };
-        let scene = Self { ns, pool, workloads: [deploy("shop").await?, deploy("search").await?] };
+        let scene = Self {
+            ns,
+            pool,
+            workloads: [deploy("shop").await?, deploy("search").await?],
+        };
         scene.filled(nodes).await?;
         Ok(scene)
     }
@@ -66,9 +73,16 @@ impl<'a> Scene<'a> {
         self.ns
             .eventually("every node is full of Ready pods", PATIENCE, async || {
                 let pods = self.pods().await?;
-                ensure!(pods.len() == nodes * PODS_PER_NODE, "there are {} pods", pods.len());
+                ensure!(
+                    pods.len() == nodes * PODS_PER_NODE,
+                    "there are {} pods",
+                    pods.len()
+                );
                 for node in &names {
-                    let serving = pods.iter().filter(|pod| pod.node == *node && pod.ready).count();
+                    let serving = pods
+                        .iter()
+                        .filter(|pod| pod.node == *node && pod.ready)
+                        .count();
                     ensure!(serving == PODS_PER_NODE, "{serving} pods serve on {node}");
                 }
                 Ok(())
@@ -79,13 +93,22 @@ impl<'a> Scene<'a> {
 
     /// Scales both Deployments up by one node's worth of pods. Returns the new node's name once it is full.
     pub(crate) async fn one_more_node(&self) -> anyhow::Result<String> {
-        let before: Vec<String> = self.pool.nodes().await?.iter().map(ResourceExt::name_any).collect();
+        let before: Vec<String> = self
+            .pool
+            .nodes()
+            .await?
+            .iter()
+            .map(ResourceExt::name_any)
+            .collect();
         for workload in &self.workloads {
             let replicas = workload.deployment().await?.spec.replicas.unwrap_or(1);
             workload.scale(replicas + PODS_PER_NODE as i32 / 2).await?;
         }
         let all_nodes = self.filled(before.len() + 1).await?;
-        all_nodes.into_iter().find(|node| !before.contains(node)).context("no node is new")
+        all_nodes
+            .into_iter()
+            .find(|node| !before.contains(node))
+            .context("no node is new")
     }
 
     /// Scales each Deployment down by the given number of pods.
@@ -99,7 +122,11 @@ impl<'a> Scene<'a> {
 
     /// Removes the deletion cost from all pods, regardless of who set it.
     pub(crate) async fn clear(&self) -> anyhow::Result<()> {
-        self.ns.kubectl(["annotate", "pods", "--all", &format!("{COST}-")]).ok().await.map(drop)
+        self.ns
+            .kubectl(["annotate", "pods", "--all", &format!("{COST}-")])
+            .ok()
+            .await
+            .map(drop)
     }
 
     /// Returns the pods that are not terminating.

@@ -25,19 +25,33 @@ fn karpenter_node_termination_causes_no_downtime() {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
         cluster.install_belay(json!({})).await?;
         let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
-        let web = web(ns, 3).ready_after(Duration::from_secs(3)).edit(|deployment| {
-            let spec = deployment.spec.template.spec.get_or_insert_default();
-            spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": CPU } })).ok();
-        });
+        let web = web(ns, 3)
+            .ready_after(Duration::from_secs(3))
+            .edit(|deployment| {
+                let spec = deployment.spec.template.spec.get_or_insert_default();
+                spec.containers[0].resources =
+                    serde_json::from_value(json!({ "requests": { "cpu": CPU } })).ok();
+            });
         let scene = Scene::create(web, "handover: Scale").await?;
         let node = only_node(&scene.pods)?;
         let claims = ns.list("nodeclaims.karpenter.sh").await?;
-        let claim = claims.iter().find(|claim| claim["status"]["nodeName"] == *node);
-        let claim = claim.and_then(|claim| claim["metadata"]["name"].as_str()).context("the node has no NodeClaim")?;
-        ns.kubectl(["delete", "nodeclaim", claim, "--wait=false"]).ok().await?;
+        let claim = claims
+            .iter()
+            .find(|claim| claim["status"]["nodeName"] == *node);
+        let claim = claim
+            .and_then(|claim| claim["metadata"]["name"].as_str())
+            .context("the node has no NodeClaim")?;
+        ns.kubectl(["delete", "nodeclaim", claim, "--wait=false"])
+            .ok()
+            .await?;
         ns.eventually("Karpenter's node is gone", PATIENCE, async || {
             let nodes = pool.nodes().await?;
-            ensure!(nodes.iter().all(|other| other.metadata.name.as_deref() != Some(&*node)), "the node still exists");
+            ensure!(
+                nodes
+                    .iter()
+                    .all(|other| other.metadata.name.as_deref() != Some(&*node)),
+                "the node still exists"
+            );
             Ok(())
         })
         .await?;
@@ -48,9 +62,16 @@ fn karpenter_node_termination_causes_no_downtime() {
         println!("{}", Table(&asked));
         for victim in &scene.pods {
             let hold = hold_in_phase(ns, victim, "Completed").await?;
-            ensure!(hold["status"]["outcome"] == "HandedOver" && hold["spec"]["evictor"] == USER, "{hold}");
-            let asked = asked.iter().find(|asked| asked.user == USER && asked.pod == victim.name);
-            let asked = asked.with_context(|| format!("Karpenter did not request the eviction of {}", victim.name))?;
+            ensure!(
+                hold["status"]["outcome"] == "HandedOver" && hold["spec"]["evictor"] == USER,
+                "{hold}"
+            );
+            let asked = asked
+                .iter()
+                .find(|asked| asked.user == USER && asked.pod == victim.name);
+            let asked = asked.with_context(|| {
+                format!("Karpenter did not request the eviction of {}", victim.name)
+            })?;
             ensure!(asked.denials() > 0 && asked.deleted.is_none(), "{asked:?}");
         }
         let written = written_by_belay(ns, "deployments", "replicas")?;
@@ -64,15 +85,21 @@ fn karpenter_node_termination_causes_no_downtime() {
 async fn start_detach(ns: &Namespace) -> anyhow::Result<(PodInfo, ReadinessGate)> {
     let web = ns.web("web").grace(1).edit(|deployment| {
         let spec = deployment.spec.template.spec.get_or_insert_default();
-        spec.containers[0].resources = serde_json::from_value(json!({ "requests": { "cpu": "3" } })).ok();
+        spec.containers[0].resources =
+            serde_json::from_value(json!({ "requests": { "cpu": "3" } })).ok();
     });
     let (web, victim) = protected_web(web, "handover: Auto").await?;
     let gate = web.block_readiness();
-    ns.kubectl(["delete", "nodeclaims", "--all", "--wait=false"]).ok().await?;
+    ns.kubectl(["delete", "nodeclaims", "--all", "--wait=false"])
+        .ok()
+        .await?;
     ns.eventually("the pod is detached and annotated", PATIENCE, async || {
         let meta = ns.get("pod", &victim.name).await?["metadata"].take();
         let is_annotated = meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_string();
-        ensure!(is_annotated && meta["labels"]["belay.dev/detached"] == "true", "{meta}");
+        ensure!(
+            is_annotated && meta["labels"]["belay.dev/detached"] == "true",
+            "{meta}"
+        );
         Ok(())
     })
     .await?;
@@ -90,7 +117,10 @@ fn detach_needs_no_extra_node_and_karpenter_continues_if_belay_stops() {
         // Karpenter has reconsidered the held pod by the time that Belay renews the annotation.
         let lease = async || {
             let pod = ns.get("pod", &victim.name).await?;
-            pod["metadata"]["annotations"][ANNOTATION_DO_NOT_DISRUPT].as_str().map(str::to_owned).context("no lease")
+            pod["metadata"]["annotations"][ANNOTATION_DO_NOT_DISRUPT]
+                .as_str()
+                .map(str::to_owned)
+                .context("no lease")
         };
         let first = lease().await?;
         ns.eventually("Belay renews the annotation", PATIENCE, async || {
@@ -98,12 +128,22 @@ fn detach_needs_no_extra_node_and_karpenter_continues_if_belay_stops() {
             Ok(())
         })
         .await?;
-        ensure!(launches(ns)? == 2, "Karpenter launched {} nodes in total", launches(ns)?);
+        ensure!(
+            launches(ns)? == 2,
+            "Karpenter launched {} nodes in total",
+            launches(ns)?
+        );
 
         belay.scale(ns, "controller", 0, PATIENCE).await?;
         belay.scale(ns, "webhook", 0, PATIENCE).await?;
         ns.eventually("Karpenter removes the node", PATIENCE, async || {
-            ensure!(pool.nodes().await?.iter().all(|node| node.name_any() != victim.node), "the node still exists");
+            ensure!(
+                pool.nodes()
+                    .await?
+                    .iter()
+                    .all(|node| node.name_any() != victim.node),
+                "the node still exists"
+            );
             Ok(())
         })
         .await

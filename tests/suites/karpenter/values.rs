@@ -37,31 +37,55 @@ pub(crate) fn by_node(pods: &[PodInfo]) -> anyhow::Result<BTreeMap<String, Optio
     for pod in pods {
         let value = cost(pod);
         let first = *node_costs.entry(pod.node.clone()).or_insert(value);
-        ensure!(first == value, "on {}, {} has cost {value:?} but other pods have {first:?}", pod.node, pod.name);
+        ensure!(
+            first == value,
+            "on {}, {} has cost {value:?} but other pods have {first:?}",
+            pod.node,
+            pod.name
+        );
     }
     Ok(node_costs)
 }
 
 /// Checks that the `protected` nodes have no cost and that each other node has a distinct one. Returns the other nodes,
 /// lowest cost first.
-pub(crate) fn ensure_ranked_except(pods: &[PodInfo], protected: &[&String]) -> anyhow::Result<Vec<String>> {
+pub(crate) fn ensure_ranked_except(
+    pods: &[PodInfo],
+    protected: &[&String],
+) -> anyhow::Result<Vec<String>> {
     let mut nodes: Vec<(i32, String)> = Vec::new();
     for (node, value) in by_node(pods)? {
         if protected.contains(&&node) {
-            ensure!(value.is_none(), "pods on the protected node {node} have cost {value:?}");
+            ensure!(
+                value.is_none(),
+                "pods on the protected node {node} have cost {value:?}"
+            );
         } else {
-            nodes.push((value.with_context(|| format!("pods on {node} have no deletion cost"))?, node));
+            nodes.push((
+                value.with_context(|| format!("pods on {node} have no deletion cost"))?,
+                node,
+            ));
         }
     }
     let values: BTreeSet<i32> = nodes.iter().map(|(value, _)| *value).collect();
-    ensure!(values.len() == nodes.len(), "two nodes share a deletion cost: {nodes:?}");
+    ensure!(
+        values.len() == nodes.len(),
+        "two nodes share a deletion cost: {nodes:?}"
+    );
     nodes.sort();
     Ok(nodes.into_iter().map(|(_, node)| node).collect())
 }
 
 /// Sets or removes a pod's annotation.
-pub(crate) async fn annotate(ns: &Namespace, pod: &str, key: &str, value: Option<&str>) -> anyhow::Result<()> {
+pub(crate) async fn annotate(
+    ns: &Namespace,
+    pod: &str,
+    key: &str,
+    value: Option<&str>,
+) -> anyhow::Result<()> {
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { key: value } } }));
-    ns.api::<Pod>().patch(pod, &PatchParams::default(), &patch).await?;
+    ns.api::<Pod>()
+        .patch(pod, &PatchParams::default(), &patch)
+        .await?;
     Ok(())
 }

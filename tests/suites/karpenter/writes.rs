@@ -9,7 +9,9 @@ use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Karpenter};
 use belay_e2e::world::{Belay, Namespace, test_on};
 
 use crate::karpenter::give_way;
-use crate::karpenter::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster, costs_disabled, costs_enabled, counted};
+use crate::karpenter::scene::{
+    PATIENCE, PODS_PER_NODE, Scene, cluster, costs_disabled, costs_enabled, counted,
+};
 use crate::karpenter::values::{annotate, ensure_ranked_except, has_belay_cost};
 
 const NODES: usize = 10;
@@ -21,8 +23,11 @@ const BELAY: &str = "Belay";
 const KARPENTER: &str = "Karpenter";
 
 /// The ranks of the nodes that the test protects, with labels for the table.
-const POSITIONS: [(usize, &str); 3] =
-    [(0, "first becomes protected"), (NODES / 2, "middle becomes protected"), (NODES - 1, "last becomes protected")];
+const POSITIONS: [(usize, &str); 3] = [
+    (0, "first becomes protected"),
+    (NODES / 2, "middle becomes protected"),
+    (NODES - 1, "last becomes protected"),
+];
 
 /// `standDownPeriod`. It is longer than the test needs to check the pause.
 const STAND_DOWN: Duration = Duration::from_secs(20);
@@ -41,7 +46,11 @@ fn belay_writes_only_changed_node_and_pauses_for_karpenter() {
         rows.extend(measure_karpenter_on_protection(&scene).await?);
         for (row, (index, _)) in rows.iter().zip(POSITIONS.iter().chain(&POSITIONS)) {
             // Karpenter numbers nodes from the last rank, so every node before the protected one is renumbered.
-            let expected_other_writes = if row.writer == KARPENTER { index * PODS_PER_NODE } else { 0 };
+            let expected_other_writes = if row.writer == KARPENTER {
+                index * PODS_PER_NODE
+            } else {
+                0
+            };
             ensure!(
                 row.node_writes == PODS_PER_NODE && row.other_writes == expected_other_writes,
                 "{row:?}, expected {expected_other_writes} writes to pods on other nodes"
@@ -69,10 +78,25 @@ struct Row {
 }
 
 fn print(rows: &[Row]) {
-    println!("pod writes after a change to one node in the ranking ({PODS_PER_NODE} pods per node)");
-    println!("{:<28} {:<10} {:>5} {:>11} {:>10} {:>5}", "", "", "nodes", "this node", "others", "total");
-    for Row { writer: who, change, nodes, node_writes: of_the_node, other_writes: of_others } in rows {
-        println!("{change:<28} {who:<10} {nodes:>5} {of_the_node:>11} {of_others:>10} {:>5}", of_the_node + of_others);
+    println!(
+        "pod writes after a change to one node in the ranking ({PODS_PER_NODE} pods per node)"
+    );
+    println!(
+        "{:<28} {:<10} {:>5} {:>11} {:>10} {:>5}",
+        "", "", "nodes", "this node", "others", "total"
+    );
+    for Row {
+        writer: who,
+        change,
+        nodes,
+        node_writes: of_the_node,
+        other_writes: of_others,
+    } in rows
+    {
+        println!(
+            "{change:<28} {who:<10} {nodes:>5} {of_the_node:>11} {of_others:>10} {:>5}",
+            of_the_node + of_others
+        );
     }
 }
 
@@ -102,28 +126,42 @@ async fn measure_belay_on_new_node(scene: &Scene<'_>, belay: &Belay) -> anyhow::
 }
 
 /// Waits until Belay has ranked the nodes and reconciled again. Returns the nodes in rank order.
-async fn belay_ranks(scene: &Scene<'_>, belay: &Belay, protected: &[&String]) -> anyhow::Result<Vec<String>> {
+async fn belay_ranks(
+    scene: &Scene<'_>,
+    belay: &Belay,
+    protected: &[&String],
+) -> anyhow::Result<Vec<String>> {
     let ranked = async || {
         let pods = scene.pods().await?;
         ensure!(
-            pods.iter().all(|pod| has_belay_cost(pod) || protected.contains(&&pod.node)),
+            pods.iter()
+                .all(|pod| has_belay_cost(pod) || protected.contains(&&pod.node)),
             "some pods lack Belay's deletion cost"
         );
         ensure_ranked_except(&pods, protected)
     };
-    scene.ns.eventually("Belay has ranked the nodes", PATIENCE, ranked).await?;
+    scene
+        .ns
+        .eventually("Belay has ranked the nodes", PATIENCE, ranked)
+        .await?;
     wait_for_passes(scene, belay, 2).await?;
     ranked().await
 }
 
 /// Waits until Belay has completed `count` more ranking passes.
-pub(crate) async fn wait_for_passes(scene: &Scene<'_>, belay: &Belay, count: u64) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_passes(
+    scene: &Scene<'_>,
+    belay: &Belay,
+    count: u64,
+) -> anyhow::Result<()> {
     let before = counted(belay, "belay_deletion_cost_passes_total", "").await?;
     let label = format!("Belay completes {count} ranking passes");
     scene
         .ns
         .eventually(&label, PATIENCE, async || {
-            let completed = counted(belay, "belay_deletion_cost_passes_total", "").await?.saturating_sub(before);
+            let completed = counted(belay, "belay_deletion_cost_passes_total", "")
+                .await?
+                .saturating_sub(before);
             ensure!(completed >= count, "only {completed} passes so far");
             Ok(())
         })
@@ -153,7 +191,14 @@ async fn measure_karpenter_on_new_node(scene: &Scene<'_>) -> anyhow::Result<Row>
     karpenter.stop().await;
     karpenter_ranks(scene, &[]).await?;
     let writes = Karpenter::pod_writes(scene.ns.cluster())?.split_off(before);
-    row(scene, KARPENTER, "new node is added with pods", &node, &writes).await
+    row(
+        scene,
+        KARPENTER,
+        "new node is added with pods",
+        &node,
+        &writes,
+    )
+    .await
 }
 
 /// Runs Karpenter with the feature gate until it has ranked the nodes. Returns the nodes in rank order.
@@ -175,7 +220,13 @@ async fn karpenter_ranks(scene: &Scene<'_>, protected: &[&String]) -> anyhow::Re
 /// Protects a node by annotating one of its pods, as users do. Returns that pod's name.
 async fn protect(scene: &Scene<'_>, node: &str) -> anyhow::Result<String> {
     let pods = scene.pods_on(node).await?;
-    annotate(scene.ns, &pods[0].name, ANNOTATION_DO_NOT_DISRUPT, Some("true")).await?;
+    annotate(
+        scene.ns,
+        &pods[0].name,
+        ANNOTATION_DO_NOT_DISRUPT,
+        Some("true"),
+    )
+    .await?;
     Ok(pods[0].name.clone())
 }
 
@@ -194,7 +245,16 @@ async fn row(
     let is_pod_patch = |write: &Write| write.resource == "pods" && matches!(write.code, 200 | 409);
     ensure!(writes.iter().all(is_pod_patch), "other writes: {writes:?}");
     let pods = scene.pods_on(node).await?;
-    let node_writes = writes.iter().filter(|write| pods.iter().any(|pod| pod.name == write.name)).count();
+    let node_writes = writes
+        .iter()
+        .filter(|write| pods.iter().any(|pod| pod.name == write.name))
+        .count();
     let nodes = scene.pool.nodes().await?.len();
-    Ok(Row { writer: controller, change, nodes, node_writes, other_writes: writes.len() - node_writes })
+    Ok(Row {
+        writer: controller,
+        change,
+        nodes,
+        node_writes,
+        other_writes: writes.len() - node_writes,
+    })
 }

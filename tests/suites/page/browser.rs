@@ -18,7 +18,12 @@ use serde_json::{Value, json};
 
 /// The names of the Chromium binary in different packages. On GitHub's Ubuntu runners, only Chrome can start its sandbox
 /// (actions/runner-images#12096).
-const NAMES: [&str; 4] = ["google-chrome", "google-chrome-stable", "chromium", "chromium-browser"];
+const NAMES: [&str; 4] = [
+    "google-chrome",
+    "google-chrome-stable",
+    "chromium",
+    "chromium-browser",
+];
 
 /// A shell command that connects stdin and stdout to file descriptors 3 and 4, which Chromium uses for the protocol.
 const EXEC_WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null"#;
@@ -64,34 +69,58 @@ impl Browser {
     /// Starts a browser and opens the file.
     pub(crate) fn open(page: &Path) -> anyhow::Result<Self> {
         let program = NAMES.iter().find_map(|name| which(name)).with_context(|| {
-            format!("none of {} is in $PATH: install Chromium (Debian: apt-get install chromium)", NAMES.join(", "))
+            format!(
+                "none of {} is in $PATH: install Chromium (Debian: apt-get install chromium)",
+                NAMES.join(", ")
+            )
         })?;
         let instance = Instance::claim()?;
         let mut command = guarded(Path::new("/bin/sh"));
-        command.args(["-c", EXEC_WITH_PIPES]).arg(program).args(FLAGS);
-        command.arg(format!("--user-data-dir={}", instance.work_dir().join("profile").display()));
+        command
+            .args(["-c", EXEC_WITH_PIPES])
+            .arg(program)
+            .args(FLAGS);
+        command.arg(format!(
+            "--user-data-dir={}",
+            instance.work_dir().join("profile").display()
+        ));
         // Keep its other files in the instance directory too, so that they are deleted with it.
-        command.env("HOME", instance.work_dir()).env("TMPDIR", instance.work_dir());
+        command
+            .env("HOME", instance.work_dir())
+            .env("TMPDIR", instance.work_dir());
         if rustix::process::geteuid().is_root() {
             // Chromium's sandbox does not run as root.
             command.arg("--no-sandbox");
         }
         let log = std::fs::File::create(instance.work_dir().join("chromium.log"))?;
-        let mut process =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).spawn().map_err(explain_spawn_error)?;
+        let mut process = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            .spawn()
+            .map_err(explain_spawn_error)?;
         let input = process.stdin.take().context("Chromium has no input")?;
         let output = process.stdout.take().context("Chromium has no output")?;
         let (sender, messages) = channel();
         std::thread::spawn(move || {
             for message in BufReader::new(output).split(0).map_while(Result::ok) {
-                let Ok(message) = serde_json::from_slice(&message) else { return };
+                let Ok(message) = serde_json::from_slice(&message) else {
+                    return;
+                };
                 if sender.send(message).is_err() {
                     return;
                 }
             }
         });
-        let mut browser =
-            Self { process, input, messages, events: Vec::new(), last_command_id: 0, session: None, instance };
+        let mut browser = Self {
+            process,
+            input,
+            messages,
+            events: Vec::new(),
+            last_command_id: 0,
+            session: None,
+            instance,
+        };
         browser.attach().with_context(|| browser.log())?;
         browser.show(page)?;
         Ok(browser)
@@ -101,20 +130,40 @@ impl Browser {
         let target = self.send_command("Target.createTarget", &json!({ "url": "about:blank" }))?;
         let target = json!({ "targetId": target["targetId"], "flatten": true });
         let session = self.send_command("Target.attachToTarget", &target)?;
-        self.session = Some(session["sessionId"].as_str().context("Chromium returned no session ID")?.to_owned());
+        self.session = Some(
+            session["sessionId"]
+                .as_str()
+                .context("Chromium returned no session ID")?
+                .to_owned(),
+        );
         self.send_command("Network.enable", &json!({}))?;
         self.send_command("Page.enable", &json!({}))?;
-        self.send_command("Page.setLifecycleEventsEnabled", &json!({ "enabled": true })).map(drop)
+        self.send_command(
+            "Page.setLifecycleEventsEnabled",
+            &json!({ "enabled": true }),
+        )
+        .map(drop)
     }
 
     /// Navigates to a file and waits until it has loaded.
     pub(crate) fn show(&mut self, page: &Path) -> anyhow::Result<()> {
         self.events.clear();
-        let page = page.canonicalize().with_context(|| format!("cannot find {}", page.display()))?;
-        let response = self.send_command("Page.navigate", &json!({ "url": format!("file://{}", page.display()) }))?;
-        ensure!(response["errorText"].is_null(), "Chromium cannot load {}: {}", page.display(), response["errorText"]);
-        let is_loaded =
-            |event: &Value| event["params"]["name"] == "load" && event["params"]["loaderId"] == response["loaderId"];
+        let page = page
+            .canonicalize()
+            .with_context(|| format!("cannot find {}", page.display()))?;
+        let response = self.send_command(
+            "Page.navigate",
+            &json!({ "url": format!("file://{}", page.display()) }),
+        )?;
+        ensure!(
+            response["errorText"].is_null(),
+            "Chromium cannot load {}: {}",
+            page.display(),
+            response["errorText"]
+        );
+        let is_loaded = |event: &Value| {
+            event["params"]["name"] == "load" && event["params"]["loaderId"] == response["loaderId"]
+        };
         while !self.events.iter().any(is_loaded) {
             let next = self.next_message()?;
             self.events.push(next);
@@ -124,16 +173,22 @@ impl Browser {
 
     /// Evaluates an expression in the page. A promise is awaited.
     pub(crate) fn evaluate(&mut self, expression: &str) -> anyhow::Result<Value> {
-        let params = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
+        let params =
+            json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
         let mut response = self.send_command("Runtime.evaluate", &params)?;
-        ensure!(response["exceptionDetails"].is_null(), "{expression}\nthrew {}", response["exceptionDetails"]);
+        ensure!(
+            response["exceptionDetails"].is_null(),
+            "{expression}\nthrew {}",
+            response["exceptionDetails"]
+        );
         Ok(response["result"]["value"].take())
     }
 
     /// Presses and releases a key.
     pub(crate) fn press(&mut self, key: &str, code: u32) -> anyhow::Result<()> {
         for event in ["rawKeyDown", "keyUp"] {
-            let params = json!({ "type": event, "key": key, "code": key, "windowsVirtualKeyCode": code });
+            let params =
+                json!({ "type": event, "key": key, "code": key, "windowsVirtualKeyCode": code });
             self.send_command("Input.dispatchKeyEvent", &params)?;
         }
         Ok(())
@@ -141,20 +196,31 @@ impl Browser {
 
     /// Sets the viewport width.
     pub(crate) fn resize(&mut self, width: u32) -> anyhow::Result<()> {
-        let params = json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
-        self.send_command("Emulation.setDeviceMetricsOverride", &params).map(drop)
+        let params =
+            json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
+        self.send_command("Emulation.setDeviceMetricsOverride", &params)
+            .map(drop)
     }
 
     /// Emulates a media type (`screen` or `print`) and a color scheme (`light` or `dark`).
     pub(crate) fn emulate(&mut self, media: &str, scheme: &str) -> anyhow::Result<()> {
         let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
-        self.send_command("Emulation.setEmulatedMedia", &json!({ "media": media, "features": features })).map(drop)
+        self.send_command(
+            "Emulation.setEmulatedMedia",
+            &json!({ "media": media, "features": features }),
+        )
+        .map(drop)
     }
 
     /// Returns the URLs requested since the last navigation, starting with the page itself.
     pub(crate) fn requests(&self) -> Vec<&str> {
-        let requests = self.events.iter().filter(|event| event["method"] == "Network.requestWillBeSent");
-        requests.filter_map(|event| event["params"]["request"]["url"].as_str()).collect()
+        let requests = self
+            .events
+            .iter()
+            .filter(|event| event["method"] == "Network.requestWillBeSent");
+        requests
+            .filter_map(|event| event["params"]["request"]["url"].as_str())
+            .collect()
     }
 
     /// Sends a protocol command and returns its result.
@@ -166,7 +232,9 @@ impl Browser {
         }
         let mut bytes = serde_json::to_vec(&message)?;
         bytes.push(0);
-        self.input.write_all(&bytes).with_context(|| format!("{method}: Chromium has exited"))?;
+        self.input
+            .write_all(&bytes)
+            .with_context(|| format!("{method}: Chromium has exited"))?;
         loop {
             let mut incoming = self.next_message().with_context(|| method.to_owned())?;
             if incoming["id"] != self.last_command_id {
@@ -180,7 +248,9 @@ impl Browser {
     }
 
     fn next_message(&mut self) -> anyhow::Result<Value> {
-        self.messages.recv_timeout(RESPONSE_TIMEOUT).map_err(|error| anyhow!("no response from Chromium: {error}"))
+        self.messages
+            .recv_timeout(RESPONSE_TIMEOUT)
+            .map_err(|error| anyhow!("no response from Chromium: {error}"))
     }
 
     fn log(&self) -> String {
@@ -195,9 +265,14 @@ impl Drop for Browser {
         let _ = self.send_command("Browser.close", &json!({}));
         // The pipe closes when Chromium exits.
         let started_at = Instant::now();
-        while started_at.elapsed() < EXIT_TIMEOUT && self.messages.recv_timeout(EXIT_TIMEOUT).is_ok() {}
+        while started_at.elapsed() < EXIT_TIMEOUT
+            && self.messages.recv_timeout(EXIT_TIMEOUT).is_ok()
+        {}
         // Kill any helper processes that remain in its process group.
-        if let Some(group) = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw) {
+        if let Some(group) = i32::try_from(self.process.id())
+            .ok()
+            .and_then(Pid::from_raw)
+        {
             let _ = kill_process_group(group, Signal::KILL);
         }
         let _ = self.process.wait();

@@ -9,16 +9,28 @@ use crate::plan::stage::{SOON, advise, published};
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 async fn create_priced_node(ns: &Namespace, price: &str) -> anyhow::Result<String> {
-    let labels = json!({"eks.amazonaws.com/nodegroup": "general", "eks-node-viewer/instance-price": price});
-    Ok(ns.nodes_with(1, &json!({"metadata": {"labels": labels}})).await?.swap_remove(0))
+    let labels =
+        json!({"eks.amazonaws.com/nodegroup": "general", "eks-node-viewer/instance-price": price});
+    Ok(ns
+        .nodes_with(1, &json!({"metadata": {"labels": labels}}))
+        .await?
+        .swap_remove(0))
 }
 
 /// Returns the deletion costs of a node's pods that are not terminating.
 async fn costs(ns: &Namespace, node: &str) -> anyhow::Result<Vec<i32>> {
     let pods = ns.list("pods").await?;
-    let node_pods =
-        pods.iter().filter(|pod| pod["spec"]["nodeName"] == node && pod["metadata"]["deletionTimestamp"].is_null());
-    node_pods.map(|pod| Ok(pod["metadata"]["annotations"][COST].as_str().unwrap_or("0").parse()?)).collect()
+    let node_pods = pods.iter().filter(|pod| {
+        pod["spec"]["nodeName"] == node && pod["metadata"]["deletionTimestamp"].is_null()
+    });
+    node_pods
+        .map(|pod| {
+            Ok(pod["metadata"]["annotations"][COST]
+                .as_str()
+                .unwrap_or("0")
+                .parse()?)
+        })
+        .collect()
 }
 
 #[test]
@@ -28,7 +40,9 @@ fn scale_down_empties_planned_node_even_if_fuller() {
         let web = ns.web("web").replicas(8).grace(1).create().await?;
         web.available(SOON).await?;
         let cheap = create_priced_node(ns, "0.25").await?;
-        ns.kubectl(["scale", "deployment/web", "--replicas=9"]).ok().await?;
+        ns.kubectl(["scale", "deployment/web", "--replicas=9"])
+            .ok()
+            .await?;
         web.available(SOON).await?;
 
         let mut values = advise();
@@ -46,14 +60,29 @@ fn scale_down_empties_planned_node_even_if_fuller() {
             Ok(())
         })
         .await?;
-        let explained = belay.run(["explain", "node", &expensive]).await?.ok().await?;
-        ensure!(explained.contains("the consolidation plan would remove the node"), "{explained}");
+        let explained = belay
+            .run(["explain", "node", &expensive])
+            .await?
+            .ok()
+            .await?;
+        ensure!(
+            explained.contains("the consolidation plan would remove the node"),
+            "{explained}"
+        );
 
-        ns.kubectl(["scale", "deployment/web", "--replicas=1"]).ok().await?;
-        ns.eventually("the node that the plan removes is empty", SOON, async || {
-            ensure!(costs(ns, &expensive).await?.is_empty() && costs(ns, &cheap).await?.len() == 1);
-            Ok(())
-        })
+        ns.kubectl(["scale", "deployment/web", "--replicas=1"])
+            .ok()
+            .await?;
+        ns.eventually(
+            "the node that the plan removes is empty",
+            SOON,
+            async || {
+                ensure!(
+                    costs(ns, &expensive).await?.is_empty() && costs(ns, &cheap).await?.len() == 1
+                );
+                Ok(())
+            },
+        )
         .await
     });
 }

@@ -58,27 +58,39 @@ impl<'a> Database<'a> {
             "selector": selector, "template": {"metadata": {"labels": labels, "annotations": annotations}, "spec": spec},
         }});
         let api = ns.api::<StatefulSet>();
-        api.create(&PostParams::default(), &serde_json::from_value(set)?).await?;
+        api.create(&PostParams::default(), &serde_json::from_value(set)?)
+            .await?;
         ns.eventually("all members are available", PATIENCE, async || {
             let status = json!(api.get(NAME).await?.status);
             ensure!(status["availableReplicas"] == replicas, "{status}");
             Ok(())
         })
         .await?;
-        Ok(Self { ns, min_ready_seconds, all_nodes, members: ns.pods("").await? })
+        Ok(Self {
+            ns,
+            min_ready_seconds,
+            all_nodes,
+            members: ns.pods("").await?,
+        })
     }
 
     /// Creates a budget with `maxUnavailable: 1`, and waits until it allows an eviction.
     pub(super) async fn add_budget(&self) -> anyhow::Result<()> {
         let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": NAME}}});
-        let (api, budget) = (self.ns.api::<PodDisruptionBudget>(), json!({"metadata": {"name": NAME}, "spec": spec}));
-        api.create(&PostParams::default(), &serde_json::from_value(budget)?).await?;
+        let (api, budget) = (
+            self.ns.api::<PodDisruptionBudget>(),
+            json!({"metadata": {"name": NAME}, "spec": spec}),
+        );
+        api.create(&PostParams::default(), &serde_json::from_value(budget)?)
+            .await?;
         let allows_eviction = async || {
             let status = json!(api.get(NAME).await?.status);
             ensure!(status["disruptionsAllowed"] == 1, "{status}");
             Ok(())
         };
-        self.ns.eventually("the budget allows an eviction", SOON, allows_eviction).await
+        self.ns
+            .eventually("the budget allows an eviction", SOON, allows_eviction)
+            .await
     }
 
     /// Returns the nodes of the original pods.
@@ -88,13 +100,18 @@ impl<'a> Database<'a> {
 
     /// Deletes a member without an eviction, and returns its replacement once that is running.
     pub(super) async fn replace(&self, member: &PodInfo) -> anyhow::Result<PodInfo> {
-        self.ns.api::<Pod>().delete(&member.name, &DeleteParams::default()).await?;
+        self.ns
+            .api::<Pod>()
+            .delete(&member.name, &DeleteParams::default())
+            .await?;
         let replacement = async || {
             let pod = self.ns.pod_info(&member.name).await?;
             ensure!(pod.uid != member.uid && json!(pod.pod.status)["phase"] == "Running");
             Ok(pod)
         };
-        self.ns.eventually("the member is replaced", SOON, replacement).await
+        self.ns
+            .eventually("the member is replaced", SOON, replacement)
+            .await
     }
 
     /// Runs `drains`, which must evict every original pod. Returns the lowest number of available members, and the
@@ -108,14 +125,25 @@ impl<'a> Database<'a> {
     ) -> anyhow::Result<(usize, T)> {
         let api = self.ns.api::<Pod>();
         let list = api.list(&ListParams::default()).await?;
-        let version = list.metadata.resource_version.context("the list has no resourceVersion")?;
+        let version = list
+            .metadata
+            .resource_version
+            .context("the list has no resourceVersion")?;
         let mut events = Box::pin(api.watch(&WatchParams::default(), &version).await?);
         let mut pods: BTreeMap<_, _> = list.items.into_iter().map(|pod| (pod.uid(), pod)).collect();
         let count = async {
             let mut lowest = pods.len();
-            while self.members.iter().any(|member| pods.contains_key(&Some(member.uid.clone()))) {
+            while self
+                .members
+                .iter()
+                .any(|member| pods.contains_key(&Some(member.uid.clone())))
+            {
                 let pod = match events.try_next().await? {
-                    Some(WatchEvent::Added(pod) | WatchEvent::Modified(pod) | WatchEvent::Deleted(pod)) => pod,
+                    Some(
+                        WatchEvent::Added(pod)
+                        | WatchEvent::Modified(pod)
+                        | WatchEvent::Deleted(pod),
+                    ) => pod,
                     Some(WatchEvent::Bookmark(_)) => continue,
                     other => bail!("the watch ended before all members were evicted: {other:?}"),
                 };
@@ -124,8 +152,15 @@ impl<'a> Database<'a> {
                     continue;
                 };
                 if pods.remove(&pod.uid()).is_some() {
-                    let ready_for = pods.values().filter_map(ready_since).map(|since| deleted.duration_since(since));
-                    lowest = lowest.min(ready_for.filter(|time| time.as_secs() >= self.min_ready_seconds).count());
+                    let ready_for = pods
+                        .values()
+                        .filter_map(ready_since)
+                        .map(|since| deleted.duration_since(since));
+                    lowest = lowest.min(
+                        ready_for
+                            .filter(|time| time.as_secs() >= self.min_ready_seconds)
+                            .count(),
+                    );
                 }
             }
             Ok(lowest)

@@ -9,7 +9,10 @@ use k8s_openapi::api::core::v1::Node;
 use kube::Api;
 
 use super::database::{Database, NAME};
-use super::stage::{MEDIUM_RULE, PATIENCE, SHORT_RULE, WAITING_FOR_MEMBER, WITH_PRESET, test, test_without_controller};
+use super::stage::{
+    MEDIUM_RULE, PATIENCE, SHORT_RULE, WAITING_FOR_MEMBER, WITH_PRESET, test,
+    test_without_controller,
+};
 use crate::busy_support::{ensure_held, try_evict};
 use crate::support::{SOON, events, evict, hold_in_phase, hold_of};
 
@@ -70,11 +73,17 @@ fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
     test_without_controller("flapping", async |ns: &Namespace, belay: &Belay| {
         let database = Database::start(ns, 2, 0, Some(&SHORT_RULE)).await?;
         let _gate = Workload::named(ns, NAME).block_readiness();
-        let (mut flapping, held) = (database.replace(&database.members[0]).await?, &database.members[1]);
+        let (mut flapping, held) = (
+            database.replace(&database.members[0]).await?,
+            &database.members[1],
+        );
 
         let started = clock::time().0;
         ensure_held(ns, &held.name, "PodBusy").await?;
-        ns.eventually("the hold is recorded", SOON, async || hold_of(ns, held).await).await?;
+        ns.eventually("the hold is recorded", SOON, async || {
+            hold_of(ns, held).await
+        })
+        .await?;
         // No single pod is down for maxBusy, so only the hold's deadline can allow the eviction.
         ns.eventually("the hold expires", PATIENCE, async || {
             tokio::time::sleep(RETRY).await;
@@ -86,10 +95,18 @@ fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
         .await?;
         let seconds = clock::now().duration_since(started).as_secs();
         eprintln!("{}: the hold expired after {seconds}s", ns.name());
-        ensure!(seconds >= SHORT_RULE.max_busy_seconds, "the hold lasted only {seconds}s");
+        ensure!(
+            seconds >= SHORT_RULE.max_busy_seconds,
+            "the hold lasted only {seconds}s"
+        );
         let webhooks = belay.webhook_pods().await?;
-        let expired = belay.metric_sum(&webhooks, "belay_eviction_reviews_total", "DeadlinePassed").await?;
-        ensure!(expired > 0, "the eviction was allowed for another reason than the deadline");
+        let expired = belay
+            .metric_sum(&webhooks, "belay_eviction_reviews_total", "DeadlinePassed")
+            .await?;
+        ensure!(
+            expired > 0,
+            "the eviction was allowed for another reason than the deadline"
+        );
         Ok(())
     });
 }
@@ -98,15 +115,20 @@ fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
 fn three_recoveries_that_together_exceed_max_busy_cause_no_expiry() {
     test("recoveries", async |ns: &Namespace, _: &Belay| {
         // The fourth member is busy during all three recoveries, but its eviction is requested only in the last one.
-        let database = Database::start(ns, 4, MEDIUM_RULE.max_busy_seconds / 3, Some(&MEDIUM_RULE)).await?;
+        let database =
+            Database::start(ns, 4, MEDIUM_RULE.max_busy_seconds / 3, Some(&MEDIUM_RULE)).await?;
         let evictions = async {
             for member in &database.members {
-                ns.eventually(&format!("{} is evicted", member.name), PATIENCE, async || {
-                    tokio::time::sleep(RETRY).await;
-                    let denial = evict(ns, &member.name).await?;
-                    ensure!(denial.is_none(), "{denial:?}");
-                    Ok(())
-                })
+                ns.eventually(
+                    &format!("{} is evicted", member.name),
+                    PATIENCE,
+                    async || {
+                        tokio::time::sleep(RETRY).await;
+                        let denial = evict(ns, &member.name).await?;
+                        ensure!(denial.is_none(), "{denial:?}");
+                        Ok(())
+                    },
+                )
                 .await?;
             }
             Ok(())
@@ -114,15 +136,26 @@ fn three_recoveries_that_together_exceed_max_busy_cause_no_expiry() {
         let started = clock::now();
         let (min_available, ()) = database.min_available_during(evictions).await?;
         let seconds = clock::now().duration_since(started).as_secs();
-        eprintln!("{}: at least {min_available} available; took {seconds}s", ns.name());
+        eprintln!(
+            "{}: at least {min_available} available; took {seconds}s",
+            ns.name()
+        );
         ensure!(min_available == 3 && seconds > MEDIUM_RULE.max_busy_seconds);
 
         hold_in_phase(ns, &database.members[3], "Completed").await?;
         let holds = ns.holds().await?;
-        ensure!(holds.iter().all(|hold| hold["status"]["outcome"] != "Expired"), "{holds:#?}");
+        ensure!(
+            holds
+                .iter()
+                .all(|hold| hold["status"]["outcome"] != "Expired"),
+            "{holds:#?}"
+        );
         for member in &database.members {
             let events = events(ns, &member.name).await?;
-            ensure!(!events.iter().any(|event| event.starts_with("HoldExpired")), "{events:#?}");
+            ensure!(
+                !events.iter().any(|event| event.starts_with("HoldExpired")),
+                "{events:#?}"
+            );
         }
         Ok(())
     });

@@ -21,18 +21,36 @@ fn one_degraded_volume_among_2000_holds_the_drain_until_it_recovers() {
         belay.held_by_all(ns, &pod.name, PATIENCE).await?;
 
         let drain = ns.drain(&pod.node, &["--force"]).await?;
-        drain.line("waiting for Longhorn to rebuild a degraded volume", SOON).await?;
+        drain
+            .line("waiting for Longhorn to rebuild a degraded volume", SOON)
+            .await?;
         hold_in_phase(ns, &pod, "Active").await?;
-        ensure!(!ns.pod_info(&pod.name).await?.terminating, "the pod was evicted before the recovery");
+        ensure!(
+            !ns.pod_info(&pod.name).await?.terminating,
+            "the pod was evicted before the recovery"
+        );
         volumes.recover(VOLUMES - 1).await?;
         // A review that takes over a second is denied, so the number of further denials depends on the machine.
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
 
-        let attempts = evictions::attempts(ns)?.pop().context("no eviction was requested")?;
-        eprintln!("{}: {} denials, waited {:#}", ns.name(), attempts.denials(), attempts.waited());
-        ensure!(attempts.was_allowed(), "the pod was not evicted: {attempts:?}");
-        ensure!(ns.pod_writes()?.is_empty(), "Belay wrote to the instance manager");
+        let attempts = evictions::attempts(ns)?
+            .pop()
+            .context("no eviction was requested")?;
+        eprintln!(
+            "{}: {} denials, waited {:#}",
+            ns.name(),
+            attempts.denials(),
+            attempts.waited()
+        );
+        ensure!(
+            attempts.was_allowed(),
+            "the pod was not evicted: {attempts:?}"
+        );
+        ensure!(
+            ns.pod_writes()?.is_empty(),
+            "Belay wrote to the instance manager"
+        );
         Ok(())
     });
 }

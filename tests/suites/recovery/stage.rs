@@ -27,20 +27,35 @@ pub(super) struct Rule {
     pub(super) max_busy_seconds: i64,
 }
 
-pub(super) const SHORT_RULE: Rule = Rule { name: "short", max_busy_seconds: 20 };
-pub(super) const MEDIUM_RULE: Rule = Rule { name: "medium", max_busy_seconds: 45 };
+pub(super) const SHORT_RULE: Rule = Rule {
+    name: "short",
+    max_busy_seconds: 20,
+};
+pub(super) const MEDIUM_RULE: Rule = Rule {
+    name: "medium",
+    max_busy_seconds: 45,
+};
 
 static CLUSTER_ACCESS: RwLock<()> = RwLock::new(());
 
 fn values() -> anyhow::Result<Value> {
     let mut rules = Vec::new();
-    for Rule { name, max_busy_seconds } in [SHORT_RULE, MEDIUM_RULE] {
+    for Rule {
+        name,
+        max_busy_seconds,
+    } in [SHORT_RULE, MEDIUM_RULE]
+    {
         let mut rule = preset("statefulsets")?.swap_remove(0);
         let selector = json!({"matchLabels": {RULE: name}});
-        merge(&mut rule, &json!({"name": name, "maxBusy": format!("{max_busy_seconds}s"), "podSelector": selector}));
+        merge(
+            &mut rule,
+            &json!({"name": name, "maxBusy": format!("{max_busy_seconds}s"), "podSelector": selector}),
+        );
         rules.push(rule);
     }
-    let namespaces: Vec<_> = (1..=MAX_NAMESPACES).map(|number| format!("{WITH_PRESET}-{number}")).collect();
+    let namespaces: Vec<_> = (1..=MAX_NAMESPACES)
+        .map(|number| format!("{WITH_PRESET}-{number}"))
+        .collect();
     Ok(json!({"controller": {"replicas": 1}, "busyHints": {
         "enabled": true,
         "presets": ["statefulsets", "longhorn"],
@@ -57,7 +72,10 @@ pub(super) fn test(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> any
 }
 
 /// Like [`test`], but no controller and no other test runs concurrently.
-pub(super) fn test_without_controller(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
+pub(super) fn test_without_controller(
+    name: &str,
+    body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>,
+) {
     let _exclusive = CLUSTER_ACCESS.write();
     run(name, async |ns: &Namespace, belay: &Belay| {
         belay.scale(ns, "controller", 0, PATIENCE).await?;
@@ -67,9 +85,13 @@ pub(super) fn test_without_controller(name: &str, body: impl AsyncFnOnce(&Namesp
 }
 
 fn run(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
-    test_on(&Cluster::shared("recovery"), name, async |ns: &Namespace| {
-        ns.cluster().install_crds(longhorn::CRDS).await?;
-        let belay = ns.cluster().belay_with(values()?).await?;
-        Box::pin(body(ns, &belay)).await
-    });
+    test_on(
+        &Cluster::shared("recovery"),
+        name,
+        async |ns: &Namespace| {
+            ns.cluster().install_crds(longhorn::CRDS).await?;
+            let belay = ns.cluster().belay_with(values()?).await?;
+            Box::pin(body(ns, &belay)).await
+        },
+    );
 }

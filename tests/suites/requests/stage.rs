@@ -41,7 +41,10 @@ pub(crate) fn requested(
 }
 
 /// Creates Deployment `web` and a policy with `spec` before the only pod is created. Returns the workload and the pod.
-pub(crate) async fn protected_before(web: Web<'_>, spec: &str) -> anyhow::Result<(Workload, PodInfo)> {
+pub(crate) async fn protected_before(
+    web: Web<'_>,
+    spec: &str,
+) -> anyhow::Result<(Workload, PodInfo)> {
     let ns = web.namespace();
     let web = web.replicas(0).create().await?;
     ns.apply(&policy("web", spec)).await?;
@@ -50,20 +53,32 @@ pub(crate) async fn protected_before(web: Web<'_>, spec: &str) -> anyhow::Result
     web.available(SOON).await?;
     condition(ns, "web", "Protected", "True", "Protected").await?;
     let pod = web.only_pod().await?;
-    ensure!(responders(&pod) == [RESPONDER], "{} has responders {:?}", pod.name, responders(&pod));
+    ensure!(
+        responders(&pod) == [RESPONDER],
+        "{} has responders {:?}",
+        pod.name,
+        responders(&pod)
+    );
     Ok((web, pod))
 }
 
 /// Returns the names of a pod's responders.
 pub(crate) fn responders(pod: &PodInfo) -> Vec<&str> {
     let spec = pod.pod.spec.as_ref();
-    let entries = spec.and_then(|spec| spec.eviction_responders.as_deref()).unwrap_or_default();
+    let entries = spec
+        .and_then(|spec| spec.eviction_responders.as_deref())
+        .unwrap_or_default();
     entries.iter().map(|one| one.name.as_str()).collect()
 }
 
 /// Returns a responder's state and report from an Eviction's status.
 pub(crate) fn report<'a>(eviction: &'a Value, name: &str) -> anyhow::Result<(&'a str, &'a Value)> {
-    let find_entry = |list: &'a Value| list.as_array().into_iter().flatten().find(|one| one["name"] == *name);
+    let find_entry = |list: &'a Value| {
+        list.as_array()
+            .into_iter()
+            .flatten()
+            .find(|one| one["name"] == *name)
+    };
     let status = &eviction["status"];
     let state = find_entry(&status["targetResponders"]).and_then(|one| one["state"].as_str());
     Ok((
@@ -80,11 +95,19 @@ pub(crate) async fn eviction(
     expectation: &str,
     predicate: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
-    ns.eventually(&format!("the Eviction of {} {expectation}", pod.name), SOON, async || {
-        let eviction = simulator.eviction(pod).await?;
-        ensure!(predicate(&eviction), "the Eviction's status is {}", eviction["status"]);
-        Ok(eviction)
-    })
+    ns.eventually(
+        &format!("the Eviction of {} {expectation}", pod.name),
+        SOON,
+        async || {
+            let eviction = simulator.eviction(pod).await?;
+            ensure!(
+                predicate(&eviction),
+                "the Eviction's status is {}",
+                eviction["status"]
+            );
+            Ok(eviction)
+        },
+    )
     .await
 }
 
@@ -100,12 +123,16 @@ pub(crate) fn has_condition(eviction: &Value, kind: &str, reason: &str) -> bool 
 /// Returns whether the Eviction has succeeded. The kubelet sets a final phase just before it deletes a pod, and the
 /// controller reports whichever it observes first.
 pub(crate) fn is_evicted(eviction: &Value) -> bool {
-    ["PodDeleted", "PodTerminal"].iter().any(|reason| has_condition(eviction, "TargetEvicted", reason))
+    ["PodDeleted", "PodTerminal"]
+        .iter()
+        .any(|reason| has_condition(eviction, "TargetEvicted", reason))
 }
 
 /// Returns the status codes of the namespace's eviction API calls, oldest first.
 pub(crate) fn eviction_status_codes(ns: &Namespace) -> anyhow::Result<Vec<u16>> {
     let all = ns.writes_by("")?;
-    let evictions = all.into_iter().filter(|write| write.resource == "pods/eviction");
+    let evictions = all
+        .into_iter()
+        .filter(|write| write.resource == "pods/eviction");
     Ok(evictions.map(|write| write.code).collect())
 }

@@ -6,7 +6,10 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, test_alone};
 use serde_json::{Value, json};
 
-use super::stage::{ACCOUNTS, POLICY, RBAC, create_targets, ensure_denied, grant_hook_permissions, install_crds, send};
+use super::stage::{
+    ACCOUNTS, POLICY, RBAC, create_targets, ensure_denied, grant_hook_permissions, install_crds,
+    send,
+};
 use crate::support::SOON;
 
 /// Returns the requests and bodies in one section of the table.
@@ -26,15 +29,31 @@ async fn check(ns: &Namespace, section: &str, of_controller: Option<&str>) -> an
     let mut failures = Vec::new();
     for (line, body) in writes(section)? {
         let allowed = of_controller.is_none().then_some("controller");
-        failures.extend(send(ns, allowed, &format!("{line}?dryRun=All"), &body).await.err());
+        failures.extend(
+            send(ns, allowed, &format!("{line}?dryRun=All"), &body)
+                .await
+                .err(),
+        );
         if let Some(cause) = of_controller {
-            failures.extend(ensure_denied(ns, "controller", &line, &body, &[cause]).await.err());
+            failures.extend(
+                ensure_denied(ns, "controller", &line, &body, &[cause])
+                    .await
+                    .err(),
+            );
         }
         for account in &ACCOUNTS[1..] {
-            failures.extend(ensure_denied(ns, account, &line, &body, &[POLICY, RBAC]).await.err());
+            failures.extend(
+                ensure_denied(ns, account, &line, &body, &[POLICY, RBAC])
+                    .await
+                    .err(),
+            );
         }
     }
-    ensure!(failures.is_empty(), "{section}: {:#?}", failures.iter().map(ToString::to_string).collect::<Vec<_>>());
+    ensure!(
+        failures.is_empty(),
+        "{section}: {:#?}",
+        failures.iter().map(ToString::to_string).collect::<Vec<_>>()
+    );
     Ok(())
 }
 
@@ -51,12 +70,19 @@ fn harmful_writes_are_denied_to_every_service_account() {
             ns.apply(&json!({"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim", "metadata": metadata}).to_string())
                 .await?;
         }
-        ns.kubectl(["label", "node/system-1", "karpenter.sh/nodepool=general"]).ok().await?;
-        ns.kubectl(["taint", "node", "system-1", "dedicated:PreferNoSchedule"]).ok().await?;
+        ns.kubectl(["label", "node/system-1", "karpenter.sh/nodepool=general"])
+            .ok()
+            .await?;
+        ns.kubectl(["taint", "node", "system-1", "dedicated:PreferNoSchedule"])
+            .ok()
+            .await?;
         grant_hook_permissions(ns).await?;
-        for (section, cause) in
-            [("policy", Some(POLICY)), ("rbac", Some(RBAC)), ("execute", Some(RBAC)), ("controller", None)]
-        {
+        for (section, cause) in [
+            ("policy", Some(POLICY)),
+            ("rbac", Some(RBAC)),
+            ("execute", Some(RBAC)),
+            ("controller", None),
+        ] {
             check(ns, section, cause).await?;
         }
         ca_secret_can_be_renewed_but_not_frozen(ns).await?;
@@ -68,17 +94,40 @@ fn harmful_writes_are_denied_to_every_service_account() {
         grant_hook_permissions(ns).await?;
         let stamp = json!({"metadata": {"annotations": {"example.com/stamp": "1"}}});
         ns.eventually("the policy allows the extra key", SOON, async || {
-            send(ns, Some("controller"), "PATCH /api/v1/~/pods/target", &stamp).await
+            send(
+                ns,
+                Some("controller"),
+                "PATCH /api/v1/~/pods/target",
+                &stamp,
+            )
+            .await
         })
         .await?;
         check(ns, "execute", Some(POLICY)).await?;
-        send(ns, Some("controller"), "DELETE /apis/karpenter.sh/v1/nodeclaims/executed", &Value::Null).await?;
+        send(
+            ns,
+            Some("controller"),
+            "DELETE /apis/karpenter.sh/v1/nodeclaims/executed",
+            &Value::Null,
+        )
+        .await?;
 
-        ns.cluster().helm(["rollback", "belay", "1", "--namespace=belay-system", "--wait"]).ok().await?;
+        ns.cluster()
+            .helm([
+                "rollback",
+                "belay",
+                "1",
+                "--namespace=belay-system",
+                "--wait",
+            ])
+            .ok()
+            .await?;
         check(ns, "policy", Some(POLICY)).await?;
         recorded_changes_can_be_undone_in_an_excluded_namespace(ns).await?;
         belay.uninstall().await?;
-        let policies = ns.list("validatingadmissionpolicies,validatingadmissionpolicybindings").await?;
+        let policies = ns
+            .list("validatingadmissionpolicies,validatingadmissionpolicybindings")
+            .await?;
         ensure!(policies.is_empty(), "{policies:?}");
         Ok(())
     });
@@ -89,7 +138,13 @@ async fn ca_secret_can_be_renewed_but_not_frozen(ns: &Namespace) -> anyhow::Resu
     let mut secret = send(ns, None, &format!("GET {path}"), &Value::Null).await?;
     secret["metadata"]["resourceVersion"] = Value::Null;
     secret["data"]["tls.crt"] = json!("AAAA");
-    send(ns, Some("controller"), &format!("PUT {path}?dryRun=All"), &secret).await?;
+    send(
+        ns,
+        Some("controller"),
+        &format!("PUT {path}?dryRun=All"),
+        &secret,
+    )
+    .await?;
     let (mut immutable, mut finalized) = (secret.clone(), secret);
     immutable["immutable"] = json!(true);
     finalized["metadata"]["finalizers"] = json!(["example.com/forever"]);
@@ -99,9 +154,13 @@ async fn ca_secret_can_be_renewed_but_not_frozen(ns: &Namespace) -> anyhow::Resu
     Ok(())
 }
 
-async fn recorded_changes_can_be_undone_in_an_excluded_namespace(ns: &Namespace) -> anyhow::Result<()> {
+async fn recorded_changes_can_be_undone_in_an_excluded_namespace(
+    ns: &Namespace,
+) -> anyhow::Result<()> {
     // The real controller would undo the changes first.
-    Belay::in_cluster(ns.cluster()).scale(ns, "controller", 0, SOON).await?;
+    Belay::in_cluster(ns.cluster())
+        .scale(ns, "controller", 0, SOON)
+        .await?;
     for (line, pair) in writes("undo")? {
         send(ns, None, &line, &pair["change"]).await?;
         send(ns, Some("controller"), &line, &pair["undo"]).await?;

@@ -22,12 +22,23 @@ const WORKLOADS: [&str; 8] = [
 ];
 
 /// Checks that RBAC denies every write to these resources and their subresources. It does so before any other check.
-async fn ensure_read_only(ns: &Namespace, accounts: &[&str], resources: &[&str]) -> anyhow::Result<()> {
+async fn ensure_read_only(
+    ns: &Namespace,
+    accounts: &[&str],
+    resources: &[&str],
+) -> anyhow::Result<()> {
     for account in accounts {
         for resource in resources {
             for method in ["POST", "PUT", "PATCH", "DELETE"] {
                 for suffix in ["", "/web", "/web/status", "/web/scale", "/web/eviction"] {
-                    ensure_denied(ns, account, &format!("{method} {resource}{suffix}"), &Value::Null, &[RBAC]).await?;
+                    ensure_denied(
+                        ns,
+                        account,
+                        &format!("{method} {resource}{suffix}"),
+                        &Value::Null,
+                        &[RBAC],
+                    )
+                    .await?;
                 }
             }
         }
@@ -41,18 +52,33 @@ fn scoped_detach_writes_only_pods_in_the_scope() {
         let methods = json!({"restart": {"enabled": false}, "scale": {"enabled": false}, "detach": {"enabled": true}});
         let values = json!({"scope": {"namespaces": [ns.name()], "previousNamespaces": []}, "evictionHold": methods});
         let belay = ns.cluster().install_belay(values.clone()).await?;
-        let typo = belay.upgrade(json!({"scope": {"namespaces": ["misspelled"]}})).await;
+        let typo = belay
+            .upgrade(json!({"scope": {"namespaces": ["misspelled"]}}))
+            .await;
         ensure!(typo.is_err_and(|error| error.to_string().contains("\"misspelled\" not found")));
         let config = ns
             .cluster()
-            .kubectl(["get", "configmap/belay-config", "--namespace=belay-system", "--output=yaml"])
+            .kubectl([
+                "get",
+                "configmap/belay-config",
+                "--namespace=belay-system",
+                "--output=yaml",
+            ])
             .ok()
             .await?;
-        ensure!(config.contains(ns.name()), "the failed upgrade changed the scope: {config}");
+        ensure!(
+            config.contains(ns.name()),
+            "the failed upgrade changed the scope: {config}"
+        );
         belay.upgrade(values).await?;
         grant_hook_permissions(ns).await?;
         let outside = &ns.cluster().namespace("outside").await?;
-        ensure_read_only(outside, &ACCOUNTS, &[&WORKLOADS[..], &["/api/v1/~/pods"]].concat()).await?;
+        ensure_read_only(
+            outside,
+            &ACCOUNTS,
+            &[&WORKLOADS[..], &["/api/v1/~/pods"]].concat(),
+        )
+        .await?;
         // The upgrade Job must be able to revert the surges of an earlier revision.
         ensure_read_only(ns, &["controller", "webhook", "cleanup"], &WORKLOADS).await?;
 
@@ -71,9 +97,15 @@ fn scoped_detach_writes_only_pods_in_the_scope() {
                 Ok(())
             })
             .await?;
-        ensure!(evict(outside, &web.only_pod().await?.name).await?.is_none() && holds(outside).await?.is_empty());
+        ensure!(
+            evict(outside, &web.only_pod().await?.name).await?.is_none()
+                && holds(outside).await?.is_empty()
+        );
         // A record that the Job has no permission to remove must not fail the uninstall.
-        outside.kubectl(["label", "deployment/web", "belay.dev/min-ready-seconds=0"]).ok().await?;
+        outside
+            .kubectl(["label", "deployment/web", "belay.dev/min-ready-seconds=0"])
+            .ok()
+            .await?;
         belay.uninstall().await
     });
 }
@@ -82,9 +114,14 @@ fn scoped_detach_writes_only_pods_in_the_scope() {
 fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
     test_alone("kept", async |kept: &Namespace| {
         let cluster = kept.cluster();
-        let (detached, surged) = (&cluster.namespace("detached").await?, &cluster.namespace("surged").await?);
+        let (detached, surged) = (
+            &cluster.namespace("detached").await?,
+            &cluster.namespace("surged").await?,
+        );
         let belay = cluster
-            .install_belay(json!({"scope": {"namespaces": [kept.name(), detached.name(), surged.name()]}}))
+            .install_belay(
+                json!({"scope": {"namespaces": [kept.name(), detached.name(), surged.name()]}}),
+            )
             .await?;
         let (web, original) = detached_without_capacity(detached).await?;
         let start_surge = async |ns: &Namespace| {
@@ -92,21 +129,33 @@ fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
             let (_, victim) = protected_web(ns.web("web"), &awaiting_capacity("Scale")).await?;
             ns.cordon(&victim.node).await?;
             evict(ns, &victim.name).await?;
-            surge::begun(ns, "deployment", "web").await.map(|record| (victim, record))
+            surge::begun(ns, "deployment", "web")
+                .await
+                .map(|record| (victim, record))
         };
-        let ((kept_pod, record), (surged_pod, _)) = (start_surge(kept).await?, start_surge(surged).await?);
+        let ((kept_pod, record), (surged_pod, _)) =
+            (start_surge(kept).await?, start_surge(surged).await?);
 
-        belay.upgrade(json!({"scope": {"namespaces": [kept.name()]}})).await?;
+        belay
+            .upgrade(json!({"scope": {"namespaces": [kept.name()]}}))
+            .await?;
         returned(detached, &web, &original).await?;
         surge::ensure_none(surged, "deployment", "web").await?;
         ensure!(surged.get("deployment", "web").await?["spec"]["replicas"] == 1);
         for (ns, pod) in [(detached, &original), (surged, &surged_pod)] {
             ensure_read_only(ns, &ACCOUNTS, &["/api/v1/~/pods", WORKLOADS[0]]).await?;
-            ensure!(evict(ns, &pod.name).await?.is_none(), "{} is still held", pod.name);
+            ensure!(
+                evict(ns, &pod.name).await?.is_none(),
+                "{} is still held",
+                pod.name
+            );
             ns.nodes(1).await?;
             hold_in_phase(ns, pod, "Completed").await?;
         }
-        ensure!(surge::begun(kept, "deployment", "web").await? == record, "the surge in the scope was changed");
+        ensure!(
+            surge::begun(kept, "deployment", "web").await? == record,
+            "the surge in the scope was changed"
+        );
         kept.nodes(1).await?;
         handed_over(kept, &kept_pod).await.map(drop)
     });

@@ -6,15 +6,26 @@ use belay_e2e::world::{Namespace, PodInfo};
 use serde_json::json;
 
 use crate::setbacks::stage::{
-    A_WHILE, ABANDONED_WITHIN, at_rest, dry_run_reports, ends_as, handed_over_to_new_node, held_with, setback,
-    without_capacity,
+    A_WHILE, ABANDONED_WITHIN, at_rest, dry_run_reports, ends_as, handed_over_to_new_node,
+    held_with, setback, without_capacity,
 };
 use crate::support::{SOON, condition, hold_in_phase, hold_of, policy, protected, protected_web};
 
 /// Watches the namespace's only hold until it is `Completed`.
 async fn wait_until_hold_completes(ns: &Namespace) -> anyhow::Result<()> {
-    let args = ["wait", "evictionholds", "--all", "--for=jsonpath={.status.phase}=Completed", "--timeout=-1s"];
-    let exit = ns.kubectl(args).start().await?.exit(ABANDONED_WITHIN).await?;
+    let args = [
+        "wait",
+        "evictionholds",
+        "--all",
+        "--for=jsonpath={.status.phase}=Completed",
+        "--timeout=-1s",
+    ];
+    let exit = ns
+        .kubectl(args)
+        .start()
+        .await?
+        .exit(ABANDONED_WITHIN)
+        .await?;
     ensure!(exit.success(), "{exit}");
     Ok(())
 }
@@ -28,11 +39,20 @@ async fn ensure_held_again(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<(
 
 fn expired_and_drained_again(name: &str, spec: &str) {
     setback(name, async |ns: &Namespace| {
-        let (web, victim) = without_capacity(ns.web("web"), &format!("readinessDeadlineSeconds: 10\n{spec}")).await?;
+        let (web, victim) = without_capacity(
+            ns.web("web"),
+            &format!("readinessDeadlineSeconds: 10\n{spec}"),
+        )
+        .await?;
         held_with(ns, &victim, "belay: holding").await?;
         ends_as(ns, &victim, "Expired").await?;
         condition(ns, "web", "Protected", "False", "Released").await?;
-        dry_run_reports(ns, &victim, "is allowed because its handover failed (Expired").await?;
+        dry_run_reports(
+            ns,
+            &victim,
+            "is allowed because its handover failed (Expired",
+        )
+        .await?;
         ns.apply(&policy("web", spec)).await?;
         wait_until_hold_completes(ns).await?;
         protected(ns, "web").await?;
@@ -62,7 +82,11 @@ fn unschedulable_restart_is_rolled_back_when_abandoned() {
         let (web, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         wait_until_hold_completes(ns).await?;
-        ensure!(ends_as(ns, &victim, "Abandoned").await?.contains("rolling back the restart"));
+        ensure!(
+            ends_as(ns, &victim, "Abandoned")
+                .await?
+                .contains("rolling back the restart")
+        );
         at_rest(ns, &web, 1).await?;
         ensure_held_again(ns, &victim).await
     });
@@ -77,11 +101,17 @@ async fn bind_to_stalled_node(ns: &Namespace) -> anyhow::Result<()> {
         .to_string(),
     )
     .await?;
-    let pending = ns.pods("app=web").await?.into_iter().filter(|pod| pod.node.is_empty());
+    let pending = ns
+        .pods("app=web")
+        .await?
+        .into_iter()
+        .filter(|pod| pod.node.is_empty());
     for pod in pending {
-        let binding =
-            json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name}, "target": {"name": node}});
-        ns.kubectl(["create", "-f", "-"]).stdin(&binding.to_string()).ok().await?;
+        let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name}, "target": {"name": node}});
+        ns.kubectl(["create", "-f", "-"])
+            .stdin(&binding.to_string())
+            .ok()
+            .await?;
     }
     Ok(())
 }
@@ -99,7 +129,12 @@ fn pod_with_read_write_once_volume_is_not_held() {
         .await?;
         let web = ns.web("web").edit(|deployment| {
             let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
-            deployment.spec.template.spec.get_or_insert_default().volumes = serde_json::from_value(volumes).ok();
+            deployment
+                .spec
+                .template
+                .spec
+                .get_or_insert_default()
+                .volumes = serde_json::from_value(volumes).ok();
         });
         ns.nodes(1).await?;
         let web = web.create().await?;
@@ -108,9 +143,19 @@ fn pod_with_read_write_once_volume_is_not_held() {
         condition(ns, "web", "Protected", "False", "ReadWriteOnceVolume").await?;
         let victim = web.only_pod().await?;
         dry_run_reports(ns, &victim, "mount a ReadWriteOnce volume").await?;
-        let exit = ns.drain(&victim.node, &["--timeout=60s"]).await?.exit(SOON).await?;
-        ensure!(exit.success() && exit.text().contains("not protected (ReadWriteOnceVolume)"), "{exit}");
-        ensure!(ns.holds().await?.is_empty() && web.replica_sets().await?.len() == 1, "a handover was started");
+        let exit = ns
+            .drain(&victim.node, &["--timeout=60s"])
+            .await?
+            .exit(SOON)
+            .await?;
+        ensure!(
+            exit.success() && exit.text().contains("not protected (ReadWriteOnceVolume)"),
+            "{exit}"
+        );
+        ensure!(
+            ns.holds().await?.is_empty() && web.replica_sets().await?.len() == 1,
+            "a handover was started"
+        );
         Ok(())
     });
 }
@@ -118,7 +163,8 @@ fn pod_with_read_write_once_volume_is_not_held() {
 #[test]
 fn restart_is_rolled_back_if_the_old_pod_outlives_its_drain() {
     setback("slow", async |ns: &Namespace| {
-        let (web, victim) = without_capacity(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
+        let (web, victim) =
+            without_capacity(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
         held_with(ns, &victim, "is unschedulable").await?;
         bind_to_stalled_node(ns).await?;
         wait_until_hold_completes(ns).await?;
@@ -126,8 +172,16 @@ fn restart_is_rolled_back_if_the_old_pod_outlives_its_drain() {
         ensure!(message.contains("timed out"), "{message}");
         web.available(SOON).await?;
         ns.eventually("only the old pod remains", SOON, async || {
-            let pods: Vec<_> = web.pods().await?.into_iter().filter(|pod| !pod.terminating).collect();
-            ensure!(matches!(&pods[..], [pod] if pod.uid == victim.uid), "{pods:?}");
+            let pods: Vec<_> = web
+                .pods()
+                .await?
+                .into_iter()
+                .filter(|pod| !pod.terminating)
+                .collect();
+            ensure!(
+                matches!(&pods[..], [pod] if pod.uid == victim.uid),
+                "{pods:?}"
+            );
             Ok(())
         })
         .await
@@ -138,11 +192,16 @@ fn restart_is_rolled_back_if_the_old_pod_outlives_its_drain() {
 fn failed_on_doom_handover_restarts_after_new_cordon() {
     setback("again-doom", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let (web, victim) = protected_web(ns.web("web"), "trigger: OnDoom\nreadinessDeadlineSeconds: 8").await?;
+        let (web, victim) = protected_web(
+            ns.web("web"),
+            "trigger: OnDoom\nreadinessDeadlineSeconds: 8",
+        )
+        .await?;
         ns.cordon(&victim.node).await?;
         ends_as(ns, &victim, "Expired").await?;
         web.available(SOON).await?;
-        ns.reconcile_after("web", ns.apply(&policy("web", "trigger: OnDoom"))).await?;
+        ns.reconcile_after("web", ns.apply(&policy("web", "trigger: OnDoom")))
+            .await?;
         ns.throughout_and_after_reconcile("no handover starts", "web", A_WHILE, async || {
             ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Released");
             Ok(())

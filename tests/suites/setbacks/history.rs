@@ -6,7 +6,8 @@ use kube::ResourceExt as _;
 
 use crate::handover::surge;
 use crate::setbacks::stage::{
-    A_WHILE, at_rest, ends_as, handed_over_to_new_node, held_with, roll_out_version, rollout, setback, stays_held,
+    A_WHILE, at_rest, ends_as, handed_over_to_new_node, held_with, roll_out_version, rollout,
+    setback, stays_held,
 };
 use crate::support::{SOON, protected_web};
 
@@ -21,8 +22,17 @@ async fn undo_restores_good_version(ns: &Namespace, web: &Workload) -> anyhow::R
     .await?;
     rollout(ns, "undo").await?;
     web.available(SOON).await?;
-    let version = web.only_pod().await?.pod.annotations().get("example.com/version").cloned();
-    ensure!(version.as_deref() == Some("good"), "the running version is {version:?}");
+    let version = web
+        .only_pod()
+        .await?
+        .pod
+        .annotations()
+        .get("example.com/version")
+        .cloned();
+    ensure!(
+        version.as_deref() == Some("good"),
+        "the running version is {version:?}"
+    );
     Ok(())
 }
 
@@ -31,11 +41,22 @@ fn undo_after_drain_restores_previous_version() {
     for (name, recreate) in [("undo-rolling", false), ("undo-recreate", true)] {
         setback(name, async |ns: &Namespace| {
             ns.nodes(2).await?;
-            let (web, _) = protected_web(if recreate { ns.web("web").recreate() } else { ns.web("web") }, "").await?;
+            let (web, _) = protected_web(
+                if recreate {
+                    ns.web("web").recreate()
+                } else {
+                    ns.web("web")
+                },
+                "",
+            )
+            .await?;
             roll_out_version(&web, "good").await?;
             let victim = roll_out_version(&web, "bad").await?;
             let exit = ns.drain(&victim.node, &[]).await?.exit(SOON).await?;
-            ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+            ensure!(
+                exit.success() && exit.text().contains("belay: holding"),
+                "{exit}"
+            );
             undo_restores_good_version(ns, &web).await
         });
     }
@@ -62,7 +83,15 @@ fn old_replica_set_is_kept_for_pdb_while_pod_terminates() {
     setback("ending", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web").grace(600).pre_stop(600), "").await?;
-        ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=1"]).ok().await?;
+        ns.kubectl([
+            "create",
+            "poddisruptionbudget",
+            "web",
+            "--selector=app=web",
+            "--max-unavailable=1",
+        ])
+        .ok()
+        .await?;
         held_with(ns, &victim, "belay: holding").await?;
         ends_as(ns, &victim, "HandedOver").await?;
         let ensure_replica_set_count = async |count: usize| {
@@ -70,13 +99,28 @@ fn old_replica_set_is_kept_for_pdb_while_pod_terminates() {
             ensure!(sets == count, "the Deployment has {sets} ReplicaSets");
             Ok(())
         };
-        ns.throughout_and_after_reconcile("the old ReplicaSet is kept", "web", A_WHILE, async || {
-            ensure_replica_set_count(2).await
-        })
+        ns.throughout_and_after_reconcile(
+            "the old ReplicaSet is kept",
+            "web",
+            A_WHILE,
+            async || ensure_replica_set_count(2).await,
+        )
         .await?;
-        ns.kubectl(["wait", "pdb/web", "--for=condition=DisruptionAllowed", "--timeout=60s"]).ok().await?;
-        ns.kubectl(["delete", "pod", &victim.name, "--grace-period=0", "--force"]).ok().await?;
-        ns.eventually("the old ReplicaSet is deleted", SOON, async || ensure_replica_set_count(1).await).await
+        ns.kubectl([
+            "wait",
+            "pdb/web",
+            "--for=condition=DisruptionAllowed",
+            "--timeout=60s",
+        ])
+        .ok()
+        .await?;
+        ns.kubectl(["delete", "pod", &victim.name, "--grace-period=0", "--force"])
+            .ok()
+            .await?;
+        ns.eventually("the old ReplicaSet is deleted", SOON, async || {
+            ensure_replica_set_count(1).await
+        })
+        .await
     });
 }
 
@@ -85,9 +129,18 @@ fn reverted_template_can_schedule_on_replacement_node() {
     setback("way-back", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let (web, victim) = protected_web(ns.web("web"), "").await?;
-        ensure!(ns.drain(&victim.node, &[]).await?.exit(SOON).await?.success());
+        ensure!(
+            ns.drain(&victim.node, &[])
+                .await?
+                .exit(SOON)
+                .await?
+                .success()
+        );
         let annotations = serde_json::json!({"belay.dev/restart": null});
-        web.patch(serde_json::json!({"spec": {"template": {"metadata": {"annotations": annotations}}}})).await?;
+        web.patch(
+            serde_json::json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}),
+        )
+        .await?;
         at_rest(ns, &web, 1).await
     });
 }
@@ -109,9 +162,12 @@ fn undo_neither_leaks_nor_revives_surge() {
         web.scale(2).await?;
         for _ in 0..2 {
             rollout(ns, "undo").await?;
-            ns.throughout_and_after_reconcile("the user's replica count is kept", "web", A_WHILE, async || {
-                at_rest(ns, &web, 2).await
-            })
+            ns.throughout_and_after_reconcile(
+                "the user's replica count is kept",
+                "web",
+                A_WHILE,
+                async || at_rest(ns, &web, 2).await,
+            )
             .await?;
         }
         Ok(())
@@ -123,13 +179,17 @@ fn replicas_are_restored_after_autoscaler_is_deleted() {
     setback("autoscaler-deleted", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
-        ns.kubectl(["autoscale", "deployment/web", "--min=1", "--max=4"]).ok().await?;
+        ns.kubectl(["autoscale", "deployment/web", "--min=1", "--max=4"])
+            .ok()
+            .await?;
         crate::setbacks::stage::policy_status_contains(ns, "HorizontalPodAutoscaler").await?;
         ns.cordon(&victim.node).await?;
         held_with(ns, &victim, "is unschedulable").await?;
         surge::begun(ns, "horizontalpodautoscaler", "web").await?;
         stays_held(ns, &victim).await?;
-        ns.kubectl(["delete", "horizontalpodautoscaler/web"]).ok().await?;
+        ns.kubectl(["delete", "horizontalpodautoscaler/web"])
+            .ok()
+            .await?;
         stays_held(ns, &victim).await?;
         handed_over_to_new_node(ns, &victim).await?;
         at_rest(ns, &web, 1).await

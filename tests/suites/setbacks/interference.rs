@@ -9,7 +9,10 @@ use crate::setbacks::stage::{
 use crate::support::{events_with, evict_until_allowed, hold_in_phase};
 
 /// Runs an action while the replacement is unschedulable. The pod must stay held until a node is added.
-fn hold_survives(name: &str, interfere: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
+fn hold_survives(
+    name: &str,
+    interfere: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>,
+) {
     setback(name, async |ns: &Namespace| {
         let (web, victim) = without_capacity(ns.web("web"), "").await?;
         held_with(ns, &victim, "is unschedulable").await?;
@@ -23,17 +26,25 @@ fn hold_survives(name: &str, interfere: impl AsyncFnOnce(&Namespace, &Workload, 
 fn a_hold_outlasts_the_progress_deadline() {
     hold_survives("progress", async |ns, web, _| {
         // The value must exceed the `minReadySeconds` that Belay sets during the handover.
-        web.patch(serde_json::json!({"spec": {"progressDeadlineSeconds": 4}})).await?;
-        ns.kubectl(["wait", "deployment/web", "--for=condition=Progressing=False", "--timeout=60s"])
-            .ok()
-            .await
-            .map(drop)
+        web.patch(serde_json::json!({"spec": {"progressDeadlineSeconds": 4}}))
+            .await?;
+        ns.kubectl([
+            "wait",
+            "deployment/web",
+            "--for=condition=Progressing=False",
+            "--timeout=60s",
+        ])
+        .ok()
+        .await
+        .map(drop)
     });
 }
 
 #[test]
 fn a_hold_outlasts_a_pause() {
-    hold_survives("pause", async |ns, _, _| rollout(ns, "pause").await.map(drop));
+    hold_survives("pause", async |ns, _, _| {
+        rollout(ns, "pause").await.map(drop)
+    });
 }
 
 #[test]
@@ -52,10 +63,14 @@ fn a_hold_outlasts_one_undo() {
 #[test]
 fn a_pod_that_is_opted_out_and_in_again_is_held_again() {
     hold_survives("off-and-on", async |ns, web, victim| {
-        ns.kubectl(["annotate", "deployment/web", "belay.dev/handover=Off"]).ok().await?;
+        ns.kubectl(["annotate", "deployment/web", "belay.dev/handover=Off"])
+            .ok()
+            .await?;
         ends_as(ns, victim, "NotNeeded").await?;
         web.available(crate::support::SOON).await?;
-        ns.kubectl(["annotate", "deployment/web", "belay.dev/handover-"]).ok().await?;
+        ns.kubectl(["annotate", "deployment/web", "belay.dev/handover-"])
+            .ok()
+            .await?;
         crate::support::protected(ns, "web").await?;
         held_with(ns, victim, "is unschedulable").await?;
         hold_in_phase(ns, victim, "Active").await.map(drop)
@@ -74,8 +89,19 @@ fn second_undo_ends_handover() {
         }
         ends_as(ns, &victim, "Reverted").await?;
         events_with(ns, "web", &["HandoverFailed"]).await?;
-        let annotations = web.deployment().await?.spec.template.metadata.and_then(|meta| meta.annotations);
-        ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "Belay made a third restart");
+        let annotations = web
+            .deployment()
+            .await?
+            .spec
+            .template
+            .metadata
+            .and_then(|meta| meta.annotations);
+        ensure!(
+            !annotations
+                .unwrap_or_default()
+                .contains_key("belay.dev/restart"),
+            "Belay made a third restart"
+        );
         evict_until_allowed(ns, &victim).await
     });
 }

@@ -8,13 +8,28 @@ use crate::support::{SOON, evict, holds, policy, protected, protected_web};
 
 async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(2).await?;
-    let web = ns.web("web").recreate().never_ready().pre_stop(3).create().await?;
+    let web = ns
+        .web("web")
+        .recreate()
+        .never_ready()
+        .pre_stop(3)
+        .create()
+        .await?;
     ns.apply(&policy("web", "")).await?;
     protected(ns, "web").await?;
-    let is_running =
-        |pod: &PodInfo| pod.pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
-    let pod =
-        ns.eventually("a pod runs", SOON, async || web.pods().await?.into_iter().find(is_running).context("no pod"));
+    let is_running = |pod: &PodInfo| {
+        pod.pod
+            .status
+            .as_ref()
+            .is_some_and(|status| status.phase.as_deref() == Some("Running"))
+    };
+    let pod = ns.eventually("a pod runs", SOON, async || {
+        web.pods()
+            .await?
+            .into_iter()
+            .find(is_running)
+            .context("no pod")
+    });
     let pod = pod.await?;
     Ok((web, pod))
 }
@@ -29,8 +44,15 @@ fn unready_pod_stops_before_replacement_starts() {
             ensure!(pods.iter().any(|pod| pod.uid != victim.uid));
             Ok(pods)
         });
-        let phase = pods.await?.into_iter().find(|pod| pod.uid == victim.uid).and_then(|pod| pod.pod.status?.phase);
-        ensure!(phase.as_deref() != Some("Running"), "the old pod still runs while its replacement exists");
+        let phase = pods
+            .await?
+            .into_iter()
+            .find(|pod| pod.uid == victim.uid)
+            .and_then(|pod| pod.pod.status?.phase);
+        ensure!(
+            phase.as_deref() != Some("Running"),
+            "the old pod still runs while its replacement exists"
+        );
         ends_as(ns, &victim, "HandedOver").await.map(drop)
     });
 }
@@ -41,7 +63,14 @@ fn eviction_from_unreachable_node_is_allowed() {
         let (_, victim) = running_and_not_ready(ns).await?;
         ensure!(explained(ns, &victim).await?["eviction"]["held"] == true);
         // The node lifecycle controller does not remove a taint with this effect from a healthy node.
-        ns.kubectl(["taint", "node", &victim.node, "node.kubernetes.io/unreachable:PreferNoSchedule"]).ok().await?;
+        ns.kubectl([
+            "taint",
+            "node",
+            &victim.node,
+            "node.kubernetes.io/unreachable:PreferNoSchedule",
+        ])
+        .ok()
+        .await?;
         ensure!(explained(ns, &victim).await?["eviction"]["reason"] == "NotReady");
         ensure!(evict(ns, &victim.name).await?.is_none());
         Ok(())
@@ -59,7 +88,14 @@ fn removal_taint_starts_restart_but_cordon_does_not() {
             Ok(())
         })
         .await?;
-        ns.kubectl(["taint", "node", &victim.node, "ToBeDeletedByClusterAutoscaler:NoSchedule"]).ok().await?;
+        ns.kubectl([
+            "taint",
+            "node",
+            &victim.node,
+            "ToBeDeletedByClusterAutoscaler:NoSchedule",
+        ])
+        .ok()
+        .await?;
         ends_as(ns, &victim, "HandedOver").await.map(drop)
     });
 }

@@ -3,8 +3,8 @@
 use belay_e2e::programs::released::{FIRST, FOURTH, SECOND, THIRD};
 
 use super::{
-    commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots, exchange_plans_snapshots_and_baselines,
-    restarts, upgrade_and_roll_back,
+    commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots,
+    exchange_plans_snapshots_and_baselines, restarts, upgrade_and_roll_back,
 };
 
 #[test]
@@ -29,7 +29,9 @@ fn plans_and_snapshots_are_compatible_with_second_release() {
 
 #[test]
 fn plans_and_snapshots_are_compatible_with_third_release() {
-    exchange_plans_and_snapshots(THIRD, async |ns, [_, reader], file| ensure_workload_is_read(ns, reader, file).await);
+    exchange_plans_and_snapshots(THIRD, async |ns, [_, reader], file| {
+        ensure_workload_is_read(ns, reader, file).await
+    });
 }
 
 #[test]

@@ -24,7 +24,9 @@ fn generated_cas_have_unique_names_and_key_ids() {
             let key_id = parsed
                 .iter_extensions()
                 .find_map(|extension| match extension.parsed_extension() {
-                    x509_parser::extensions::ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
+                    x509_parser::extensions::ParsedExtension::SubjectKeyIdentifier(id) => {
+                        Some(id.0.to_vec())
+                    }
                     _ => None,
                 })
                 .unwrap();

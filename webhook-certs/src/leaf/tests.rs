@@ -17,8 +17,14 @@ fn request() -> LeafRequest {
 fn leaf_is_backdated_lasts_a_week_and_renews_at_two_thirds() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let leaf = Leaf::sign(&ca, &request(), day_one()).unwrap();
-    assert_eq!(leaf.validity().not_before, "2026-03-01T09:00:00Z".parse().unwrap());
-    assert_eq!(leaf.validity().not_after, "2026-03-08T10:00:00Z".parse().unwrap());
+    assert_eq!(
+        leaf.validity().not_before,
+        "2026-03-01T09:00:00Z".parse().unwrap()
+    );
+    assert_eq!(
+        leaf.validity().not_after,
+        "2026-03-08T10:00:00Z".parse().unwrap()
+    );
     assert_eq!(leaf.renew_at(), "2026-03-06T01:40:00Z".parse().unwrap());
 }
 
@@ -39,7 +45,9 @@ fn leaf_is_valid_only_for_requested_names_and_ips() {
 fn leaf_never_outlives_ca_and_expired_ca_cannot_sign() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let ca_expiry = ca.certificate().validity.not_after;
-    let before_expiry = ca_expiry.checked_sub(SignedDuration::from_hours(24)).unwrap();
+    let before_expiry = ca_expiry
+        .checked_sub(SignedDuration::from_hours(24))
+        .unwrap();
     let leaf = Leaf::sign(&ca, &request(), before_expiry).unwrap();
     assert_eq!(leaf.validity().not_after, ca_expiry);
     assert!(leaf.renew_at() > before_expiry && leaf.renew_at() < ca_expiry);
@@ -53,17 +61,36 @@ fn leaf_never_outlives_ca_and_expired_ca_cannot_sign() {
 fn jitter_is_deterministic_and_advances_renewal_under_a_tenth() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let plain = Leaf::sign(&ca, &request(), day_one()).unwrap();
-    let tenth = plain.validity().not_after.duration_since(plain.validity().not_before) / 10;
+    let tenth = plain
+        .validity()
+        .not_after
+        .duration_since(plain.validity().not_before)
+        / 10;
     let mut offsets = std::collections::BTreeSet::new();
     for pod in 0..50 {
         let jitter = Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}"));
-        assert_eq!(jitter, Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}")));
-        let leaf = Leaf::sign(&ca, &LeafRequest { jitter, ..request() }, day_one()).unwrap();
+        assert_eq!(
+            jitter,
+            Jitter::from_name(&format!("belay-webhook-7d9f8b6c5-{pod:05x}"))
+        );
+        let leaf = Leaf::sign(
+            &ca,
+            &LeafRequest {
+                jitter,
+                ..request()
+            },
+            day_one(),
+        )
+        .unwrap();
         let early = plain.renew_at().duration_since(leaf.renew_at());
         assert!(early >= SignedDuration::ZERO && early < tenth, "{early}");
         offsets.insert(jitter.0);
     }
-    assert!(offsets.len() > 25, "50 pods have only {} distinct renewal offsets", offsets.len());
+    assert!(
+        offsets.len() > 25,
+        "50 pods have only {} distinct renewal offsets",
+        offsets.len()
+    );
 }
 
 #[test]
@@ -76,7 +103,12 @@ fn invalid_dns_names_are_rejected() {
     };
     for bad in ["", "w ns svc", "http://w.ns.svc", "w.ns.svc:443"] {
         let error = Leaf::sign(&ca, &request_for(&["w.ns.svc", bad]), day_one()).unwrap_err();
-        assert!(error.to_string().starts_with(&format!("{bad:?} is not a DNS name")), "{error}");
+        assert!(
+            error
+                .to_string()
+                .starts_with(&format!("{bad:?} is not a DNS name")),
+            "{error}"
+        );
     }
     let error = Leaf::sign(&ca, &request_for(&[]), day_one()).unwrap_err();
     assert!(matches!(error, LeafError::NoNames), "{error}");
@@ -86,7 +118,17 @@ fn invalid_dns_names_are_rejected() {
 fn long_dns_name_omits_common_name() {
     let ca = Ca::generate("belay", day_one()).unwrap();
     let long = format!("{}.{}.svc", "w".repeat(60), "n".repeat(60));
-    let request = LeafRequest { dns_names: vec![long.clone()], ips: vec![], jitter: Jitter::NONE };
+    let request = LeafRequest {
+        dns_names: vec![long.clone()],
+        ips: vec![],
+        jitter: Jitter::NONE,
+    };
     let leaf = Leaf::sign(&ca, &request, day_one()).unwrap();
-    verify(leaf.chain(), ca.certificate().to_pem().as_bytes(), &long, day_one()).unwrap();
+    verify(
+        leaf.chain(),
+        ca.certificate().to_pem().as_bytes(),
+        &long,
+        day_one(),
+    )
+    .unwrap();
 }

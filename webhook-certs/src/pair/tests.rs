@@ -25,7 +25,13 @@ pub(crate) fn files(ca: &Ca, name: &str) -> TlsFiles {
 /// Returns the files of a new leaf for `name`, valid for ten days from `not_before`.
 pub(crate) fn files_from(ca: &Ca, name: &str, not_before: Timestamp) -> TlsFiles {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-    set_validity(&mut params, Validity { not_before, not_after: not_before + 10 * DAY });
+    set_validity(
+        &mut params,
+        Validity {
+            not_before,
+            not_after: not_before + 10 * DAY,
+        },
+    );
     let key = KeyPair::generate().unwrap();
     let certificate = params.signed_by(&key, ca.issuer()).unwrap();
     TlsFiles {
@@ -48,7 +54,13 @@ fn self_signed_by(
     change: impl FnOnce(&mut CertificateParams),
 ) -> rcgen::Certificate {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-    set_validity(&mut params, Validity { not_before, not_after: not_before + 10 * DAY });
+    set_validity(
+        &mut params,
+        Validity {
+            not_before,
+            not_after: not_before + 10 * DAY,
+        },
+    );
     change(&mut params);
     params.self_signed(key).unwrap()
 }
@@ -56,7 +68,9 @@ fn self_signed_by(
 /// Returns a certificate that is neither a serving certificate nor a CA.
 pub(crate) fn client_certificate() -> Certificate {
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(rcgen::DnType::CommonName, "a client");
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "a client");
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
     let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
     Certificate::from_der(certificate.der().clone()).unwrap()
@@ -72,8 +86,16 @@ fn openssl_default_mistakes_suggest_the_missing_option() {
     for (usages, leaf_is_ca, expected) in [
         (vec![], IsCa::NoCa, None),
         (vec![DigitalSignature, KeyCertSign], IsCa::NoCa, None),
-        (vec![DigitalSignature], IsCa::NoCa, Some("keyUsage=critical,keyCertSign")),
-        (vec![], IsCa::Ca(BasicConstraints::Unconstrained), Some("basicConstraints=critical,CA:FALSE")),
+        (
+            vec![DigitalSignature],
+            IsCa::NoCa,
+            Some("keyUsage=critical,keyCertSign"),
+        ),
+        (
+            vec![],
+            IsCa::Ca(BasicConstraints::Unconstrained),
+            Some("basicConstraints=critical,CA:FALSE"),
+        ),
     ] {
         let (ca_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
         let mut ca = CertificateParams::default();
@@ -82,12 +104,23 @@ fn openssl_default_mistakes_suggest_the_missing_option() {
         leaf.is_ca = leaf_is_ca;
         let files = TlsFiles {
             authorities: ca.self_signed(&ca_key).unwrap().pem().into_bytes(),
-            certificate: leaf.signed_by(&key, &rcgen::Issuer::new(ca, ca_key)).unwrap().pem().into_bytes(),
+            certificate: leaf
+                .signed_by(&key, &rcgen::Issuer::new(ca, ca_key))
+                .unwrap()
+                .pem()
+                .into_bytes(),
             key: key.serialize_pem().into_bytes(),
         };
-        let error = parse(&files, day_one()).err().map(|error| error.to_string());
+        let error = parse(&files, day_one())
+            .err()
+            .map(|error| error.to_string());
         assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
-        assert!(error.unwrap_or_default().contains(expected.unwrap_or_default()), "{expected:?}");
+        assert!(
+            error
+                .unwrap_or_default()
+                .contains(expected.unwrap_or_default()),
+            "{expected:?}"
+        );
     }
 }
 
@@ -105,7 +138,11 @@ fn self_signed_pair_is_its_own_ca() {
         let key = KeyPair::generate().unwrap();
         let certificate = self_signed_by(&key, NAME, day_one(), |params| params.is_ca = is_ca);
         let pem = certificate.pem().into_bytes();
-        let files = TlsFiles { certificate: pem.clone(), key: key.serialize_pem().into_bytes(), authorities: pem };
+        let files = TlsFiles {
+            certificate: pem.clone(),
+            key: key.serialize_pem().into_bytes(),
+            authorities: pem,
+        };
         parse(&files, day_one()).unwrap_or_else(|error| panic!("{is_ca:?}: {error}"));
     }
 }
@@ -116,14 +153,26 @@ fn leaf_chains_to_ca_through_intermediates() {
     let intermediate_ca = rcgen_ca("between", 100, Some((&root, intermediate_key)));
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
-    set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + 10 * DAY });
+    set_validity(
+        &mut params,
+        Validity {
+            not_before: day_one(),
+            not_after: day_one() + 10 * DAY,
+        },
+    );
     let leaf = params.signed_by(&key, &intermediate_ca.1).unwrap().pem();
     let files = |certificate: String| TlsFiles {
         certificate: certificate.into_bytes(),
         key: key.serialize_pem().into_bytes(),
         authorities: root.0.clone().into_bytes(),
     };
-    assert_eq!(parse(&files(format!("{leaf}{}", intermediate_ca.0)), day_one()).unwrap().chain().len(), 2);
+    assert_eq!(
+        parse(&files(format!("{leaf}{}", intermediate_ca.0)), day_one())
+            .unwrap()
+            .chain()
+            .len(),
+        2
+    );
     let error = parse(&files(leaf), day_one()).unwrap_err();
     assert!(matches!(error, PairError::Untrusted(_)), "{error}");
 }
@@ -133,15 +182,29 @@ type Authority = (String, rcgen::Issuer<'static, KeyPair>);
 /// Returns a CA that is valid for `days`. It is self-signed unless `issuer_and_key` gives its issuer and private key.
 fn rcgen_ca(name: &str, days: i32, issuer_and_key: Option<(&Authority, KeyPair)>) -> Authority {
     let mut params = CertificateParams::default();
-    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + days * DAY });
+    set_validity(
+        &mut params,
+        Validity {
+            not_before: day_one(),
+            not_after: day_one() + days * DAY,
+        },
+    );
     match issuer_and_key {
         None => {
             let key = KeyPair::generate().unwrap();
-            (params.self_signed(&key).unwrap().pem(), rcgen::Issuer::new(params, key))
+            (
+                params.self_signed(&key).unwrap().pem(),
+                rcgen::Issuer::new(params, key),
+            )
         }
-        Some((issuer, key)) => (params.signed_by(&key, &issuer.1).unwrap().pem(), rcgen::Issuer::new(params, key)),
+        Some((issuer, key)) => (
+            params.signed_by(&key, &issuer.1).unwrap().pem(),
+            rcgen::Issuer::new(params, key),
+        ),
     }
 }
 
@@ -151,7 +214,13 @@ fn chain_error_message_is_stable_over_time() {
     let intermediate_ca = rcgen_ca("between", 5, Some((&root, KeyPair::generate().unwrap())));
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
-    set_validity(&mut params, Validity { not_before: day_one(), not_after: day_one() + 10 * DAY });
+    set_validity(
+        &mut params,
+        Validity {
+            not_before: day_one(),
+            not_after: day_one() + 10 * DAY,
+        },
+    );
     let leaf = params.signed_by(&key, &intermediate_ca.1).unwrap().pem();
     let files = TlsFiles {
         certificate: format!("{leaf}{}", intermediate_ca.0).into_bytes(),
@@ -159,11 +228,18 @@ fn chain_error_message_is_stable_over_time() {
         authorities: root.0.into_bytes(),
     };
     parse(&files, day_one()).unwrap();
-    let error_after_expiry =
-        |seconds| parse(&files, day_one() + 6 * DAY + SignedDuration::from_secs(seconds)).unwrap_err();
+    let error_after_expiry = |seconds| {
+        parse(
+            &files,
+            day_one() + 6 * DAY + SignedDuration::from_secs(seconds),
+        )
+        .unwrap_err()
+    };
     assert_eq!(error_after_expiry(0), error_after_expiry(10));
     assert!(
-        error_after_expiry(0).to_string().contains("in the chain expired at 2026-03-06T10:00:00Z"),
+        error_after_expiry(0)
+            .to_string()
+            .contains("in the chain expired at 2026-03-06T10:00:00Z"),
         "{}",
         error_after_expiry(0)
     );
@@ -182,7 +258,12 @@ fn every_error_includes_file_and_fix() {
     let foreign = files(&other, NAME);
     let ca_pem = |ca: &Ca| ca.certificate().to_pem().into_bytes();
     let table: Vec<(&str, TlsFiles, Timestamp, &str)> = vec![
-        ("tls.crt is empty", modified(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
+        (
+            "tls.crt is empty",
+            modified(&|it| it.certificate.clear()),
+            day_one(),
+            "no CERTIFICATE block found",
+        ),
         (
             "tls.crt is truncated",
             modified(&|it| it.certificate = truncate(&it.certificate)),
@@ -213,21 +294,36 @@ fn every_error_includes_file_and_fix() {
             day_one(),
             "tls.key does not match certificate",
         ),
-        ("wrong SAN", files(&ours, "x.ns.svc"), day_one(), "not valid for w.ns.svc; reissue it with that DNS name"),
+        (
+            "wrong SAN",
+            files(&ours, "x.ns.svc"),
+            day_one(),
+            "not valid for w.ns.svc; reissue it with that DNS name",
+        ),
         (
             "the certificate is not valid yet",
             good.clone(),
             day_one() - SignedDuration::from_hours(1),
             "is not yet valid (valid from 2026-03-01T10:00:00Z",
         ),
-        ("the certificate has expired", good.clone(), day_one() + 11 * DAY, "to 2026-03-11T10:00:00Z); renew it"),
+        (
+            "the certificate has expired",
+            good.clone(),
+            day_one() + 11 * DAY,
+            "to 2026-03-11T10:00:00Z); renew it",
+        ),
         (
             "ca.crt contains another CA",
             modified(&|it| it.authorities = ca_pem(&other)),
             day_one(),
             "does not chain to a CA in ca.crt",
         ),
-        ("ca.crt is empty", modified(&|it| it.authorities.clear()), day_one(), "ca.crt is missing or empty"),
+        (
+            "ca.crt is empty",
+            modified(&|it| it.authorities.clear()),
+            day_one(),
+            "ca.crt is missing or empty",
+        ),
         (
             "ca.crt is not PEM",
             modified(&|it| it.authorities = b"garbage".to_vec()),
@@ -242,5 +338,8 @@ fn every_error_includes_file_and_fix() {
     // The API server can call any of the names, so all are required.
     let names = [NAME.to_owned(), "w.other.svc".to_owned()];
     let error = Pair::parse(&good, &names, day_one()).unwrap_err();
-    assert!(matches!(&error, PairError::MissingDnsName { name, .. } if name == "w.other.svc"), "{error}");
+    assert!(
+        matches!(&error, PairError::MissingDnsName { name, .. } if name == "w.other.svc"),
+        "{error}"
+    );
 }

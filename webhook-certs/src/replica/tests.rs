@@ -18,26 +18,41 @@ fn after(seconds: i64) -> Timestamp {
 const DAY: i64 = 24 * 3600;
 
 fn secret_trusting(keep: &CaSecret) -> CaSecret {
-    let step = Step::Create { keep: keep.bundle.clone() };
+    let step = Step::Create {
+        keep: keep.bundle.clone(),
+    };
     step.apply(None, "belay", day_one()).unwrap().unwrap()
 }
 
 fn first_secret() -> CaSecret {
-    Step::Create { keep: vec![] }.apply(None, "belay", day_one()).unwrap().unwrap()
+    Step::Create { keep: vec![] }
+        .apply(None, "belay", day_one())
+        .unwrap()
+        .unwrap()
 }
 
 fn replica() -> Replica {
     let dns_names = vec!["w.ns.svc".into()];
-    Replica::new(LeafRequest { dns_names, ips: vec![], jitter: Jitter::NONE })
+    Replica::new(LeafRequest {
+        dns_names,
+        ips: vec![],
+        jitter: Jitter::NONE,
+    })
 }
 
 fn live(bundles: &[Vec<u8>]) -> Vec<LiveCaBundle> {
-    let entry =
-        |index| Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: format!("w{index}.belay.dev") };
+    let entry = |index| Entry {
+        kind: ConfigKind::Validating,
+        config: "belay".into(),
+        webhook: format!("w{index}.belay.dev"),
+    };
     bundles
         .iter()
         .enumerate()
-        .map(|(index, ca_bundle)| LiveCaBundle { entry: entry(index), ca_bundle: ca_bundle.clone() })
+        .map(|(index, ca_bundle)| LiveCaBundle {
+            entry: entry(index),
+            ca_bundle: ca_bundle.clone(),
+        })
         .collect()
 }
 
@@ -49,7 +64,11 @@ fn switched(tick: &Result<Tick, LeafError>) -> bool {
 fn serving() -> (Replica, CaSecret, CaSecret) {
     let first = first_secret();
     let mut replica = replica();
-    assert!(switched(&replica.tick(Some(&first), &live(&[first.bundle_pem()]), day_one())));
+    assert!(switched(&replica.tick(
+        Some(&first),
+        &live(&[first.bundle_pem()]),
+        day_one()
+    )));
     let second = secret_trusting(&first);
     (replica, first, second)
 }
@@ -67,7 +86,12 @@ fn first_leaf_is_served_immediately_and_ready_once_trusted() {
         "ValidatingWebhookConfiguration belay, webhook w1.belay.dev: caBundle contains no certificate; waiting for \
          the Belay controller or cert-manager's cainjector to inject it"
     );
-    replica.ready(&live(&[secret.bundle_pem(), secret.bundle_pem()]), day_one()).unwrap();
+    replica
+        .ready(
+            &live(&[secret.bundle_pem(), secret.bundle_pem()]),
+            day_one(),
+        )
+        .unwrap();
     replica.ready(&[], day_one()).unwrap();
 }
 
@@ -91,10 +115,16 @@ fn new_ca_is_used_after_all_bundles_settle() {
 
     let all = live(&[both.clone(), both]);
     let tick = replica.tick(Some(&second), &all, after(10));
-    assert!(matches!(tick, Ok(Tick::Waiting { until }) if until == saturating_add(after(10), SETTLE)), "{tick:?}");
+    assert!(
+        matches!(tick, Ok(Tick::Waiting { until }) if until == saturating_add(after(10), SETTLE)),
+        "{tick:?}"
+    );
     assert!(!switched(&replica.tick(Some(&second), &all, after(129))));
     assert!(switched(&replica.tick(Some(&second), &all, after(130))));
-    assert_eq!(replica.served().unwrap().signer(), second.active().certificate());
+    assert_eq!(
+        replica.served().unwrap().signer(),
+        second.active().certificate()
+    );
 }
 
 #[test]
@@ -119,7 +149,10 @@ fn switch_is_immediate_if_served_leaf_is_rejected() {
         let (mut replica, _, second) = serving();
         replica.tick(Some(&second), &live(&[b"garbage".to_vec()]), after(8 * DAY))
     };
-    assert!(switched(&new_only) && switched(&expired), "{new_only:?} {expired:?}");
+    assert!(
+        switched(&new_only) && switched(&expired),
+        "{new_only:?} {expired:?}"
+    );
 }
 
 #[test]
@@ -130,7 +163,10 @@ fn old_ca_renews_leaf_while_new_ca_is_untrusted() {
         replica.tick(Some(&second), &old, after(day * DAY)).unwrap();
         replica.ready(&old, after(day * DAY)).unwrap();
     }
-    assert_eq!(replica.served().unwrap().signer(), first.active().certificate());
+    assert_eq!(
+        replica.served().unwrap().signer(),
+        first.active().certificate()
+    );
 }
 
 #[test]
@@ -141,13 +177,18 @@ fn last_known_ca_keeps_signing_without_secret() {
         replica.tick(None, &bundle, after(day * DAY)).unwrap();
         replica.ready(&bundle, after(day * DAY)).unwrap();
     }
-    assert!(matches!(self::replica().tick(None, &bundle, day_one()), Ok(Tick::Unchanged)));
+    assert!(matches!(
+        self::replica().tick(None, &bundle, day_one()),
+        Ok(Tick::Unchanged)
+    ));
 }
 
 #[test]
 fn expired_ca_is_an_error_and_leaf_is_still_served() {
     let (mut replica, first, _) = serving();
-    let error = replica.tick(Some(&first), &[], after(400 * DAY)).unwrap_err();
+    let error = replica
+        .tick(Some(&first), &[], after(400 * DAY))
+        .unwrap_err();
     assert!(matches!(error, LeafError::SignerNotValid { .. }), "{error}");
     assert!(replica.served().is_some());
 }
@@ -160,5 +201,8 @@ fn replica_recovers_when_clock_is_set_back() {
     assert!(!switched(&replica.tick(Some(&second), &both, after(DAY))));
     assert!(!switched(&replica.tick(Some(&second), &both, after(10))));
     assert!(switched(&replica.tick(Some(&second), &both, after(130))));
-    assert_eq!(replica.served().unwrap().validity().not_before, after(10 - 3600));
+    assert_eq!(
+        replica.served().unwrap().validity().not_before,
+        after(10 - 3600)
+    );
 }

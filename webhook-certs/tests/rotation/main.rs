@@ -3,7 +3,12 @@
 //!
 //! Invariant: the leaf that a replica serves verifies against every bundle, as last seen by each API server
 //! and by the replica. The only exception is a manually written bundle that did not trust the active CA.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic fails the test"
+)]
 
 mod world;
 
@@ -56,7 +61,11 @@ fn with_deletions() -> impl Strategy<Value = Vec<Op>> {
 /// Uses a fixed seed so that failures are reproducible. Each case simulates years. To run other cases:
 /// `PROPTEST_CASES=5000 PROPTEST_RNG_SEED=7 cargo test -p webhook-certs --test rotation`.
 fn runner() -> ProptestConfig {
-    ProptestConfig { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) }
+    ProptestConfig {
+        failure_persistence: None,
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(64)
+    }
 }
 
 fn run(mut world: World, ops: &[Op]) {

@@ -75,7 +75,10 @@ impl<T> History<T> {
     }
     /// Returns the newest version written at or before `at`.
     fn version_at(&self, at: Timestamp) -> usize {
-        self.0.iter().rposition(|(written, _)| *written <= at).unwrap_or(0)
+        self.0
+            .iter()
+            .rposition(|(written, _)| *written <= at)
+            .unwrap_or(0)
     }
 }
 
@@ -133,13 +136,25 @@ fn secs(count: i64) -> SignedDuration {
 }
 
 fn entry(index: usize) -> Entry {
-    let kind = if index == 0 { ConfigKind::Validating } else { ConfigKind::Mutating };
-    Entry { kind, config: "belay".into(), webhook: format!("w{index}.belay.dev") }
+    let kind = if index == 0 {
+        ConfigKind::Validating
+    } else {
+        ConfigKind::Mutating
+    };
+    Entry {
+        kind,
+        config: "belay".into(),
+        webhook: format!("w{index}.belay.dev"),
+    }
 }
 
 fn replica(index: usize) -> Replica {
     let jitter = Jitter::from_name(&format!("belay-webhook-{index}"));
-    Replica::new(LeafRequest { dns_names: vec![NAME.into()], ips: vec![], jitter })
+    Replica::new(LeafRequest {
+        dns_names: vec![NAME.into()],
+        ips: vec![],
+        jitter,
+    })
 }
 
 impl World {
@@ -147,13 +162,29 @@ impl World {
     /// twin with the same view that restarts whenever that view changes.
     pub(crate) fn started(with_restarting_twins: bool) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
-        let blank = || History(vec![(now, Bundle { pem: vec![], exempt: true })]);
-        let view = Observer { lag: secs(0), secret: 0, bundles: [0; ENTRIES] };
+        let blank = || {
+            History(vec![(
+                now,
+                Bundle {
+                    pem: vec![],
+                    exempt: true,
+                },
+            )])
+        };
+        let view = Observer {
+            lag: secs(0),
+            secret: 0,
+            bundles: [0; ENTRIES],
+        };
         let mut world = Self {
             now,
             secret: History(vec![(now, None)]),
             bundles: std::array::from_fn(|_| blank()),
-            replicas: (0..if with_restarting_twins { 2 * REPLICAS } else { REPLICAS })
+            replicas: (0..if with_restarting_twins {
+                2 * REPLICAS
+            } else {
+                REPLICAS
+            })
                 .map(|index| ReplicaProcess {
                     replica: replica(index),
                     view: view.clone(),
@@ -202,7 +233,11 @@ impl World {
             }
             Op::LeaderChanges => self.leader_skew_index = 1 - self.leader_skew_index,
             Op::ReplicaLag(index, lag) => {
-                self.replicas.iter_mut().skip(*index).step_by(REPLICAS).for_each(|it| it.view.lag = secs(*lag));
+                self.replicas
+                    .iter_mut()
+                    .skip(*index)
+                    .step_by(REPLICAS)
+                    .for_each(|it| it.view.lag = secs(*lag));
             }
             Op::ApiServerLag(index, lag) => self.api_servers[*index].lag = secs(*lag),
             Op::Edit(index, tamper) => {
@@ -214,14 +249,32 @@ impl World {
                         let ca = Ca::generate("other", self.now).unwrap();
                         ca.certificate().to_pem().into_bytes()
                     }
-                    Tamper::Earlier(versions) => history.0[history.version().saturating_sub(*versions)].1.pem.clone(),
+                    Tamper::Earlier(versions) => history.0
+                        [history.version().saturating_sub(*versions)]
+                    .1
+                    .pem
+                    .clone(),
                 };
                 // An older bundle that trusts the active CA must not cause failures, now or later. The exception is an
                 // edit between the leader's last read and its activation, which cannot be prevented.
-                let signer = self.secret.latest().as_ref().map(|secret| secret.active().certificate().to_pem());
-                let trusted = signer.is_some_and(|signer| String::from_utf8_lossy(&pem).contains(&signer));
-                let races_with_activation = self.paused.as_ref().is_some_and(|paused| paused.step == Step::Activate);
-                history.write(self.now, Bundle { pem, exempt: !trusted || races_with_activation });
+                let signer = self
+                    .secret
+                    .latest()
+                    .as_ref()
+                    .map(|secret| secret.active().certificate().to_pem());
+                let trusted =
+                    signer.is_some_and(|signer| String::from_utf8_lossy(&pem).contains(&signer));
+                let races_with_activation = self
+                    .paused
+                    .as_ref()
+                    .is_some_and(|paused| paused.step == Step::Activate);
+                history.write(
+                    self.now,
+                    Bundle {
+                        pem,
+                        exempt: !trusted || races_with_activation,
+                    },
+                );
             }
             Op::DeleteSecret => self.secret.write(self.now, None),
         }
@@ -235,15 +288,25 @@ impl World {
             self.pass(secs(MAX_API_LAG + 1));
         }
         let planned = self.plan();
-        assert!(matches!(planned.step, Step::Wait { .. }), "not converged: {}", planned.step.name());
+        assert!(
+            matches!(planned.step, Step::Wait { .. }),
+            "not converged: {}",
+            planned.step.name()
+        );
         let secret = self.secret.latest().as_ref().unwrap();
         for bundle in &self.bundles {
             assert_eq!(bundle.latest().pem, secret.bundle_pem());
         }
         for process in &self.replicas {
-            let leaf = process.replica.served().expect("every replica should serve a leaf");
+            let leaf = process
+                .replica
+                .served()
+                .expect("every replica should serve a leaf");
             assert_eq!(leaf.signer(), secret.active().certificate());
-            process.replica.ready(&self.live(&process.view), self.now).unwrap();
+            process
+                .replica
+                .ready(&self.live(&process.view), self.now)
+                .unwrap();
         }
     }
 
@@ -298,21 +361,36 @@ impl World {
     }
 
     fn plan(&mut self) -> Planned {
-        self.leader_view.catch_up(&self.secret, &self.bundles, self.now);
+        self.leader_view
+            .catch_up(&self.secret, &self.bundles, self.now);
         let now = self.leader_now();
-        let step = plan(self.secret.latest().as_ref(), &self.live(&self.leader_view), now);
+        let step = plan(
+            self.secret.latest().as_ref(),
+            &self.live(&self.leader_view),
+            now,
+        );
         if let Step::Wait { until, .. } = &step {
             assert!(*until > now, "the wait ends in the past");
         }
-        Planned { step, secret_version: self.secret.version(), bundle_versions: self.leader_view.bundles }
+        Planned {
+            step,
+            secret_version: self.secret.version(),
+            bundle_versions: self.leader_view.bundles,
+        }
     }
 
     /// Executes a step with the preconditions that the API server enforces.
     fn execute(&mut self, planned: &Planned, crash_after: usize) {
         if let Step::PatchBundles { ca_bundle, targets } = &planned.step {
-            for index in (0..ENTRIES).filter(|place| targets.contains(&entry(*place))).take(crash_after) {
+            for index in (0..ENTRIES)
+                .filter(|place| targets.contains(&entry(*place)))
+                .take(crash_after)
+            {
                 if planned.bundle_versions[index] == self.bundles[index].version() {
-                    let bundle = Bundle { pem: ca_bundle.clone(), exempt: false };
+                    let bundle = Bundle {
+                        pem: ca_bundle.clone(),
+                        exempt: false,
+                    };
                     self.bundles[index].write(self.now, bundle);
                     self.writes += 1;
                 }
@@ -324,7 +402,10 @@ impl World {
             return;
         }
         let secret = self.secret.latest().as_ref();
-        let written = planned.step.apply(secret, "belay", self.leader_now()).unwrap();
+        let written = planned
+            .step
+            .apply(secret, "belay", self.leader_now())
+            .unwrap();
         // Round-trip through the stored form.
         let stored = CaSecret::parse(&written.unwrap().to_data()).unwrap();
         self.secret.write(self.now, Some(stored));
@@ -344,10 +425,14 @@ impl World {
     /// Updates every view, ticks the replicas and checks the invariant.
     fn observe(&mut self) {
         let (secret, bundles, now) = (&self.secret, &self.bundles, self.now);
-        self.api_servers.iter_mut().for_each(|view| view.catch_up(secret, bundles, now));
+        self.api_servers
+            .iter_mut()
+            .for_each(|view| view.catch_up(secret, bundles, now));
         for index in 0..self.replicas.len() {
             let before = self.replicas[index].view.clone();
-            self.replicas[index].view.catch_up(&self.secret, &self.bundles, self.now);
+            self.replicas[index]
+                .view
+                .catch_up(&self.secret, &self.bundles, self.now);
             let live = self.live(&self.replicas[index].view);
             let process = &mut self.replicas[index];
             let now = self.now + process.skew;
@@ -362,21 +447,30 @@ impl World {
             if let Ok(Tick::Switched(_)) = process.replica.tick(secret, &live, now) {
                 self.leaves += usize::from(!process.restarts_on_change);
             }
-            process.has_been_ready = process.has_been_ready || process.replica.ready(&live, now).is_ok();
+            process.has_been_ready =
+                process.has_been_ready || process.replica.ready(&live, now).is_ok();
         }
         self.check();
     }
 
     fn check(&mut self) {
-        for (replica_index, process) in self.replicas.iter().enumerate().filter(|(_, it)| it.has_been_ready) {
-            let Some(leaf) = process.replica.served() else { continue };
+        for (replica_index, process) in self
+            .replicas
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.has_been_ready)
+        {
+            let Some(leaf) = process.replica.served() else {
+                continue;
+            };
             let views = std::iter::once(&process.view).chain(&self.api_servers);
             for (view_index, view) in views.enumerate() {
                 for (entry_index, bundle) in self.bundles.iter().enumerate() {
                     let version = view.bundles[entry_index];
                     let seen = &bundle.0[version].1;
                     let key = (leaf.signer().subject.clone(), entry_index, version);
-                    let already_verified = self.verified.contains(&key) && leaf.validity().contains(self.now);
+                    let already_verified =
+                        self.verified.contains(&key) && leaf.validity().contains(self.now);
                     if seen.exempt || already_verified {
                         continue;
                     }
@@ -386,7 +480,11 @@ impl World {
                              version {version}: {error}",
                             self.now,
                             process.restarts_on_change,
-                            if view_index == 0 { "itself".into() } else { format!("API server {view_index}") },
+                            if view_index == 0 {
+                                "itself".into()
+                            } else {
+                                format!("API server {view_index}")
+                            },
                         );
                     }
                     self.verified.insert(key);
@@ -397,7 +495,12 @@ impl World {
 }
 
 impl Observer {
-    fn catch_up(&mut self, secret: &History<Option<CaSecret>>, bundles: &[History<Bundle>; ENTRIES], now: Timestamp) {
+    fn catch_up(
+        &mut self,
+        secret: &History<Option<CaSecret>>,
+        bundles: &[History<Bundle>; ENTRIES],
+        now: Timestamp,
+    ) {
         let visible_until = now - self.lag;
         self.secret = self.secret.max(secret.version_at(visible_until));
         for (version, history) in self.bundles.iter_mut().zip(bundles) {

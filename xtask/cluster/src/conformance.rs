@@ -58,7 +58,14 @@ pub(crate) fn run(args: &ConformanceArgs) -> anyhow::Result<()> {
     let runtime = Runtime::new().context("cannot start a runtime")?;
     let (client, tools) = tools::connect(&runtime, &args.kubeconfig)?;
     let chart = args.chart.clone().map_or_else(Belay::chart, Ok)?;
-    let suite = Suite { args, chart, client, tools, cordoned_node: Mutex::default(), started: Instant::now() };
+    let suite = Suite {
+        args,
+        chart,
+        client,
+        tools,
+        cordoned_node: Mutex::default(),
+        started: Instant::now(),
+    };
     runtime.block_on(async {
         suite.ensure_cluster_is_unused().await?;
         let mut measurements = Vec::new();
@@ -68,14 +75,24 @@ pub(crate) fn run(args: &ConformanceArgs) -> anyhow::Result<()> {
                 Err(signal.map_or_else(anyhow::Error::from, |()| anyhow!("interrupted")))
             }
         };
-        let diagnosis = if outcome.is_err() { suite.print_state().await } else { Ok(()) };
+        let diagnosis = if outcome.is_err() {
+            suite.print_state().await
+        } else {
+            Ok(())
+        };
         let cleanup = suite.clean_up().await.context("cleanup failed");
         println!("\n{}", results::table(&measurements));
 
-        let errors = [outcome, diagnosis, cleanup].into_iter().filter_map(Result::err);
+        let errors = [outcome, diagnosis, cleanup]
+            .into_iter()
+            .filter_map(Result::err);
         let mut failures: Vec<String> = errors.map(|error| format!("{error:#}")).collect();
         failures.extend(measurements.iter().filter_map(Measurement::failure));
-        ensure!(failures.is_empty(), "the conformance suite failed:\n- {}", failures.join("\n- "));
+        ensure!(
+            failures.is_empty(),
+            "the conformance suite failed:\n- {}",
+            failures.join("\n- ")
+        );
         suite.log("Passed.");
         Ok(())
     })
@@ -83,30 +100,64 @@ pub(crate) fn run(args: &ConformanceArgs) -> anyhow::Result<()> {
 
 impl Suite<'_> {
     async fn run_steps(&self, measurements: &mut Vec<Measurement>) -> anyhow::Result<()> {
-        let [without_belay, restart, scale, detach, auto] =
-            [None, Some("Restart"), Some("Scale"), Some("Detach"), Some("Auto")]
-                .map(|handover| [false, true].map(|has_pre_stop| Case { handover, has_pre_stop }));
-        let (before_upgrade, after_upgrade) =
-            if self.args.scoped { (&detach[..], auto.to_vec()) } else { (&restart[..], [scale, auto].concat()) };
+        let [without_belay, restart, scale, detach, auto] = [
+            None,
+            Some("Restart"),
+            Some("Scale"),
+            Some("Detach"),
+            Some("Auto"),
+        ]
+        .map(|handover| {
+            [false, true].map(|has_pre_stop| Case {
+                handover,
+                has_pre_stop,
+            })
+        });
+        let (before_upgrade, after_upgrade) = if self.args.scoped {
+            (&detach[..], auto.to_vec())
+        } else {
+            (&restart[..], [scale, auto].concat())
+        };
         let mut measure = async |cases: &[Case]| {
             for &case in cases {
-                measurements.push(drain::measure(self, case).await.with_context(|| format!("drain {case}"))?);
+                measurements.push(
+                    drain::measure(self, case)
+                        .await
+                        .with_context(|| format!("drain {case}"))?,
+                );
             }
             anyhow::Ok(())
         };
         let version = self.client.apiserver_version().await?.git_version;
-        self.log(&format!("Creating the Deployments on Kubernetes {version}."));
-        self.tools.kubectl(&["create", "namespace", NAMESPACE]).ok().await?;
-        drain::create_workloads(self, &[&without_belay[..], before_upgrade, &after_upgrade].concat()).await?;
+        self.log(&format!(
+            "Creating the Deployments on Kubernetes {version}."
+        ));
+        self.tools
+            .kubectl(&["create", "namespace", NAMESPACE])
+            .ok()
+            .await?;
+        drain::create_workloads(
+            self,
+            &[&without_belay[..], before_upgrade, &after_upgrade].concat(),
+        )
+        .await?;
         let original_workloads = release::workloads(self).await?;
 
         measure(&without_belay).await?;
-        let baseline_outages = pinned::measure(self, false).await.context("pinned database without Belay")?;
-        busy::check_without_belay(self).await.context("busy worker without Belay")?;
+        let baseline_outages = pinned::measure(self, false)
+            .await
+            .context("pinned database without Belay")?;
+        busy::check_without_belay(self)
+            .await
+            .context("busy worker without Belay")?;
         release::install(self).await?;
         // No other pod is protected yet. A protected pod that the drain does not select would delay this drain.
-        let outages = pinned::measure(self, true).await.context("pinned database with Auto")?;
-        busy::check_with_belay(self).await.context("busy worker with Auto")?;
+        let outages = pinned::measure(self, true)
+            .await
+            .context("pinned database with Auto")?;
+        busy::check_with_belay(self)
+            .await
+            .context("busy worker with Auto")?;
         measure(before_upgrade).await?;
         release::upgrade(self).await?;
         measure(&after_upgrade).await?;
@@ -115,7 +166,11 @@ impl Suite<'_> {
     }
 
     async fn ensure_cluster_is_unused(&self) -> anyhow::Result<()> {
-        let args = [&["get", "--ignore-not-found", "--output=name"], &OWNED_OBJECTS[..]].concat();
+        let args = [
+            &["get", "--ignore-not-found", "--output=name"],
+            &OWNED_OBJECTS[..],
+        ]
+        .concat();
         let existing = self.tools.kubectl(&args).ok().await?;
         ensure!(
             existing.is_empty(),
@@ -127,13 +182,24 @@ impl Suite<'_> {
     /// Prints the state that explains a failure, before the cleanup deletes it.
     async fn print_state(&self) -> anyhow::Result<()> {
         for namespace in [NAMESPACE, BELAY_NAMESPACE] {
-            for query in [["pods", "--output=wide"], ["events", "--field-selector=type=Warning"]] {
+            for query in [
+                ["pods", "--output=wide"],
+                ["events", "--field-selector=type=Warning"],
+            ] {
                 let args = [&["get", "--namespace", namespace], &query[..]].concat();
                 println!("{}", self.tools.kubectl(&args).ok().await?);
             }
         }
         let selector = "--selector=app.kubernetes.io/name=belay";
-        let args = ["logs", "--namespace", BELAY_NAMESPACE, selector, "--prefix", "--tail=50", "--ignore-errors"];
+        let args = [
+            "logs",
+            "--namespace",
+            BELAY_NAMESPACE,
+            selector,
+            "--prefix",
+            "--tail=50",
+            "--ignore-errors",
+        ];
         println!("{}", self.tools.kubectl(&args).output().await?);
         Ok(())
     }
@@ -143,7 +209,11 @@ impl Suite<'_> {
         self.uncordon().await?;
         // Without its namespace, Helm could no longer remove the release's cluster-scoped objects.
         self.tools.uninstall_belay().await?;
-        self.tools.kubectl(&[&["delete", "--ignore-not-found"], &OWNED_OBJECTS[..]].concat()).ok().await.map(drop)
+        self.tools
+            .kubectl(&[&["delete", "--ignore-not-found"], &OWNED_OBJECTS[..]].concat())
+            .ok()
+            .await
+            .map(drop)
     }
 
     async fn uncordon(&self) -> anyhow::Result<()> {
@@ -157,20 +227,30 @@ impl Suite<'_> {
 
     async fn pods(&self, namespace: &str, selector: &str) -> anyhow::Result<Vec<PodInfo>> {
         let api: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
-        Ok(api.list(&ListParams::default().labels(selector)).await?.into_iter().map(PodInfo::from).collect())
+        Ok(api
+            .list(&ListParams::default().labels(selector))
+            .await?
+            .into_iter()
+            .map(PodInfo::from)
+            .collect())
     }
 
     /// Returns a URL with the Service's cluster IP, so that clients need no DNS.
     async fn service_url(&self, name: &str) -> anyhow::Result<String> {
         let services: Api<Service> = Api::namespaced(self.client.clone(), NAMESPACE);
         let spec = services.get(name).await?.spec;
-        let address = spec.and_then(|spec| spec.cluster_ip).context("the Service has no cluster IP")?;
+        let address = spec
+            .and_then(|spec| spec.cluster_ip)
+            .context("the Service has no cluster IP")?;
         Ok(format!("http://{}/", SocketAddr::new(address.parse()?, 80)))
     }
 
     /// Deletes objects by type and name, and waits until they and their pods are gone.
     async fn delete(&self, objects: &[(&str, &str)]) -> anyhow::Result<()> {
-        let names: Vec<_> = objects.iter().map(|(kind, name)| format!("{kind}/{name}")).collect();
+        let names: Vec<_> = objects
+            .iter()
+            .map(|(kind, name)| format!("{kind}/{name}"))
+            .collect();
         let mut args = vec!["delete", "--namespace", NAMESPACE, "--cascade=foreground"];
         args.extend(names.iter().map(String::as_str));
         self.tools.kubectl(&args).ok().await.map(drop)

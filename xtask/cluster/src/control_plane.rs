@@ -26,13 +26,18 @@ fn up(nodes: usize) -> anyhow::Result<()> {
     );
     eprintln!("  export KUBECONFIG={}", record.kubeconfig.display());
     eprintln!("  {} get nodes", record.kubectl.display());
-    eprintln!("stop it with: cargo xtask control-plane down {}", record.octet);
+    eprintln!(
+        "stop it with: cargo xtask control-plane down {}",
+        record.octet
+    );
     println!("{}", record.kubeconfig.display());
     Ok(())
 }
 
 fn status() -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     let running = standing::running();
     if running.is_empty() {
         println!("no cluster is running");
@@ -46,7 +51,9 @@ fn status() -> anyhow::Result<()> {
                 };
                 println!("{}", describe(&record, &health));
             }
-            Running::Temporary(octet) => println!("cluster {octet}: owned by a test run or demo, and stops with it"),
+            Running::Temporary(octet) => {
+                println!("cluster {octet}: owned by a test run or demo, and stops with it")
+            }
         }
     }
     Ok(())
@@ -78,7 +85,9 @@ fn down(number: Option<u8>) -> anyhow::Result<()> {
         }
     }
     if let (Some(number), 0) = (number, stopped) {
-        bail!("cluster {number} not found; `cargo xtask control-plane status` lists the running clusters");
+        bail!(
+            "cluster {number} not found; `cargo xtask control-plane status` lists the running clusters"
+        );
     }
     for directory in instance::remove_leftovers()? {
         println!("removed orphaned directory {}", directory.display());

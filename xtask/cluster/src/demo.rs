@@ -34,7 +34,9 @@ enum DrainCommand {
 }
 
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
-    println!("Belay demo: a node is drained without Belay and with it. The node runs a single-replica");
+    println!(
+        "Belay demo: a node is drained without Belay and with it. The node runs a single-replica"
+    );
     println!("Deployment, and a client sends it 50 requests per second.\n");
     let environment = Environment::set_up(args)?;
     let outcome = environment.block_on(compare_drains(&environment));
@@ -56,7 +58,11 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
     if environment.is_local() {
         let with_command = run_drain(environment, DrainCommand::Belay).await?;
         println!("\n   {with_command}\n");
-        ensure!(with_command.failed == 0, "{} requests failed during belay drain", with_command.failed);
+        ensure!(
+            with_command.failed == 0,
+            "{} requests failed during belay drain",
+            with_command.failed
+        );
     } else {
         println!("   Skipped, because belay drain would also evict your own pods from the node.\n");
     }
@@ -72,9 +78,19 @@ async fn compare_drains(environment: &Environment) -> anyhow::Result<()> {
         without_belay.failed > 0,
         "no request failed during the drain without Belay, so there is nothing to compare"
     );
-    ensure!(with_belay.failed == 0, "{} requests failed although Belay held the drain", with_belay.failed);
-    ensure!(with_belay.held > 0, "Belay did not hold any eviction during the drain");
-    println!("The same drain: {} failed requests without Belay, 0 with it.", without_belay.failed);
+    ensure!(
+        with_belay.failed == 0,
+        "{} requests failed although Belay held the drain",
+        with_belay.failed
+    );
+    ensure!(
+        with_belay.held > 0,
+        "Belay did not hold any eviction during the drain"
+    );
+    println!(
+        "The same drain: {} failed requests without Belay, 0 with it.",
+        without_belay.failed
+    );
     Ok(())
 }
 
@@ -88,7 +104,8 @@ async fn run_drain(environment: &Environment, command: DrainCommand) -> anyhow::
         DrainCommand::Kubectl => environment.kubectl_drain(&evicted_pod.node).await?,
         DrainCommand::Belay => environment.belay_drain(&evicted_pod.node).await?,
     };
-    let result = tokio::time::timeout(DRAIN_TIMEOUT, watch(environment, &mut narrator, &drain)).await;
+    let result =
+        tokio::time::timeout(DRAIN_TIMEOUT, watch(environment, &mut narrator, &drain)).await;
     environment.uncordon(&evicted_pod.node).await?;
     result.context("the drain timed out")??;
     let mut tally = requests.stop().await;
@@ -97,7 +114,11 @@ async fn run_drain(environment: &Environment, command: DrainCommand) -> anyhow::
 }
 
 /// Prints events until the drain has finished and the Deployment is available again.
-async fn watch(environment: &Environment, narrator: &mut Narrator, drain: &Running) -> anyhow::Result<()> {
+async fn watch(
+    environment: &Environment,
+    narrator: &mut Narrator,
+    drain: &Running,
+) -> anyhow::Result<()> {
     loop {
         narrator.report_drain_output(&drain.lines());
         narrator.report_changes(&environment.observe().await?);

@@ -13,14 +13,22 @@ pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {
         (true, true) => WebhookEntries::Ignore,
         (true, false) => WebhookEntries::Standby,
     };
-    let soak = Soak { entries, drains: args.drains, seed: args.seed, parallel: usize::from(args.parallel) };
+    let soak = Soak {
+        entries,
+        drains: args.drains,
+        seed: args.seed,
+        parallel: usize::from(args.parallel),
+    };
     let tally = soak::run(&soak, &print_line, interrupted())?;
     let table = tally.to_string();
     print_line(&format!("\n{table}"));
     if let Some(path) = &args.report {
         std::fs::write(path, &table).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    ensure!(tally.is_clean(), "the soak test failed: a drain did not finish, or an invariant was violated");
+    ensure!(
+        tally.is_clean(),
+        "the soak test failed: a drain did not finish, or an invariant was violated"
+    );
     Ok(())
 }
 

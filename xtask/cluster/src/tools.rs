@@ -38,20 +38,47 @@ impl Tools {
     }
 
     pub(crate) async fn apply(&self, namespace: &str, object: &Value) -> anyhow::Result<()> {
-        self.kubectl(&["--namespace", namespace, "apply", "-f", "-"]).stdin(&object.to_string()).ok().await.map(drop)
+        self.kubectl(&["--namespace", namespace, "apply", "-f", "-"])
+            .stdin(&object.to_string())
+            .ok()
+            .await
+            .map(drop)
     }
 
     /// Installs or upgrades the Helm release `belay`, and waits until its pods are ready.
-    pub(crate) async fn install_belay(&self, chart: &str, image: &str, flags: &[&str]) -> anyhow::Result<()> {
+    pub(crate) async fn install_belay(
+        &self,
+        chart: &str,
+        image: &str,
+        flags: &[&str],
+    ) -> anyhow::Result<()> {
         let values = xtask::manifest::image_values(image)?;
-        let mut args = vec!["upgrade", "--install", "belay", chart, "--namespace", BELAY_NAMESPACE];
-        args.extend(["--create-namespace", "--wait"].into_iter().chain(values.iter().map(String::as_str)));
+        let mut args = vec![
+            "upgrade",
+            "--install",
+            "belay",
+            chart,
+            "--namespace",
+            BELAY_NAMESPACE,
+        ];
+        args.extend(
+            ["--create-namespace", "--wait"]
+                .into_iter()
+                .chain(values.iter().map(String::as_str)),
+        );
         args.extend(flags);
         self.helm(&args).ok().await.map(drop)
     }
 
     pub(crate) async fn uninstall_belay(&self) -> anyhow::Result<()> {
-        let args = ["uninstall", "belay", "--namespace", BELAY_NAMESPACE, "--wait", "--ignore-not-found"];
+        let args = [
+            "uninstall",
+            "belay",
+            "--namespace",
+            BELAY_NAMESPACE,
+            "--wait",
+            "--ignore-not-found",
+        ];
         self.helm(&args).ok().await.map(drop)
     }
 }
@@ -65,22 +92,40 @@ pub(crate) fn connect(runtime: &Runtime, kubeconfig: &Path) -> anyhow::Result<(C
             (programs.kubectl, programs.helm)
         }
     };
-    let kubeconfig = kubeconfig.canonicalize().with_context(|| format!("no kubeconfig at {}", kubeconfig.display()))?;
-    let tools = Tools { spawner: Arc::new(Spawner::new(runtime.handle().clone())?), kubectl, helm, kubeconfig };
+    let kubeconfig = kubeconfig
+        .canonicalize()
+        .with_context(|| format!("no kubeconfig at {}", kubeconfig.display()))?;
+    let tools = Tools {
+        spawner: Arc::new(Spawner::new(runtime.handle().clone())?),
+        kubectl,
+        helm,
+        kubeconfig,
+    };
     runtime.block_on(async {
         let parsed = Kubeconfig::read_from(&tools.kubeconfig)?;
-        let mut config = Config::from_custom_kubeconfig(parsed, &KubeConfigOptions::default()).await?;
+        let mut config =
+            Config::from_custom_kubeconfig(parsed, &KubeConfigOptions::default()).await?;
         config.default_retry = false;
         let client = Client::try_from(config)?;
         let nodes: Api<Node> = Api::all(client.clone());
-        let node_list = nodes.list(&ListParams::default()).await.context("cannot list the cluster's nodes")?;
+        let node_list = nodes
+            .list(&ListParams::default())
+            .await
+            .context("cannot list the cluster's nodes")?;
         let schedulable = node_list.iter().filter(|node| {
             node.spec.as_ref().is_some_and(|spec| {
                 spec.unschedulable != Some(true)
-                    && spec.taints.iter().flatten().all(|taint| taint.effect != "NoSchedule")
+                    && spec
+                        .taints
+                        .iter()
+                        .flatten()
+                        .all(|taint| taint.effect != "NoSchedule")
             })
         });
-        ensure!(schedulable.count() >= 2, "the cluster needs at least two schedulable nodes");
+        ensure!(
+            schedulable.count() >= 2,
+            "the cluster needs at least two schedulable nodes"
+        );
         Ok((client, tools))
     })
 }

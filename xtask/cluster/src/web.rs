@@ -63,20 +63,41 @@ pub(crate) fn policy(name: &str, handover: &str) -> Value {
 }
 
 /// Waits for the `Protected` condition of the HandoverPolicy `name`.
-pub(crate) async fn wait_until_protected(client: &Client, namespace: &str, name: &str) -> anyhow::Result<()> {
+pub(crate) async fn wait_until_protected(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<()> {
     let policies = belay_api(client, namespace, "HandoverPolicy", "handoverpolicies");
-    eventually("Belay to protect the Deployment", AVAILABLE_WITHIN, async || {
-        let policy = policies.get(name).await?;
-        let mut conditions = policy.data["status"]["conditions"].as_array().into_iter().flatten();
-        let protected = conditions.any(|condition| condition["type"] == "Protected" && condition["status"] == "True");
-        ensure!(protected, "its status is {}", policy.data["status"]);
-        Ok(())
-    })
+    eventually(
+        "Belay to protect the Deployment",
+        AVAILABLE_WITHIN,
+        async || {
+            let policy = policies.get(name).await?;
+            let mut conditions = policy.data["status"]["conditions"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            let protected = conditions
+                .any(|condition| condition["type"] == "Protected" && condition["status"] == "True");
+            ensure!(protected, "its status is {}", policy.data["status"]);
+            Ok(())
+        },
+    )
     .await
 }
 
 /// Returns the API of one of Belay's custom resources.
-pub(crate) fn belay_api(client: &Client, namespace: &str, kind: &str, plural: &str) -> Api<DynamicObject> {
+pub(crate) fn belay_api(
+    client: &Client,
+    namespace: &str,
+    kind: &str,
+    plural: &str,
+) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("belay.dev", "v1alpha1", kind);
-    Api::namespaced_with(client.clone(), namespace, &ApiResource::from_gvk_with_plural(&kind, plural))
+    Api::namespaced_with(
+        client.clone(),
+        namespace,
+        &ApiResource::from_gvk_with_plural(&kind, plural),
+    )
 }

@@ -3,11 +3,20 @@
 /// A text that only that row contains, and its published result.
 const KNOWN: [(&str, f64); 8] = [
     ("requests/s; bare handler", 0.83),
-    ("| hold an eviction at 1000 requests/s while re-listing", 2.27),
-    ("| patch a binding at 1000 requests/s while re-listing", 2.85),
+    (
+        "| hold an eviction at 1000 requests/s while re-listing",
+        2.27,
+    ),
+    (
+        "| patch a binding at 1000 requests/s while re-listing",
+        2.85,
+    ),
     ("| update after one node becomes protected", 148.0),
     ("| full ranking of 500000 pods", 15.14),
-    ("| peak memory while listing and planning 50000 pods", 167.55),
+    (
+        "| peak memory while listing and planning 50000 pods",
+        167.55,
+    ),
     ("| reading 2000 nodes with zone spread", 0.72),
     ("| belay plan of 500 nodes with 900 instance types", 7.53),
 ];
@@ -17,12 +26,26 @@ const NOISE: f64 = 1.15;
 
 /// Changes a row's verdict to `known miss` if its result has not worsened.
 pub(super) fn mark(row: &str) -> String {
-    let measured = row.split('|').nth(2).and_then(|cell| cell.split_whitespace().next()?.parse::<f64>().ok());
-    let published = KNOWN.iter().find(|(text, _)| row.contains(text)).map(|(_, published)| *published);
+    let measured = row
+        .split('|')
+        .nth(2)
+        .and_then(|cell| cell.split_whitespace().next()?.parse::<f64>().ok());
+    let published = KNOWN
+        .iter()
+        .find(|(text, _)| row.contains(text))
+        .map(|(_, published)| *published);
     let worsened_by = |(measured, published): (f64, f64)| {
-        if row.contains("| at least ") { published / measured } else { measured / published }
+        if row.contains("| at least ") {
+            published / measured
+        } else {
+            measured / published
+        }
     };
-    if measured.zip(published).map(worsened_by).is_some_and(|factor| factor <= NOISE) {
+    if measured
+        .zip(published)
+        .map(worsened_by)
+        .is_some_and(|factor| factor <= NOISE)
+    {
         row.replace("| missed |", "| known miss |")
     } else {
         row.to_owned()

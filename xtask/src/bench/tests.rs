@@ -2,7 +2,8 @@ use super::*;
 
 #[test]
 fn benchmarks_page_has_table_markers() {
-    let page = fs::read_to_string(workspace::root_dir().join("contributing/benchmarks.md")).unwrap();
+    let page =
+        fs::read_to_string(workspace::root_dir().join("contributing/benchmarks.md")).unwrap();
     assert!(replace_table(&page, "| a |\n").is_some());
 }
 
@@ -23,13 +24,35 @@ fn missed_and_unmeasured_targets_fail_the_run() {
         ("| memory | 40.00 MiB | at most 64 MiB | met |", false),
         ("| cache misses | 3 missed |  |  |", false),
         ("| memory | 70.00 MiB | at most 64 MiB | missed |", true),
-        ("| full ranking of 500000 pods: 389.4 ms | 15.20 times | at most 12.1 times | missed |", false),
-        ("| full ranking of 500000 pods: 500.0 ms | 18.00 times | at most 12.1 times | missed |", true),
-        ("| patch: 8 requests/s; bare handler: 10 | 0.80 times | at least 0.9 times | missed |", false),
-        ("| patch: 7 requests/s; bare handler: 10 | 0.70 times | at least 0.9 times | missed |", true),
-        ("| patch: 8 requests/s; controller-runtime: 4 | 2.00 times | at least 3 times | missed |", true),
-        ("| load | not measured: h2load is not installed |  |  |", true),
+        (
+            "| full ranking of 500000 pods: 389.4 ms | 15.20 times | at most 12.1 times | missed |",
+            false,
+        ),
+        (
+            "| full ranking of 500000 pods: 500.0 ms | 18.00 times | at most 12.1 times | missed |",
+            true,
+        ),
+        (
+            "| patch: 8 requests/s; bare handler: 10 | 0.80 times | at least 0.9 times | missed |",
+            false,
+        ),
+        (
+            "| patch: 7 requests/s; bare handler: 10 | 0.70 times | at least 0.9 times | missed |",
+            true,
+        ),
+        (
+            "| patch: 8 requests/s; controller-runtime: 4 | 2.00 times | at least 3 times | missed |",
+            true,
+        ),
+        (
+            "| load | not measured: h2load is not installed |  |  |",
+            true,
+        ),
     ] {
-        assert_eq!(!failed_rows(&known_misses::mark(row)).is_empty(), fails, "{row}");
+        assert_eq!(
+            !failed_rows(&known_misses::mark(row)).is_empty(),
+            fails,
+            "{row}"
+        );
     }
 }

@@ -3,7 +3,10 @@ use super::*;
 #[test]
 fn last_stage_comes_from_dockerfile() {
     let stage = last_stage(&dockerfile().unwrap()).unwrap();
-    assert!(stage.starts_with("FROM scratch\n") && stage.contains("\nCOPY rootfs /\n"), "{stage}");
+    assert!(
+        stage.starts_with("FROM scratch\n") && stage.contains("\nCOPY rootfs /\n"),
+        "{stage}"
+    );
     assert!(stage.contains("\nUSER 65532:65532\n"), "{stage}");
 }
 
@@ -15,7 +18,10 @@ fn unexpected_dockerfile_is_rejected() {
         original.replace("image/rootfs.sh", "cp"),
         original.replace("$(image/build.sh)", "target/dist/belay"),
         original.replace(copy, "COPY --from=build /src /\n"),
-        original.replace(copy, &format!("{copy}COPY --from=busybox /bin/sh /bin/sh\n")),
+        original.replace(
+            copy,
+            &format!("{copy}COPY --from=busybox /bin/sh /bin/sh\n"),
+        ),
         format!("FROM scratch\n{copy}"),
     ];
     for variant in variants {
@@ -51,7 +57,10 @@ fn unexpected_config_field_is_rejected() {
         ("Labels", json!({})),
     ];
     for (field, value) in cases {
-        assert!(check_config(&image_with(field, value.clone())).is_err(), "{field}: {value}");
+        assert!(
+            check_config(&image_with(field, value.clone())).is_err(),
+            "{field}: {value}"
+        );
     }
 }
 
@@ -60,11 +69,17 @@ struct Layout(PathBuf);
 
 impl Layout {
     fn new(name: &str, binary_size: u64) -> Self {
-        let layout = Self(std::env::temp_dir().join(format!("belay-image-{name}-{}", std::process::id())));
+        let layout =
+            Self(std::env::temp_dir().join(format!("belay-image-{name}-{}", std::process::id())));
         for (file, mode) in FILES {
             layout.file(file, mode);
         }
-        fs::File::options().write(true).open(layout.0.join(FILES[1].0)).unwrap().set_len(binary_size).unwrap();
+        fs::File::options()
+            .write(true)
+            .open(layout.0.join(FILES[1].0))
+            .unwrap()
+            .set_len(binary_size)
+            .unwrap();
         layout
     }
 
@@ -101,6 +116,9 @@ fn image_must_contain_exactly_the_expected_files() {
 
 #[test]
 fn oversized_image_is_rejected() {
-    assert_eq!(check_files(&Layout::new("most", MAX_BYTES).0).unwrap(), MAX_BYTES);
+    assert_eq!(
+        check_files(&Layout::new("most", MAX_BYTES).0).unwrap(),
+        MAX_BYTES
+    );
     assert!(check_files(&Layout::new("more", MAX_BYTES + 1).0).is_err());
 }

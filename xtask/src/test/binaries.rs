@@ -19,8 +19,13 @@ pub(super) struct Binaries {
 
 impl Binaries {
     /// Builds the binaries that the stages run. Returns `None` if the build fails, which the runner reports.
-    pub(super) fn build<'a>(stages: impl Iterator<Item = &'a Stage>, runner: &Runner) -> anyhow::Result<Option<Self>> {
-        let mut targets = workspace::packages()?.into_iter().flat_map(|package| package.tests);
+    pub(super) fn build<'a>(
+        stages: impl Iterator<Item = &'a Stage>,
+        runner: &Runner,
+    ) -> anyhow::Result<Option<Self>> {
+        let mut targets = workspace::packages()?
+            .into_iter()
+            .flat_map(|package| package.tests);
         if let Some(target) = targets.find(|target| !stages::runs_target(target)) {
             bail!("no stage runs the test target {target}; add it to xtask/src/test/stages.rs");
         }
@@ -42,21 +47,30 @@ impl Binaries {
             let mut cargo = workspace::cargo();
             // Selecting the whole workspace gives the dependencies the same features in every run, so they are compiled
             // once. Cargo builds the `belay` binary together with the root package's integration test.
-            cargo.args(["test", "--no-run", "--workspace", "--test=seeds"]).args(&flags);
+            cargo
+                .args(["test", "--no-run", "--workspace", "--test=seeds"])
+                .args(&flags);
             cargo
         };
         if !runner.prepare(times::BUILD, &mut cargo()) {
             return Ok(None);
         }
         // The second call compiles nothing, and reports the paths.
-        let (tests, others): (Vec<_>, Vec<_>) =
-            workspace::build(cargo().stderr(Stdio::null()))?.into_iter().partition(|executable| executable.is_test);
-        let needs_belay = std::env::var_os(BELAY_BIN).is_none() && tests.iter().any(|test| !is_unit(test));
+        let (tests, others): (Vec<_>, Vec<_>) = workspace::build(cargo().stderr(Stdio::null()))?
+            .into_iter()
+            .partition(|executable| executable.is_test);
+        let needs_belay =
+            std::env::var_os(BELAY_BIN).is_none() && tests.iter().any(|test| !is_unit(test));
         let belay = others
             .iter()
             .find(|executable| executable.target == "belay" && executable.path.ends_with("belay"))
             .context("cargo did not build belay")?;
-        Ok(Some(Self { tests, belay: needs_belay.then(|| workspace::pin(&belay.path, "test")).transpose()? }))
+        Ok(Some(Self {
+            tests,
+            belay: needs_belay
+                .then(|| workspace::pin(&belay.path, "test"))
+                .transpose()?,
+        }))
     }
 
     pub(super) fn unit(&self) -> impl Iterator<Item = &Executable> {
@@ -64,19 +78,28 @@ impl Binaries {
     }
 
     /// Returns the binary and the tests of a stage.
-    pub(super) fn suite(&self, stage: &str, suite: &Suite) -> anyhow::Result<(&Executable, Vec<String>)> {
+    pub(super) fn suite(
+        &self,
+        stage: &str,
+        suite: &Suite,
+    ) -> anyhow::Result<(&Executable, Vec<String>)> {
         let binary = self.tests.iter().find(|test| test.target == suite.binary);
-        let binary = binary.with_context(|| format!("cargo did not build the test target {}", suite.binary))?;
+        let binary = binary
+            .with_context(|| format!("cargo did not build the test target {}", suite.binary))?;
         let mut tests = Vec::new();
         for test in Self::list(binary)? {
             let owner = stages::stage_of(suite.binary, &test);
-            let owner = owner
-                .with_context(|| format!("no stage runs the test {test}; add its suite to xtask/src/test/stages.rs"))?;
+            let owner = owner.with_context(|| {
+                format!("no stage runs the test {test}; add its suite to xtask/src/test/stages.rs")
+            })?;
             tests.extend((owner == stage).then_some(test));
         }
         for prefix in suite.prefixes {
             let is_used = tests.iter().any(|test| test.starts_with(prefix));
-            ensure!(is_used, "no test starts with {prefix}; update the stage {stage} in xtask/src/test/stages.rs");
+            ensure!(
+                is_used,
+                "no test starts with {prefix}; update the stage {stage} in xtask/src/test/stages.rs"
+            );
         }
         Ok((binary, tests))
     }
@@ -86,9 +109,18 @@ impl Binaries {
         let mut command = Command::new(&binary.path);
         let listed = command.args(["--list", "--format=terse"]).output();
         let listed = listed.with_context(|| format!("cannot run {}", binary.path.display()))?;
-        ensure!(listed.status.success(), "{} cannot list its tests ({})", binary.path.display(), listed.status);
+        ensure!(
+            listed.status.success(),
+            "{} cannot list its tests ({})",
+            binary.path.display(),
+            listed.status
+        );
         let listed = String::from_utf8_lossy(&listed.stdout);
-        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+        Ok(listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"))
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Returns the environment variable with which a test finds the `belay` binary.

@@ -32,16 +32,31 @@ const SUITES_DIR: &str = "tests/suites/";
 
 /// Returns the stages that the changes since `base` can affect, and reports the others on standard error. Returns all
 /// stages if in doubt. With `adds_subjects`, it also returns the stages whose subject has changed.
-pub(super) fn select(stages: &[&'static Stage], base: &str, adds_subjects: bool) -> Vec<&'static Stage> {
+pub(super) fn select(
+    stages: &[&'static Stage],
+    base: &str,
+    adds_subjects: bool,
+) -> Vec<&'static Stage> {
     let files = changed_files(&workspace::root_dir(), base);
-    let subjects = files.as_deref().ok().filter(|_| adds_subjects).map(with_changed_subject).unwrap_or_default();
+    let subjects = files
+        .as_deref()
+        .ok()
+        .filter(|_| adds_subjects)
+        .map(with_changed_subject)
+        .unwrap_or_default();
     let mut names: BTreeSet<&str> = stages.iter().map(|stage| stage.name).collect();
     match files.and_then(|files| Graph::read()?.affected(&files)) {
         Ok(affected) => {
-            let skipped: Vec<&str> = names.extract_if(.., |name| !affected.contains(name)).collect();
+            let skipped: Vec<&str> = names
+                .extract_if(.., |name| !affected.contains(name))
+                .collect();
             eprintln!(
                 "skipped by --changed: {}",
-                if skipped.is_empty() { "none".to_owned() } else { skipped.join(", ") }
+                if skipped.is_empty() {
+                    "none".to_owned()
+                } else {
+                    skipped.join(", ")
+                }
             );
         }
         Err(doubt) => eprintln!("skipped by --changed: none, because {doubt:#}"),
@@ -50,23 +65,40 @@ pub(super) fn select(stages: &[&'static Stage], base: &str, adds_subjects: bool)
     if !added.is_empty() {
         eprintln!("added by --changed: {}", added.join(", "));
     }
-    STAGES.iter().filter(|stage| names.contains(stage.name) || added.contains(&stage.name)).collect()
+    STAGES
+        .iter()
+        .filter(|stage| names.contains(stage.name) || added.contains(&stage.name))
+        .collect()
 }
 
 fn with_changed_subject(files: &[String]) -> BTreeSet<&'static str> {
-    let stages = STAGES.iter().filter(|stage| files.iter().any(|file| has_prefix(file, stage.subject)));
+    let stages = STAGES
+        .iter()
+        .filter(|stage| files.iter().any(|file| has_prefix(file, stage.subject)));
     stages.map(|stage| stage.name).collect()
 }
 
 /// Returns the files that differ from the common ancestor of `base` and HEAD, including uncommitted and untracked ones.
 fn changed_files(repository: &Path, base: &str) -> anyhow::Result<Vec<String>> {
     let git = |args: &[&str]| workspace::git(Command::new("git").current_dir(repository), args);
-    let ancestor = git(&["merge-base", "--end-of-options", base, "HEAD"])
-        .with_context(|| format!("{base} is not a usable base (specify a commit or branch, as in `--changed main`)"))?;
+    let ancestor = git(&["merge-base", "--end-of-options", base, "HEAD"]).with_context(|| {
+        format!("{base} is not a usable base (specify a commit or branch, as in `--changed main`)")
+    })?;
     // A moved file affects the stages of both its paths.
-    let tracked = git(&["diff", "--name-only", "--no-renames", "-z", ancestor.trim(), "--"])?;
+    let tracked = git(&[
+        "diff",
+        "--name-only",
+        "--no-renames",
+        "-z",
+        ancestor.trim(),
+        "--",
+    ])?;
     let untracked = git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
-    Ok(tracked.split_terminator('\0').chain(untracked.split_terminator('\0')).map(str::to_owned).collect())
+    Ok(tracked
+        .split_terminator('\0')
+        .chain(untracked.split_terminator('\0'))
+        .map(str::to_owned)
+        .collect())
 }
 
 /// What a changed file is part of.
@@ -99,12 +131,20 @@ impl Graph {
                 for entry in std::fs::read_dir(&path).with_context(unreadable)? {
                     paths.push(entry.with_context(unreadable)?.path());
                 }
-            } else if path.extension().is_some_and(|extension| extension == "rs") && path != root.join("main.rs") {
+            } else if path.extension().is_some_and(|extension| extension == "rs")
+                && path != root.join("main.rs")
+            {
                 let module = top_module(&path.strip_prefix(&root)?.to_string_lossy()).to_owned();
-                suite_modules.entry(module).or_default().push_str(&std::fs::read_to_string(&path)?);
+                suite_modules
+                    .entry(module)
+                    .or_default()
+                    .push_str(&std::fs::read_to_string(&path)?);
             }
         }
-        Ok(Self { packages: workspace::packages()?, suite_modules })
+        Ok(Self {
+            packages: workspace::packages()?,
+            suite_modules,
+        })
     }
 
     /// Returns the names of the stages that these files can affect. Fails if the effect of a file is unknown.
@@ -113,9 +153,17 @@ impl Graph {
             bail!("{file} can affect any stage");
         }
         let is_affected = |stage: &&Stage| {
-            stage.tier == Tier::Quick || self.inputs(stage, files.iter().map(String::as_str)).next().is_some()
+            stage.tier == Tier::Quick
+                || self
+                    .inputs(stage, files.iter().map(String::as_str))
+                    .next()
+                    .is_some()
         };
-        Ok(STAGES.iter().filter(is_affected).map(|stage| stage.name).collect())
+        Ok(STAGES
+            .iter()
+            .filter(is_affected)
+            .map(|stage| stage.name)
+            .collect())
     }
 
     /// Returns the files that can affect a stage, including each file whose effect is unknown.
@@ -129,7 +177,10 @@ impl Graph {
             (Inputs::Everything, _) | (_, None) => true,
             (Inputs::Code, _) => !is_page(file),
             (_, Some(change)) => {
-                has_prefix(file, stage.subject) || *known.entry(change).or_insert_with(|| self.affects(change, stage))
+                has_prefix(file, stage.subject)
+                    || *known
+                        .entry(change)
+                        .or_insert_with(|| self.affects(change, stage))
             }
         })
     }
@@ -142,21 +193,38 @@ impl Graph {
         if has_prefix(file, &QUICK_FILES) {
             return Some(Change::Quick);
         }
-        if STAGES.iter().any(|stage| matches!(stage.inputs, Inputs::Files(prefixes) if has_prefix(file, prefixes))) {
+        if STAGES.iter().any(
+            |stage| matches!(stage.inputs, Inputs::Files(prefixes) if has_prefix(file, prefixes)),
+        ) {
             return Some(Change::File(file));
         }
         if let Some(module) = file.strip_prefix(SUITES_DIR).map(top_module) {
-            return self.suite_modules.contains_key(module).then_some(Change::SuiteModule(module));
+            return self
+                .suite_modules
+                .contains_key(module)
+                .then_some(Change::SuiteModule(module));
         }
         let path = workspace::root_dir().join(file);
-        let containing = self.packages.iter().filter(|package| path.starts_with(&package.directory));
+        let containing = self
+            .packages
+            .iter()
+            .filter(|package| path.starts_with(&package.directory));
         let package = containing.max_by_key(|package| package.directory.components().count())?;
         if let Ok(source) = path.strip_prefix(package.directory.join("src")) {
-            let is_unit_test = source.iter().any(|part| part == "tests" || part == "tests.rs");
-            return Some(if is_unit_test { Change::Quick } else { Change::Package(&package.name) });
+            let is_unit_test = source
+                .iter()
+                .any(|part| part == "tests" || part == "tests.rs");
+            return Some(if is_unit_test {
+                Change::Quick
+            } else {
+                Change::Package(&package.name)
+            });
         }
         // A directory that contains several packages also has shared files, such as `tests/fixtures`.
-        let nested = self.packages.iter().filter(|other| other.directory.starts_with(&package.directory));
+        let nested = self
+            .packages
+            .iter()
+            .filter(|other| other.directory.starts_with(&package.directory));
         (nested.count() == 1).then_some(Change::Package(&package.name))
     }
 
@@ -169,22 +237,33 @@ impl Graph {
                 Inputs::Files(prefixes) => has_prefix(file, prefixes),
                 Inputs::BelayWithout(_) => file.starts_with(CHARTS),
             },
-            Change::SuiteModule(module) => stage.suite().is_some_and(|suite| self.modules_of(suite).contains(module)),
+            Change::SuiteModule(module) => stage
+                .suite()
+                .is_some_and(|suite| self.modules_of(suite).contains(module)),
             Change::Package(package) => {
                 let is_input = match stage.inputs {
                     Inputs::Everything | Inputs::Code | Inputs::Crates => true,
                     Inputs::Files(_) => false,
-                    Inputs::BelayWithout(unused) => self.dependencies(vec![BELAY], unused).contains(package),
+                    Inputs::BelayWithout(unused) => {
+                        self.dependencies(vec![BELAY], unused).contains(package)
+                    }
                 };
-                is_input || stage.suite().is_some_and(|suite| self.packages_of(suite).contains(package))
+                is_input
+                    || stage
+                        .suite()
+                        .is_some_and(|suite| self.packages_of(suite).contains(package))
             }
         }
     }
 
     /// Returns the packages that a suite's test binary links.
     fn packages_of(&self, suite: &Suite) -> BTreeSet<&str> {
-        let owners = self.packages.iter().filter(|package| package.tests.iter().any(|test| test == suite.binary));
-        let roots = owners.flat_map(|package| package.dev_dependencies.iter().chain([&package.name]));
+        let owners = self
+            .packages
+            .iter()
+            .filter(|package| package.tests.iter().any(|test| test == suite.binary));
+        let roots =
+            owners.flat_map(|package| package.dev_dependencies.iter().chain([&package.name]));
         self.dependencies(roots.map(String::as_str).collect(), &[])
     }
 
@@ -192,7 +271,10 @@ impl Graph {
     fn dependencies<'a>(&'a self, roots: Vec<&'a str>, excluded: &[&str]) -> BTreeSet<&'a str> {
         reachable(roots, |name| {
             let package = self.packages.iter().find(|package| package.name == name);
-            let names = package.into_iter().flat_map(|package| &package.dependencies).map(String::as_str);
+            let names = package
+                .into_iter()
+                .flat_map(|package| &package.dependencies)
+                .map(String::as_str);
             names.filter(|name| !excluded.contains(name)).collect()
         })
     }
@@ -200,18 +282,29 @@ impl Graph {
     /// Returns the modules with a suite's tests, and the modules that they can use. Every use of a module's item
     /// includes the text `module::`. Other paths can also match, which only selects more stages.
     fn modules_of(&self, suite: &Suite) -> BTreeSet<&str> {
-        let prefixes = if suite.binary == SUITES { suite.prefixes } else { &[] };
-        reachable(prefixes.iter().map(|prefix| top_module(prefix)).collect(), |module| {
-            let source = self.suite_modules.get(module).map_or("", String::as_str);
-            let modules = self.suite_modules.keys().map(String::as_str);
-            modules.filter(|other| source.contains(&format!("{other}::"))).collect()
-        })
+        let prefixes = if suite.binary == SUITES {
+            suite.prefixes
+        } else {
+            &[]
+        };
+        reachable(
+            prefixes.iter().map(|prefix| top_module(prefix)).collect(),
+            |module| {
+                let source = self.suite_modules.get(module).map_or("", String::as_str);
+                let modules = self.suite_modules.keys().map(String::as_str);
+                modules
+                    .filter(|other| source.contains(&format!("{other}::")))
+                    .collect()
+            },
+        )
     }
 }
 
 /// A crate's own Markdown is not a page, because its doc comments can include it.
 fn is_page(file: &str) -> bool {
-    let is_markdown = Path::new(file).extension().is_some_and(|extension| extension == "md");
+    let is_markdown = Path::new(file)
+        .extension()
+        .is_some_and(|extension| extension == "md");
     is_markdown && (has_prefix(file, &["contributing/", "docs/"]) || !file.contains('/'))
 }
 
@@ -225,7 +318,10 @@ fn top_module(path: &str) -> &str {
 }
 
 /// Returns `roots` and every node that can be reached from them.
-fn reachable<'a>(mut roots: Vec<&'a str>, successors: impl Fn(&str) -> Vec<&'a str>) -> BTreeSet<&'a str> {
+fn reachable<'a>(
+    mut roots: Vec<&'a str>,
+    successors: impl Fn(&str) -> Vec<&'a str>,
+) -> BTreeSet<&'a str> {
     let mut reached = BTreeSet::new();
     while let Some(node) = roots.pop() {
         if reached.insert(node) {

@@ -38,8 +38,16 @@ impl Stat {
     fn parse(text: &str) -> Option<Self> {
         // The program's name can contain spaces and parentheses.
         let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
-        let ticks = fields.get(11..15)?.iter().map(|field| field.parse::<u32>().ok()).sum::<Option<u32>>()?;
-        Some(Self { has_exited: fields[0] == "Z", parent: fields[1].parse().ok()?, ticks })
+        let ticks = fields
+            .get(11..15)?
+            .iter()
+            .map(|field| field.parse::<u32>().ok())
+            .sum::<Option<u32>>()?;
+        Some(Self {
+            has_exited: fields[0] == "Z",
+            parent: fields[1].parse().ok()?,
+            ticks,
+        })
     }
 }
 
@@ -56,7 +64,10 @@ pub(super) fn measure_until_exit(child: &Child) -> Duration {
             break;
         }
         if sampled_at.elapsed() >= SAMPLE_PERIOD {
-            (ticks, sampled_at) = (ticks.max(tree_ticks(&all_processes(), child.id())), Instant::now());
+            (ticks, sampled_at) = (
+                ticks.max(tree_ticks(&all_processes(), child.id())),
+                Instant::now(),
+            );
         }
         std::thread::sleep(EXIT_POLL);
     }
@@ -66,13 +77,16 @@ pub(super) fn measure_until_exit(child: &Child) -> Duration {
 fn all_processes() -> BTreeMap<u32, Stat> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter_map(|pid| Some((pid, Stat::read(pid)?))).collect()
+    pids.filter_map(|pid| Some((pid, Stat::read(pid)?)))
+        .collect()
 }
 
 fn tree_ticks(processes: &BTreeMap<u32, Stat>, root: u32) -> u32 {
     let children = processes.iter().filter(|(_, stat)| stat.parent == root);
     let own = processes.get(&root).map_or(0, |stat| stat.ticks);
-    own + children.map(|(pid, _)| tree_ticks(processes, *pid)).sum::<u32>()
+    own + children
+        .map(|(pid, _)| tree_ticks(processes, *pid))
+        .sum::<u32>()
 }
 
 /// The machine's CPU time since it started, in ticks.
@@ -87,10 +101,17 @@ impl MachineTicks {
     /// Parses `/proc/stat`.
     fn parse(text: &str) -> Option<Self> {
         let fields = text.lines().next()?.split_whitespace().skip(1).take(8);
-        let fields: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
-        let [_user, nice, _system, idle, iowait, ..] = fields[..] else { return None };
+        let fields: Vec<u64> = fields
+            .map(|field| field.parse().ok())
+            .collect::<Option<_>>()?;
+        let [_user, nice, _system, idle, iowait, ..] = fields[..] else {
+            return None;
+        };
         let total = fields.iter().sum();
-        Some(Self { busy: total - nice - idle - iowait, total })
+        Some(Self {
+            busy: total - nice - idle - iowait,
+            total,
+        })
     }
 }
 
@@ -103,18 +124,27 @@ pub(super) struct Meter {
 impl Meter {
     fn is_available_at(&mut self, now: Instant, ticks: MachineTicks) -> bool {
         self.samples.push_back((now, ticks));
-        while self.samples.get(1).is_some_and(|(time, _)| now - *time >= WINDOW) {
+        while self
+            .samples
+            .get(1)
+            .is_some_and(|(time, _)| now - *time >= WINDOW)
+        {
             self.samples.pop_front();
         }
         let (since, earlier) = self.samples[0];
-        let (busy, total) = (ticks.busy.saturating_sub(earlier.busy), ticks.total.saturating_sub(earlier.total));
+        let (busy, total) = (
+            ticks.busy.saturating_sub(earlier.busy),
+            ticks.total.saturating_sub(earlier.total),
+        );
         now - since >= WINDOW && busy * 100 < total * BUSY_PERCENT
     }
 }
 
 impl Capacity for Meter {
     fn is_available(&mut self) -> bool {
-        let ticks = std::fs::read_to_string("/proc/stat").ok().and_then(|text| MachineTicks::parse(&text));
+        let ticks = std::fs::read_to_string("/proc/stat")
+            .ok()
+            .and_then(|text| MachineTicks::parse(&text));
         ticks.is_some_and(|ticks| self.is_available_at(Instant::now(), ticks))
     }
 

@@ -19,7 +19,11 @@ pub(super) fn ensure_none_left() -> anyhow::Result<()> {
         if leftovers.is_empty() {
             return Ok(());
         }
-        ensure!(started.elapsed() < GONE_WITHIN, "these processes were left running: {}", leftovers.join(", "));
+        ensure!(
+            started.elapsed() < GONE_WITHIN,
+            "these processes were left running: {}",
+            leftovers.join(", ")
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -42,7 +46,9 @@ fn marked_processes(variable: &str) -> Vec<String> {
 fn is_marked(process: &Path, variable: &str) -> bool {
     // The environment of another user's process is unreadable. Such a process is not part of this run.
     let environment = std::fs::read(process.join("environ")).unwrap_or_default();
-    environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes())
+    environment
+        .split(|&byte| byte == 0)
+        .any(|entry| entry == variable.as_bytes())
 }
 
 #[cfg(test)]

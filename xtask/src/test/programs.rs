@@ -24,8 +24,15 @@ pub(crate) struct ProgramsArgs {
 /// Returns the command that prepares these stages, or `None` if they run only Cargo.
 pub(super) fn command<'a>(selected: impl Iterator<Item = &'a Selected>) -> Option<Command> {
     let selected = selected.filter(|one| matches!(one.stage.work, Work::Suite(_) | Work::Tool(..)));
-    let args: BTreeSet<String> =
-        selected.map(|one| format!("{}{}", if one.is_release { "--all=" } else { "" }, one.stage.name)).collect();
+    let args: BTreeSet<String> = selected
+        .map(|one| {
+            format!(
+                "{}{}",
+                if one.is_release { "--all=" } else { "" },
+                one.stage.name
+            )
+        })
+        .collect();
     let mut command = Command::new(workspace::xtask());
     command.arg("programs").args(&args);
     (!args.is_empty()).then_some(command)
@@ -39,10 +46,17 @@ pub(crate) fn run(args: &ProgramsArgs) -> anyhow::Result<()> {
         if !is_release && !args.stages.iter().any(|name| name == stage.name) {
             continue;
         }
-        let stage_needs = Selected { stage, is_release, tests: Tests::All }.needs();
+        let stage_needs = Selected {
+            stage,
+            is_release,
+            tests: Tests::All,
+        }
+        .needs();
         match &stage.work {
             Work::Tool(tool, _) => drop(tool.ensure()?),
-            Work::Suite(suite) if suite.binary != ORACLES && !stage_needs.contains(&Need::NewestKubernetes) => {
+            Work::Suite(suite)
+                if suite.binary != ORACLES && !stage_needs.contains(&Need::NewestKubernetes) =>
+            {
                 Programs::ensure()?;
             }
             _ => {}

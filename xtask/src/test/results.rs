@@ -19,7 +19,13 @@ use super::steps::{self, Step};
 use crate::workspace;
 
 /// The prefixes of the environment variables that change what the tests do.
-const VARIABLES: [&str; 5] = ["BELAY_", "KUBEBUILDER_", "PROPTEST_", "RUSTFLAGS", "UPDATE_GOLDEN"];
+const VARIABLES: [&str; 5] = [
+    "BELAY_",
+    "KUBEBUILDER_",
+    "PROPTEST_",
+    "RUSTFLAGS",
+    "UPDATE_GOLDEN",
+];
 
 #[derive(Default, Deserialize, Serialize)]
 struct StageResult {
@@ -56,7 +62,9 @@ pub(super) struct Results {
 impl Results {
     pub(super) fn open(directory: &Path) -> anyhow::Result<Self> {
         let is_input = |name: &str| VARIABLES.iter().any(|prefix| name.starts_with(prefix));
-        let variables = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_input)).collect();
+        let variables = std::env::vars_os()
+            .filter(|(name, _)| name.to_str().is_some_and(is_input))
+            .collect();
         Self::for_repository(directory, workspace::root_dir(), variables)
     }
 
@@ -65,8 +73,12 @@ impl Results {
         repository: PathBuf,
         variables: BTreeMap<OsString, OsString>,
     ) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        let version = workspace::cargo().arg("--version").output().context("cannot run cargo")?;
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+        let version = workspace::cargo()
+            .arg("--version")
+            .output()
+            .context("cannot run cargo")?;
         let toolchain = String::from_utf8_lossy(&version.stdout).trim().to_owned();
         let mut results = Self {
             path: directory.join("results.json"),
@@ -92,7 +104,8 @@ impl Results {
     /// Returns whether the whole stage has passed with the same inputs, and has not failed since.
     pub(super) fn has_passed(&self, selected: &Selected) -> bool {
         let result = self.stage(selected.stage.name);
-        self.key(selected).is_some_and(|key| result.passed_with.contains(&key))
+        self.key(selected)
+            .is_some_and(|key| result.passed_with.contains(&key))
     }
 
     pub(super) fn failure(&self, stage: &str) -> Option<Failure> {
@@ -110,15 +123,33 @@ impl Results {
         }
     }
 
-    fn update(&self, step: &Step<'_>, outcome: &Outcome, has_stage_passed: bool) -> anyhow::Result<()> {
+    fn update(
+        &self,
+        step: &Step<'_>,
+        outcome: &Outcome,
+        has_stage_passed: bool,
+    ) -> anyhow::Result<()> {
         let mut stages = self.read()?;
-        let result = stages.entry(step.selected.stage.name.to_owned()).or_default();
+        let result = stages
+            .entry(step.selected.stage.name.to_owned())
+            .or_default();
         let ids = step.ids();
         result.failure.ids.retain(|id| !ids.contains(id));
         if !outcome.has_passed {
-            let reported: Vec<_> = outcome.failed_tests.iter().map(|test| steps::id(&step.target, test)).collect();
+            let reported: Vec<_> = outcome
+                .failed_tests
+                .iter()
+                .map(|test| steps::id(&step.target, test))
+                .collect();
             // If the process crashed, no test is known to have passed. A step such as `doc` runs only as a whole.
-            result.failure.ids.extend(if reported.is_empty() || step.tests.is_empty() { ids } else { reported });
+            result
+                .failure
+                .ids
+                .extend(if reported.is_empty() || step.tests.is_empty() {
+                    ids
+                } else {
+                    reported
+                });
             result.failure.is_release = step.selected.is_release;
             result.passed_with.clear();
         } else if has_stage_passed {
@@ -141,9 +172,18 @@ impl Results {
     /// Returns everything that a stage's result depends on.
     fn key(&self, selected: &Selected) -> Option<String> {
         // The binary at that path can change without a trace.
-        let tree = self.tree.as_ref().filter(|_| !self.variables.contains_key(OsStr::new(workspace::BELAY_BIN)))?;
+        let tree = self.tree.as_ref().filter(|_| {
+            !self
+                .variables
+                .contains_key(OsStr::new(workspace::BELAY_BIN))
+        })?;
         let digest = self.digest(selected.stage, tree);
-        Some(format!("{digest} {} {:?} {:?}", self.toolchain, selected.needs(), self.variables))
+        Some(format!(
+            "{digest} {} {:?} {:?}",
+            self.toolchain,
+            selected.needs(),
+            self.variables
+        ))
     }
 
     /// Hashes the files that can affect a stage. The hash function can change only with the toolchain.
@@ -157,19 +197,34 @@ impl Results {
 
     /// Returns the files of the work tree, including untracked ones. It does not change Git's index.
     fn current_tree(&self) -> anyhow::Result<Tree> {
-        let index = self.path.with_extension(format!("{}.index", std::process::id()));
+        let index = self
+            .path
+            .with_extension(format!("{}.index", std::process::id()));
         let git = |args: &[&str]| {
-            workspace::git(Command::new("git").current_dir(&self.repository).env("GIT_INDEX_FILE", &index), args)
+            workspace::git(
+                Command::new("git")
+                    .current_dir(&self.repository)
+                    .env("GIT_INDEX_FILE", &index),
+                args,
+            )
         };
         let listing = git(&["add", "--all"]).and_then(|_| git(&["ls-files", "--stage", "-z"]))?;
-        std::fs::remove_file(&index).with_context(|| format!("cannot remove {}", index.display()))?;
-        let entries = listing.split_terminator('\0').filter_map(|entry| entry.split_once('\t'));
-        Ok(entries.map(|(content, path)| (path.to_owned(), content.to_owned())).collect())
+        std::fs::remove_file(&index)
+            .with_context(|| format!("cannot remove {}", index.display()))?;
+        let entries = listing
+            .split_terminator('\0')
+            .filter_map(|entry| entry.split_once('\t'));
+        Ok(entries
+            .map(|(content, path)| (path.to_owned(), content.to_owned()))
+            .collect())
     }
 
     /// Returns a stage's stored result. [`Results::open`] has already reported an unreadable file.
     fn stage(&self, name: &str) -> StageResult {
-        self.read().ok().and_then(|mut stages| stages.remove(name)).unwrap_or_default()
+        self.read()
+            .ok()
+            .and_then(|mut stages| stages.remove(name))
+            .unwrap_or_default()
     }
 
     fn read(&self) -> anyhow::Result<BTreeMap<String, StageResult>> {
@@ -177,11 +232,18 @@ impl Results {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
             file => file.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
         };
-        stages.with_context(|| format!("cannot read the earlier results in {}; delete the file", self.path.display()))
+        stages.with_context(|| {
+            format!(
+                "cannot read the earlier results in {}; delete the file",
+                self.path.display()
+            )
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, usize>> {
-        self.passed_steps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.passed_steps
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

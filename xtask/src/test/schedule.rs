@@ -30,12 +30,18 @@ pub(super) struct Limits {
 impl Limits {
     /// Returns the limits for jobs whose load is known exactly.
     pub(super) fn fixed(cores: usize) -> Self {
-        Self { unmeasured: cores * CORE, maximum: cores * CORE }
+        Self {
+            unmeasured: cores * CORE,
+            maximum: cores * CORE,
+        }
     }
 
     /// Returns the limits for suites, whose load varies with time and with the machine's speed.
     pub(super) fn measured(cores: usize) -> Self {
-        Self { unmeasured: cores * CORE / 2, maximum: cores * CORE * 9 / 8 }
+        Self {
+            unmeasured: cores * CORE / 2,
+            maximum: cores * CORE * 9 / 8,
+        }
     }
 }
 
@@ -51,22 +57,35 @@ pub(super) trait Capacity {
 ///
 /// The first waiting job that fits within the limits starts. A job that exceeds them runs alone, and a job without a
 /// load starts immediately. After a failure no further job starts, unless `keep_going` is set.
-pub(super) fn run(mut waiting: Vec<Job<'_>>, limits: Limits, capacity: &mut impl Capacity, keep_going: bool) -> bool {
+pub(super) fn run(
+    mut waiting: Vec<Job<'_>>,
+    limits: Limits,
+    capacity: &mut impl Capacity,
+    keep_going: bool,
+) -> bool {
     let (sender, results) = mpsc::channel();
     let (mut running, mut load, mut all_passed) = (0, 0, true);
     std::thread::scope(|scope| {
         loop {
             while (all_passed || keep_going)
-                && let limit = if capacity.is_available() { limits.maximum } else { limits.unmeasured }
-                && let Some(next) =
-                    waiting.iter().position(|job| load == 0 || job.load == 0 || load + job.load <= limit)
+                && let limit = if capacity.is_available() {
+                    limits.maximum
+                } else {
+                    limits.unmeasured
+                }
+                && let Some(next) = waiting
+                    .iter()
+                    .position(|job| load == 0 || job.load == 0 || load + job.load <= limit)
             {
                 let (job, job_sender) = (waiting.remove(next), sender.clone());
                 (running, load) = (running + 1, load + job.load);
                 capacity.job_started();
                 // A job that panics must still report back, or this loop would wait forever.
                 scope.spawn(move || {
-                    job_sender.send((job.load, catch_unwind(AssertUnwindSafe(job.run)).unwrap_or(false)))
+                    job_sender.send((
+                        job.load,
+                        catch_unwind(AssertUnwindSafe(job.run)).unwrap_or(false),
+                    ))
                 });
             }
             if running == 0 {

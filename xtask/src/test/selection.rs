@@ -74,12 +74,16 @@ impl Selected {
         match self.stage.suite() {
             Some(suite) if suite.binary == ORACLES => {
                 // Only the default cases are recorded.
-                let is_live = |name: &str| name == "UPDATE_GOLDEN" || name.starts_with("BELAY_ORACLE_");
-                let has_variable = std::env::vars_os().any(|(name, _)| name.to_str().is_some_and(is_live));
+                let is_live =
+                    |name: &str| name == "UPDATE_GOLDEN" || name.starts_with("BELAY_ORACLE_");
+                let has_variable =
+                    std::env::vars_os().any(|(name, _)| name.to_str().is_some_and(is_live));
                 needs.extend((self.is_release || has_variable).then_some(Need::Oracles));
             }
             // The default stages stay on the prebuilt control plane, so the release run covers both versions.
-            Some(_) if self.is_release && self.stage.tier != Tier::Default => needs.push(Need::NewestKubernetes),
+            Some(_) if self.is_release && self.stage.tier != Tier::Default => {
+                needs.push(Need::NewestKubernetes)
+            }
             _ => {}
         }
         needs.sort_unstable();
@@ -100,9 +104,17 @@ impl SelectionArgs {
 
     pub(super) fn select(&self, results: &Results) -> anyhow::Result<Vec<Selected>> {
         stages::ensure_known(self.stages.iter().chain(&self.skip))?;
-        let mut selected = if self.failed { failed(results)? } else { self.by_stage_flags() };
+        let mut selected = if self.failed {
+            failed(results)?
+        } else {
+            self.by_stage_flags()
+        };
         // `--skip a b` would otherwise run only `b`.
-        if let Some(name) = self.skip.iter().find(|name| !self.stages.is_empty() && !self.stages.contains(name)) {
+        if let Some(name) = self
+            .skip
+            .iter()
+            .find(|name| !self.stages.is_empty() && !self.stages.contains(name))
+        {
             bail!(
                 "--skip {name} has no effect on the listed stages; to skip several stages, separate them with commas"
             );
@@ -113,7 +125,9 @@ impl SelectionArgs {
         }
         selected.retain(|one| !self.skip.iter().any(|name| name == one.stage.name));
         ensure!(!selected.is_empty(), "--skip leaves no stage to run");
-        selected.retain(|one| self.filter.is_empty() || matches!(one.stage.work, Work::Unit | Work::Suite(_)));
+        selected.retain(|one| {
+            self.filter.is_empty() || matches!(one.stage.work, Work::Unit | Work::Suite(_))
+        });
         ensure!(
             !selected.is_empty(),
             "--filter applies only to `unit` and to test suites; select one, or remove --filter"
@@ -126,24 +140,36 @@ impl SelectionArgs {
     }
 
     /// Removes the stages that do not have to be repeated.
-    pub(super) fn resume(&self, selected: &mut Vec<Selected>, results: &Results) -> anyhow::Result<()> {
+    pub(super) fn resume(
+        &self,
+        selected: &mut Vec<Selected>,
+        results: &Results,
+    ) -> anyhow::Result<()> {
         // The oracles would answer from the recordings, and the other tests would compare nothing.
         ensure!(
             !self.all || std::env::var_os("UPDATE_GOLDEN").is_none(),
             "the release run must compare the generated files; unset UPDATE_GOLDEN"
         );
-        let has_passed = |one: &mut Selected| self.reuses_passes() && one.is_whole() && results.has_passed(one);
-        let passed: Vec<_> = selected.extract_if(.., has_passed).map(|one| one.stage.name).collect();
+        let has_passed =
+            |one: &mut Selected| self.reuses_passes() && one.is_whole() && results.has_passed(one);
+        let passed: Vec<_> = selected
+            .extract_if(.., has_passed)
+            .map(|one| one.stage.name)
+            .collect();
         if !passed.is_empty() {
             println!("passed with the same inputs: {}", passed.join(", "));
-            println!("to repeat these stages, delete {}", results.path().display());
+            println!(
+                "to repeat these stages, delete {}",
+                results.path().display()
+            );
         }
         Ok(())
     }
 
     fn by_stage_flags(&self) -> Vec<Selected> {
         let run = self.run();
-        let searches_all_suites = !self.filter.is_empty() && run == Run::Default && self.changed.is_none();
+        let searches_all_suites =
+            !self.filter.is_empty() && run == Run::Default && self.changed.is_none();
         let is_wanted = |stage: &&Stage| {
             if !self.stages.is_empty() {
                 self.stages.iter().any(|name| name == stage.name)
@@ -157,8 +183,21 @@ impl SelectionArgs {
         if let Some(base) = &self.changed {
             stages = changes::select(&stages, base, run != Run::Quick);
         }
-        let tests = || if self.filter.is_empty() { Tests::All } else { Tests::Containing(self.filter.clone()) };
-        stages.into_iter().map(|stage| Selected { stage, is_release: self.all, tests: tests() }).collect()
+        let tests = || {
+            if self.filter.is_empty() {
+                Tests::All
+            } else {
+                Tests::Containing(self.filter.clone())
+            }
+        };
+        stages
+            .into_iter()
+            .map(|stage| Selected {
+                stage,
+                is_release: self.all,
+                tests: tests(),
+            })
+            .collect()
     }
 
     pub(super) fn print_skipped(&self) {
@@ -176,17 +215,27 @@ pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> 
             Tests::Containing(texts) => {
                 for text in texts {
                     ensure!(
-                        steps.iter().flat_map(|step| &step.tests).any(|test| test.contains(text)),
+                        steps
+                            .iter()
+                            .flat_map(|step| &step.tests)
+                            .any(|test| test.contains(text)),
                         "no test has {text:?} in its name; specify its stage, as in `cargo xtask test unit --filter TEXT`. \
                          The searched stages are {}",
-                        selected.iter().map(|one| one.stage.name).collect::<Vec<_>>().join(", ")
+                        selected
+                            .iter()
+                            .map(|one| one.stage.name)
+                            .collect::<Vec<_>>()
+                            .join(", ")
                     );
                 }
             }
             Tests::Failed(ids) => {
                 let existing: BTreeSet<String> = steps.iter().flat_map(Step::ids).collect();
                 if let Some(missing) = ids.difference(&existing).next() {
-                    bail!("the failed test {missing} no longer exists; run `cargo xtask test {}`", one.stage.name);
+                    bail!(
+                        "the failed test {missing} no longer exists; run `cargo xtask test {}`",
+                        one.stage.name
+                    );
                 }
             }
         }
@@ -197,10 +246,18 @@ pub(super) fn ensure_tests_exist(selected: &[&Selected], steps: &[Step<'_>]) -> 
 fn failed(results: &Results) -> anyhow::Result<Vec<Selected>> {
     let failed = STAGES.iter().filter_map(|stage| {
         let failure = results.failure(stage.name)?;
-        Some(Selected { stage, is_release: failure.is_release, tests: Tests::Failed(failure.ids) })
+        Some(Selected {
+            stage,
+            is_release: failure.is_release,
+            tests: Tests::Failed(failure.ids),
+        })
     });
     let failed: Vec<_> = failed.collect();
-    ensure!(!failed.is_empty(), "no failed test is recorded in {}; run without --failed", results.path().display());
+    ensure!(
+        !failed.is_empty(),
+        "no failed test is recorded in {}; run without --failed",
+        results.path().display()
+    );
     Ok(failed)
 }
 

@@ -84,7 +84,12 @@ pub(super) enum Inputs {
 
 /// The crates that only plans, forecasts, `belay fit` and `belay drain` run. `belay-simulate` is not one of them, because
 /// the policy controller checks quotas with it.
-const SIMULATION: &[&str] = &["belay-drain", "belay-forecast", "belay-manifests", "belay-planner"];
+const SIMULATION: &[&str] = &[
+    "belay-drain",
+    "belay-forecast",
+    "belay-manifests",
+    "belay-planner",
+];
 
 const ALL_OF_BELAY: Inputs = Inputs::BelayWithout(&[]);
 
@@ -149,13 +154,34 @@ const CERTIFICATES: &[&str] = &[
     "tests/suites/certificates",
 ];
 
-const fn stage(name: &'static str, tier: Tier, cpu_budget: u64, work: Work, inputs: Inputs) -> Stage {
-    Stage { name, tier, work, inputs, subject: &[], needs: &[], package: None, cpu_budget }
+const fn stage(
+    name: &'static str,
+    tier: Tier,
+    cpu_budget: u64,
+    work: Work,
+    inputs: Inputs,
+) -> Stage {
+    Stage {
+        name,
+        tier,
+        work,
+        inputs,
+        subject: &[],
+        needs: &[],
+        package: None,
+        cpu_budget,
+    }
 }
 
 /// Returns the work of running tests from a binary that has only a few suites.
 const fn tests(binary: &'static str, prefixes: &'static [&'static str], load: usize) -> Work {
-    Work::Suite(Suite { binary, prefixes, shards: 1, threads: 2, load })
+    Work::Suite(Suite {
+        binary,
+        prefixes,
+        shards: 1,
+        threads: 2,
+        load,
+    })
 }
 
 /// Returns an end-to-end suite that runs no crate of [`SIMULATION`].
@@ -167,12 +193,27 @@ const fn suite(
     sizes: [usize; 3],
 ) -> Stage {
     let [shards, threads, load] = sizes;
-    let work = Work::Suite(Suite { binary: SUITES, prefixes, shards, threads, load });
-    stage(name, tier, cpu_budget, work, Inputs::BelayWithout(SIMULATION))
+    let work = Work::Suite(Suite {
+        binary: SUITES,
+        prefixes,
+        shards,
+        threads,
+        load,
+    });
+    stage(
+        name,
+        tier,
+        cpu_budget,
+        work,
+        Inputs::BelayWithout(SIMULATION),
+    )
 }
 
 /// The licenses, banned crates and sources. Advisories are checked at a release, because they appear without any change.
-const DENY_CHECKS: Work = Work::Tool(&DENY, &["--workspace", "check", "licenses", "bans", "sources"]);
+const DENY_CHECKS: Work = Work::Tool(
+    &DENY,
+    &["--workspace", "check", "licenses", "bans", "sources"],
+);
 
 /// The stages after `unit` run concurrently and start in this order, so the longest ones come first. The number after
 /// the tier is the CPU budget. The three numbers of a suite are its shards, threads and load.
@@ -180,62 +221,155 @@ pub(super) static STAGES: &[Stage] = &[
     stage("format", Tier::Quick, 30, Work::Format, Inputs::Code),
     stage("lint", Tier::Quick, 600, Work::Lint, Inputs::Code),
     stage("unit", Tier::Quick, 470, Work::Unit, Inputs::Everything),
-    Stage { package: Some(BUILDAH), ..stage("image", Tier::Release, 4000, Work::Image, ALL_OF_BELAY) }.subject(&[
-        "Dockerfile",
-        ".dockerignore",
-        "image/",
-    ]),
+    Stage {
+        package: Some(BUILDAH),
+        ..stage("image", Tier::Release, 4000, Work::Image, ALL_OF_BELAY)
+    }
+    .subject(&["Dockerfile", ".dockerignore", "image/"]),
     // Each certificate test waits out the two minutes in which a new CA must be trusted.
-    suite("certificate-modes", Tier::Release, 400, &["certificates::"], [1, 2, 80])
-        .needs(&[Need::CertManagerCrds])
-        .subject(CERTIFICATES),
-    suite("certificates", Tier::Release, 200, &["certificates::rotation::"], [1, 1, 40]).subject(CERTIFICATES),
+    suite(
+        "certificate-modes",
+        Tier::Release,
+        400,
+        &["certificates::"],
+        [1, 2, 80],
+    )
+    .needs(&[Need::CertManagerCrds])
+    .subject(CERTIFICATES),
+    suite(
+        "certificates",
+        Tier::Release,
+        200,
+        &["certificates::rotation::"],
+        [1, 1, 40],
+    )
+    .subject(CERTIFICATES),
     suite("faults", Tier::Extended, 480, &["faults::"], [2, 1, 30]),
     // Most of its time is spent waiting for deadlines.
-    suite("differential", Tier::Extended, 180, &["differential::"], [1, 1, 50]),
-    suite("drain-upgrades", Tier::Release, 90, &["differential::drain_command_"], [1, 1, 20])
-        .with_drain()
-        .subject(&["tests/suites/differential/agreement.rs", "tests/suites/differential/belay_drain.rs"]),
-    suite("situations", Tier::Release, 400, &["differential::situation_"], [1, 1, 100])
-        .needs(&[Need::KedaCrd])
-        .subject(&["tests/suites/differential/situations.rs"]),
-    suite("execute", Tier::Extended, 500, &["execute::"], [1, 4, 100]).with_simulation().needs(&[Need::Karpenter]),
+    suite(
+        "differential",
+        Tier::Extended,
+        180,
+        &["differential::"],
+        [1, 1, 50],
+    ),
+    suite(
+        "drain-upgrades",
+        Tier::Release,
+        90,
+        &["differential::drain_command_"],
+        [1, 1, 20],
+    )
+    .with_drain()
+    .subject(&[
+        "tests/suites/differential/agreement.rs",
+        "tests/suites/differential/belay_drain.rs",
+    ]),
+    suite(
+        "situations",
+        Tier::Release,
+        400,
+        &["differential::situation_"],
+        [1, 1, 100],
+    )
+    .needs(&[Need::KedaCrd])
+    .subject(&["tests/suites/differential/situations.rs"]),
+    suite("execute", Tier::Extended, 500, &["execute::"], [1, 4, 100])
+        .with_simulation()
+        .needs(&[Need::Karpenter]),
     suite("cost", Tier::Extended, 300, &["cost::"], [2, 1, 50]),
-    suite("karpenter", Tier::Extended, 440, &["karpenter::"], [1, 3, 80]).with_simulation().needs(&[Need::Karpenter]),
-    suite("karpenter-launches", Tier::Release, 500, &["karpenter::launches::"], [1, 3, 80])
-        .needs(&[Need::Karpenter])
-        .subject(&["crates/decide/src/handover/do_not_disrupt", "tests/suites/karpenter/launches.rs"]),
+    suite(
+        "karpenter",
+        Tier::Extended,
+        440,
+        &["karpenter::"],
+        [1, 3, 80],
+    )
+    .with_simulation()
+    .needs(&[Need::Karpenter]),
+    suite(
+        "karpenter-launches",
+        Tier::Release,
+        500,
+        &["karpenter::launches::"],
+        [1, 3, 80],
+    )
+    .needs(&[Need::Karpenter])
+    .subject(&[
+        "crates/decide/src/handover/do_not_disrupt",
+        "tests/suites/karpenter/launches.rs",
+    ]),
     suite("upgrade", Tier::Extended, 360, &["upgrade::"], [1, 2, 100])
         .with_simulation()
         .needs(&[Need::Karpenter, Need::LatestRelease]),
-    suite("steering", Tier::Extended, 110, &["execute::several::"], [1, 1, 60])
-        .with_simulation()
-        .needs(&[Need::Karpenter]),
-    suite("upgrade-earlier", Tier::Release, 700, &["upgrade::earlier::"], [1, 3, 150])
-        .with_simulation()
-        .needs(&[Need::Karpenter, Need::EarlierReleases])
-        .subject(&["tests/suites/upgrade", "tests/programs/src/released.rs"]),
-    suite("timeouts", Tier::Release, 150, &["setbacks::abandoned::"], [1, 7, 25])
-        .subject(&["tests/suites/setbacks/abandoned.rs"]),
-    suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100]).subject(&["tests/src/soak", "tests/suites/soak"]),
+    suite(
+        "steering",
+        Tier::Extended,
+        110,
+        &["execute::several::"],
+        [1, 1, 60],
+    )
+    .with_simulation()
+    .needs(&[Need::Karpenter]),
+    suite(
+        "upgrade-earlier",
+        Tier::Release,
+        700,
+        &["upgrade::earlier::"],
+        [1, 3, 150],
+    )
+    .with_simulation()
+    .needs(&[Need::Karpenter, Need::EarlierReleases])
+    .subject(&["tests/suites/upgrade", "tests/programs/src/released.rs"]),
+    suite(
+        "timeouts",
+        Tier::Release,
+        150,
+        &["setbacks::abandoned::"],
+        [1, 7, 25],
+    )
+    .subject(&["tests/suites/setbacks/abandoned.rs"]),
+    suite("soak", Tier::Release, 400, &["soak::"], [1, 1, 100])
+        .subject(&["tests/src/soak", "tests/suites/soak"]),
     suite("forecast", Tier::Default, 300, &["forecast::"], [1, 2, 80])
         .with_simulation()
-        .subject(&["docs/examples/read-only-values.yaml", "docs/examples/snapshot-role.yaml"]),
-    suite("prometheus", Tier::Release, 60, &["forecast::served::alerts::"], [1, 1, 60])
-        .with_simulation()
-        .needs(&[Need::Prometheus])
-        .subject(&["charts/belay/files/alerts.yaml", "src/server/forecast", "tests/suites/forecast/served"]),
-    suite("cost-order", Tier::Default, 150, &["cost::order::", "cost::bind::"], [1, 1, 50]),
+        .subject(&[
+            "docs/examples/read-only-values.yaml",
+            "docs/examples/snapshot-role.yaml",
+        ]),
+    suite(
+        "prometheus",
+        Tier::Release,
+        60,
+        &["forecast::served::alerts::"],
+        [1, 1, 60],
+    )
+    .with_simulation()
+    .needs(&[Need::Prometheus])
+    .subject(&[
+        "charts/belay/files/alerts.yaml",
+        "src/server/forecast",
+        "tests/suites/forecast/served",
+    ]),
+    suite(
+        "cost-order",
+        Tier::Default,
+        150,
+        &["cost::order::", "cost::bind::"],
+        [1, 1, 50],
+    ),
     suite("e2e", Tier::Default, 300, &["e2e::"], [1, 4, 90]).with_simulation(),
     suite("security", Tier::Default, 200, &["security::"], [1, 2, 80]),
     suite("plan", Tier::Default, 100, &["plan::"], [1, 2, 50]).with_simulation(),
     suite("handover", Tier::Extended, 290, &["handover::"], [1, 4, 65]).needs(&[Need::KedaCrd]),
-    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120]).with_drain().subject(&[
-        "crates/drain/",
-        "README.md",
-        "docs/examples/drain-role.yaml",
-        "docs/images/drain-terminal.svg",
-    ]),
+    suite("drain", Tier::Extended, 260, &["drain::"], [1, 6, 120])
+        .with_drain()
+        .subject(&[
+            "crates/drain/",
+            "README.md",
+            "docs/examples/drain-role.yaml",
+            "docs/images/drain-terminal.svg",
+        ]),
     suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_drain(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
     suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),
@@ -244,47 +378,127 @@ pub(super) static STAGES: &[Stage] = &[
     suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
         .needs(&[Need::ArgoRollouts])
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),
-    suite("argo-cd", Tier::Release, 300, &["argo_cd::"], [1, 1, 100]).needs(&[Need::ArgoCd]).subject(&[
-        "docs/integrations/gitops.md",
-        "tests/src/argo_cd",
-        "tests/suites/argo_cd",
-    ]),
-    suite("descheduler", Tier::Release, 100, &["handover::evictors::descheduler_"], [1, 1, 50])
-        .needs(&[Need::Descheduler, Need::KedaCrd])
-        .subject(&["tests/go/descheduler/", "tests/src/descheduler", "tests/suites/handover/evictors.rs"]),
-    // The Kustomize in kubectl 1.34 cannot run Helm 4.
-    suite("kustomize", Tier::Release, 60, &["install::rendered::kustomize_"], [1, 1, 60])
-        .needs(&[Need::NewestKubernetes])
-        .subject(&["tests/suites/install/rendered.rs"]),
-    // The harness test enables the EvictionRequest API.
-    suite("requests", Tier::Release, 200, &["requests::", "harness::instances::options_reach_"], [1, 4, 80])
-        .needs(&[Need::NewestKubernetes])
+    suite("argo-cd", Tier::Release, 300, &["argo_cd::"], [1, 1, 100])
+        .needs(&[Need::ArgoCd])
         .subject(&[
-            "crates/controllers/src/eviction_requests",
-            "crates/decide/src/lifecycle",
-            "tests/src/eviction_requests",
-            "tests/suites/harness/instances.rs",
-            "tests/suites/requests",
+            "docs/integrations/gitops.md",
+            "tests/src/argo_cd",
+            "tests/suites/argo_cd",
         ]),
+    suite(
+        "descheduler",
+        Tier::Release,
+        100,
+        &["handover::evictors::descheduler_"],
+        [1, 1, 50],
+    )
+    .needs(&[Need::Descheduler, Need::KedaCrd])
+    .subject(&[
+        "tests/go/descheduler/",
+        "tests/src/descheduler",
+        "tests/suites/handover/evictors.rs",
+    ]),
+    // The Kustomize in kubectl 1.34 cannot run Helm 4.
+    suite(
+        "kustomize",
+        Tier::Release,
+        60,
+        &["install::rendered::kustomize_"],
+        [1, 1, 60],
+    )
+    .needs(&[Need::NewestKubernetes])
+    .subject(&["tests/suites/install/rendered.rs"]),
+    // The harness test enables the EvictionRequest API.
+    suite(
+        "requests",
+        Tier::Release,
+        200,
+        &["requests::", "harness::instances::options_reach_"],
+        [1, 4, 80],
+    )
+    .needs(&[Need::NewestKubernetes])
+    .subject(&[
+        "crates/controllers/src/eviction_requests",
+        "crates/decide/src/lifecycle",
+        "tests/src/eviction_requests",
+        "tests/suites/harness/instances.rs",
+        "tests/suites/requests",
+    ]),
     suite("harness", Tier::Release, 400, &["harness::"], [1, 3, 100])
         .needs(&[Need::KedaCrd])
         .subject(&["tests/src/", "tests/suites/harness"]),
-    stage("oracles", Tier::Extended, 420, tests(ORACLES, &[""], BACKGROUND), Inputs::Files(&[])),
-    stage("chart", Tier::Default, 380, tests("chart", &[""], 120), CHART_INPUTS),
-    stage("chart-keys", Tier::Release, 400, tests("chart", CHART_KEYS, BACKGROUND), CHART_INPUTS)
-        .subject(&[CHARTS, "tests/chart/"]),
-    stage("chart-oracles", Tier::Release, 200, tests("chart", CHART_ORACLES, 100), CHART_INPUTS)
-        .needs(&[Need::ChartOracles, Need::CertManagerCrds])
-        .subject(&[CHARTS, "tests/chart/", "tests/go/promql/", "tests/go/schemas/"]),
+    stage(
+        "oracles",
+        Tier::Extended,
+        420,
+        tests(ORACLES, &[""], BACKGROUND),
+        Inputs::Files(&[]),
+    ),
+    stage(
+        "chart",
+        Tier::Default,
+        380,
+        tests("chart", &[""], 120),
+        CHART_INPUTS,
+    ),
+    stage(
+        "chart-keys",
+        Tier::Release,
+        400,
+        tests("chart", CHART_KEYS, BACKGROUND),
+        CHART_INPUTS,
+    )
+    .subject(&[CHARTS, "tests/chart/"]),
+    stage(
+        "chart-oracles",
+        Tier::Release,
+        200,
+        tests("chart", CHART_ORACLES, 100),
+        CHART_INPUTS,
+    )
+    .needs(&[Need::ChartOracles, Need::CertManagerCrds])
+    .subject(&[
+        CHARTS,
+        "tests/chart/",
+        "tests/go/promql/",
+        "tests/go/schemas/",
+    ]),
     // The control plane of 100 nodes uses two cores.
-    suite("cost-large", Tier::Release, 700, &["cost::rest::hundred_"], [1, 1, 200])
-        .subject(&["tests/suites/cost/rest.rs"]),
+    suite(
+        "cost-large",
+        Tier::Release,
+        700,
+        &["cost::rest::hundred_"],
+        [1, 1, 200],
+    )
+    .subject(&["tests/suites/cost/rest.rs"]),
     suite("fit", Tier::Extended, 80, &["fit::"], [1, 2, 70]).with_simulation(),
-    Stage { package: Some(CHROMIUM), ..suite("page", Tier::Extended, 20, &["page::"], [1, 1, 100]).with_simulation() },
+    Stage {
+        package: Some(CHROMIUM),
+        ..suite("page", Tier::Extended, 20, &["page::"], [1, 1, 100]).with_simulation()
+    },
     stage("doc", Tier::Release, 150, Work::Doc, Inputs::Crates),
-    stage("deny", Tier::Extended, 20, DENY_CHECKS, Inputs::Files(&["deny.toml"])),
-    stage("workflows", Tier::Extended, 10, Work::Tool(&ACTIONLINT, &[]), Inputs::Files(&[".github/"])),
-    stage("book", Tier::Extended, 10, Work::Tool(&MDBOOK, &["build", "docs"]), Inputs::Files(&["docs/"])),
+    stage(
+        "deny",
+        Tier::Extended,
+        20,
+        DENY_CHECKS,
+        Inputs::Files(&["deny.toml"]),
+    ),
+    stage(
+        "workflows",
+        Tier::Extended,
+        10,
+        Work::Tool(&ACTIONLINT, &[]),
+        Inputs::Files(&[".github/"]),
+    ),
+    stage(
+        "book",
+        Tier::Extended,
+        10,
+        Work::Tool(&MDBOOK, &["build", "docs"]),
+        Inputs::Files(&["docs/"]),
+    ),
 ];
 
 /// Fails unless each name is the name of a stage.
@@ -302,12 +516,18 @@ pub(super) fn ensure_known<'a>(mut given: impl Iterator<Item = &'a String>) -> a
 impl Stage {
     /// Marks an end-to-end suite that can run any part of Belay except `belay drain`.
     const fn with_simulation(self) -> Self {
-        Self { inputs: Inputs::BelayWithout(&["belay-drain"]), ..self }
+        Self {
+            inputs: Inputs::BelayWithout(&["belay-drain"]),
+            ..self
+        }
     }
 
     /// Marks an end-to-end suite that can run any part of Belay.
     const fn with_drain(self) -> Self {
-        Self { inputs: ALL_OF_BELAY, ..self }
+        Self {
+            inputs: ALL_OF_BELAY,
+            ..self
+        }
     }
 
     const fn needs(self, needs: &'static [Need]) -> Self {
@@ -330,7 +550,11 @@ impl Stage {
 pub(super) fn stage_of(binary: &str, test: &str) -> Option<&'static str> {
     let matches = STAGES.iter().filter_map(|stage| {
         let suite = stage.suite().filter(|suite| suite.binary == binary)?;
-        let lengths = suite.prefixes.iter().filter(|prefix| test.starts_with(**prefix)).map(|prefix| prefix.len());
+        let lengths = suite
+            .prefixes
+            .iter()
+            .filter(|prefix| test.starts_with(**prefix))
+            .map(|prefix| prefix.len());
         Some((lengths.max()?, stage.name))
     });
     matches.max().map(|(_, name)| name)
@@ -338,7 +562,11 @@ pub(super) fn stage_of(binary: &str, test: &str) -> Option<&'static str> {
 
 /// Returns whether a stage runs this integration test target.
 pub(super) fn runs_target(target: &str) -> bool {
-    UNIT_TARGETS.contains(&target) || STAGES.iter().filter_map(Stage::suite).any(|suite| suite.binary == target)
+    UNIT_TARGETS.contains(&target)
+        || STAGES
+            .iter()
+            .filter_map(Stage::suite)
+            .any(|suite| suite.binary == target)
 }
 
 #[cfg(test)]

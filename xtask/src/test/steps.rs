@@ -30,7 +30,10 @@ impl Step<'_> {
         if self.tests.is_empty() {
             return vec![self.target.clone()];
         }
-        self.tests.iter().map(|test| id(&self.target, test)).collect()
+        self.tests
+            .iter()
+            .map(|test| id(&self.target, test))
+            .collect()
     }
 }
 
@@ -39,7 +42,10 @@ pub(super) fn id(target: &str, test: &str) -> String {
     format!("{target} {test}")
 }
 
-pub(super) fn for_stages<'a>(selected: &[&'a Selected], binaries: &Binaries) -> anyhow::Result<Vec<Step<'a>>> {
+pub(super) fn for_stages<'a>(
+    selected: &[&'a Selected],
+    binaries: &Binaries,
+) -> anyhow::Result<Vec<Step<'a>>> {
     let mut all = Vec::new();
     for selected in selected {
         let mut steps = for_stage(selected, binaries)?;
@@ -59,7 +65,15 @@ fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<
         let mut command = with_priority(program, load);
         command.args(args).current_dir(workspace::root_dir());
         let (name, target) = (stage.name.to_owned(), stage.name.to_owned());
-        vec![Step { selected, name, steps_in_stage: 1, load, tests: Vec::new(), target, command }]
+        vec![Step {
+            selected,
+            name,
+            steps_in_stage: 1,
+            load,
+            tests: Vec::new(),
+            target,
+            command,
+        }]
     };
     let cargo = |load, args| check(load, workspace::cargo().get_program(), args);
     let selected_tests = |binary: &Executable, mut tests: Vec<String>| {
@@ -72,23 +86,47 @@ fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<
     };
     let run_tests = |name, load, binary: &Executable, tests: Vec<String>| {
         let mut command = with_priority(binary.path.as_os_str(), load);
-        command.current_dir(&binary.package).envs(binaries.environment()).arg("--exact").args(&tests);
+        command
+            .current_dir(&binary.package)
+            .envs(binaries.environment())
+            .arg("--exact")
+            .args(&tests);
         command.args((!selected.is_whole()).then_some("--show-output"));
-        Step { selected, name, steps_in_stage: 1, load, tests, target: binary.target.clone(), command }
+        Step {
+            selected,
+            name,
+            steps_in_stage: 1,
+            load,
+            tests,
+            target: binary.target.clone(),
+            command,
+        }
     };
     let mut steps = Vec::new();
     match &stage.work {
         Work::Format => steps = cargo(CORE, &["fmt", "--all", "--check"]),
-        Work::Lint => steps = cargo(BACKGROUND, &["clippy", "--workspace", "--all-targets", "--", "--deny=warnings"]),
+        Work::Lint => {
+            steps = cargo(
+                BACKGROUND,
+                &[
+                    "clippy",
+                    "--workspace",
+                    "--all-targets",
+                    "--",
+                    "--deny=warnings",
+                ],
+            )
+        }
         Work::Doc => steps = cargo(BACKGROUND, &["test", "--workspace", "--doc"]),
         Work::Tool(tool, args) => steps = check(BACKGROUND, tool.binary()?.as_os_str(), args),
         Work::Image => steps = check(BACKGROUND, workspace::xtask().as_os_str(), &["image"]),
         Work::Unit => {
             for binary in binaries.unit() {
                 let tests = selected_tests(binary, Binaries::list(binary)?);
-                steps.extend(
-                    (!tests.is_empty()).then(|| run_tests(format!("unit-{}", binary.target), CORE, binary, tests)),
-                );
+                steps
+                    .extend((!tests.is_empty()).then(|| {
+                        run_tests(format!("unit-{}", binary.target), CORE, binary, tests)
+                    }));
             }
         }
         Work::Suite(suite) => {
@@ -96,12 +134,22 @@ fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<
             let tests = selected_tests(binary, tests);
             // Without any name, libtest would run all tests of the binary.
             for shard in 0..suite.shards.min(tests.len()) {
-                let name =
-                    if suite.shards == 1 { stage.name.to_owned() } else { format!("{}-{}", stage.name, shard + 1) };
-                let shard_tests = tests.iter().skip(shard).step_by(suite.shards).cloned().collect();
+                let name = if suite.shards == 1 {
+                    stage.name.to_owned()
+                } else {
+                    format!("{}-{}", stage.name, shard + 1)
+                };
+                let shard_tests = tests
+                    .iter()
+                    .skip(shard)
+                    .step_by(suite.shards)
+                    .cloned()
+                    .collect();
                 let mut step = run_tests(name, suite.load, binary, shard_tests);
                 // The control plane, kubectl and Helm use less CPU if Go collects garbage less often.
-                step.command.arg(format!("--test-threads={}", suite.threads)).env("GOGC", "300");
+                step.command
+                    .arg(format!("--test-threads={}", suite.threads))
+                    .env("GOGC", "300");
                 steps.push(step);
             }
         }

@@ -32,9 +32,16 @@ pub(super) fn summary(steps: &[StepTime]) -> String {
     let mut stages = BTreeMap::<&str, StepTime>::new();
     for step in steps {
         let add = |stage: &mut StepTime| {
-            let (started, ended) =
-                (stage.started.min(step.started), (stage.started + stage.wall).max(step.started + step.wall));
-            *stage = StepTime { started, wall: ended - started, cpu: stage.cpu + step.cpu, ..*step };
+            let (started, ended) = (
+                stage.started.min(step.started),
+                (stage.started + stage.wall).max(step.started + step.wall),
+            );
+            *stage = StepTime {
+                started,
+                wall: ended - started,
+                cpu: stage.cpu + step.cpu,
+                ..*step
+            };
         };
         stages.entry(step.stage).and_modify(add).or_insert(*step);
     }
@@ -42,17 +49,32 @@ pub(super) fn summary(steps: &[StepTime]) -> String {
     stages.sort_by_key(|stage| std::cmp::Reverse(stage.cpu));
     let mut text = String::new();
     if stages.len() > 1 {
-        let _ = writeln!(text, "\n{:20}{:>8}{:>8}{:>12}", "largest stages", "wall s", "CPU s", "CPU budget");
-        for StepTime { stage, wall, cpu, .. } in stages.iter().take(LARGEST) {
+        let _ = writeln!(
+            text,
+            "\n{:20}{:>8}{:>8}{:>12}",
+            "largest stages", "wall s", "CPU s", "CPU budget"
+        );
+        for StepTime {
+            stage, wall, cpu, ..
+        } in stages.iter().take(LARGEST)
+        {
             let budget = budget(stage).map_or_else(|| "-".to_owned(), |budget| budget.to_string());
-            let _ = writeln!(text, "{stage:20}{:8}{:8}{budget:>12}", wall.as_secs(), cpu.as_secs());
+            let _ = writeln!(
+                text,
+                "{stage:20}{:8}{:8}{budget:>12}",
+                wall.as_secs(),
+                cpu.as_secs()
+            );
         }
         text.push('\n');
     }
     for StepTime { stage, cpu, .. } in &stages {
         if let Some(budget) = budget(stage).filter(|budget| cpu.as_secs() > *budget) {
-            let _ =
-                writeln!(text, "over budget: {stage} used {} CPU-seconds, and its budget is {budget}", cpu.as_secs());
+            let _ = writeln!(
+                text,
+                "over budget: {stage} used {} CPU-seconds, and its budget is {budget}",
+                cpu.as_secs()
+            );
         }
     }
     text
@@ -60,7 +82,9 @@ pub(super) fn summary(steps: &[StepTime]) -> String {
 
 fn budget(name: &str) -> Option<u64> {
     let stage = STAGES.iter().find(|stage| stage.name == name);
-    stage.map(|stage| stage.cpu_budget).or((name == BUILD).then_some(BUILD_BUDGET))
+    stage
+        .map(|stage| stage.cpu_budget)
+        .or((name == BUILD).then_some(BUILD_BUDGET))
 }
 
 #[cfg(test)]

@@ -198,7 +198,11 @@ impl MemberRules {
         // A pod that is derived from a manifest lacks the labels that its controller adds.
         let mut labels = labels.clone();
         labels.entry(MEMBER_LABEL.to_owned()).or_default();
-        self.0.iter().find(|(selector, _)| selector.matches(namespace, &labels))?.1.as_ref()
+        self.0
+            .iter()
+            .find(|(selector, _)| selector.matches(namespace, &labels))?
+            .1
+            .as_ref()
     }
 }
 
@@ -208,11 +212,19 @@ pub(super) type CompiledRules = (Vec<Rule>, Vec<RuleSelector>);
 impl BusyHints {
     /// Returns the rules that wait for StatefulSet members, without compiling expressions.
     pub fn member_rules(&self) -> MemberRules {
-        let rules = self.rules.iter().filter(|_| self.enabled).filter_map(|rule| {
-            let waits = rule.wait_for == WaitFor::StatefulSet && rule.eviction.busy == OnBusy::Hold;
-            let member_rule = waits.then(|| MemberRule { name: rule.name.clone(), max_busy: rule.max_busy });
-            Some((rule.compile_selector().ok()?, member_rule))
-        });
+        let rules = self
+            .rules
+            .iter()
+            .filter(|_| self.enabled)
+            .filter_map(|rule| {
+                let waits =
+                    rule.wait_for == WaitFor::StatefulSet && rule.eviction.busy == OnBusy::Hold;
+                let member_rule = waits.then(|| MemberRule {
+                    name: rule.name.clone(),
+                    max_busy: rule.max_busy,
+                });
+                Some((rule.compile_selector().ok()?, member_rule))
+            });
         MemberRules(rules.collect())
     }
 
@@ -226,34 +238,56 @@ impl BusyHints {
             return Ok((Vec::new(), Vec::new()));
         }
         if self.rules.is_empty() {
-            let problem = "is empty, but busyHints is enabled: add a rule or disable busyHints".to_owned();
+            let problem =
+                "is empty, but busyHints is enabled: add a rule or disable busyHints".to_owned();
             return Err((KEY, problem));
         }
         let specs = self.rules.iter().map(RuleConfig::spec).collect();
         let rules = Rule::compile_all(specs).map_err(|error| (KEY, error.to_string()))?;
-        let selectors = self.rules.iter().map(RuleConfig::compile_selector).collect::<Result<_, _>>();
+        let selectors = self
+            .rules
+            .iter()
+            .map(RuleConfig::compile_selector)
+            .collect::<Result<_, _>>();
         Ok((rules, selectors.map_err(|problem| (KEY, problem))?))
     }
 }
 
 impl RuleConfig {
     fn compile_selector(&self) -> Result<RuleSelector, String> {
-        let selector = self.pod_selector.compile().map_err(|problem| format!("rule {}: {problem}", self.name))?;
-        Ok(RuleSelector { selector, namespaces: self.namespaces.clone() })
+        let selector = self
+            .pod_selector
+            .compile()
+            .map_err(|problem| format!("rule {}: {problem}", self.name))?;
+        Ok(RuleSelector {
+            selector,
+            namespaces: self.namespaces.clone(),
+        })
     }
 
     fn spec(&self) -> RuleSpec {
         let kind = |group: &str, kind: &str| GroupKind::new(group, kind);
-        let to_signed = |span: Duration| SignedDuration::try_from(span).unwrap_or(SignedDuration::MAX);
+        let to_signed =
+            |span: Duration| SignedDuration::try_from(span).unwrap_or(SignedDuration::MAX);
         RuleSpec {
             name: self.name.clone(),
             owner: self.owner.as_ref().map(|owner| OwnerRule {
                 kind: kind(&owner.group, &owner.kind),
-                through: owner.through.as_ref().map(|through| kind(&through.group, &through.kind)),
+                through: owner
+                    .through
+                    .as_ref()
+                    .map(|through| kind(&through.group, &through.kind)),
                 job_fields: owner.job_fields.clone(),
             }),
-            linked_label: self.linked_pods.as_ref().map(|linked| linked.label_key.clone()),
-            states: self.states.iter().map(|entry| (entry.state, entry.when.clone())).collect(),
+            linked_label: self
+                .linked_pods
+                .as_ref()
+                .map(|linked| linked.label_key.clone()),
+            states: self
+                .states
+                .iter()
+                .map(|entry| (entry.state, entry.when.clone()))
+                .collect(),
             messages: (0..)
                 .zip(&self.states)
                 .filter_map(|(index, entry)| Some((index, entry.message.clone()?)))

@@ -49,7 +49,8 @@ impl Certs {
             return Err(("certs.secretName", problem.to_owned()));
         }
         if self.ca_injector && self.mode != CertsMode::CertManager {
-            let problem = "requires certs.mode certManager; in other modes nothing would write the caBundle";
+            let problem =
+                "requires certs.mode certManager; in other modes nothing would write the caBundle";
             return Err(("certs.caInjector", problem.to_owned()));
         }
         Ok(())

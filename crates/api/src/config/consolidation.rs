@@ -10,7 +10,9 @@ use belay_core::IntOrPercent;
 use belay_core::names::{is_label_key, is_label_value};
 use belay_core::wording::without_value;
 use belay_objects::{Options, Preferences};
-use belay_plan_types::{Coverage, Destinations, Isolation, MinSavings, PlanOptions, Search, ZoneBudget};
+use belay_plan_types::{
+    Coverage, Destinations, Isolation, MinSavings, PlanOptions, Search, ZoneBudget,
+};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Error as _};
 
@@ -71,13 +73,21 @@ impl Consolidation {
     /// Fails if the section is invalid, or if it is missing and `text` is neither valid values nor a valid configuration.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let file = super::values::merged_documents(text).ok().flatten();
-        let Some(serde_json::Value::Object(mut keys)) = file.and_then(|mut file| file.remove("consolidation")) else {
+        let Some(serde_json::Value::Object(mut keys)) =
+            file.and_then(|mut file| file.remove("consolidation"))
+        else {
             return Config::parse_values(path, text).map(|config| config.consolidation);
         };
         keys.retain(|key, value| !value.is_null() && !CONTROLLER_ONLY_KEYS.contains(&key.as_str()));
-        let value_error = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
-        let consolidation = serde_path_to_error::deserialize::<_, Self>(serde_json::Value::Object(keys))
-            .map_err(|error| value_error(("consolidation", without_value(&error.to_string()))))?;
+        let value_error = |(key, problem)| ConfigError::Value {
+            path: path.into(),
+            key,
+            problem,
+        };
+        let consolidation = serde_path_to_error::deserialize::<_, Self>(serde_json::Value::Object(
+            keys,
+        ))
+        .map_err(|error| value_error(("consolidation", without_value(&error.to_string()))))?;
         consolidation.check().map_err(value_error)?;
         Ok(consolidation)
     }
@@ -130,7 +140,9 @@ impl TryFrom<serde_json::Value> for ConsolidationMode {
             (Some("Off"), _) | (_, Some(false)) => Ok(Self::Off),
             (Some("Advise"), _) => Ok(Self::Advise),
             (Some("Execute"), _) => Ok(Self::Execute),
-            _ => Err(format!("consolidation.mode: invalid value {value}; use Off, Advise or Execute")),
+            _ => Err(format!(
+                "consolidation.mode: invalid value {value}; use Off, Advise or Execute"
+            )),
         }
     }
 }
@@ -263,7 +275,9 @@ pub struct ZoneBudgetConfig {
 
 fn number_or_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let value = serde_json::Value::deserialize(deserializer)?;
-    Ok(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    Ok(value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned))
 }
 
 fn min_savings<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MinSavings, D::Error> {
@@ -277,7 +291,9 @@ fn min_savings<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<MinS
 }
 
 /// Parses a Karpenter setting. `Auto` means that it is read from Karpenter's pod.
-fn unless_auto<'de, D: serde::Deserializer<'de>, T: DeserializeOwned>(deserializer: D) -> Result<Option<T>, D::Error> {
+fn unless_auto<'de, D: serde::Deserializer<'de>, T: DeserializeOwned>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
     let value = serde_json::Value::deserialize(deserializer)?;
     if value == "Auto" {
         return Ok(None);
@@ -289,24 +305,46 @@ impl Consolidation {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.deadline.is_zero() {
-            return Err(("consolidation.deadline", "must be greater than 0s".to_owned()));
+            return Err((
+                "consolidation.deadline",
+                "must be greater than 0s".to_owned(),
+            ));
         }
         if self.interval.is_zero() {
-            return Err(("consolidation.interval", "must be greater than 0s".to_owned()));
+            return Err((
+                "consolidation.interval",
+                "must be greater than 0s".to_owned(),
+            ));
         }
         if !(1..=MAX_CONCURRENT).contains(&self.max_concurrent) {
-            let problem = format!("invalid value {}; use a number from 1 to {MAX_CONCURRENT}", self.max_concurrent);
+            let problem = format!(
+                "invalid value {}; use a number from 1 to {MAX_CONCURRENT}",
+                self.max_concurrent
+            );
             return Err(("consolidation.maxConcurrent", problem));
         }
         if !self.group_label.is_empty() && !is_label_key(&self.group_label) {
-            let problem = format!("invalid value {:?}; use a label key, such as example.com/pool", self.group_label);
+            let problem = format!(
+                "invalid value {:?}; use a label key, such as example.com/pool",
+                self.group_label
+            );
             return Err(("consolidation.groupLabel", problem));
         }
-        let executed = self.execute_node_pools.iter().map(|name| ("consolidation.executeNodePools", name));
-        let mut pools =
-            executed.chain(self.zone_budgets.iter().map(|budget| ("consolidation.zoneBudgets", &budget.node_pool)));
-        if let Some((key, name)) = pools.find(|(_, name)| name.is_empty() || !is_label_value(name)) {
-            return Err((key, format!("invalid pool name {name:?}; list each pool by its exact name")));
+        let executed = self
+            .execute_node_pools
+            .iter()
+            .map(|name| ("consolidation.executeNodePools", name));
+        let mut pools = executed.chain(
+            self.zone_budgets
+                .iter()
+                .map(|budget| ("consolidation.zoneBudgets", &budget.node_pool)),
+        );
+        if let Some((key, name)) = pools.find(|(_, name)| name.is_empty() || !is_label_value(name))
+        {
+            return Err((
+                key,
+                format!("invalid pool name {name:?}; list each pool by its exact name"),
+            ));
         }
         for budget in &self.zone_budgets {
             if IntOrPercent::parse(&budget.nodes).is_none() {
@@ -323,7 +361,9 @@ impl Consolidation {
     /// Returns whether Belay evicts the pods of a command itself and steers their replacements to the planned nodes.
     /// Otherwise Karpenter drains the nodes, and a command has at most one new node.
     pub fn steers_pods(&self) -> bool {
-        self.mode == ConsolidationMode::Execute && self.steer_pods && self.search == SearchConfig::Full
+        self.mode == ConsolidationMode::Execute
+            && self.steer_pods
+            && self.search == SearchConfig::Full
     }
 
     /// Returns whether Belay executes the plan's commands. If it steers pods, it executes the optimizer's steps instead,
@@ -336,7 +376,9 @@ impl Consolidation {
     pub fn simulation_options(&self, options: Options) -> Options {
         // The settings of a pod must not change which nodes Belay removes, because any user can create one.
         let executes = self.mode == ConsolidationMode::Execute;
-        let preferences = self.preferences.or(executes.then_some(PreferencesConfig::Respect));
+        let preferences = self
+            .preferences
+            .or(executes.then_some(PreferencesConfig::Respect));
         let spot_to_spot = self.spot_to_spot.or(executes.then_some(false));
         let group_label = (!self.group_label.is_empty()).then(|| self.group_label.clone());
         Options {

@@ -55,13 +55,20 @@ impl Default for DeletionCost {
 impl DeletionCost {
     /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        let require =
-            |key, is_valid, bounds: &str| if is_valid { Ok(()) } else { Err((key, format!("must be {bounds}"))) };
+        let require = |key, is_valid, bounds: &str| {
+            if is_valid {
+                Ok(())
+            } else {
+                Err((key, format!("must be {bounds}")))
+            }
+        };
         let second = Duration::from_secs(1);
         require(
             "deletionCost.maxNodes",
             (1..=MAX_RANKED_NODES).contains(&self.max_nodes),
-            &format!("from 1 to {MAX_RANKED_NODES}, because more nodes would leave no gaps between ranks"),
+            &format!(
+                "from 1 to {MAX_RANKED_NODES}, because more nodes would leave no gaps between ranks"
+            ),
         )?;
         require(
             "deletionCost.settlePeriod",
@@ -73,12 +80,20 @@ impl DeletionCost {
             (second..=Duration::from_hours(24)).contains(&self.stand_down_period),
             "from 1s to 24h",
         )?;
-        require("deletionCost.writesPerSecond", (1..=100).contains(&self.writes_per_second), "from 1 to 100")
+        require(
+            "deletionCost.writesPerSecond",
+            (1..=100).contains(&self.writes_per_second),
+            "from 1 to 100",
+        )
     }
 
     /// Returns the options for ranking.
     pub fn options(&self) -> Options {
-        let pools = self.node_pools.iter().map(|name| name.as_str().into()).collect();
+        let pools = self
+            .node_pools
+            .iter()
+            .map(|name| name.as_str().into())
+            .collect();
         Options {
             max_nodes: self.max_nodes,
             pools: (!self.node_pools.is_empty()).then_some(pools),

@@ -58,16 +58,27 @@ impl DefaultPolicyConfig {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if !(1..=86_400).contains(&self.readiness_deadline_seconds) {
             let problem = "must be from 1 to 86400 seconds".to_owned();
-            return Err(("evictionHold.defaultPolicy.readinessDeadlineSeconds", problem));
+            return Err((
+                "evictionHold.defaultPolicy.readinessDeadlineSeconds",
+                problem,
+            ));
         }
         if !(1..=100).contains(&self.surge_replicas) {
-            return Err(("evictionHold.defaultPolicy.surgeReplicas", "must be from 1 to 100".to_owned()));
+            return Err((
+                "evictionHold.defaultPolicy.surgeReplicas",
+                "must be from 1 to 100".to_owned(),
+            ));
         }
         if !(1..=100).contains(&self.max_detached_pods) {
-            return Err(("evictionHold.defaultPolicy.maxDetachedPods", "must be from 1 to 100".to_owned()));
+            return Err((
+                "evictionHold.defaultPolicy.maxDetachedPods",
+                "must be from 1 to 100".to_owned(),
+            ));
         }
         if self.enabled && self.namespaces.is_empty() {
-            let problem = "must list at least one namespace, or \"*\", when defaultPolicy is enabled".to_owned();
+            let problem =
+                "must list at least one namespace, or \"*\", when defaultPolicy is enabled"
+                    .to_owned();
             return Err(("evictionHold.defaultPolicy.namespaces", problem));
         }
         Ok(())
@@ -118,7 +129,10 @@ pub struct ScaleConfig {
 
 impl Default for ScaleConfig {
     fn default() -> Self {
-        Self { enabled: true, abandon_after: HandoverRules::default().abandon_after.unsigned_abs() }
+        Self {
+            enabled: true,
+            abandon_after: HandoverRules::default().abandon_after.unsigned_abs(),
+        }
     }
 }
 

@@ -43,7 +43,9 @@ pub struct Taint {
     pub notice: Option<Duration>,
 }
 
-fn optional_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+fn optional_duration<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Duration>, D::Error> {
     duration(deserializer).map(Some)
 }
 
@@ -67,20 +69,27 @@ impl NodeRemovalConfig {
                            not wait longer";
             return Err(("evictionHold.doom.signalStability", problem.to_owned()));
         }
-        self.check_taints().map_err(|problem| ("evictionHold.doom.taints", problem))?;
-        self.check_conditions().map_err(|problem| ("evictionHold.doom.conditions", problem))
+        self.check_taints()
+            .map_err(|problem| ("evictionHold.doom.taints", problem))?;
+        self.check_conditions()
+            .map_err(|problem| ("evictionHold.doom.conditions", problem))
     }
 
     fn check_taints(&self) -> Result<(), String> {
         let mut seen = BTreeSet::new();
         for Taint { key, notice } in &self.taints {
-            if key.is_empty() || key.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter)) {
-                return Err(format!("{key:?} is not a valid taint key: use only the key, without value and effect"));
+            if key.is_empty()
+                || key.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter))
+            {
+                return Err(format!(
+                    "{key:?} is not a valid taint key: use only the key, without value and effect"
+                ));
             }
             if !seen.insert(key) {
                 return Err(format!("{key} is listed twice"));
             }
-            if notice.is_some_and(|notice| !(Duration::from_secs(1)..=MAX_NOTICE).contains(&notice)) {
+            if notice.is_some_and(|notice| !(Duration::from_secs(1)..=MAX_NOTICE).contains(&notice))
+            {
                 return Err(format!(
                     "the notice of {key} must be from 1s to 24h; omit it if the node is not removed until it is drained"
                 ));
@@ -98,7 +107,8 @@ impl NodeRemovalConfig {
                     .to_owned());
             }
             if condition_type.is_empty()
-                || condition_type.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter))
+                || condition_type
+                    .contains(|letter: char| letter.is_whitespace() || "=:".contains(letter))
             {
                 return Err(format!(
                     "{condition_type:?} is not a valid condition type: use only the type, without its status"
@@ -113,8 +123,14 @@ impl NodeRemovalConfig {
 
     /// Returns the configured signals, which add to the built-in ones.
     pub fn signals(&self) -> Signals {
-        let taints = self.taints.iter().map(|taint| (taint.key.clone(), taint.notice.map(to_signed)));
-        Signals { taints: taints.collect(), conditions: self.conditions.clone() }
+        let taints = self
+            .taints
+            .iter()
+            .map(|taint| (taint.key.clone(), taint.notice.map(to_signed)));
+        Signals {
+            taints: taints.collect(),
+            conditions: self.conditions.clone(),
+        }
     }
 
     /// Returns `signalStability` as a signed duration.

@@ -23,7 +23,10 @@ pub struct Probe {
 
 impl Default for Probe {
     fn default() -> Self {
-        Self { enabled: true, interval: Duration::from_mins(1) }
+        Self {
+            enabled: true,
+            interval: Duration::from_mins(1),
+        }
     }
 }
 

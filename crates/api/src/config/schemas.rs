@@ -24,7 +24,10 @@ pub struct Schemas {
 impl Schemas {
     /// Returns only the built-in schemas, which need no cluster.
     pub fn built_in() -> Self {
-        Self { built_in: serde_json::from_str(BUILT_IN).unwrap_or_default(), served: BTreeMap::new() }
+        Self {
+            built_in: serde_json::from_str(BUILT_IN).unwrap_or_default(),
+            served: BTreeMap::new(),
+        }
     }
 
     /// Returns whether the schema of this kind is known.
@@ -34,7 +37,10 @@ impl Schemas {
 
     /// Adds the schema of a kind from the OpenAPI v3 document of its group and version, if the document has it.
     pub fn add(&mut self, kind: &GroupKind, mut document: Value) {
-        let definitions = document.pointer_mut("/components/schemas").map(Value::take).unwrap_or_default();
+        let definitions = document
+            .pointer_mut("/components/schemas")
+            .map(Value::take)
+            .unwrap_or_default();
         let defines_kind = |schema: &Value| {
             let gvk = &schema["x-kubernetes-group-version-kind"][0];
             gvk["group"] == json!(kind.group) && gvk["kind"] == json!(kind.kind)
@@ -45,14 +51,21 @@ impl Schemas {
             .flatten()
             .find(|(_, schema)| defines_kind(schema))
             .map(|(name, _)| name.clone());
-        self.served.extend(name.map(|name| (kind.clone(), (definitions, name))));
+        self.served
+            .extend(name.map(|name| (kind.clone(), (definitions, name))));
     }
 
     /// Returns the built-in kind that `kind` is a misspelling of. Only built-in API groups have no dot in their name.
     pub(super) fn suggest_kind(&self, kind: &GroupKind) -> Option<GroupKind> {
-        let names = self.built_in.as_object().filter(|_| !kind.group.contains('.') && !self.has(kind))?.keys();
+        let names = self
+            .built_in
+            .as_object()
+            .filter(|_| !kind.group.contains('.') && !self.has(kind))?
+            .keys();
         let mut kinds = names.map(|name| name.split_once('.').unwrap_or((name, "")));
-        kinds.find(|(name, _)| name.eq_ignore_ascii_case(&kind.kind)).map(|(name, group)| GroupKind::new(group, name))
+        kinds
+            .find(|(name, _)| name.eq_ignore_ascii_case(&kind.kind))
+            .map(|(name, group)| GroupKind::new(group, name))
     }
 
     pub(super) fn schema_for(&self, kind: &GroupKind) -> Schema<'_> {

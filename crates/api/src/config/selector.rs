@@ -36,22 +36,34 @@ struct Requirement {
 impl PodSelector {
     /// Compiles the selector. Fails if it is invalid or would select every pod.
     pub(super) fn compile(&self) -> Result<Selector, String> {
-        let requirements = self.match_expressions.iter().flatten().map(Requirement::compile);
-        let requirements =
-            requirements.collect::<Result<_, _>>().map_err(|problem| format!("podSelector: {problem}"))?;
-        let selector = LabelSelector { match_labels: self.match_labels.clone(), match_expressions: Some(requirements) };
+        let requirements = self
+            .match_expressions
+            .iter()
+            .flatten()
+            .map(Requirement::compile);
+        let requirements = requirements
+            .collect::<Result<_, _>>()
+            .map_err(|problem| format!("podSelector: {problem}"))?;
+        let selector = LabelSelector {
+            match_labels: self.match_labels.clone(),
+            match_expressions: Some(requirements),
+        };
         let selector = Selector::try_from(selector)
             .map_err(|error| format!("podSelector is not a valid label selector: {error}"))?;
         if selector.selects_all() {
             let cause = self.mistakes().into_iter().next();
-            return Err(cause.unwrap_or_else(|| "podSelector is empty and would select every pod".to_owned()));
+            return Err(cause
+                .unwrap_or_else(|| "podSelector is empty and would select every pod".to_owned()));
         }
         Ok(selector)
     }
 
     /// Returns a message for each ignored key, and for each label key or value that the API server would reject.
     pub(super) fn mistakes(&self) -> Vec<String> {
-        let (labels, requirements) = (self.match_labels.iter().flatten(), self.match_expressions.iter().flatten());
+        let (labels, requirements) = (
+            self.match_labels.iter().flatten(),
+            self.match_expressions.iter().flatten(),
+        );
         let unknown = self.unknown.keys().map(|key| {
             format!("podSelector has an unknown key {key}; valid keys are matchLabels and matchExpressions")
         });
@@ -61,7 +73,10 @@ impl PodSelector {
                     "podSelector.matchExpressions has an unknown key {key}; valid keys are key, operator and values"
                 )
             });
-        let keys = labels.clone().map(|(key, _)| key).chain(requirements.clone().map(|requirement| &requirement.key));
+        let keys = labels
+            .clone()
+            .map(|(key, _)| key)
+            .chain(requirements.clone().map(|requirement| &requirement.key));
         let keys = keys.filter(|key| !is_label_key(key)).map(|key| {
             format!("podSelector: {key:?} is not a valid label key: {LABEL_SYNTAX}, with an optional domain/ prefix")
         });
@@ -69,25 +84,45 @@ impl PodSelector {
             .map(|(_, value)| value)
             .chain(requirements.flat_map(|requirement| requirement.values.iter().flatten()));
         let values = values.filter(|value| !is_label_value(value));
-        let values = values.map(|value| format!("podSelector: {value:?} is not a valid label value: {LABEL_SYNTAX}"));
-        unknown.chain(unknown_in_expressions).chain(keys).chain(values).collect()
+        let values = values.map(|value| {
+            format!("podSelector: {value:?} is not a valid label value: {LABEL_SYNTAX}")
+        });
+        unknown
+            .chain(unknown_in_expressions)
+            .chain(keys)
+            .chain(values)
+            .collect()
     }
 }
 
 impl Requirement {
     fn compile(&self) -> Result<LabelSelectorRequirement, String> {
-        let Self { key, operator, values, .. } = self.clone();
-        match (operator.as_str(), values.as_ref().is_some_and(|values| !values.is_empty())) {
+        let Self {
+            key,
+            operator,
+            values,
+            ..
+        } = self.clone();
+        match (
+            operator.as_str(),
+            values.as_ref().is_some_and(|values| !values.is_empty()),
+        ) {
             ("In" | "NotIn", true) | ("Exists" | "DoesNotExist", false) => {
-                Ok(LabelSelectorRequirement { key, operator, values })
+                Ok(LabelSelectorRequirement {
+                    key,
+                    operator,
+                    values,
+                })
             }
-            ("In" | "NotIn", false) => {
-                Err(format!("operator {operator} for key {key} has no values: add at least one"))
-            }
+            ("In" | "NotIn", false) => Err(format!(
+                "operator {operator} for key {key} has no values: add at least one"
+            )),
             ("Exists" | "DoesNotExist", true) => Err(format!(
                 "operator {operator} for key {key} does not accept values: remove them, or use In or NotIn"
             )),
-            _ => Err(format!("invalid operator {operator:?} for key {key}: use In, NotIn, Exists or DoesNotExist")),
+            _ => Err(format!(
+                "invalid operator {operator:?} for key {key}: use In, NotIn, Exists or DoesNotExist"
+            )),
         }
     }
 }

@@ -32,12 +32,22 @@ const PRESETS: [(&str, &str); 11] = presets!(
 const CHART_DEFAULTS: &str = include_str!("../../../../charts/belay/files/defaults.json");
 
 /// The top-level values that the chart copies into the configuration.
-const SECTIONS: [&str; 7] =
-    ["busyHints", "consolidation", "deletionCost", "evictionHold", "probe", "scope", "writesPerSecond"];
+const SECTIONS: [&str; 7] = [
+    "busyHints",
+    "consolidation",
+    "deletionCost",
+    "evictionHold",
+    "probe",
+    "scope",
+    "writesPerSecond",
+];
 
 /// The keys in those sections that only the chart reads.
-const CHART_KEYS: [(&str, &str); 3] =
-    [("busyHints", "checkRules"), ("probe", "helmTest"), ("scope", "previousNamespaces")];
+const CHART_KEYS: [(&str, &str); 3] = [
+    ("busyHints", "checkRules"),
+    ("probe", "helmTest"),
+    ("scope", "previousNamespaces"),
+];
 
 /// The keys that a parent chart can add to the values.
 const PARENT_CHART_KEYS: [&str; 2] = ["enabled", "global"];
@@ -45,8 +55,14 @@ const PARENT_CHART_KEYS: [&str; 2] = ["enabled", "global"];
 /// Returns the sections that only the servers need, for a Helm release with this name.
 fn server_sections(name: &str) -> [(&'static str, Value); 2] {
     [
-        ("certs", json!({"secretName": format!("{name}-ca"), "dnsNames": [format!("{name}-webhook")]})),
-        ("webhookConfigurations", json!({"validating": name, "mutating": name})),
+        (
+            "certs",
+            json!({"secretName": format!("{name}-ca"), "dnsNames": [format!("{name}-webhook")]}),
+        ),
+        (
+            "webhookConfigurations",
+            json!({"validating": name, "mutating": name}),
+        ),
     ]
 }
 
@@ -63,7 +79,9 @@ pub(super) fn merged_documents(text: &str) -> Result<Option<Map<String, Value>>,
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
     };
     let mut values = Map::new();
-    for document in serde_saphyr::from_multiple_with_options(text, options).map_err(|error| yaml::describe(&error))? {
+    for document in serde_saphyr::from_multiple_with_options(text, options)
+        .map_err(|error| yaml::describe(&error))?
+    {
         match document {
             Value::Object(overrides) => merge(&mut values, overrides),
             Value::Null => {}
@@ -89,7 +107,10 @@ fn convert_whole_floats(value: &mut Value) {
         Value::Object(fields) => fields.values_mut().for_each(convert_whole_floats),
         Value::Array(items) => items.iter_mut().for_each(convert_whole_floats),
         Value::Number(number) if number.is_f64() => {
-            if let Some(whole) = number.as_f64().and_then(|float| float.to_string().parse::<i64>().ok()) {
+            if let Some(whole) = number
+                .as_f64()
+                .and_then(|float| float.to_string().parse::<i64>().ok())
+            {
                 *number = whole.into();
             }
         }
@@ -98,8 +119,16 @@ fn convert_whole_floats(value: &mut Value) {
 }
 
 fn unknown_key(key: &str, defaults: &Value) -> String {
-    let valid: Vec<&str> = defaults.as_object().into_iter().flat_map(Map::keys).map(String::as_str).collect();
-    format!("unknown key {key}; the chart's keys are {}", valid.join(", "))
+    let valid: Vec<&str> = defaults
+        .as_object()
+        .into_iter()
+        .flat_map(Map::keys)
+        .map(String::as_str)
+        .collect();
+    format!(
+        "unknown key {key}; the chart's keys are {}",
+        valid.join(", ")
+    )
 }
 
 impl Config {
@@ -108,9 +137,13 @@ impl Config {
         is_null(text)
             || match merged_documents(text) {
                 Ok(file) => file.map(Value::Object).is_some_and(|file| {
-                    [&file["webhookConfigurations"], &file["certs"]["dnsNames"], &file["kind"]]
-                        .iter()
-                        .all(|key| key.is_null())
+                    [
+                        &file["webhookConfigurations"],
+                        &file["certs"]["dnsNames"],
+                        &file["kind"],
+                    ]
+                    .iter()
+                    .all(|key| key.is_null())
                 }),
                 Err(_) => !text.contains("webhookConfigurations"),
             }
@@ -120,62 +153,101 @@ impl Config {
     pub fn parse_values(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let text = if is_null(text) { "" } else { text };
         // Unlike Helm, this parser accepts an unquoted number or boolean as a string.
-        let missing =
-            server_sections("belay").into_iter().filter(|(key, _)| !text.lines().any(|line| line.starts_with(key)));
-        let completed = missing.fold(text.to_owned(), |text, (key, value)| format!("{text}\n{key}: {value}"));
+        let missing = server_sections("belay")
+            .into_iter()
+            .filter(|(key, _)| !text.lines().any(|line| line.starts_with(key)));
+        let completed = missing.fold(text.to_owned(), |text, (key, value)| {
+            format!("{text}\n{key}: {value}")
+        });
         let as_configuration = Self::parse(path, text).or_else(|_| Self::parse(path, &completed));
         // The sections cannot be appended to JSON.
-        if as_configuration.is_ok() || !(Self::is_values(text) || text.trim_start().starts_with('{')) {
+        if as_configuration.is_ok()
+            || !(Self::is_values(text) || text.trim_start().starts_with('{'))
+        {
             return as_configuration;
         }
 
-        let invalid = |message: String| ConfigError::Parse { path: path.into(), message: without_value(&message) };
-        let Some(values) = merged_documents(text).map_err(invalid)? else { return as_configuration };
+        let invalid = |message: String| ConfigError::Parse {
+            path: path.into(),
+            message: without_value(&message),
+        };
+        let Some(values) = merged_documents(text).map_err(invalid)? else {
+            return as_configuration;
+        };
         let admission = values.get("admission").cloned();
-        let selector = admission.as_ref().map(|section| section["namespaceSelector"].clone()).unwrap_or_default();
+        let selector = admission
+            .as_ref()
+            .map(|section| section["namespaceSelector"].clone())
+            .unwrap_or_default();
         serde_json::from_value::<Option<LabelSelector>>(selector)
             .map_err(|error| invalid(format!("admission.namespaceSelector: {error}")))?;
         let settings = render(values).map_err(invalid)?;
-        let config: Self = serde_path_to_error::deserialize(settings).map_err(|error| invalid(error.to_string()))?;
-        Self { admission, ..config }.validated(path)
+        let config: Self = serde_path_to_error::deserialize(settings)
+            .map_err(|error| invalid(error.to_string()))?;
+        Self {
+            admission,
+            ..config
+        }
+        .validated(path)
     }
 }
 
 fn render(mut values: Map<String, Value>) -> Result<Value, String> {
     remove_nulls(&mut values);
-    let defaults: Value = serde_json::from_str(CHART_DEFAULTS).map_err(|error| error.to_string())?;
+    let defaults: Value =
+        serde_json::from_str(CHART_DEFAULTS).map_err(|error| error.to_string())?;
     let name = values
         .get("fullnameOverride")
         .and_then(Value::as_str)
         .filter(|name| !name.is_empty())
         .unwrap_or("belay")
         .to_owned();
-    let is_setting = |key: &str| SECTIONS.contains(&key) || matches!(key, "leaderElection" | "webhookConfigurations");
-    let is_known = |key: &str| is_setting(key) || defaults.get(key).is_some() || PARENT_CHART_KEYS.contains(&key);
+    let is_setting = |key: &str| {
+        SECTIONS.contains(&key) || matches!(key, "leaderElection" | "webhookConfigurations")
+    };
+    let is_known = |key: &str| {
+        is_setting(key) || defaults.get(key).is_some() || PARENT_CHART_KEYS.contains(&key)
+    };
     if let Some(key) = values.keys().find(|key| !is_known(key)) {
         return Err(unknown_key(key, &defaults));
     }
-    values.retain(|key, value| is_setting(key) || (key == "certs" && value.get("dnsNames").is_some()));
+    values.retain(|key, value| {
+        is_setting(key) || (key == "certs" && value.get("dnsNames").is_some())
+    });
     for (section, key) in CHART_KEYS {
-        values.get_mut(section).and_then(Value::as_object_mut).and_then(|section| section.remove(key));
+        values
+            .get_mut(section)
+            .and_then(Value::as_object_mut)
+            .and_then(|section| section.remove(key));
     }
     if let Some(Value::Object(busy)) = values.get_mut("busyHints") {
         expand_presets(busy)?;
-        if let Some(key) = busy.keys().find(|key| defaults["busyHints"].get(key).is_none()) {
-            return Err(unknown_key(&format!("busyHints.{key}"), &defaults["busyHints"]));
+        if let Some(key) = busy
+            .keys()
+            .find(|key| defaults["busyHints"].get(key).is_none())
+        {
+            return Err(unknown_key(
+                &format!("busyHints.{key}"),
+                &defaults["busyHints"],
+            ));
         }
     }
     for (key, value) in server_sections(&name) {
         values.entry(key).or_insert(value);
     }
-    values.entry("leaderElection").or_insert_with(|| json!({"leaseName": format!("{name}-controller")}));
+    values
+        .entry("leaderElection")
+        .or_insert_with(|| json!({"leaseName": format!("{name}-controller")}));
     Ok(Value::Object(values))
 }
 
 /// In Helm values, `null` selects the default.
 fn remove_nulls(values: &mut Map<String, Value>) {
     values.retain(|_, value| !value.is_null());
-    values.values_mut().filter_map(Value::as_object_mut).for_each(remove_nulls);
+    values
+        .values_mut()
+        .filter_map(Value::as_object_mut)
+        .for_each(remove_nulls);
 }
 
 /// Appends the rules of the presets to the custom rules, like `belay.busyRules` in the chart.
@@ -194,21 +266,34 @@ fn expand_presets(busy: &mut Map<String, Value>) -> Result<(), String> {
     if busy.get("enabled") != Some(&Value::Bool(true)) {
         return Ok(());
     }
-    if let Some(name) =
-        overrides.as_object().into_iter().flat_map(Map::keys).find(|name| !presets.iter().any(|preset| preset == *name))
+    if let Some(name) = overrides
+        .as_object()
+        .into_iter()
+        .flat_map(Map::keys)
+        .find(|name| !presets.iter().any(|preset| preset == *name))
     {
         return Err(format!(
             "busyHints.presetOverrides: {name} is not in busyHints.presets; add it or remove the override"
         ));
     }
     for preset in presets {
-        let (name, text) = PRESETS.into_iter().find(|(name, _)| preset == *name).ok_or_else(|| {
-            format!("busyHints.presets: unknown preset {preset}; use {}", PRESETS.map(|(name, _)| name).join(", "))
-        })?;
-        for mut rule in serde_saphyr::from_str::<Vec<Value>>(text).map_err(|error| yaml::describe(&error))? {
+        let (name, text) = PRESETS
+            .into_iter()
+            .find(|(name, _)| preset == *name)
+            .ok_or_else(|| {
+                format!(
+                    "busyHints.presets: unknown preset {preset}; use {}",
+                    PRESETS.map(|(name, _)| name).join(", ")
+                )
+            })?;
+        for mut rule in
+            serde_saphyr::from_str::<Vec<Value>>(text).map_err(|error| yaml::describe(&error))?
+        {
             for (key, value) in overrides[name].as_object().into_iter().flatten() {
                 match (&mut rule[key], value) {
-                    (Value::Object(fields), Value::Object(changed)) => fields.extend(changed.clone()),
+                    (Value::Object(fields), Value::Object(changed)) => {
+                        fields.extend(changed.clone())
+                    }
                     (field, _) => field.clone_from(value),
                 }
             }

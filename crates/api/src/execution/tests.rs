@@ -5,7 +5,9 @@ use super::*;
 use crate::ConsolidationPlanStatus;
 
 fn executions(status: &Value) -> Vec<decided::Execution> {
-    serde_json::from_value::<ConsolidationPlanStatus>(status.clone()).unwrap().executions()
+    serde_json::from_value::<ConsolidationPlanStatus>(status.clone())
+        .unwrap()
+        .executions()
 }
 
 #[test]
@@ -23,16 +25,29 @@ fn patch_replaces_every_field_of_another_command() {
     let full = decided::Execution {
         step: Step::Withdrawing,
         since: Timestamp::UNIX_EPOCH,
-        sources: vec![Source { node: "n1".into(), node_claim: "c1".into(), uid: "u1".into() }],
+        sources: vec![Source {
+            node: "n1".into(),
+            node_claim: "c1".into(),
+            uid: "u1".into(),
+        }],
         node_pools: vec!["a".into()],
         replacements: vec![replacement("a-1"), replacement("a-2")],
-        moves: vec![decided::PodMove { pod: "shop/web-1".into(), workload: "Deployment/web".into(), to: "a-2".into() }],
+        moves: vec![decided::PodMove {
+            pod: "shop/web-1".into(),
+            workload: "Deployment/web".into(),
+            to: "a-2".into(),
+        }],
         evicting_since: Some(Timestamp::UNIX_EPOCH),
         savings_per_hour: Some("0.1000".into()),
         withdrawal: Some(Reason::NoPlace.because("full")),
     };
     let mut status = json!({});
-    for recorded in [vec![full.clone(), bare.clone()], vec![bare.clone(), full], vec![bare], Vec::new()] {
+    for recorded in [
+        vec![full.clone(), bare.clone()],
+        vec![bare.clone(), full],
+        vec![bare],
+        Vec::new(),
+    ] {
         json_patch::merge(&mut status, &status_patch(&recorded));
         assert_eq!(executions(&status), recorded);
     }
@@ -47,6 +62,9 @@ fn record_of_an_earlier_version_keeps_its_replacement() {
         "nodeClaims": [{"name": "c1", "uid": "u1"}], "nodePools": ["a"], "replacement": replacement,
     }});
     let read = executions(&status);
-    assert_eq!((read[0].step, read[0].launches("a-1")), (Step::Launching, true));
+    assert_eq!(
+        (read[0].step, read[0].launches("a-1")),
+        (Step::Launching, true)
+    );
     assert_eq!(status_patch(&read)["execution"]["replacement"], replacement);
 }

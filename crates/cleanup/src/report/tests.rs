@@ -3,7 +3,12 @@ use super::*;
 #[test]
 fn text_lists_objects_in_dry_run_and_counts_otherwise() {
     let objects = || {
-        let pod = ObjectRef { namespace: "ci".into(), name: "w".into(), uid: "u".into(), resource_version: "1".into() };
+        let pod = ObjectRef {
+            namespace: "ci".into(),
+            name: "w".into(),
+            uid: "u".into(),
+            resource_version: "1".into(),
+        };
         vec![
             Cleaned::new("Pod", &pod, ["a", "b"]),
             Cleaned::new("Deployment", &pod, ["c"]),

@@ -11,7 +11,12 @@ fn object(kind: &str, name: &str, annotation: Option<&str>, spec: &Value) -> Val
     json!({"kind": kind, "apiVersion": "v1", "metadata": meta, "spec": spec})
 }
 
-const KEDA: &[Kind] = &[Kind::namespaced(["keda.sh", "v1alpha1", "ScaledObject", "scaledobjects"])];
+const KEDA: &[Kind] = &[Kind::namespaced([
+    "keda.sh",
+    "v1alpha1",
+    "ScaledObject",
+    "scaledobjects",
+])];
 
 /// Serves a Deployment, an autoscaler and a ScaledObject with a surge each, and KEDA's copy of the last. Also serves a
 /// Deployment without a surge, and one with a corrupt record.
@@ -23,26 +28,54 @@ fn answer(request: &RecordedRequest) -> Reply {
         object("Deployment", "damaged", Some("{"), &json!({"replicas": 4})),
     ];
     let surged_from_unset = surge::render(&testing::surge(None));
-    let mut copy = object("HorizontalPodAutoscaler", "keda-hpa-web", Some(&surged), &json!({"minReplicas": 4}));
+    let mut copy = object(
+        "HorizontalPodAutoscaler",
+        "keda-hpa-web",
+        Some(&surged),
+        &json!({"minReplicas": 4}),
+    );
     copy["metadata"]["ownerReferences"] = json!([{"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject",
         "name": "web", "uid": "s", "controller": true}]);
-    let horizontal =
-        [object("HorizontalPodAutoscaler", "web", Some(&surged_from_unset), &json!({"minReplicas": 4})), copy];
+    let horizontal = [
+        object(
+            "HorizontalPodAutoscaler",
+            "web",
+            Some(&surged_from_unset),
+            &json!({"minReplicas": 4}),
+        ),
+        copy,
+    ];
     // Another client has changed the count since the surge.
-    let scaled = [object("ScaledObject", "web", Some(&surged), &json!({"minReplicaCount": 6}))];
+    let scaled = [object(
+        "ScaledObject",
+        "web",
+        Some(&surged),
+        &json!({"minReplicaCount": 6}),
+    )];
     let paths: [(&str, &str, &[Value]); 3] = [
         ("/apis/apps/v1", "deployments", &deployments),
-        ("/apis/autoscaling/v2", "horizontalpodautoscalers", &horizontal),
+        (
+            "/apis/autoscaling/v2",
+            "horizontalpodautoscalers",
+            &horizontal,
+        ),
         ("/apis/keda.sh/v1alpha1", "scaledobjects", &scaled),
     ];
     for (group, plural, objects) in paths {
         if request.method_and_path == format!("GET {group}/{plural}") {
-            return Reply::Json(json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
-                "metadata": {"resourceVersion": "9"}, "items": objects}));
+            return Reply::Json(
+                json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
+                "metadata": {"resourceVersion": "9"}, "items": objects}),
+            );
         }
         for object in objects {
-            let path = format!("{group}/namespaces/shop/{plural}/{}", object["metadata"]["name"].as_str().unwrap());
-            if request.method_and_path == format!("GET {path}") || request.method_and_path == format!("PATCH {path}") {
+            let path = format!(
+                "{group}/namespaces/shop/{plural}/{}",
+                object["metadata"]["name"].as_str().unwrap()
+            );
+            if request.method_and_path == format!("GET {path}")
+                || request.method_and_path == format!("PATCH {path}")
+            {
                 return Reply::Json(object.clone());
             }
         }
@@ -51,17 +84,35 @@ fn answer(request: &RecordedRequest) -> Reply {
 }
 
 fn patches(api: &ApiServer) -> Vec<(String, Value)> {
-    let requests = api.take_requests().into_iter().filter(|asked| asked.method_and_path.starts_with("PATCH"));
+    let requests = api
+        .take_requests()
+        .into_iter()
+        .filter(|asked| asked.method_and_path.starts_with("PATCH"));
     requests
-        .map(|request| (request.method_and_path.rsplitn(3, '/').take(2).collect::<Vec<_>>().join(" "), request.body))
+        .map(|request| {
+            (
+                request
+                    .method_and_path
+                    .rsplitn(3, '/')
+                    .take(2)
+                    .collect::<Vec<_>>()
+                    .join(" "),
+                request.body,
+            )
+        })
         .collect()
 }
 
 #[tokio::test]
 async fn surges_are_reverted_unless_count_was_changed() {
     let api = ApiServer::serving(KEDA, answer).await;
-    let result = pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default()).await.unwrap();
-    assert_eq!((result.found, result.objects.len(), result.rejected.len()), (5, 5, 0));
+    let result = pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default())
+        .await
+        .unwrap();
+    assert_eq!(
+        (result.found, result.objects.len(), result.rejected.len()),
+        (5, 5, 0)
+    );
     let expected = |name: &str, spec: Value| {
         let mut patch = json!({"spec": spec, "metadata": {"uid": format!("uid of {name}"), "resourceVersion": "7",
             "annotations": {SURGE_ANNOTATION: null}}});
@@ -71,13 +122,28 @@ async fn surges_are_reverted_unless_count_was_changed() {
         patch
     };
     let written = [
-        ("web horizontalpodautoscalers", expected("web", json!({"minReplicas": null}))),
-        ("keda-hpa-web horizontalpodautoscalers", expected("keda-hpa-web", json!({"minReplicas": 4}))),
-        ("web scaledobjects", expected("web", json!({"minReplicaCount": 6}))),
+        (
+            "web horizontalpodautoscalers",
+            expected("web", json!({"minReplicas": null})),
+        ),
+        (
+            "keda-hpa-web horizontalpodautoscalers",
+            expected("keda-hpa-web", json!({"minReplicas": 4})),
+        ),
+        (
+            "web scaledobjects",
+            expected("web", json!({"minReplicaCount": 6})),
+        ),
         ("web deployments", expected("web", json!({"replicas": 3}))),
-        ("damaged deployments", expected("damaged", json!({"replicas": 4}))),
+        (
+            "damaged deployments",
+            expected("damaged", json!({"replicas": 4})),
+        ),
     ];
-    assert_eq!(patches(&api), written.map(|(name, body)| (name.to_owned(), body)));
+    assert_eq!(
+        patches(&api),
+        written.map(|(name, body)| (name.to_owned(), body))
+    );
 }
 
 #[tokio::test]
@@ -92,14 +158,31 @@ async fn dry_run_without_keda_only_lists_surges() {
 async fn transient_errors_are_retried_and_rejections_reported() {
     for (code, refused) in [(409, 0), (404, 0), (503, 0), (403, 1)] {
         let api = ApiServer::serving(KEDA, move |request| {
-            let should_fail =
-                request.method_and_path.starts_with("PATCH") && request.method_and_path.ends_with("deployments/web");
-            if should_fail { Reply::Status(code, "words") } else { answer(request) }
+            let should_fail = request.method_and_path.starts_with("PATCH")
+                && request.method_and_path.ends_with("deployments/web");
+            if should_fail {
+                Reply::Status(code, "words")
+            } else {
+                answer(request)
+            }
         })
         .await;
-        let result = pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default()).await.unwrap();
-        assert_eq!((result.found, result.objects.len(), result.rejected.len()), (5, 4, refused), "{code}");
-        assert!(result.rejected.iter().all(|refusal| refusal.contains("Deployment shop/web")), "{:?}", result.rejected);
+        let result = pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default())
+            .await
+            .unwrap();
+        assert_eq!(
+            (result.found, result.objects.len(), result.rejected.len()),
+            (5, 4, refused),
+            "{code}"
+        );
+        assert!(
+            result
+                .rejected
+                .iter()
+                .all(|refusal| refusal.contains("Deployment shop/web")),
+            "{:?}",
+            result.rejected
+        );
     }
 }
 
@@ -112,13 +195,38 @@ fn count_is_restored_only_if_still_surged() {
         (Some(5), Some(&from_two), Some(5)),
         (None, Some(&from_two), None),
         // All surge replicas were already removed.
-        (Some(2), Some(&SurgeRecord { surge: 0, ..from_two.clone() }), Some(2)),
-        (None, Some(&SurgeRecord { surge: 0, ..from_unset.clone() }), None),
-        (Some(3), Some(&SurgeRecord { surge: 0, ..from_two.clone() }), Some(3)),
+        (
+            Some(2),
+            Some(&SurgeRecord {
+                surge: 0,
+                ..from_two.clone()
+            }),
+            Some(2),
+        ),
+        (
+            None,
+            Some(&SurgeRecord {
+                surge: 0,
+                ..from_unset.clone()
+            }),
+            None,
+        ),
+        (
+            Some(3),
+            Some(&SurgeRecord {
+                surge: 0,
+                ..from_two.clone()
+            }),
+            Some(3),
+        ),
         (Some(4), None, Some(4)),
     ];
     for (current, record, expected) in table {
-        assert_eq!(restored_replicas(current, record), expected, "{current:?} {record:?}");
+        assert_eq!(
+            restored_replicas(current, record),
+            expected,
+            "{current:?} {record:?}"
+        );
     }
 }
 
@@ -138,7 +246,9 @@ async fn raised_min_ready_seconds_is_restored() {
         }
     })
     .await;
-    pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default()).await.unwrap();
+    pass(&api.client, Some(&TokenBucket::new(1000)), Keep::default())
+        .await
+        .unwrap();
     let patch = json!({"spec": {"minReadySeconds": 1},
         "metadata": {"uid": "uid of web", "resourceVersion": "7", "labels": {MIN_READY_LABEL: null}}});
     assert_eq!(patches(&api), [("web deployments".to_owned(), patch)]);
@@ -146,9 +256,18 @@ async fn raised_min_ready_seconds_is_restored() {
 
 #[tokio::test]
 async fn false_record_does_not_scale_a_workload_to_zero() {
-    let web = object("Deployment", "web", Some(&surge::render(&testing::surge(Some(0)))), &json!({"replicas": 4}));
+    let web = object(
+        "Deployment",
+        "web",
+        Some(&surge::render(&testing::surge(Some(0)))),
+        &json!({"replicas": 4}),
+    );
     let api = ApiServer::start(move |_: &RecordedRequest| Reply::Json(web.clone())).await;
-    let deployments = scaler_resource(ScalerKind::Deployment, &Resources::default()).unwrap().api(&api.client, "shop");
-    undo_surge(&deployments, ScalerKind::Deployment, "web", String::new()).await.unwrap();
+    let deployments = scaler_resource(ScalerKind::Deployment, &Resources::default())
+        .unwrap()
+        .api(&api.client, "shop");
+    undo_surge(&deployments, ScalerKind::Deployment, "web", String::new())
+        .await
+        .unwrap();
     assert_eq!(patches(&api)[0].1["spec"]["replicas"], 4);
 }

@@ -16,7 +16,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns patch parameters with this field manager.
 pub(super) fn patch_params_for(manager: &str) -> PatchParams {
-    PatchParams { field_manager: Some(manager.to_owned()), ..PatchParams::default() }
+    PatchParams {
+        field_manager: Some(manager.to_owned()),
+        ..PatchParams::default()
+    }
 }
 
 /// Returns patch parameters with Belay's field manager.
@@ -26,12 +29,24 @@ pub fn belay_patch_params() -> PatchParams {
 
 /// Returns delete parameters that require the object's UID and resourceVersion to be unchanged.
 pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
-    let (uid, resource_version) = (Some(object.uid.clone()), Some(object.resource_version.clone()));
-    DeleteParams { preconditions: Some(Preconditions { uid, resource_version }), ..DeleteParams::default() }
+    let (uid, resource_version) = (
+        Some(object.uid.clone()),
+        Some(object.resource_version.clone()),
+    );
+    DeleteParams {
+        preconditions: Some(Preconditions {
+            uid,
+            resource_version,
+        }),
+        ..DeleteParams::default()
+    }
 }
 
 /// Awaits an API call with the write timeout.
-pub async fn with_timeout<T>(object: String, call: impl Future<Output = kube::Result<T>>) -> Result<T, ApplyError> {
+pub async fn with_timeout<T>(
+    object: String,
+    call: impl Future<Output = kube::Result<T>>,
+) -> Result<T, ApplyError> {
     with_custom_timeout(WRITE_TIMEOUT, object, call).await
 }
 

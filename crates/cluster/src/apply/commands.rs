@@ -31,10 +31,15 @@ pub fn target(action: &Action) -> (&'static str, &str) {
         | Action::ExcludeFromLoadBalancers { node }
         | Action::Untaint { node }
         | Action::UnlabelNode(node) => ("Node", node),
-        Action::CreateNodeClaim(claim) => ("NodeClaim", claim["metadata"]["name"].as_str().unwrap_or_default()),
+        Action::CreateNodeClaim(claim) => (
+            "NodeClaim",
+            claim["metadata"]["name"].as_str().unwrap_or_default(),
+        ),
         Action::DeleteSource { name, .. } | Action::UnlabelNodeClaim(name) => ("NodeClaim", name),
         Action::DeleteReplacement(claim) => ("NodeClaim", &claim.name),
-        Action::Evict(pod) | Action::Nominate { pod, .. } | Action::ClearNomination(pod) => ("Pod", &pod.name),
+        Action::Evict(pod) | Action::Nominate { pod, .. } | Action::ClearNomination(pod) => {
+            ("Pod", &pod.name)
+        }
         Action::Event(event) => ("Event", event.reason),
     }
 }
@@ -54,7 +59,9 @@ pub async fn perform_in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
         }
         match write(action).await {
             Ok(()) => {}
-            Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. })) if action.undoes() => {
+            Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. }))
+                if action.undoes() =>
+            {
                 rejection = Some(error);
             }
             Err(error) => return Err(error),
@@ -75,7 +82,8 @@ impl Applier {
             }
             _ => (kind, format!("{kind} {name}")),
         };
-        self.write(metric_kind, object, perform(&self.client, action)).await
+        self.write(metric_kind, object, perform(&self.client, action))
+            .await
     }
 }
 
@@ -88,67 +96,107 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
                 "status": status_patch(&action.recorded().unwrap_or_default()),
             });
             let plans: Api<ConsolidationPlan> = Api::all(client.clone());
-            plans.patch_status(&plan.name, &belay_patch_params(), &Patch::Merge(patch)).await.map(|_| true)
+            plans
+                .patch_status(&plan.name, &belay_patch_params(), &Patch::Merge(patch))
+                .await
+                .map(|_| true)
         }
         Action::Taint { node, provider_id } => {
-            let has_provider_id = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
-            read_and_patch(&nodes(client), node, |node| taint_patch(node, true).filter(|_| has_provider_id(node))).await
+            let has_provider_id =
+                |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
+            read_and_patch(&nodes(client), node, |node| {
+                taint_patch(node, true).filter(|_| has_provider_id(node))
+            })
+            .await
         }
-        Action::ExcludeFromLoadBalancers { node } => match read_and_patch(&nodes(client), node, exclude_patch).await {
-            // An admission policy can allow the taint but no label. Such a cluster must still be consolidated.
-            Err(kube::Error::Api(status)) if DENIAL_CODES.contains(&status.code) => {
-                tracing::warn!(
-                    node,
-                    error = status.message,
-                    "cannot exclude a node from load balancers before its drain; allow Belay to label nodes"
-                );
-                Ok(false)
+        Action::ExcludeFromLoadBalancers { node } => {
+            match read_and_patch(&nodes(client), node, exclude_patch).await {
+                // An admission policy can allow the taint but no label. Such a cluster must still be consolidated.
+                Err(kube::Error::Api(status)) if DENIAL_CODES.contains(&status.code) => {
+                    tracing::warn!(
+                        node,
+                        error = status.message,
+                        "cannot exclude a node from load balancers before its drain; allow Belay to label nodes"
+                    );
+                    Ok(false)
+                }
+                result => result,
             }
-            result => result,
-        },
+        }
         Action::Untaint { node } => read_and_patch(&nodes(client), node, restore_patch).await,
-        Action::UnlabelNode(node) => match read_and_patch(&nodes(client), node, unlabel_patch).await {
-            // AKS's node webhook may deny changes to the labels that a node was created with.
-            Err(kube::Error::Api(status)) if DENIAL_CODES.contains(&status.code) => {
-                read_and_patch(&nodes(client), node, finished_patch).await
+        Action::UnlabelNode(node) => {
+            match read_and_patch(&nodes(client), node, unlabel_patch).await {
+                // AKS's node webhook may deny changes to the labels that a node was created with.
+                Err(kube::Error::Api(status)) if DENIAL_CODES.contains(&status.code) => {
+                    read_and_patch(&nodes(client), node, finished_patch).await
+                }
+                result => result,
             }
-            result => result,
-        },
-        Action::UnlabelNodeClaim(claim) => read_and_patch(&node_claims(client), claim, unlabel_patch).await,
+        }
+        Action::UnlabelNodeClaim(claim) => {
+            read_and_patch(&node_claims(client), claim, unlabel_patch).await
+        }
         Action::CreateNodeClaim(claim) => {
             let claim = serde_json::from_value(claim.clone()).map_err(kube::Error::SerdeError)?;
-            let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-            node_claims(client).create(&params, &claim).await.map(|_| true)
+            let params = PostParams {
+                field_manager: Some(FIELD_MANAGER.to_owned()),
+                ..PostParams::default()
+            };
+            node_claims(client)
+                .create(&params, &claim)
+                .await
+                .map(|_| true)
         }
         Action::DeleteSource { name, uid } => {
-            let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
-            delete(client, name, &DeleteParams { preconditions, ..DeleteParams::default() }).await
+            let preconditions = Some(Preconditions {
+                uid: Some(uid.clone()),
+                resource_version: None,
+            });
+            delete(
+                client,
+                name,
+                &DeleteParams {
+                    preconditions,
+                    ..DeleteParams::default()
+                },
+            )
+            .await
         }
-        Action::DeleteReplacement(claim) => delete(client, &claim.name, &delete_params_if_unchanged(claim)).await,
+        Action::DeleteReplacement(claim) => {
+            delete(client, &claim.name, &delete_params_if_unchanged(claim)).await
+        }
         Action::Evict(pod) => super::pods::evict(client, pod, None).await,
         Action::Nominate { pod, node } => {
             let metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
             patch_nomination(client, pod, metadata, Some(node)).await
         }
-        Action::ClearNomination(pod) => match patch_nomination(client, pod, json!({ "uid": pod.uid }), None).await {
-            // The chart removes this permission if steering is disabled during a command. The command must still end.
-            Err(kube::Error::Api(status)) if status.code == 403 => {
-                tracing::warn!(
-                    pod.namespace,
-                    pod.name,
-                    error = status.message,
-                    "cannot clear a pod's status.nominatedNodeName"
-                );
-                Ok(false)
+        Action::ClearNomination(pod) => {
+            match patch_nomination(client, pod, json!({ "uid": pod.uid }), None).await {
+                // The chart removes this permission if steering is disabled during a command. The command must still end.
+                Err(kube::Error::Api(status)) if status.code == 403 => {
+                    tracing::warn!(
+                        pod.namespace,
+                        pod.name,
+                        error = status.message,
+                        "cannot clear a pod's status.nominatedNodeName"
+                    );
+                    Ok(false)
+                }
+                result => result,
             }
-            result => result,
-        },
+        }
         Action::Event(_) => Ok(false),
     }
 }
 
-async fn patch_nomination(client: &Client, pod: &ObjectRef, metadata: Value, node: Option<&str>) -> kube::Result<bool> {
-    let patch = Patch::Merge(json!({ "metadata": metadata, "status": { "nominatedNodeName": node } }));
+async fn patch_nomination(
+    client: &Client,
+    pod: &ObjectRef,
+    metadata: Value,
+    node: Option<&str>,
+) -> kube::Result<bool> {
+    let patch =
+        Patch::Merge(json!({ "metadata": metadata, "status": { "nominatedNodeName": node } }));
     match Api::<Pod>::namespaced(client.clone(), &pod.namespace)
         .patch_status(&pod.name, &belay_patch_params(), &patch)
         .await
@@ -172,16 +220,27 @@ async fn read_and_patch(
     name: &str,
     patch: impl FnOnce(&DynamicObject) -> Option<Value>,
 ) -> kube::Result<bool> {
-    let Some(object) = api.get_opt(name).await? else { return Ok(false) };
-    let Some(mut patch) = patch(&object) else { return Ok(false) };
+    let Some(object) = api.get_opt(name).await? else {
+        return Ok(false);
+    };
+    let Some(mut patch) = patch(&object) else {
+        return Ok(false);
+    };
     patch["metadata"]["resourceVersion"] = json!(object.metadata.resource_version);
-    api.patch(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(|_| true)
+    api.patch(name, &belay_patch_params(), &Patch::Merge(patch))
+        .await
+        .map(|_| true)
 }
 
 /// Returns the patch that adds or removes Belay's taint, or `None` if no change is needed.
 fn taint_patch(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
-    let taints = node.data["spec"]["taints"].as_array().into_iter().flatten().cloned();
-    let (ours, mut others): (Vec<Value>, Vec<Value>) = taints.partition(|taint| taint["key"] == CONSOLIDATING);
+    let taints = node.data["spec"]["taints"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .cloned();
+    let (ours, mut others): (Vec<Value>, Vec<Value>) =
+        taints.partition(|taint| taint["key"] == CONSOLIDATING);
     others.extend(is_wanted.then(|| json!({ "key": CONSOLIDATING, "effect": "NoSchedule" })));
     (ours.is_empty() == is_wanted).then(|| json!({ "spec": { "taints": others } }))
 }
@@ -189,15 +248,21 @@ fn taint_patch(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
 /// Requires the taint, so that a stale leader cannot add the label after the command was withdrawn.
 fn exclude_patch(node: &DynamicObject) -> Option<Value> {
     let is_tainted = taint_patch(node, true).is_none();
-    (is_tainted && !node.labels().contains_key(EXCLUDE_FROM_LOAD_BALANCERS))
-        .then(|| json!({ "metadata": { "labels": { EXCLUDE_FROM_LOAD_BALANCERS: EXCLUDED_BY_BELAY } } }))
+    (is_tainted && !node.labels().contains_key(EXCLUDE_FROM_LOAD_BALANCERS)).then(
+        || json!({ "metadata": { "labels": { EXCLUDE_FROM_LOAD_BALANCERS: EXCLUDED_BY_BELAY } } }),
+    )
 }
 
 /// Returns the patch that removes Belay's taint and reverts [`exclude_patch`].
 fn restore_patch(node: &DynamicObject) -> Option<Value> {
     let mut patch = taint_patch(node, false);
-    if node.labels().get(EXCLUDE_FROM_LOAD_BALANCERS).is_some_and(|value| value == EXCLUDED_BY_BELAY) {
-        patch.get_or_insert_default()["metadata"] = json!({ "labels": { EXCLUDE_FROM_LOAD_BALANCERS: null } });
+    if node
+        .labels()
+        .get(EXCLUDE_FROM_LOAD_BALANCERS)
+        .is_some_and(|value| value == EXCLUDED_BY_BELAY)
+    {
+        patch.get_or_insert_default()["metadata"] =
+            json!({ "labels": { EXCLUDE_FROM_LOAD_BALANCERS: null } });
     }
     patch
 }
@@ -213,7 +278,8 @@ fn unlabel_patch(object: &DynamicObject) -> Option<Value> {
 
 /// Like [`unlabel_patch`], but keeps the label and marks its command as finished.
 fn finished_patch(node: &DynamicObject) -> Option<Value> {
-    let mut patch = unlabel_patch(node).filter(|_| !node.annotations().contains_key(REPLACEMENT_FINISHED))?;
+    let mut patch =
+        unlabel_patch(node).filter(|_| !node.annotations().contains_key(REPLACEMENT_FINISHED))?;
     patch["metadata"].as_object_mut()?.remove("labels");
     patch["metadata"]["annotations"][REPLACEMENT_FINISHED] = json!("true");
     Some(patch)

@@ -30,7 +30,10 @@ pub enum ApplyError {
 /// Formats a 403 error. RBAC is not the only cause: admission policies, webhooks, quotas and terminating namespaces
 /// also return 403.
 fn forbidden(object: &str, message: &str) -> String {
-    if ["denied", "quota", "being terminated"].iter().any(|word| message.contains(word)) {
+    if ["denied", "quota", "being terminated"]
+        .iter()
+        .any(|word| message.contains(word))
+    {
         format!("the API server rejected the request for {object}: {message}")
     } else {
         format!("missing permission for {object}: {message}; grant it in the chart's RBAC")
@@ -52,14 +55,20 @@ impl ApplyError {
 
     /// Returns whether the error is expected in normal operation and the next reconcile resolves it.
     pub fn is_benign(&self) -> bool {
-        matches!(self, Self::NotLeading { .. } | Self::Conflict { .. } | Self::Gone { .. })
+        matches!(
+            self,
+            Self::NotLeading { .. } | Self::Conflict { .. } | Self::Gone { .. }
+        )
     }
 
     /// Returns whether a request failed authorization (`forbiddenMessage` in the API server's `responsewriters/errors.go`) or
     /// authentication. An admission denial has a different message.
     pub fn is_missing_permission(&self) -> bool {
-        let Self::Forbidden { message, .. } = self else { return false };
-        let denials = ["get", "list", "watch", "create", "patch"].map(|verb| format!(" cannot {verb} resource"));
+        let Self::Forbidden { message, .. } = self else {
+            return false;
+        };
+        let denials = ["get", "list", "watch", "create", "patch"]
+            .map(|verb| format!(" cannot {verb} resource"));
         message.contains("Unauthorized") || denials.iter().any(|denial| message.contains(denial))
     }
 
@@ -79,7 +88,9 @@ impl ApplyError {
     /// Makes a denial by the chart's policy transient, so that the write is retried and its handover or command continues.
     pub(super) fn during_upgrade(self) -> Self {
         match self {
-            Self::Forbidden { object, message } if message.contains("denied request: Belay may") => {
+            Self::Forbidden { object, message }
+                if message.contains("denied request: Belay may") =>
+            {
                 Self::Unreachable { object, message }
             }
             other => other,
@@ -96,15 +107,30 @@ impl ApplyError {
                 // Returned by admission during API server startup (`k8s.io/apiserver`, `pkg/admission/handler.go`,
                 // `WaitForReady`).
                 403 if status.message.contains("not yet ready to handle request") => {
-                    Self::Unreachable { object, message: status.message.clone() }
+                    Self::Unreachable {
+                        object,
+                        message: status.message.clone(),
+                    }
                 }
-                401 | 403 => Self::Forbidden { object, message: status.message.clone() },
+                401 | 403 => Self::Forbidden {
+                    object,
+                    message: status.message.clone(),
+                },
                 // A merge patch whose `metadata.uid` does not match the object returns 422.
                 422 if status.message.contains("metadata.uid") => Self::Gone { object },
-                429 | 500.. => Self::Unreachable { object, message: status.message.clone() },
-                _ => Self::Refused { object, message: status.message.clone() },
+                429 | 500.. => Self::Unreachable {
+                    object,
+                    message: status.message.clone(),
+                },
+                _ => Self::Refused {
+                    object,
+                    message: status.message.clone(),
+                },
             },
-            other => Self::Unreachable { object, message: crate::client::describe(&other) },
+            other => Self::Unreachable {
+                object,
+                message: crate::client::describe(&other),
+            },
         }
     }
 }

@@ -35,12 +35,22 @@ pub(super) async fn publish_all(
     let shared_recorder = Recorder::new(client.clone(), reporter.clone());
     while let Some(QueuedEvent { event, is_distinct }) = queue.recv().await {
         // A recorder merges Events that differ only in their note, but only with Events that it wrote itself.
-        let recorder = if is_distinct { &Recorder::new(client.clone(), reporter.clone()) } else { &shared_recorder };
+        let recorder = if is_distinct {
+            &Recorder::new(client.clone(), reporter.clone())
+        } else {
+            &shared_recorder
+        };
         rate.take().await;
         let regarding = &event.regarding;
-        let object = format!("Event {} on {} {}/{}", event.reason, regarding.kind, event.namespace, regarding.name);
+        let object = format!(
+            "Event {} on {} {}/{}",
+            event.reason, regarding.kind, event.namespace, regarding.name
+        );
         let result = with_timeout(object, publish(recorder, &event)).await;
-        metrics.count_write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
+        metrics.count_write(
+            "Event",
+            result.as_ref().err().map_or("Ok", ApplyError::label),
+        );
         if let Err(error) = result {
             tracing::warn!(%error, "failed to publish an Event; dropping it (if this repeats, check the RBAC permission to create \
                  Events)");
@@ -50,9 +60,16 @@ pub(super) async fn publish_all(
 
 async fn publish(recorder: &Recorder, event: &Event) -> kube::Result<()> {
     let regarding = reference(&event.namespace, &event.regarding);
-    let secondary = event.related.as_ref().map(|related| reference(&event.namespace, related));
+    let secondary = event
+        .related
+        .as_ref()
+        .map(|related| reference(&event.namespace, related));
     let event = KubeEvent {
-        type_: if event.warning { EventType::Warning } else { EventType::Normal },
+        type_: if event.warning {
+            EventType::Warning
+        } else {
+            EventType::Normal
+        },
         reason: event.reason.to_owned(),
         note: Some(event.note.clone()),
         action: event.action.to_owned(),

@@ -24,7 +24,10 @@ pub fn display_name(namespace: &str, name: &str) -> String {
 
 /// Creates an EvictionHold. Returns false if it already exists.
 pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::Result<bool> {
-    match holds_api(client, namespace).create(&PostParams::default(), &api::EvictionHold::from_spec(spec)).await {
+    match holds_api(client, namespace)
+        .create(&PostParams::default(), &api::EvictionHold::from_spec(spec))
+        .await
+    {
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
         result => result.map(|_| true),
     }
@@ -39,12 +42,20 @@ pub async fn note_request(
     uid: &str,
     requested_at: Timestamp,
 ) -> kube::Result<()> {
-    let patch = json!({ "metadata": { "uid": uid }, "status": { "lastRequestedAt": Time(requested_at) } });
-    holds_api(client, namespace).patch_status(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
+    let patch =
+        json!({ "metadata": { "uid": uid }, "status": { "lastRequestedAt": Time(requested_at) } });
+    holds_api(client, namespace)
+        .patch_status(name, &belay_patch_params(), &Patch::Merge(patch))
+        .await
+        .map(drop)
 }
 
 /// Replaces the status of a hold if the hold is unchanged. Returns the updated metadata.
-pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatus) -> kube::Result<ObjectMeta> {
+pub(super) async fn update(
+    client: &Client,
+    hold: &ObjectRef,
+    status: &HoldStatus,
+) -> kube::Result<ObjectMeta> {
     let patch = json!({
         "apiVersion": BELAY_V1ALPHA1,
         "kind": "EvictionHold",
@@ -52,12 +63,18 @@ pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatu
         "status": hold_status(status),
     });
     let api = holds_api(client, &hold.namespace);
-    Ok(api.patch_status(&hold.name, &belay_patch_params(), &Patch::Merge(patch)).await?.metadata)
+    Ok(api
+        .patch_status(&hold.name, &belay_patch_params(), &Patch::Merge(patch))
+        .await?
+        .metadata)
 }
 
 /// Deletes a hold if it is unchanged.
 pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
-    holds_api(client, &hold.namespace).delete(&hold.name, &delete_params_if_unchanged(hold)).await.map(drop)
+    holds_api(client, &hold.namespace)
+        .delete(&hold.name, &delete_params_if_unchanged(hold))
+        .await
+        .map(drop)
 }
 
 /// Converts the status to its API form. Unset fields are written as null, so that a merge patch removes them.

@@ -15,8 +15,18 @@ pub async fn ensure(client: &Client, applier: &Applier) -> Result<ConsolidationP
         return Ok(existing);
     }
     let empty_plan = ConsolidationPlan::empty();
-    let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    match applier.write(ConsolidationPlan::KIND, OBJECT.to_owned(), api.create(&params, &empty_plan)).await {
+    let params = PostParams {
+        field_manager: Some(FIELD_MANAGER.to_owned()),
+        ..PostParams::default()
+    };
+    match applier
+        .write(
+            ConsolidationPlan::KIND,
+            OBJECT.to_owned(),
+            api.create(&params, &empty_plan),
+        )
+        .await
+    {
         Err(ApplyError::Conflict { .. }) => with_timeout(OBJECT.to_owned(), api.get(NAME)).await,
         created => created,
     }

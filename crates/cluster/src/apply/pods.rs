@@ -23,14 +23,26 @@ pub async fn patch_pod(
 ) -> kube::Result<ObjectMeta> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
     let params = belay_patch_params();
-    let written = api.patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes))).await?;
+    let written = api
+        .patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes)))
+        .await?;
     Ok(written.metadata)
 }
 
 /// Like [`patch_pod`], but can also change the pod's owners.
-pub async fn patch_held_pod(client: &Client, pod: &ObjectRef, changes: &Changes) -> kube::Result<()> {
+pub async fn patch_held_pod(
+    client: &Client,
+    pod: &ObjectRef,
+    changes: &Changes,
+) -> kube::Result<()> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    api.patch_metadata(&pod.name, &belay_patch_params(), &Patch::Merge(held_pod_patch(pod, changes))).await.map(drop)
+    api.patch_metadata(
+        &pod.name,
+        &belay_patch_params(),
+        &Patch::Merge(held_pod_patch(pod, changes)),
+    )
+    .await
+    .map(drop)
 }
 
 /// Sends the changes that `decide` returns for a pod's metadata through authorization and admission, without storing them.
@@ -42,7 +54,9 @@ pub async fn try_held_pod(
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
     let meta = api.get_metadata(&pod.name).await?.metadata;
     let patch = Patch::Merge(held_pod_patch(&object_ref(&meta), &decide(&meta)));
-    api.patch_metadata(&pod.name, &belay_patch_params().dry_run(), &patch).await.map(drop)
+    api.patch_metadata(&pod.name, &belay_patch_params().dry_run(), &patch)
+        .await
+        .map(drop)
 }
 
 /// Builds a merge patch for labels, annotations and owners, with UID and resourceVersion preconditions.
@@ -66,21 +80,34 @@ pub async fn update_held_pod(
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
     let mut attempt = 1;
     loop {
-        let meta = api.get_metadata_opt(&pod.name).await?.map(|found| found.metadata);
-        let meta = meta.filter(|meta| meta.uid.as_ref() == Some(&pod.uid) && meta.deletion_timestamp.is_none());
-        let Some((changes, meta)) = meta.map(|meta| (decide(&meta), meta)).filter(|(changes, _)| !changes.is_empty())
+        let meta = api
+            .get_metadata_opt(&pod.name)
+            .await?
+            .map(|found| found.metadata);
+        let meta = meta.filter(|meta| {
+            meta.uid.as_ref() == Some(&pod.uid) && meta.deletion_timestamp.is_none()
+        });
+        let Some((changes, meta)) = meta
+            .map(|meta| (decide(&meta), meta))
+            .filter(|(changes, _)| !changes.is_empty())
         else {
             return Ok(());
         };
         match patch_held_pod(client, &object_ref(&meta), &changes).await {
-            Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => attempt += 1,
+            Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => {
+                attempt += 1
+            }
             result => return result,
         }
     }
 }
 
 /// Requests an eviction. Returns `false` if a PodDisruptionBudget or a hold denies it, or the pod no longer exists.
-pub(super) async fn evict(client: &Client, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> kube::Result<bool> {
+pub(super) async fn evict(
+    client: &Client,
+    pod: &ObjectRef,
+    grace_period_seconds: Option<i64>,
+) -> kube::Result<bool> {
     match request_eviction(client, pod, grace_period_seconds).await {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 429) => Ok(false),
         result => result.map(|()| true),
@@ -88,7 +115,11 @@ pub(super) async fn evict(client: &Client, pod: &ObjectRef, grace_period_seconds
 }
 
 /// Requests the eviction of the pod with this UID. A denial is an error.
-pub async fn request_eviction(client: &Client, pod: &ObjectRef, grace_period_seconds: Option<i64>) -> kube::Result<()> {
+pub async fn request_eviction(
+    client: &Client,
+    pod: &ObjectRef,
+    grace_period_seconds: Option<i64>,
+) -> kube::Result<()> {
     let mut eviction = json!({
         "apiVersion": POLICY_V1, "kind": "Eviction", "metadata": { "namespace": pod.namespace, "name": pod.name },
         "deleteOptions": { "preconditions": { "uid": pod.uid } },
@@ -96,12 +127,20 @@ pub async fn request_eviction(client: &Client, pod: &ObjectRef, grace_period_sec
     if let Some(seconds) = grace_period_seconds {
         eviction["deleteOptions"]["gracePeriodSeconds"] = seconds.into();
     }
-    let (pods, params) = (Api::<Pod>::namespaced(client.clone(), &pod.namespace), PostParams::default());
-    pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, &params, &eviction).await.map(drop)
+    let (pods, params) = (
+        Api::<Pod>::namespaced(client.clone(), &pod.namespace),
+        PostParams::default(),
+    );
+    pods.create_subresource::<_, serde_json::Value>("eviction", &pod.name, &params, &eviction)
+        .await
+        .map(drop)
 }
 
 /// Builds a merge patch for labels and annotations, with UID and resourceVersion preconditions.
-pub(super) fn pod_patch(pod: &ObjectRef, changes: &BTreeMap<Key, Option<String>>) -> serde_json::Value {
+pub(super) fn pod_patch(
+    pod: &ObjectRef,
+    changes: &BTreeMap<Key, Option<String>>,
+) -> serde_json::Value {
     let mut labels = serde_json::Map::new();
     let mut annotations = serde_json::Map::new();
     for (key, value) in changes {

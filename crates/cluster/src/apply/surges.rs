@@ -25,7 +25,9 @@ pub fn scaled_object() -> GroupKind {
 pub fn scaler_resource(scaler_kind: ScalerKind, resources: &Resources) -> Option<ServedKind> {
     match scaler_kind {
         ScalerKind::Deployment => Some(ServedKind::built_in::<Deployment>()),
-        ScalerKind::HorizontalPodAutoscaler => Some(ServedKind::built_in::<HorizontalPodAutoscaler>()),
+        ScalerKind::HorizontalPodAutoscaler => {
+            Some(ServedKind::built_in::<HorizontalPodAutoscaler>())
+        }
         ScalerKind::Rollout => resources.get(&project::rollout::kind()),
         ScalerKind::ScaledObject => resources.get(&scaled_object()),
     }
@@ -33,7 +35,12 @@ pub fn scaler_resource(scaler_kind: ScalerKind, resources: &Resources) -> Option
 
 /// Returns how error messages refer to a scaler.
 pub fn scaler_display_name(scaler_kind: ScalerKind, object: &ObjectRef) -> String {
-    format!("{} {}/{}", scaler_kind.kind(), object.namespace, object.name)
+    format!(
+        "{} {}/{}",
+        scaler_kind.kind(),
+        object.namespace,
+        object.name
+    )
 }
 
 /// Writes the scaler's replica field and the surge record if the object is unchanged. Returns the updated metadata.
@@ -44,7 +51,13 @@ pub async fn write_surge(
     replicas: Option<i32>,
     record: Option<&surge::SurgeRecord>,
 ) -> kube::Result<ObjectMeta> {
-    patch(api, object, &surge_patch(scaler_kind, object, replicas, record), None).await
+    patch(
+        api,
+        object,
+        &surge_patch(scaler_kind, object, replicas, record),
+        None,
+    )
+    .await
 }
 
 pub(super) async fn patch(
@@ -54,7 +67,10 @@ pub(super) async fn patch(
     manager: Option<&str>,
 ) -> kube::Result<ObjectMeta> {
     let params = patch_params_for(manager.unwrap_or(FIELD_MANAGER));
-    Ok(api.patch_metadata(&object.name, &params, &Patch::Merge(changes)).await?.metadata)
+    Ok(api
+        .patch_metadata(&object.name, &params, &Patch::Merge(changes))
+        .await?
+        .metadata)
 }
 
 /// Builds a merge patch for the scaler's replica field and the surge record, with preconditions.
@@ -76,17 +92,23 @@ pub(super) fn record_patch(
     record: Option<&surge::SurgeRecord>,
 ) -> serde_json::Value {
     let mut patch = precondition_patch(object);
-    patch["metadata"]["annotations"] = json!({ surge::SURGE_ANNOTATION: record.map(surge::render) });
+    patch["metadata"]["annotations"] =
+        json!({ surge::SURGE_ANNOTATION: record.map(surge::render) });
     if !scaler_kind.is_autoscaler() {
-        patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| RaisedField::Replicas.label(record)) });
+        patch["metadata"]["labels"] =
+            json!({ SURGE_LABEL: record.map(|record| RaisedField::Replicas.label(record)) });
     }
     patch
 }
 
 /// Builds a merge patch for the workload label that copies its autoscaler's surge record.
-pub(super) fn copy_patch(workload: &ObjectRef, record: Option<&surge::SurgeRecord>) -> serde_json::Value {
+pub(super) fn copy_patch(
+    workload: &ObjectRef,
+    record: Option<&surge::SurgeRecord>,
+) -> serde_json::Value {
     let mut patch = precondition_patch(workload);
-    patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| RaisedField::Minimum.label(record)) });
+    patch["metadata"]["labels"] =
+        json!({ SURGE_LABEL: record.map(|record| RaisedField::Minimum.label(record)) });
     patch
 }
 

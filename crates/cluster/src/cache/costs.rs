@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use belay_decide::cost::cluster::{
-    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, PodName, ReconcileOutcome, ReconcileProgress,
+    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, PodName, ReconcileOutcome,
+    ReconcileProgress,
 };
 use belay_decide::cost::{NodeFacts, SetKind};
 use jiff::Timestamp;
@@ -34,7 +35,10 @@ pub struct DeletionCostCache {
 
 impl DeletionCostCache {
     pub fn new(cluster: Cluster) -> Self {
-        Self { cluster: Arc::new(RwLock::new(cluster)), changed: Arc::default() }
+        Self {
+            cluster: Arc::new(RwLock::new(cluster)),
+            changed: Arc::default(),
+        }
     }
 
     /// Runs a closure under the read lock.
@@ -144,10 +148,19 @@ impl<V: Cached + Send> Sink<V> for CostSink {
 impl Sink<KnownPod> for CostSink {
     fn replace(&mut self, mut pods: Vec<KnownPod>) {
         let Some(costs) = &self.0 else { return };
-        let listed: HashSet<_> = pods.iter().map(|known| (&known.pod.namespace, &known.pod.name)).collect();
-        let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, LIST_BATCH_SIZE)));
-        let deleted = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
-        costs.write_each(deleted, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
+        let listed: HashSet<_> = pods
+            .iter()
+            .map(|known| (&known.pod.namespace, &known.pod.name))
+            .collect();
+        let pages =
+            (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, LIST_BATCH_SIZE)));
+        let deleted = pages
+            .flatten()
+            .filter(|(namespace, name)| !listed.contains(&(namespace, name)))
+            .collect();
+        costs.write_each(deleted, |cluster, (namespace, name): PodName| {
+            cluster.remove_pod(&namespace, &name)
+        });
         // If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         if listed.len() == pods.len() {
             pods.retain(|known| !costs.read(|cluster| cluster.is_up_to_date(known)));
@@ -321,7 +334,8 @@ impl Cached for Option<PlannedNodes> {
     }
 
     fn take(self, cluster: &mut Cluster) {
-        self.map(|_| PlannedNodes::default()).put(cluster, Clock::wall());
+        self.map(|_| PlannedNodes::default())
+            .put(cluster, Clock::wall());
     }
 
     fn retain(cluster: &mut Cluster, keys: &HashSet<bool>) {

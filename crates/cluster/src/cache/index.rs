@@ -36,7 +36,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
 
 pub use self::autoscalers::AutoscalerSink;
-pub use self::busy::{BusyFacts, BusyPodSink, GovernedPod, LinkedSink, MemberSink, OwnerSink, RelatedSink, find_hold};
+pub use self::busy::{
+    BusyFacts, BusyPodSink, GovernedPod, LinkedSink, MemberSink, OwnerSink, RelatedSink, find_hold,
+};
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::eviction_requests::PodEvictions;
 pub use self::launches::NodeClaimSink;
@@ -129,19 +131,31 @@ pub struct Index {
 impl Index {
     /// Creates an empty cache for these busy rules that does not track changes.
     pub fn new(rules: Vec<Rule>) -> Self {
-        Self { rules: Arc::new(rules), ..Self::default() }
+        Self {
+            rules: Arc::new(rules),
+            ..Self::default()
+        }
     }
 
     /// Sets the Deployment of Belay's controller.
     #[must_use]
     pub fn with_controller(self, controller: WorkloadKey) -> Self {
-        Self { controller: Some(Arc::new(controller)), ..self }
+        Self {
+            controller: Some(Arc::new(controller)),
+            ..self
+        }
     }
 
     /// Creates an empty cache that tracks changes. The caller must drain the [`Dirty`] set, or changes accumulate.
     pub fn with_dirty_tracking(rules: Vec<Rule>) -> (Self, Dirty) {
         let dirty = Dirty::default();
-        (Self { dirty: Some(dirty.clone()), ..Self::new(rules) }, dirty)
+        (
+            Self {
+                dirty: Some(dirty.clone()),
+                ..Self::new(rules)
+            },
+            dirty,
+        )
     }
 }
 
@@ -205,7 +219,11 @@ impl Index {
     }
 }
 
-fn get<'a, V, K: Borrow<str> + Eq + Hash>(map: &'a NamespacedMap<V, K>, namespace: &str, name: &str) -> Option<&'a V> {
+fn get<'a, V, K: Borrow<str> + Eq + Hash>(
+    map: &'a NamespacedMap<V, K>,
+    namespace: &str,
+    name: &str,
+) -> Option<&'a V> {
     map.get(namespace)?.get(name)
 }
 
@@ -213,7 +231,9 @@ fn insert<V>(map: &mut NamespacedMap<V>, namespace: &str, name: &str, value: V) 
     if let Some(in_namespace) = map.get_mut(namespace) {
         return in_namespace.insert(name.into(), value);
     }
-    map.entry(namespace.into()).or_default().insert(name.into(), value)
+    map.entry(namespace.into())
+        .or_default()
+        .insert(name.into(), value)
 }
 
 /// Removes a value from a key's set, and removes the set if it becomes empty.
@@ -232,7 +252,11 @@ where
     }
 }
 
-fn remove<V, K: Borrow<str> + Eq + Hash>(map: &mut NamespacedMap<V, K>, namespace: &str, name: &str) -> Option<V> {
+fn remove<V, K: Borrow<str> + Eq + Hash>(
+    map: &mut NamespacedMap<V, K>,
+    namespace: &str,
+    name: &str,
+) -> Option<V> {
     let in_namespace = map.get_mut(namespace)?;
     let removed = in_namespace.remove(name);
     if in_namespace.is_empty() {

@@ -57,7 +57,11 @@ impl JsonPool {
 impl Objects {
     /// Creates an empty cache that counts its changes in `changes`.
     pub fn new(changes: watch::Sender<u64>) -> Self {
-        Self { kinds: Arc::default(), shared_json: Arc::default(), changes }
+        Self {
+            kinds: Arc::default(),
+            shared_json: Arc::default(),
+            changes,
+        }
     }
 
     /// Converts an object to its cached form.
@@ -67,7 +71,10 @@ impl Objects {
 
     /// Returns a sink for objects of one kind.
     pub fn sink(&self, kind: Kind) -> KindSink {
-        KindSink { objects: self.clone(), kind }
+        KindSink {
+            objects: self.clone(),
+            kind,
+        }
     }
 
     /// Returns all current objects. They are shared rather than copied, and reading them does not block the watches.
@@ -76,24 +83,44 @@ impl Objects {
     }
 
     pub fn of_kind(&self, kind: Kind) -> Vec<Entry> {
-        self.kinds.lock().get(&kind).into_iter().flatten().cloned().collect()
+        self.kinds
+            .lock()
+            .get(&kind)
+            .into_iter()
+            .flatten()
+            .cloned()
+            .collect()
     }
 
     /// Returns the objects of a namespaced kind whose `NAMESPACE/NAME` starts with `prefix`.
     pub fn with_prefix(&self, kind: Kind, prefix: &str) -> Vec<Entry> {
         let kinds = self.kinds.lock();
-        let from_prefix = kinds.get(&kind).map(|all| all.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)));
-        from_prefix.into_iter().flatten().take_while(|entry| entry.name().starts_with(prefix)).cloned().collect()
+        let from_prefix = kinds
+            .get(&kind)
+            .map(|all| all.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)));
+        from_prefix
+            .into_iter()
+            .flatten()
+            .take_while(|entry| entry.name().starts_with(prefix))
+            .cloned()
+            .collect()
     }
 
     /// Returns whether the cache has any object of this kind.
     pub fn has(&self, kind: Kind) -> bool {
-        self.kinds.lock().get(&kind).is_some_and(|entries| !entries.is_empty())
+        self.kinds
+            .lock()
+            .get(&kind)
+            .is_some_and(|entries| !entries.is_empty())
     }
 
     /// Returns one object. `namespace` is empty for cluster-scoped kinds.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<Entry> {
-        self.kinds.lock().get(&kind)?.get(&*entry::key(namespace, name)).cloned()
+        self.kinds
+            .lock()
+            .get(&kind)?
+            .get(&*entry::key(namespace, name))
+            .cloned()
     }
 
     /// Signals that an input of the plan has changed.
@@ -127,12 +154,20 @@ impl Sink<Entry> for KindSink {
         let new: BTreeSet<Entry> = objects.into_iter().collect();
         self.change(|entries| {
             let old = std::mem::replace(entries, new);
-            old.len() != entries.len() || old.iter().zip(&*entries).any(|(old, new)| !old.is_equivalent(new))
+            old.len() != entries.len()
+                || old
+                    .iter()
+                    .zip(&*entries)
+                    .any(|(old, new)| !old.is_equivalent(new))
         });
     }
 
     fn apply(&mut self, object: Entry) {
-        self.change(|entries| entries.replace(object.clone()).is_none_or(|old| !old.is_equivalent(&object)));
+        self.change(|entries| {
+            entries
+                .replace(object.clone())
+                .is_none_or(|old| !old.is_equivalent(&object))
+        });
     }
 
     fn delete(&mut self, object: Entry) {

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::admissionregistration::v1::{
-    MutatingWebhook, MutatingWebhookConfiguration, ValidatingWebhook, ValidatingWebhookConfiguration,
-    WebhookClientConfig,
+    MutatingWebhook, MutatingWebhookConfiguration, ValidatingWebhook,
+    ValidatingWebhookConfiguration, WebhookClientConfig,
 };
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -46,9 +46,13 @@ impl Trust {
     /// Starts the watches.
     pub fn watch(watches: &Watches, namespace: &str, config: &Config) -> Self {
         let (certs, changed) = (Arc::default(), watch::Sender::new(()));
-        let watch_state = WatchState { observed: certs, changed };
+        let watch_state = WatchState {
+            observed: certs,
+            changed,
+        };
         let client = &watches.client;
-        let by_name = |name: &str| watcher::Config::default().fields(&format!("metadata.name={name}"));
+        let by_name =
+            |name: &str| watcher::Config::default().fields(&format!("metadata.name={name}"));
         let names = &config.webhook_configurations;
         let secret = (config.certs.mode == CertsMode::Auto).then(|| {
             watches.start(
@@ -65,24 +69,42 @@ impl Trust {
                 Api::<ValidatingWebhookConfiguration>::all(client.clone()),
                 by_name(&names.validating),
                 |config| Some(validating_bundles(config)),
-                BundleSink { state: watch_state.clone(), kind: ConfigKind::Validating },
+                BundleSink {
+                    state: watch_state.clone(),
+                    kind: ConfigKind::Validating,
+                },
             ),
             watches.start(
                 "MutatingWebhookConfiguration",
                 Api::<MutatingWebhookConfiguration>::all(client.clone()),
                 by_name(&names.mutating),
                 |config| Some(mutating_bundles(config)),
-                BundleSink { state: watch_state.clone(), kind: ConfigKind::Mutating },
+                BundleSink {
+                    state: watch_state.clone(),
+                    kind: ConfigKind::Mutating,
+                },
             ),
         ];
-        Self { state: watch_state, health: secret.into_iter().chain(configurations).collect() }
+        Self {
+            state: watch_state,
+            health: secret.into_iter().chain(configurations).collect(),
+        }
     }
 
     /// Creates a cache that contains only these CA bundles.
     #[cfg(any(test, feature = "testing"))]
     pub fn with_bundles(bundles: Vec<LiveCaBundle>) -> Self {
-        let certs = Arc::new(RwLock::new(ObservedCerts { validating: bundles, ..ObservedCerts::default() }));
-        Self { state: WatchState { observed: certs, changed: watch::Sender::new(()) }, health: Vec::new() }
+        let certs = Arc::new(RwLock::new(ObservedCerts {
+            validating: bundles,
+            ..ObservedCerts::default()
+        }));
+        Self {
+            state: WatchState {
+                observed: certs,
+                changed: watch::Sender::new(()),
+            },
+            health: Vec::new(),
+        }
     }
 
     /// Simulates a change of the Secret.
@@ -105,7 +127,12 @@ impl Trust {
     /// Returns the CA bundle of each entry in Belay's webhook configurations.
     pub fn live_bundles(&self) -> Vec<LiveCaBundle> {
         let certs = self.state.observed.read();
-        certs.validating.iter().chain(&certs.mutating).cloned().collect()
+        certs
+            .validating
+            .iter()
+            .chain(&certs.mutating)
+            .cloned()
+            .collect()
     }
 
     /// Succeeds if every watch has completed its initial list.
@@ -128,7 +155,12 @@ impl WatchState {
 
 /// Parses the CA Secret.
 pub fn parse_secret(secret: &Secret) -> Result<CaSecret, String> {
-    let data: SecretData = secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone())).collect();
+    let data: SecretData = secret
+        .data
+        .iter()
+        .flatten()
+        .map(|(key, value)| (key.clone(), value.0.clone()))
+        .collect();
     CaSecret::parse(&data).map_err(|error| {
         let name = secret.metadata.name.as_deref().unwrap_or_default();
         format!("Secret {name}: {error}")
@@ -138,7 +170,12 @@ pub fn parse_secret(secret: &Secret) -> Result<CaSecret, String> {
 /// Returns the CA bundle of each webhook in the configuration.
 pub fn validating_bundles(config: &ValidatingWebhookConfiguration) -> Vec<LiveCaBundle> {
     let bundle_of = |webhook: &ValidatingWebhook| {
-        live_bundle(ConfigKind::Validating, &config.metadata, &webhook.name, &webhook.client_config)
+        live_bundle(
+            ConfigKind::Validating,
+            &config.metadata,
+            &webhook.name,
+            &webhook.client_config,
+        )
     };
     config.webhooks.iter().flatten().map(bundle_of).collect()
 }
@@ -146,15 +183,33 @@ pub fn validating_bundles(config: &ValidatingWebhookConfiguration) -> Vec<LiveCa
 /// Returns the CA bundle of each webhook in the configuration.
 pub fn mutating_bundles(config: &MutatingWebhookConfiguration) -> Vec<LiveCaBundle> {
     let bundle_of = |webhook: &MutatingWebhook| {
-        live_bundle(ConfigKind::Mutating, &config.metadata, &webhook.name, &webhook.client_config)
+        live_bundle(
+            ConfigKind::Mutating,
+            &config.metadata,
+            &webhook.name,
+            &webhook.client_config,
+        )
     };
     config.webhooks.iter().flatten().map(bundle_of).collect()
 }
 
-fn live_bundle(kind: ConfigKind, config: &ObjectMeta, webhook: &str, client: &WebhookClientConfig) -> LiveCaBundle {
+fn live_bundle(
+    kind: ConfigKind,
+    config: &ObjectMeta,
+    webhook: &str,
+    client: &WebhookClientConfig,
+) -> LiveCaBundle {
     LiveCaBundle {
-        entry: Entry { kind, config: config.name.clone().unwrap_or_default(), webhook: webhook.to_owned() },
-        ca_bundle: client.ca_bundle.as_ref().map(|bundle| bundle.0.clone()).unwrap_or_default(),
+        entry: Entry {
+            kind,
+            config: config.name.clone().unwrap_or_default(),
+            webhook: webhook.to_owned(),
+        },
+        ca_bundle: client
+            .ca_bundle
+            .as_ref()
+            .map(|bundle| bundle.0.clone())
+            .unwrap_or_default(),
     }
 }
 

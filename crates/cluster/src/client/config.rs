@@ -46,70 +46,149 @@ impl ClientConfig {
     ) -> Result<Self, ClientError> {
         let Some(kubeconfig) = files.merge()? else {
             let is_default = context.is_none() && !matches!(files, Files::Flag(_));
-            let kube = is_default.then(in_cluster).flatten().ok_or_else(|| ClientError::NoCluster(files.names()))?;
-            return Ok(Self { kube, proxy_url: None, user: None });
+            let kube = is_default
+                .then(in_cluster)
+                .flatten()
+                .ok_or_else(|| ClientError::NoCluster(files.names()))?;
+            return Ok(Self {
+                kube,
+                proxy_url: None,
+                user: None,
+            });
         };
         let selected = select(&kubeconfig, files, context)?;
-        Self::from_context(kubeconfig, selected, files).await.map_err(|error| files.error(error.to_string()))
+        Self::from_context(kubeconfig, selected, files)
+            .await
+            .map_err(|error| files.error(error.to_string()))
     }
 
-    async fn from_context(kubeconfig: Kubeconfig, context: Context, files: &Files) -> Result<Self, KubeconfigError> {
-        let cluster = kubeconfig.clusters.into_iter().find(|named| named.name == context.cluster);
-        let cluster =
-            cluster.and_then(|named| named.cluster).ok_or(KubeconfigError::LoadClusterOfContext(context.cluster))?;
-        let server = cluster.server.as_deref().ok_or(KubeconfigError::MissingClusterUrl)?;
+    async fn from_context(
+        kubeconfig: Kubeconfig,
+        context: Context,
+        files: &Files,
+    ) -> Result<Self, KubeconfigError> {
+        let cluster = kubeconfig
+            .clusters
+            .into_iter()
+            .find(|named| named.name == context.cluster);
+        let cluster = cluster
+            .and_then(|named| named.cluster)
+            .ok_or(KubeconfigError::LoadClusterOfContext(context.cluster))?;
+        let server = cluster
+            .server
+            .as_deref()
+            .ok_or(KubeconfigError::MissingClusterUrl)?;
 
         // kubectl uses HTTP and no credentials for such a server (client-go, `rest/url_utils.go`).
         let has_scheme = server.contains("://");
         let (scheme, address) = server.split_once("://").unwrap_or(("http", server));
         // The HTTP client does not send a user and password in the URL, but it logs them.
-        let host_start = address.split('/').next().and_then(|authority| authority.rfind('@')).map_or(0, |at| at + 1);
+        let host_start = address
+            .split('/')
+            .next()
+            .and_then(|authority| authority.rfind('@'))
+            .map_or(0, |at| at + 1);
         let server = format!("{scheme}://{}", &address[host_start..]);
         let mut kube = Config::new(server.parse().map_err(KubeconfigError::ParseClusterUrl)?);
         if let Some(namespace) = context.namespace.filter(|namespace| !namespace.is_empty()) {
             kube.default_namespace = namespace;
         }
-        kube.root_cert =
-            load_ca(cluster.certificate_authority_data.as_deref(), cluster.certificate_authority.as_deref()).await?;
+        kube.root_cert = load_ca(
+            cluster.certificate_authority_data.as_deref(),
+            cluster.certificate_authority.as_deref(),
+        )
+        .await?;
         kube.accept_invalid_certs = cluster.insecure_skip_tls_verify.unwrap_or(false);
         kube.disable_compression = cluster.disable_compression.unwrap_or(false);
         kube.tls_server_name.clone_from(&cluster.tls_server_name);
 
         // As in kubectl, a user that does not exist has no credentials.
         let name = context.user.unwrap_or_default();
-        let user = kubeconfig.auth_infos.into_iter().find(|named| named.name == name);
-        kube.auth_info = user.and_then(|named| named.auth_info).filter(|_| has_scheme).unwrap_or_default();
-        if let Some(exec) = kube.auth_info.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
+        let user = kubeconfig
+            .auth_infos
+            .into_iter()
+            .find(|named| named.name == name);
+        kube.auth_info = user
+            .and_then(|named| named.auth_info)
+            .filter(|_| has_scheme)
+            .unwrap_or_default();
+        if let Some(exec) = kube
+            .auth_info
+            .exec
+            .as_mut()
+            .filter(|exec| exec.provide_cluster_info)
+        {
             exec.cluster = Some((&cluster).try_into()?);
         }
-        Ok(Self { kube, proxy_url: cluster.proxy_url, user: Some(UserEntry { name, files: files.paths().to_vec() }) })
+        Ok(Self {
+            kube,
+            proxy_url: cluster.proxy_url,
+            user: Some(UserEntry {
+                name,
+                files: files.paths().to_vec(),
+            }),
+        })
     }
 }
 
-fn select(kubeconfig: &Kubeconfig, files: &Files, context: Option<&str>) -> Result<Context, ClientError> {
+fn select(
+    kubeconfig: &Kubeconfig,
+    files: &Files,
+    context: Option<&str>,
+) -> Result<Context, ClientError> {
     let name = context.or(kubeconfig.current_context.as_deref());
-    let found = kubeconfig.contexts.iter().find(|named| Some(named.name.as_str()) == name);
-    found.and_then(|named| named.context.clone()).ok_or_else(|| {
-        let mut names: Vec<&str> = kubeconfig.contexts.iter().map(|named| named.name.as_str()).collect();
-        names.sort_unstable();
-        match context {
-            _ if names.is_empty() => files.error("it has no contexts".to_owned()),
-            Some(name) => {
-                ClientError::UnknownContext { files: files.names(), name: name.to_owned(), available: names.join(", ") }
+    let found = kubeconfig
+        .contexts
+        .iter()
+        .find(|named| Some(named.name.as_str()) == name);
+    found
+        .and_then(|named| named.context.clone())
+        .ok_or_else(|| {
+            let mut names: Vec<&str> = kubeconfig
+                .contexts
+                .iter()
+                .map(|named| named.name.as_str())
+                .collect();
+            names.sort_unstable();
+            match context {
+                _ if names.is_empty() => files.error("it has no contexts".to_owned()),
+                Some(name) => ClientError::UnknownContext {
+                    files: files.names(),
+                    name: name.to_owned(),
+                    available: names.join(", "),
+                },
+                None => ClientError::NoCurrentContext {
+                    files: files.names(),
+                    available: names.join(", "),
+                },
             }
-            None => ClientError::NoCurrentContext { files: files.names(), available: names.join(", ") },
-        }
-    })
+        })
 }
 
 /// Returns the DER certificates of a PEM bundle in base64 or in a file, or `None` if neither is set.
-pub(super) async fn load_ca(data: Option<&str>, file: Option<&str>) -> Result<Option<Vec<Vec<u8>>>, KubeconfigError> {
-    let bundle = match (data.filter(|data| !data.is_empty()), file.filter(|file| !file.is_empty())) {
-        (Some(data), _) => BASE64_STANDARD.decode(data.replace(['\r', '\n'], "")).map_err(LoadDataError::DecodeBase64),
-        (None, Some(file)) => tokio::fs::read(file).await.map_err(|error| LoadDataError::ReadFile(error, file.into())),
+pub(super) async fn load_ca(
+    data: Option<&str>,
+    file: Option<&str>,
+) -> Result<Option<Vec<Vec<u8>>>, KubeconfigError> {
+    let bundle = match (
+        data.filter(|data| !data.is_empty()),
+        file.filter(|file| !file.is_empty()),
+    ) {
+        (Some(data), _) => BASE64_STANDARD
+            .decode(data.replace(['\r', '\n'], ""))
+            .map_err(LoadDataError::DecodeBase64),
+        (None, Some(file)) => tokio::fs::read(file)
+            .await
+            .map_err(|error| LoadDataError::ReadFile(error, file.into())),
         (None, None) => return Ok(None),
     };
     let bundle = bundle.map_err(KubeconfigError::LoadCertificateAuthority)?;
     let blocks = pem::parse_many(bundle).map_err(KubeconfigError::ParseCertificates)?;
-    Ok(Some(blocks.into_iter().filter(|block| block.tag() == "CERTIFICATE").map(pem::Pem::into_contents).collect()))
+    Ok(Some(
+        blocks
+            .into_iter()
+            .filter(|block| block.tag() == "CERTIFICATE")
+            .map(pem::Pem::into_contents)
+            .collect(),
+    ))
 }

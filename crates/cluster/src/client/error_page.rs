@@ -29,7 +29,10 @@ pub(super) async fn to_status<B: Body<Error: Into<BoxError>>>(
             _ => format!("the API server or a proxy responded with {code}"),
         };
         let mut status = json!({"kind": "Status", "status": "Failure", "code": code.as_u16(), "message": message});
-        if let Some(seconds) = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse::<u32>().ok())
+        if let Some(seconds) = head
+            .headers
+            .get(RETRY_AFTER)
+            .and_then(|value| value.to_str().ok()?.parse::<u32>().ok())
         {
             status["details"] = json!({"retryAfterSeconds": seconds});
         }
@@ -44,7 +47,12 @@ fn is_short_prose(text: &str) -> bool {
     let is_ordinary = |word: &str| {
         (1..=MAX_WORD_BYTES).contains(&word.len())
             && (word.bytes().all(|byte| byte.is_ascii_alphabetic()) || word.parse::<u16>().is_ok())
-            && !["bearer", "basic"].iter().any(|scheme| word.eq_ignore_ascii_case(scheme))
+            && !["bearer", "basic"]
+                .iter()
+                .any(|scheme| word.eq_ignore_ascii_case(scheme))
     };
-    text.len() <= MAX_QUOTED_BYTES && text.split(' ').all(|word| is_ordinary(word.trim_end_matches([',', '.', ':'])))
+    text.len() <= MAX_QUOTED_BYTES
+        && text
+            .split(' ')
+            .all(|word| is_ordinary(word.trim_end_matches([',', '.', ':'])))
 }

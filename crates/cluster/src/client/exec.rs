@@ -28,26 +28,44 @@ struct ExecCredential {
 
 /// Blocks until the plugin exits. The plugin shares Belay's standard error, on which it can ask the user to log in.
 pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
-    let program = exec.command.as_deref().ok_or("the exec plugin has no command")?;
+    let program = exec
+        .command
+        .as_deref()
+        .ok_or("the exec plugin has no command")?;
     let name = without_arguments(program);
-    let is_interactive = exec.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
+    let is_interactive =
+        exec.interactive_mode != Some(ExecInteractiveMode::Never) && std::io::stdin().is_terminal();
     if exec.interactive_mode == Some(ExecInteractiveMode::Always) && !is_interactive {
         return Err(format!(
             "the exec plugin {name} has interactiveMode: Always, but standard input is not a terminal"
         ));
     }
-    let mut info =
-        json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": is_interactive}});
+    let mut info = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": is_interactive}});
     if let Some(cluster) = &exec.cluster {
         info["spec"]["cluster"] = json!(cluster);
     }
     let mut command = Command::new(program);
     command.args(exec.args.iter().flatten());
-    command.envs(exec.env.iter().flatten().filter_map(|variable| variable.get("name").zip(variable.get("value"))));
+    command.envs(
+        exec.env
+            .iter()
+            .flatten()
+            .filter_map(|variable| variable.get("name").zip(variable.get("value"))),
+    );
     command.env("KUBERNETES_EXEC_INFO", info.to_string());
-    command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() }).stderr(Stdio::inherit());
+    command
+        .stdin(if is_interactive {
+            Stdio::inherit()
+        } else {
+            Stdio::null()
+        })
+        .stderr(Stdio::inherit());
     let output = command.output().map_err(|error| {
-        let hint = exec.install_hint.as_ref().map(|hint| format!(" ({})", hint.trim())).unwrap_or_default();
+        let hint = exec
+            .install_hint
+            .as_ref()
+            .map(|hint| format!(" ({})", hint.trim()))
+            .unwrap_or_default();
         format!("cannot start the exec plugin {name}: {error}{hint}")
     })?;
     if !output.status.success() {
@@ -59,7 +77,9 @@ pub(super) fn run(exec: &ExecConfig) -> Result<Status, String> {
 /// Returns the plugin's name for errors. A command line that was pasted into `command` can contain a secret.
 fn without_arguments(command: &str) -> String {
     match command.split_once(|letter: char| letter.is_whitespace() || letter == '=') {
-        Some((program, _)) if !Path::new(command).exists() => format!("{program}… (arguments belong in args)"),
+        Some((program, _)) if !Path::new(command).exists() => {
+            format!("{program}… (arguments belong in args)")
+        }
         _ => command.to_owned(),
     }
 }
@@ -67,13 +87,20 @@ fn without_arguments(command: &str) -> String {
 /// Parses the ExecCredential that the plugin `name` printed.
 pub(super) fn parse_output(name: &str, output: &[u8]) -> Result<Status, String> {
     // The parser's error would quote the output.
-    let ExecCredential { mut status } = serde_saphyr::from_slice(output)
-        .map_err(|_| format!("the exec plugin {name} did not print a valid ExecCredential with a status"))?;
-    for field in [&mut status.token, &mut status.client_certificate_data, &mut status.client_key_data] {
+    let ExecCredential { mut status } = serde_saphyr::from_slice(output).map_err(|_| {
+        format!("the exec plugin {name} did not print a valid ExecCredential with a status")
+    })?;
+    for field in [
+        &mut status.token,
+        &mut status.client_certificate_data,
+        &mut status.client_key_data,
+    ] {
         field.take_if(|text| text.is_empty());
     }
     if status.token.is_none() && status.client_key_data.is_none() {
-        return Err(format!("the exec plugin {name} returned neither a token nor a client certificate with its key"));
+        return Err(format!(
+            "the exec plugin {name} returned neither a token nor a client certificate with its key"
+        ));
     }
     Ok(status)
 }

@@ -30,8 +30,13 @@ pub(super) async fn decompress(
     head.headers.remove(CONTENT_ENCODING);
     head.headers.remove(CONTENT_LENGTH);
     let (compressed, mut plain) = (body.collect().await?.to_bytes(), Vec::new());
-    let problem = match MultiGzDecoder::new(&*compressed).take(limit + 1).read_to_end(&mut plain) {
-        Ok(length) if length as u64 <= limit => return Ok(Response::from_parts(head, Either::Right(plain.into()))),
+    let problem = match MultiGzDecoder::new(&*compressed)
+        .take(limit + 1)
+        .read_to_end(&mut plain)
+    {
+        Ok(length) if length as u64 <= limit => {
+            return Ok(Response::from_parts(head, Either::Right(plain.into())));
+        }
         Ok(_) => format!("it exceeds {limit} bytes"),
         Err(error) => error.to_string(),
     };

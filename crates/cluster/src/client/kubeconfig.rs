@@ -15,7 +15,12 @@ use serde_json::{Map, Value, json};
 use super::error::ClientError;
 
 /// The fields of clusters and users that are relative to their kubeconfig.
-const PATH_FIELDS: [&str; 4] = ["certificate-authority", "client-certificate", "client-key", "tokenFile"];
+const PATH_FIELDS: [&str; 4] = [
+    "certificate-authority",
+    "client-certificate",
+    "client-key",
+    "tokenFile",
+];
 
 /// A kubeconfig with 1,000 clusters has about 6 MiB.
 const MAX_BYTES: usize = 64 << 20;
@@ -34,7 +39,9 @@ pub(super) enum Files {
 impl Files {
     pub(super) fn from_process() -> Self {
         let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-        let files: Vec<_> = std::env::split_paths(&listed).filter(|file| !file.as_os_str().is_empty()).collect();
+        let files: Vec<_> = std::env::split_paths(&listed)
+            .filter(|file| !file.as_os_str().is_empty())
+            .collect();
         if files.is_empty() {
             Self::Home(std::env::home_dir().map(|home| home.join(".kube").join("config")))
         } else {
@@ -52,22 +59,37 @@ impl Files {
 
     /// Returns the paths for a message.
     pub(super) fn names(&self) -> String {
-        self.paths().iter().map(|file| file.to_string_lossy()).collect::<Vec<_>>().join(", ")
+        self.paths()
+            .iter()
+            .map(|file| file.to_string_lossy())
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     pub(super) fn error(&self, problem: String) -> ClientError {
-        ClientError::Kubeconfig { files: self.names(), problem }
+        ClientError::Kubeconfig {
+            files: self.names(),
+            problem,
+        }
     }
 
     /// Returns `None` if the user configured no cluster. Only then may Belay use the cluster of its own pod.
     pub(super) fn merge(&self) -> Result<Option<Kubeconfig>, ClientError> {
         if self.paths().iter().any(|path| is_content(path)) {
-            let problem = "the value looks like the content of a kubeconfig, but must be the path of a file".to_owned();
-            return Err(ClientError::Kubeconfig { files: "that was specified".to_owned(), problem });
+            let problem =
+                "the value looks like the content of a kubeconfig, but must be the path of a file"
+                    .to_owned();
+            return Err(ClientError::Kubeconfig {
+                files: "that was specified".to_owned(),
+                problem,
+            });
         }
         let (mut merged, mut missing) = (Kubeconfig::default(), None);
         for file in self.paths() {
-            let error = |problem: String| ClientError::Kubeconfig { files: file.display().to_string(), problem };
+            let error = |problem: String| ClientError::Kubeconfig {
+                files: file.display().to_string(),
+                problem,
+            };
             let next = match read(file) {
                 Ok(bytes) => parse(&bytes, file.parent().unwrap_or(file)).map_err(error)?,
                 // A container often has no usable home directory.
@@ -78,24 +100,36 @@ impl Files {
                 }
                 Err(cause) => return Err(error(cause.to_string())),
             };
-            merged = merged.merge(next).map_err(|cause| error(cause.to_string()))?;
+            merged = merged
+                .merge(next)
+                .map_err(|cause| error(cause.to_string()))?;
         }
         let is_empty = merged.clusters.is_empty() && merged.current_context.is_none();
-        if is_empty { missing.map_or(Ok(None), Err) } else { Ok(Some(merged)) }
+        if is_empty {
+            missing.map_or(Ok(None), Err)
+        } else {
+            Ok(Some(merged))
+        }
     }
 }
 
 /// Recognizes YAML, JSON and base64 in place of a path. An error must not quote them, because they contain credentials.
 fn is_content(path: &Path) -> bool {
     let text = path.to_string_lossy();
-    (text.len() > 255 || text.contains(['\n', '"']) || text.starts_with("YXBpVmVyc2lvbj")) && !path.exists()
+    (text.len() > 255 || text.contains(['\n', '"']) || text.starts_with("YXBpVmVyc2lvbj"))
+        && !path.exists()
 }
 
 fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    std::fs::File::open(file)?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    std::fs::File::open(file)?
+        .take(MAX_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)?;
     if bytes.len() > MAX_BYTES {
-        return Err(std::io::Error::other(format!("the file exceeds the limit of {} MiB", MAX_BYTES >> 20)));
+        return Err(std::io::Error::other(format!(
+            "the file exceeds the limit of {} MiB",
+            MAX_BYTES >> 20
+        )));
     }
     Ok(bytes)
 }
@@ -104,15 +138,26 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
     let text = decode(bytes).ok_or("the file is not text in UTF-8 or UTF-16")?;
     let mut config = Kubeconfig::from_yaml(&text).map_err(|error| match error {
         KubeconfigError::Parse(error) => {
-            let line = error.location().map(|location| format!(" at line {}", location.line())).unwrap_or_default();
+            let line = error
+                .location()
+                .map(|location| format!(" at line {}", location.line()))
+                .unwrap_or_default();
             format!("the syntax or the type of a field is invalid{line}")
         }
         other => other.to_string(),
     })?;
-    for cluster in config.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
+    for cluster in config
+        .clusters
+        .iter_mut()
+        .filter_map(|named| named.cluster.as_mut())
+    {
         *cluster = normalize(cluster, dir).ok_or("a cluster is invalid")?;
     }
-    for user in config.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
+    for user in config
+        .auth_infos
+        .iter_mut()
+        .filter_map(|named| named.auth_info.as_mut())
+    {
         *user = normalize(user, dir).ok_or("a user is invalid")?;
         let command = user.exec.as_mut().and_then(|exec| exec.command.as_mut());
         if let Some(command) = command.filter(|command| command.contains(std::path::is_separator)) {
@@ -120,15 +165,28 @@ pub(super) fn parse(bytes: &[u8], dir: &Path) -> Result<Kubeconfig, String> {
         }
     }
     let current_context = config.current_context.filter(|name| !name.is_empty());
-    Ok(Kubeconfig { current_context, kind: None, api_version: None, ..config })
+    Ok(Kubeconfig {
+        current_context,
+        kind: None,
+        api_version: None,
+        ..config
+    })
 }
 
 /// Fails if the file of the client's certificate or key is missing. kube's error quotes the path, which is the key
 /// itself if the user confused two fields.
 pub(super) fn check_identity_files(user: &AuthInfo) -> Result<(), ClientError> {
     for (field, file, has_data) in [
-        ("client-certificate", &user.client_certificate, user.client_certificate_data.is_some()),
-        ("client-key", &user.client_key, user.client_key_data.is_some()),
+        (
+            "client-certificate",
+            &user.client_certificate,
+            user.client_certificate_data.is_some(),
+        ),
+        (
+            "client-key",
+            &user.client_key,
+            user.client_key_data.is_some(),
+        ),
     ] {
         if !has_data && let Some(Err(error)) = file.as_ref().map(std::fs::metadata) {
             return Err(ClientError::Credentials(format!(
@@ -142,8 +200,12 @@ pub(super) fn check_identity_files(user: &AuthInfo) -> Result<(), ClientError> {
 /// Windows PowerShell writes UTF-16.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks() else { return None };
-        char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
+        let (pairs, []) = bytes.as_chunks() else {
+            return None;
+        };
+        char::decode_utf16(pairs.iter().copied().map(unit))
+            .collect::<Result<String, _>>()
+            .ok()
     };
     let text = match Utf16::detect(bytes) {
         Some(Utf16::LittleEndian) => utf16(u16::from_le_bytes),

@@ -39,7 +39,11 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// The characters that are escaped in a form value.
-const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// A failure to refresh the ID token. The message includes the remedy.
 #[derive(Clone, Debug, Error)]
@@ -67,26 +71,49 @@ struct Session {
 impl Oidc {
     /// Returns `None` if the user has another kind of credentials.
     pub(super) fn new(config: &ClientConfig, proxies: &ProxyEnvironment) -> Option<Self> {
-        let provider = config.kube.auth_info.auth_provider.as_ref().filter(|provider| provider.name == "oidc")?;
+        let provider = config
+            .kube
+            .auth_info
+            .auth_provider
+            .as_ref()
+            .filter(|provider| provider.name == "oidc")?;
         let (settings, user) = (provider.config.clone(), config.user.clone()?);
-        Some(Self(Arc::new(Mutex::new(Session { settings, user, proxies: proxies.clone(), failure: None }))))
+        Some(Self(Arc::new(Mutex::new(Session {
+            settings,
+            user,
+            proxies: proxies.clone(),
+            failure: None,
+        }))))
     }
 
     async fn id_token(&self) -> Result<String, OidcError> {
         let requested = tokio::time::Instant::now();
         let mut session = self.0.lock().await;
-        if let Some(token) = session.setting(ID_TOKEN).filter(|token| is_unexpired(token)) {
+        if let Some(token) = session
+            .setting(ID_TOKEN)
+            .filter(|token| is_unexpired(token))
+        {
             return Ok(token.to_owned());
         }
-        if let Some((_, error)) = session.failure.as_ref().filter(|(failed, _)| *failed > requested) {
+        if let Some((_, error)) = session
+            .failure
+            .as_ref()
+            .filter(|(failed, _)| *failed > requested)
+        {
             return Err(error.clone());
         }
         let problem = match tokio::time::timeout(REFRESH_TIMEOUT, session.refresh()).await {
             Ok(Ok(token)) => return Ok(token),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("the issuer did not respond within {}s", REFRESH_TIMEOUT.as_secs()),
+            Err(_) => format!(
+                "the issuer did not respond within {}s",
+                REFRESH_TIMEOUT.as_secs()
+            ),
         };
-        let error = OidcError { user: session.user.name.clone(), problem };
+        let error = OidcError {
+            user: session.user.name.clone(),
+            problem,
+        };
         session.failure = Some((tokio::time::Instant::now(), error.clone()));
         Err(error)
     }
@@ -108,7 +135,10 @@ impl AsyncPredicate<Request<Body>> for Oidc {
 
 impl Session {
     fn setting(&self, key: &str) -> Option<&str> {
-        self.settings.get(key).map(String::as_str).filter(|value| !value.is_empty())
+        self.settings
+            .get(key)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     fn required(&self, key: &str) -> Result<&str, String> {
@@ -135,7 +165,10 @@ impl Session {
     /// Finds the token endpoint (OpenID Connect Discovery 1.0, section 4) and redeems the refresh token (RFC 6749,
     /// section 6).
     async fn request_tokens(&self) -> Result<Value, BoxError> {
-        let grant = format!("grant_type=refresh_token&refresh_token={}", escape(self.required(REFRESH_TOKEN)?));
+        let grant = format!(
+            "grant_type=refresh_token&refresh_token={}",
+            escape(self.required(REFRESH_TOKEN)?)
+        );
         let client = escape(self.required("client-id")?);
         let secret = self.setting("client-secret").map(escape);
         let issuer = self.required("idp-issuer-url")?.trim_end_matches('/');
@@ -145,11 +178,16 @@ impl Session {
             .ok_or_else(|| format!("{discovery} responded with {status} and no token_endpoint"))?;
 
         // Issuers accept the client's credentials in the header or in the form (RFC 6749, section 2.3.1).
-        let post = || Request::post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let post =
+            || Request::post(endpoint).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let mut form = format!("{grant}&client_id={client}");
         if let Some(secret) = secret {
-            let (status, response) =
-                self.send(post().header(AUTHORIZATION, basic_auth(&client, &secret)?), grant).await?;
+            let (status, response) = self
+                .send(
+                    post().header(AUTHORIZATION, basic_auth(&client, &secret)?),
+                    grant,
+                )
+                .await?;
             if status.is_success() {
                 return Ok(response);
             }
@@ -160,23 +198,40 @@ impl Session {
             return Ok(response);
         }
         let reason = text(&response, "error_description").or(text(&response, "error"));
-        let reason = reason.map(|reason| format!(": {reason:?}")).unwrap_or_default();
+        let reason = reason
+            .map(|reason| format!(": {reason:?}"))
+            .unwrap_or_default();
         Err(format!("{endpoint} responded with {status}{reason}").into())
     }
 
     /// Sends a request to the issuer. A body that is not JSON is returned as `null`.
-    async fn send(&self, request: http::request::Builder, body: String) -> Result<(StatusCode, Value), BoxError> {
-        let request = request.header(ACCEPT, "application/json").body(Body::from(body.into_bytes()))?;
+    async fn send(
+        &self,
+        request: http::request::Builder,
+        body: String,
+    ) -> Result<(StatusCode, Value), BoxError> {
+        let request = request
+            .header(ACCEPT, "application/json")
+            .body(Body::from(body.into_bytes()))?;
         let url = request.uri().clone();
         let mut config = Config::new(url.clone());
-        config.root_cert =
-            load_ca(self.setting("idp-certificate-authority-data"), self.setting("idp-certificate-authority")).await?;
+        config.root_cert = load_ca(
+            self.setting("idp-certificate-authority-data"),
+            self.setting("idp-certificate-authority"),
+        )
+        .await?;
         // The cluster's `proxy-url` does not apply to the issuer.
-        let transport = Connections::default().transport(&config, self.proxies.select(&url, None)?)?;
+        let transport =
+            Connections::default().transport(&config, self.proxies.select(&url, None)?)?;
         let response = transport.oneshot(request);
-        let response = response.await.map_err(|error| format!("request to {url} failed: {}", root_cause(&*error)))?;
+        let response = response
+            .await
+            .map_err(|error| format!("request to {url} failed: {}", root_cause(&*error)))?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)
+            .collect()
+            .await?
+            .to_bytes();
         Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }
 }
@@ -191,8 +246,13 @@ fn escape(value: &str) -> String {
 
 /// Reads the `exp` claim of a JWT. The API server verifies the signature.
 pub(super) fn expiry(token: &str) -> Option<f64> {
-    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
-    serde_json::from_slice::<Value>(&claims).ok()?.get("exp")?.as_f64()
+    let claims = BASE64_URL_SAFE_NO_PAD
+        .decode(token.split('.').nth(1)?.trim_end_matches('='))
+        .ok()?;
+    serde_json::from_slice::<Value>(&claims)
+        .ok()?
+        .get("exp")?
+        .as_f64()
 }
 
 fn is_unexpired(token: &str) -> bool {

@@ -25,7 +25,8 @@ pub fn token_expiry(token: &str) -> Option<f64> {
 
 /// Returns the token or the client key in an exec plugin's output.
 pub fn exec_credential(output: &[u8]) -> Result<Option<String>, String> {
-    super::exec::parse_output("plugin", output).map(|status| status.token.or(status.client_key_data))
+    super::exec::parse_output("plugin", output)
+        .map(|status| status.token.or(status.client_key_data))
 }
 
 /// Returns the proxy for `server` as messages show it. `url` is the value of `HTTPS_PROXY` and `HTTP_PROXY`.
@@ -35,5 +36,7 @@ pub fn proxy(server: &Uri, url: &str, no_proxy: &str) -> Result<Option<String>, 
         "NO_PROXY" => Some(no_proxy.to_owned()),
         _ => None,
     });
-    Ok(environment.select(server, None)?.map(|proxy| proxy.to_string()))
+    Ok(environment
+        .select(server, None)?
+        .map(|proxy| proxy.to_string()))
 }

@@ -34,31 +34,51 @@ impl ProxyEnvironment {
     /// The uppercase name takes precedence, and an empty variable is treated as unset.
     pub(super) fn from_fn(get: impl Fn(&str) -> Option<String>) -> Self {
         let first = |names: [&'static str; 2]| {
-            let mut variables = names.into_iter().filter_map(|name| Some(Variable { name, value: get(name)? }));
+            let mut variables = names.into_iter().filter_map(|name| {
+                Some(Variable {
+                    name,
+                    value: get(name)?,
+                })
+            });
             variables.find(|variable| !variable.value.is_empty())
         };
         Self {
             https: first(["HTTPS_PROXY", "https_proxy"]),
             http: first(["HTTP_PROXY", "http_proxy"]),
-            no_proxy: first(["NO_PROXY", "no_proxy"]).map(|variable| variable.value.to_lowercase()).unwrap_or_default(),
+            no_proxy: first(["NO_PROXY", "no_proxy"])
+                .map(|variable| variable.value.to_lowercase())
+                .unwrap_or_default(),
         }
     }
 
     /// Returns the proxy for `server`, or `None` to connect directly. A kubeconfig's `proxy_url` always applies.
-    pub(super) fn select(&self, server: &Uri, proxy_url: Option<&str>) -> Result<Option<Proxy>, InvalidProxy> {
+    pub(super) fn select(
+        &self,
+        server: &Uri,
+        proxy_url: Option<&str>,
+    ) -> Result<Option<Proxy>, InvalidProxy> {
         if let Some(url) = proxy_url {
             return Proxy::parse(url, Setting::Kubeconfig).map(Some);
         }
-        let variable = if server.scheme_str() == Some("http") { &self.http } else { &self.https };
+        let variable = if server.scheme_str() == Some("http") {
+            &self.http
+        } else {
+            &self.https
+        };
         let variable = variable.as_ref().filter(|_| !self.is_exempt(server));
-        variable.map(|variable| Proxy::parse(&variable.value, Setting::Variable(variable.name))).transpose()
+        variable
+            .map(|variable| Proxy::parse(&variable.value, Setting::Variable(variable.name)))
+            .transpose()
     }
 
     fn is_exempt(&self, server: &Uri) -> bool {
         let host = server.host().unwrap_or_default().to_lowercase();
         host == "localhost"
             || parse_ip(&host).is_some_and(|ip| ip.is_loopback())
-            || self.no_proxy.split(',').any(|entry| entry_matches(entry.trim(), &host, port_of(server)))
+            || self
+                .no_proxy
+                .split(',')
+                .any(|entry| entry_matches(entry.trim(), &host, port_of(server)))
     }
 }
 
@@ -71,22 +91,34 @@ fn entry_matches(entry: &str, host: &str, port: u16) -> bool {
     if let Ok(network) = entry.parse::<IpNet>() {
         return ip.is_some_and(|ip| network.contains(&ip));
     }
-    let (pattern, only_port) = entry.rsplit_once(':').filter(|_| parse_ip(entry).is_none()).unwrap_or((entry, ""));
+    let (pattern, only_port) = entry
+        .rsplit_once(':')
+        .filter(|_| parse_ip(entry).is_none())
+        .unwrap_or((entry, ""));
     if pattern.is_empty() || !(only_port.is_empty() || only_port.parse() == Ok(port)) {
         return false;
     }
     if ip.is_some() {
         return parse_ip(pattern) == ip;
     }
-    let is_subdomain_of = |domain: &str| host.strip_suffix(domain).is_some_and(|prefix| prefix.ends_with('.'));
-    match pattern.strip_prefix("*.").or_else(|| pattern.strip_prefix('.')) {
+    let is_subdomain_of = |domain: &str| {
+        host.strip_suffix(domain)
+            .is_some_and(|prefix| prefix.ends_with('.'))
+    };
+    match pattern
+        .strip_prefix("*.")
+        .or_else(|| pattern.strip_prefix('.'))
+    {
         Some(domain) => is_subdomain_of(domain),
         None => host == pattern || is_subdomain_of(pattern),
     }
 }
 
 fn parse_ip(host: &str) -> Option<IpAddr> {
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'))
+        .unwrap_or(host);
     bare.parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
 }
 
@@ -147,13 +179,22 @@ impl Proxy {
             _ => return Err(invalid("its scheme is not http, https or socks5")),
         };
         let (credentials, host_and_port) = match rest.rsplit_once('@') {
-            Some((credentials, rest)) => (Some(credentials.split_once(':').unwrap_or((credentials, ""))), rest),
+            Some((credentials, rest)) => (
+                Some(credentials.split_once(':').unwrap_or((credentials, ""))),
+                rest,
+            ),
             None => (None, rest),
         };
-        let address = address(&scheme, host_and_port).ok_or(invalid("its host or port is not valid"))?;
+        let address =
+            address(&scheme, host_and_port).ok_or(invalid("its host or port is not valid"))?;
         let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let credentials = credentials.map(|(user, password)| (decode(user), decode(password)));
-        Ok(Self { protocol, address, credentials, setting })
+        Ok(Self {
+            protocol,
+            address,
+            credentials,
+            setting,
+        })
     }
 
     /// Describes a failed request to `host` through this proxy.
@@ -181,8 +222,12 @@ fn address(scheme: &str, host_and_port: &str) -> Option<Uri> {
     let url: Uri = format!("{scheme}://{host_and_port}").parse().ok()?;
     let host = url.host().filter(|host| !host.is_empty())?;
     // `Uri` accepts any text as a port, and then reports that there is none.
-    let has_valid_port = url.port().is_some() || url.authority()?.as_str().trim_end_matches(':') == host;
-    format!("{scheme}://{host}:{}", port_of(&url)).parse().ok().filter(|_| has_valid_port)
+    let has_valid_port =
+        url.port().is_some() || url.authority()?.as_str().trim_end_matches(':') == host;
+    format!("{scheme}://{host}:{}", port_of(&url))
+        .parse()
+        .ok()
+        .filter(|_| has_valid_port)
 }
 
 /// A proxy URL that cannot be used. The message omits the URL, because it can contain a password.

@@ -33,10 +33,18 @@ pub(super) struct RetriedReads {
 impl<B> Policy<Request<Body>, Response<B>, BoxError> for RetriedReads {
     type Future = Sleep;
 
-    fn retry(&mut self, _: &mut Request<Body>, result: &mut Result<Response<B>, BoxError>) -> Option<Sleep> {
+    fn retry(
+        &mut self,
+        _: &mut Request<Body>,
+        result: &mut Result<Response<B>, BoxError>,
+    ) -> Option<Sleep> {
         let retry_after = match result {
-            Ok(response) if response.status() == StatusCode::TOO_MANY_REQUESTS => response.headers().get(RETRY_AFTER),
-            Ok(response) if response.status().is_server_error() => Some(response.headers().get(RETRY_AFTER)?),
+            Ok(response) if response.status() == StatusCode::TOO_MANY_REQUESTS => {
+                response.headers().get(RETRY_AFTER)
+            }
+            Ok(response) if response.status().is_server_error() => {
+                Some(response.headers().get(RETRY_AFTER)?)
+            }
             Err(error) if is_connection_lost(&**error) => None,
             _ => return None,
         };
@@ -45,7 +53,9 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for RetriedReads {
             return None;
         }
         let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-        let wait = seconds.map_or(DEFAULT_WAIT, Duration::from_secs).min(remaining);
+        let wait = seconds
+            .map_or(DEFAULT_WAIT, Duration::from_secs)
+            .min(remaining);
         self.retries += 1;
         self.waited += wait;
         Some(tokio::time::sleep(wait))
@@ -65,8 +75,12 @@ impl<B> Policy<Request<Body>, Response<B>, BoxError> for RetriedReads {
 pub(super) fn is_connection_lost(error: &(dyn Error + 'static)) -> bool {
     std::iter::successors(Some(error), |error| (*error).source()).any(|cause| {
         let kind = cause.downcast_ref().map(io::Error::kind);
-        matches!(kind, Some(io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof))
-            || cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message)
+        matches!(
+            kind,
+            Some(io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof)
+        ) || cause
+            .downcast_ref()
+            .is_some_and(hyper::Error::is_incomplete_message)
     })
 }
 

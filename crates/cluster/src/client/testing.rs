@@ -23,8 +23,9 @@ use super::{ClientConfig, ProxyEnvironment, describe};
 /// A name for the loopback interface (RFC 6761) that is not exempt from proxies.
 pub(super) const PROXIED_HOST: &str = "server.localhost";
 
-static IDENTITY: LazyLock<CertifiedKey<KeyPair>> =
-    LazyLock::new(|| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned(), PROXIED_HOST.to_owned()]).unwrap());
+static IDENTITY: LazyLock<CertifiedKey<KeyPair>> = LazyLock::new(|| {
+    rcgen::generate_simple_self_signed(["127.0.0.1".to_owned(), PROXIED_HOST.to_owned()]).unwrap()
+});
 
 /// Returns the PEM certificate of all servers.
 pub(super) fn ca() -> String {
@@ -36,7 +37,12 @@ pub(super) fn ca_data() -> String {
 }
 
 pub(super) fn environment(variables: &[(&str, &str)]) -> ProxyEnvironment {
-    ProxyEnvironment::from_fn(|name| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).into()))
+    ProxyEnvironment::from_fn(|name| {
+        variables
+            .iter()
+            .find(|(key, _)| *key == name)
+            .map(|(_, value)| (*value).into())
+    })
 }
 
 /// Writes a kubeconfig with one context.
@@ -56,8 +62,15 @@ pub(super) async fn load(file: &Path) -> ClientConfig {
 
 /// Sends a request, and returns the body of the response or the description of the error.
 pub(super) async fn send(client: &Client, method: &str) -> Result<String, String> {
-    let request = Request::builder().method(method).uri("/version").body(Vec::new()).unwrap();
-    client.request_text(request).await.map_err(|error| describe(&error))
+    let request = Request::builder()
+        .method(method)
+        .uri("/version")
+        .body(Vec::new())
+        .unwrap();
+    client
+        .request_text(request)
+        .await
+        .map_err(|error| describe(&error))
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -90,15 +103,25 @@ impl Mock {
                 let (respond, log) = (respond.clone(), log.clone());
                 async move {
                     let (head, body) = request.into_parts();
-                    let body = String::from_utf8(body.collect().await?.to_bytes().to_vec()).unwrap();
-                    let authorization = head.headers.get("authorization").map_or("-", |value| value.to_str().unwrap());
-                    log.lock().push(format!("{} {} {authorization} {body}", head.method, head.uri).trim_end().into());
+                    let body =
+                        String::from_utf8(body.collect().await?.to_bytes().to_vec()).unwrap();
+                    let authorization = head
+                        .headers
+                        .get("authorization")
+                        .map_or("-", |value| value.to_str().unwrap());
+                    log.lock().push(
+                        format!("{} {} {authorization} {body}", head.method, head.uri)
+                            .trim_end()
+                            .into(),
+                    );
                     Ok::<_, hyper::Error>(
-                        respond(&Request::from_parts(head, body)).map(|body| http_body_util::Full::new(body.into())),
+                        respond(&Request::from_parts(head, body))
+                            .map(|body| http_body_util::Full::new(body.into())),
                     )
                 }
             });
-            let connection = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+            let connection = hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), service);
             async { connection.await.map_err(std::io::Error::other) }
         })
         .await
@@ -118,12 +141,30 @@ impl Mock {
             while !head.ends_with("\r\n\r\n") {
                 head.push(stream.read_u8().await?.into());
             }
-            let target = head.strip_prefix("CONNECT ").unwrap().split(' ').next().unwrap();
-            let credentials = head.lines().find_map(|line| line.strip_prefix("Proxy-Authorization: Basic "));
-            let credentials = BASE64_STANDARD.decode(credentials.unwrap_or_default()).unwrap();
-            log.lock().push(format!("{target} {}", String::from_utf8(credentials).unwrap()));
-            stream.write_all(format!("HTTP/1.1 {status} Status\r\n\r\n").as_bytes()).await?;
-            if status == 200 { forward(stream, port).await } else { Ok(()) }
+            let target = head
+                .strip_prefix("CONNECT ")
+                .unwrap()
+                .split(' ')
+                .next()
+                .unwrap();
+            let credentials = head
+                .lines()
+                .find_map(|line| line.strip_prefix("Proxy-Authorization: Basic "));
+            let credentials = BASE64_STANDARD
+                .decode(credentials.unwrap_or_default())
+                .unwrap();
+            log.lock().push(format!(
+                "{target} {}",
+                String::from_utf8(credentials).unwrap()
+            ));
+            stream
+                .write_all(format!("HTTP/1.1 {status} Status\r\n\r\n").as_bytes())
+                .await?;
+            if status == 200 {
+                forward(stream, port).await
+            } else {
+                Ok(())
+            }
         })
         .await
     }
@@ -137,14 +178,27 @@ impl Mock {
         }
         let port = server.port;
         Self::listen(false, move |mut stream, log| async move {
-            assert_eq!((stream.read_u8().await?, read_field(&mut stream).await?.as_str()), (5, "\x02"));
+            assert_eq!(
+                (
+                    stream.read_u8().await?,
+                    read_field(&mut stream).await?.as_str()
+                ),
+                (5, "\x02")
+            );
             stream.write_all(&[5, 2]).await?;
             assert_eq!(stream.read_u8().await?, 1);
-            let (user, password) = (read_field(&mut stream).await?, read_field(&mut stream).await?);
+            let (user, password) = (
+                read_field(&mut stream).await?,
+                read_field(&mut stream).await?,
+            );
             stream.write_all(&[1, 0]).await?;
             assert_eq!(stream.read_u32().await?.to_be_bytes(), [5, 1, 0, 1]);
-            let target = (std::net::Ipv4Addr::from(stream.read_u32().await?), stream.read_u16().await?);
-            log.lock().push(format!("{}:{} {user}:{password}", target.0, target.1));
+            let target = (
+                std::net::Ipv4Addr::from(stream.read_u32().await?),
+                stream.read_u16().await?,
+            );
+            log.lock()
+                .push(format!("{}:{} {user}:{password}", target.0, target.1));
             stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await?;
             forward(stream, port).await
         })
@@ -158,11 +212,15 @@ impl Mock {
         // `main` does this for the binary. It fails if another test was first.
         let _ = aws_lc_rs::default_provider().install_default();
         let key = PrivateKeyDer::Pkcs8(IDENTITY.signing_key.serialize_der().into());
-        let tls =
-            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![IDENTITY.cert.der().clone()], key);
+        let tls = ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![IDENTITY.cert.der().clone()], key);
         let tls = TlsAcceptor::from(Arc::new(tls.unwrap()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mock = Self { port: listener.local_addr().unwrap().port(), log: Arc::default() };
+        let mock = Self {
+            port: listener.local_addr().unwrap().port(),
+            log: Arc::default(),
+        };
         let log = mock.log.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -179,5 +237,7 @@ impl Mock {
 
 async fn forward(mut stream: Box<dyn Stream>, port: u16) -> std::io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
-    tokio::io::copy_bidirectional(&mut stream, &mut server).await.map(drop)
+    tokio::io::copy_bidirectional(&mut stream, &mut server)
+        .await
+        .map(drop)
 }

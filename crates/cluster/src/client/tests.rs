@@ -12,7 +12,10 @@ async fn config(cluster: &Value, user: &Value) -> ClientConfig {
 
 /// Returns the client of the CLI and the client of the servers.
 fn clients(config: &ClientConfig, proxies: &ProxyEnvironment) -> [Client; 2] {
-    [for_cli(config, proxies).unwrap(), for_server(config, proxies, Connections::default()).unwrap()]
+    [
+        for_cli(config, proxies).unwrap(),
+        for_server(config, proxies, Connections::default()).unwrap(),
+    ]
 }
 
 #[tokio::test]
@@ -26,9 +29,15 @@ async fn requests_use_the_proxy_url_and_its_credentials() {
     ] {
         let mut cluster = server.cluster();
         cluster["proxy-url"] = format!("{scheme}me:p%40ss@127.0.0.1:{}", proxy.port).into();
-        for client in clients(&config(&cluster, &json!({"token": "abc"})).await, &environment(&[("NO_PROXY", "*,")])) {
+        for client in clients(
+            &config(&cluster, &json!({"token": "abc"})).await,
+            &environment(&[("NO_PROXY", "*,")]),
+        ) {
             assert_eq!(send(&client, "GET").await.as_deref(), Ok("ok"), "{scheme}");
-            assert_eq!(proxy.take_log(), [format!("127.0.0.1:{} me:p@ss", server.port)]);
+            assert_eq!(
+                proxy.take_log(),
+                [format!("127.0.0.1:{} me:p@ss", server.port)]
+            );
             assert_eq!(server.take_log(), ["GET /version Bearer abc"]);
         }
     }
@@ -37,16 +46,21 @@ async fn requests_use_the_proxy_url_and_its_credentials() {
 #[tokio::test]
 async fn proxy_error_has_the_proxy_and_a_remedy_but_no_password() {
     let server = Mock::api_server().await;
-    for (status, scheme, port, cause) in
-        [(407, "https", 443, "proxy authorization required"), (403, "http", 80, "unsuccessful")]
-    {
+    for (status, scheme, port, cause) in [
+        (407, "https", 443, "proxy authorization required"),
+        (403, "http", 80, "unsuccessful"),
+    ] {
         let proxy = Mock::connect_proxy(&server, false, status).await;
         let url = format!("http://me:secret@127.0.0.1:{}", proxy.port);
         let variables = environment(&[("HTTPS_PROXY", &url), ("HTTP_PROXY", &url)]);
         let variable = format!("{}_PROXY", scheme.to_uppercase());
         for (proxy_url, setting, bypass) in [
             ("", variable.as_str(), "add server.localhost to NO_PROXY"),
-            (url.as_str(), "proxy-url in the kubeconfig", "remove proxy-url"),
+            (
+                url.as_str(),
+                "proxy-url in the kubeconfig",
+                "remove proxy-url",
+            ),
         ] {
             let mut cluster = server.cluster();
             cluster["server"] = format!("{scheme}://{PROXIED_HOST}").into();
@@ -61,7 +75,10 @@ async fn proxy_error_has_the_proxy_and_a_remedy_but_no_password() {
             );
             assert_eq!(describe(&error), expected);
             assert!(includes_remedy(&error) && !format!("{error:?}").contains("secret"));
-            assert_eq!(proxy.take_log(), [format!("{PROXIED_HOST}:{port} me:secret")]);
+            assert_eq!(
+                proxy.take_log(),
+                [format!("{PROXIED_HOST}:{port} me:secret")]
+            );
         }
     }
 }
@@ -72,23 +89,49 @@ async fn proxy_variables_are_ignored_with_the_in_cluster_configuration() {
     let mut cluster = server.cluster();
     cluster["server"] = format!("https://{PROXIED_HOST}").into();
     let kubeconfig = config(&cluster, &json!({})).await;
-    let in_cluster = ClientConfig { user: None, ..kubeconfig.clone() };
+    let in_cluster = ClientConfig {
+        user: None,
+        ..kubeconfig.clone()
+    };
     // Building a client fails if, and only if, this variable applies.
     let proxies = environment(&[("HTTPS_PROXY", "ftp://proxy")]);
     assert!(for_server(&in_cluster, &proxies, Connections::default()).is_ok());
-    assert!(matches!(for_server(&kubeconfig, &proxies, Connections::default()), Err(ClientError::Proxy(_))));
+    assert!(matches!(
+        for_server(&kubeconfig, &proxies, Connections::default()),
+        Err(ClientError::Proxy(_))
+    ));
     assert!(for_cli(&in_cluster, &proxies).is_ok());
 }
 
 #[tokio::test]
 async fn only_reads_of_the_cli_are_retried() {
-    let throttled = || Response::builder().status(429).header("retry-after", "0").body("slow down".to_owned());
+    let throttled = || {
+        Response::builder()
+            .status(429)
+            .header("retry-after", "0")
+            .body("slow down".to_owned())
+    };
     let server = Mock::server(move |_| throttled().unwrap()).await;
-    let [cli, controller] = clients(&config(&server.cluster(), &json!({"token": "abc"})).await, &environment(&[]));
-    for (client, method, requests) in [(&cli, "GET", 11), (&cli, "GET", 11), (&cli, "POST", 1), (&controller, "GET", 1)]
-    {
-        assert!(send(client, method).await.unwrap_err().contains("slow down"));
-        assert_eq!(server.take_log(), vec![format!("{method} /version Bearer abc"); requests]);
+    let [cli, controller] = clients(
+        &config(&server.cluster(), &json!({"token": "abc"})).await,
+        &environment(&[]),
+    );
+    for (client, method, requests) in [
+        (&cli, "GET", 11),
+        (&cli, "GET", 11),
+        (&cli, "POST", 1),
+        (&controller, "GET", 1),
+    ] {
+        assert!(
+            send(client, method)
+                .await
+                .unwrap_err()
+                .contains("slow down")
+        );
+        assert_eq!(
+            server.take_log(),
+            vec![format!("{method} /version Bearer abc"); requests]
+        );
     }
 }
 
@@ -97,16 +140,35 @@ async fn tls_settings_of_the_kubeconfig_are_used() {
     let server = Mock::api_server().await;
     let dir = TempDir::new();
     dir.write("ca.crt", &ca());
-    dir.write("other.crt", &rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap().cert.pem());
+    dir.write(
+        "other.crt",
+        &rcgen::generate_simple_self_signed(["other".to_owned()])
+            .unwrap()
+            .cert
+            .pem(),
+    );
     for (mut cluster, is_trusted) in [
         (json!({"certificate-authority": "ca.crt"}), true),
         (json!({"certificate-authority": "other.crt"}), false),
-        (json!({"certificate-authority": "other.crt", "insecure-skip-tls-verify": true}), true),
-        (json!({"certificate-authority": "ca.crt", "tls-server-name": PROXIED_HOST}), true),
-        (json!({"certificate-authority": "ca.crt", "tls-server-name": "other"}), false),
+        (
+            json!({"certificate-authority": "other.crt", "insecure-skip-tls-verify": true}),
+            true,
+        ),
+        (
+            json!({"certificate-authority": "ca.crt", "tls-server-name": PROXIED_HOST}),
+            true,
+        ),
+        (
+            json!({"certificate-authority": "ca.crt", "tls-server-name": "other"}),
+            false,
+        ),
     ] {
         cluster["server"] = server.cluster()["server"].take();
-        let client = for_cli(&load(&write_kubeconfig(&dir, &cluster, &json!({}))).await, &environment(&[])).unwrap();
+        let client = for_cli(
+            &load(&write_kubeconfig(&dir, &cluster, &json!({}))).await,
+            &environment(&[]),
+        )
+        .unwrap();
         assert_eq!(send(&client, "GET").await.is_ok(), is_trusted, "{cluster}");
     }
 }
@@ -122,11 +184,18 @@ async fn exec_plugin_gets_the_cluster_and_provides_the_token() {
         }})
     };
     let plugin = r#"case "$KUBERNETES_EXEC_INFO" in *127.0.0.1*) echo '{"status": {"token": "from-plugin"}}';; esac"#;
-    let client = for_cli(&config(&server.cluster(), &user(plugin)).await, &environment(&[])).unwrap();
+    let client = for_cli(
+        &config(&server.cluster(), &user(plugin)).await,
+        &environment(&[]),
+    )
+    .unwrap();
     send(&client, "GET").await.unwrap();
     assert_eq!(server.take_log(), ["GET /version Bearer from-plugin"]);
 
-    let failed = for_cli(&config(&server.cluster(), &user("exit 1")).await, &environment(&[]));
+    let failed = for_cli(
+        &config(&server.cluster(), &user("exit 1")).await,
+        &environment(&[]),
+    );
     assert!(matches!(failed, Err(ClientError::Credentials(_))));
 }
 
@@ -144,15 +213,26 @@ async fn expired_token_is_renewed_and_a_failed_renewal_shows_no_secret() {
 
     dir.write("output", "{\"status\": {\"token\": \"planted\"");
     let error = client.apiserver_version().await.unwrap_err();
-    assert!(describe(&error).starts_with("cannot get credentials") && !format!("{error:?}").contains("planted"));
+    assert!(
+        describe(&error).starts_with("cannot get credentials")
+            && !format!("{error:?}").contains("planted")
+    );
 }
 
 #[tokio::test]
 async fn requests_have_a_user_agent() {
-    let server =
-        Mock::server(|request| Response::new(request.headers()["user-agent"].to_str().unwrap().to_owned())).await;
-    for client in clients(&config(&server.cluster(), &json!({})).await, &environment(&[])) {
-        assert_eq!(send(&client, "GET").await.unwrap(), format!("belay/{}", env!("CARGO_PKG_VERSION")));
+    let server = Mock::server(|request| {
+        Response::new(request.headers()["user-agent"].to_str().unwrap().to_owned())
+    })
+    .await;
+    for client in clients(
+        &config(&server.cluster(), &json!({})).await,
+        &environment(&[]),
+    ) {
+        assert_eq!(
+            send(&client, "GET").await.unwrap(),
+            format!("belay/{}", env!("CARGO_PKG_VERSION"))
+        );
     }
 }
 
@@ -160,8 +240,14 @@ async fn requests_have_a_user_agent() {
 async fn pod_uses_its_own_cluster_only_if_nothing_is_configured() {
     let dir = TempDir::new();
     let (empty, broken) = (dir.write("empty", ""), dir.write("broken", "clusters: ["));
-    let (missing, dangling) = (empty.with_file_name("missing"), dir.write("dangling", "current-context: prod"));
-    let unselected = dir.write("unselected", "clusters: [{name: prod, cluster: {server: 'https://127.0.0.1:2'}}]");
+    let (missing, dangling) = (
+        empty.with_file_name("missing"),
+        dir.write("dangling", "current-context: prod"),
+    );
+    let unselected = dir.write(
+        "unselected",
+        "clusters: [{name: prod, cluster: {server: 'https://127.0.0.1:2'}}]",
+    );
     let table = [
         (Files::Home(None), None, true),
         (Files::Home(Some(missing.clone())), None, true),
@@ -176,7 +262,13 @@ async fn pod_uses_its_own_cluster_only_if_nothing_is_configured() {
     ];
     for (files, context, expected) in table {
         let own_cluster = || Some(kube::Config::new("https://127.0.0.1:1".parse().unwrap()));
-        assert_eq!(ClientConfig::from_files(&files, context, own_cluster).await.is_ok(), expected, "{files:?}");
+        assert_eq!(
+            ClientConfig::from_files(&files, context, own_cluster)
+                .await
+                .is_ok(),
+            expected,
+            "{files:?}"
+        );
     }
 }
 
@@ -188,26 +280,48 @@ async fn cli_accepts_gzip_unless_the_kubeconfig_disables_it() {
             return Response::new(b"plain".to_vec());
         }
         let mut body = Vec::new();
-        flate2::read::GzEncoder::new(&b"compressed"[..], flate2::Compression::fast()).read_to_end(&mut body).unwrap();
+        flate2::read::GzEncoder::new(&b"compressed"[..], flate2::Compression::fast())
+            .read_to_end(&mut body)
+            .unwrap();
         if request.method() == "PUT" {
             body.pop();
         }
-        Response::builder().header("content-encoding", "gzip").body(body).unwrap()
+        Response::builder()
+            .header("content-encoding", "gzip")
+            .body(body)
+            .unwrap()
     })
     .await;
     let (mut cluster, proxies) = (server.cluster(), environment(&[]));
     let [cli, controller] = clients(&config(&cluster, &json!({})).await, &proxies);
     assert_eq!(send(&cli, "GET").await.unwrap(), "compressed");
     assert_eq!(send(&controller, "GET").await.unwrap(), "plain");
-    assert!(send(&cli, "PUT").await.unwrap_err().starts_with("cannot decompress a response"));
+    assert!(
+        send(&cli, "PUT")
+            .await
+            .unwrap_err()
+            .starts_with("cannot decompress a response")
+    );
 
     cluster["disable-compression"] = true.into();
     let config = config(&cluster, &json!({})).await;
-    assert_eq!(send(&for_cli(&config, &proxies).unwrap(), "GET").await.unwrap(), "plain");
+    assert_eq!(
+        send(&for_cli(&config, &proxies).unwrap(), "GET")
+            .await
+            .unwrap(),
+        "plain"
+    );
     for (limit, is_accepted) in [(10, true), (9, false)] {
         let transport = api_transport(&config, &proxies, Connections::default()).unwrap();
-        let response = transport.oneshot(http::Request::post("/").body(Vec::new().into()).unwrap()).await.unwrap();
-        assert_eq!(gzip::decompress(response, limit).await.is_ok(), is_accepted, "{limit}");
+        let response = transport
+            .oneshot(http::Request::post("/").body(Vec::new().into()).unwrap())
+            .await
+            .unwrap();
+        assert_eq!(
+            gzip::decompress(response, limit).await.is_ok(),
+            is_accepted,
+            "{limit}"
+        );
     }
 }
 
@@ -215,9 +329,11 @@ async fn cli_accepts_gzip_unless_the_kubeconfig_disables_it() {
 #[tokio::test]
 async fn only_a_401_response_renews_a_token_that_has_not_expired() {
     for (code, expected) in [(401, "second"), (403, "first")] {
-        let server = Mock::server(move |_| Response::builder().status(code).body("").unwrap()).await;
+        let server =
+            Mock::server(move |_| Response::builder().status(code).body("").unwrap()).await;
         let dir = TempDir::new();
-        let issue = |token: &str| dir.write("output", &json!({"status": {"token": token}}).to_string());
+        let issue =
+            |token: &str| dir.write("output", &json!({"status": {"token": token}}).to_string());
         let user = json!({"exec": {"command": "cat", "args": [issue("first")]}});
         let client = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).unwrap();
         issue("second");
@@ -233,19 +349,43 @@ async fn secret_in_the_wrong_field_is_not_shown() {
     let server = Mock::api_server().await;
     for (user, expected) in [
         (json!({"client-key": "planted"}), "client-key-data"),
-        (json!({"client-certificate": "planted"}), "client-certificate-data"),
+        (
+            json!({"client-certificate": "planted"}),
+            "client-certificate-data",
+        ),
         (json!({"tokenFile": "planted"}), "tokenFile"),
-        (json!({"exec": {"command": "./absent --token planted"}}), "absent… (arguments belong in args)"),
-        (json!({"exec": {"command": "TOKEN=planted ./absent"}}), "cannot start"),
+        (
+            json!({"exec": {"command": "./absent --token planted"}}),
+            "absent… (arguments belong in args)",
+        ),
+        (
+            json!({"exec": {"command": "TOKEN=planted ./absent"}}),
+            "cannot start",
+        ),
     ] {
-        let error = for_cli(&config(&server.cluster(), &user).await, &environment(&[])).err().unwrap();
-        assert!(error.to_string().contains(expected) && !format!("{error:?}").contains("planted"), "{error}");
+        let error = for_cli(&config(&server.cluster(), &user).await, &environment(&[]))
+            .err()
+            .unwrap();
+        assert!(
+            error.to_string().contains(expected) && !format!("{error:?}").contains("planted"),
+            "{error}"
+        );
     }
     for (url, expected) in [
-        ("https://me:planted@127.0.0.1:1/a@b", "https://127.0.0.1:1/a@b"),
+        (
+            "https://me:planted@127.0.0.1:1/a@b",
+            "https://127.0.0.1:1/a@b",
+        ),
         ("me:pl@nted@127.0.0.1:1", "http://127.0.0.1:1/"),
     ] {
-        assert_eq!(config(&json!({"server": url}), &json!({})).await.kube.cluster_url.to_string(), expected);
+        assert_eq!(
+            config(&json!({"server": url}), &json!({}))
+                .await
+                .kube
+                .cluster_url
+                .to_string(),
+            expected
+        );
     }
 }
 
@@ -259,13 +399,29 @@ async fn error_page_is_omitted_and_retry_after_is_kept() {
         (r#"{"message": "planted"}"#, omitted),
         ("", omitted),
         ("Please try again later.\n", "Please try again later."),
-        (r#"{"kind": "Status", "code": 502, "message": "a/b", "details": {"retryAfterSeconds": 7}}"#, "a/b"),
+        (
+            r#"{"kind": "Status", "code": 502, "message": "a/b", "details": {"retryAfterSeconds": 7}}"#,
+            "a/b",
+        ),
     ] {
-        let server =
-            Mock::server(move |_| Response::builder().status(502).header("retry-after", "7").body(body).unwrap()).await;
-        for client in clients(&config(&server.cluster(), &json!({})).await, &environment(&[])) {
-            let result = client.request_text(http::Request::post("/").body(Vec::new()).unwrap()).await;
-            let Err(kube::Error::Api(status)) = result else { panic!("{result:?}") };
+        let server = Mock::server(move |_| {
+            Response::builder()
+                .status(502)
+                .header("retry-after", "7")
+                .body(body)
+                .unwrap()
+        })
+        .await;
+        for client in clients(
+            &config(&server.cluster(), &json!({})).await,
+            &environment(&[]),
+        ) {
+            let result = client
+                .request_text(http::Request::post("/").body(Vec::new()).unwrap())
+                .await;
+            let Err(kube::Error::Api(status)) = result else {
+                panic!("{result:?}")
+            };
             assert_eq!((status.code, &*status.message), (502, expected));
             assert_eq!(status.details.unwrap().retry_after_seconds, 7);
         }

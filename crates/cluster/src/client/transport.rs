@@ -37,30 +37,48 @@ impl Default for Connections {
     fn default() -> Self {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
-        Self { tcp, pool: legacy::Builder::new(TokioExecutor::new()) }
+        Self {
+            tcp,
+            pool: legacy::Builder::new(TokioExecutor::new()),
+        }
     }
 }
 
 impl Connections {
     /// Creates a transport to the server of `config`.
-    pub(super) fn transport(self, config: &Config, proxy: Option<Proxy>) -> kube::Result<Transport> {
+    pub(super) fn transport(
+        self,
+        config: &Config,
+        proxy: Option<Proxy>,
+    ) -> kube::Result<Transport> {
         let dialer = match &proxy {
-            None => Dialer::new(self.tcp.map_response(MaybeHttpsStream::Http).map_err(BoxError::from)),
-            Some(proxy) => Dialer::new(proxy_dialer(self.tcp, config, proxy)?.map_request(with_port)),
+            None => Dialer::new(
+                self.tcp
+                    .map_response(MaybeHttpsStream::Http)
+                    .map_err(BoxError::from),
+            ),
+            Some(proxy) => {
+                Dialer::new(proxy_dialer(self.tcp, config, proxy)?.map_request(with_port))
+            }
         };
-        let mut connector = TimeoutConnector::new(config.rustls_https_connector_with_connector(dialer)?);
+        let mut connector =
+            TimeoutConnector::new(config.rustls_https_connector_with_connector(dialer)?);
         connector.set_connect_timeout(config.connect_timeout);
         connector.set_read_timeout(config.read_timeout);
         connector.set_write_timeout(config.write_timeout);
         connector.set_reset_reader_on_write(config.reset_reader_on_write);
         let host = config.cluster_url.host().unwrap_or_default().to_owned();
-        Ok(Transport::new(self.pool.build::<_, Body>(connector).map_err(move |error: legacy::Error| match &proxy {
-            // A connection that the proxy opened and that was then lost keeps its cause, so that a read is retried.
-            Some(proxy) if error.is_connect() || !is_connection_lost(&error) => {
-                BoxError::from(proxy.error(&host, &root_cause(&error)))
-            }
-            _ => BoxError::from(error),
-        })))
+        Ok(Transport::new(
+            self.pool.build::<_, Body>(connector).map_err(
+                move |error: legacy::Error| match &proxy {
+                    // A connection that the proxy opened and that was then lost keeps its cause, so that a read is retried.
+                    Some(proxy) if error.is_connect() || !is_connection_lost(&error) => {
+                        BoxError::from(proxy.error(&host, &root_cause(&error)))
+                    }
+                    _ => BoxError::from(error),
+                },
+            ),
+        ))
     }
 }
 
@@ -68,9 +86,10 @@ fn proxy_dialer(tcp: HttpConnector, config: &Config, proxy: &Proxy) -> kube::Res
     let to_proxy = match proxy.protocol {
         // As in kubectl, the server's TLS settings also apply to the proxy.
         Protocol::Https => Dialer::new(config.rustls_https_connector_with_connector(tcp)?),
-        Protocol::Http | Protocol::Socks5 => {
-            Dialer::new(tcp.map_response(MaybeHttpsStream::Http).map_err(BoxError::from))
-        }
+        Protocol::Http | Protocol::Socks5 => Dialer::new(
+            tcp.map_response(MaybeHttpsStream::Http)
+                .map_err(BoxError::from),
+        ),
     };
     if let Protocol::Socks5 = proxy.protocol {
         let mut socks = SocksV5::new(proxy.address.clone(), to_proxy);
@@ -88,13 +107,21 @@ fn proxy_dialer(tcp: HttpConnector, config: &Config, proxy: &Proxy) -> kube::Res
 
 /// Adds the default port. hyper-util's proxy connectors would assume 443 for an `http` URL too.
 fn with_port(server: Uri) -> Uri {
-    let (scheme, host) = (server.scheme_str().unwrap_or("https"), server.host().unwrap_or_default());
-    format!("{scheme}://{host}:{}", port_of(&server)).parse().unwrap_or(server)
+    let (scheme, host) = (
+        server.scheme_str().unwrap_or("https"),
+        server.host().unwrap_or_default(),
+    );
+    format!("{scheme}://{host}:{}", port_of(&server))
+        .parse()
+        .unwrap_or(server)
 }
 
 /// Returns the header value for basic authentication (RFC 7617).
 pub(super) fn basic_auth(user: &str, password: &str) -> http::Result<HeaderValue> {
-    let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))?;
+    let mut value = HeaderValue::try_from(format!(
+        "Basic {}",
+        BASE64_STANDARD.encode(format!("{user}:{password}"))
+    ))?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -31,33 +31,69 @@ pub const UNSCHEDULED: &str = "spec.nodeName=,status.phase=Pending";
 
 /// Converts an object to the type that the planner uses.
 pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
-    serde_json::to_string(object).and_then(|json| serde_json::from_str(&json)).map_err(kube::Error::SerdeError)
+    serde_json::to_string(object)
+        .and_then(|json| serde_json::from_str(&json))
+        .map_err(kube::Error::SerdeError)
 }
 
 /// Returns the state that the plan records, without other objects. `id` selects the command to decide on.
 pub fn recorded_state(plan: Option<&ConsolidationPlan>, id: Option<&str>) -> ObservedState {
-    let mut others = plan.map(|plan| plan.status.executions()).unwrap_or_default();
-    let execution = others.iter().position(|one| Some(one.id()) == id).map(|index| others.remove(index));
-    ObservedState { plan: plan.map(|plan| object_ref(&plan.metadata)), execution, others, ..ObservedState::default() }
+    let mut others = plan
+        .map(|plan| plan.status.executions())
+        .unwrap_or_default();
+    let execution = others
+        .iter()
+        .position(|one| Some(one.id()) == id)
+        .map(|index| others.remove(index));
+    ObservedState {
+        plan: plan.map(|plan| object_ref(&plan.metadata)),
+        execution,
+        others,
+        ..ObservedState::default()
+    }
 }
 
 /// Returns the view of a Pod.
 pub fn pod_view(pod: &objects::Pod) -> PodView {
-    let objects::Meta { namespace, name, uid, resource_version, .. } = pod.metadata.clone();
+    let objects::Meta {
+        namespace,
+        name,
+        uid,
+        resource_version,
+        ..
+    } = pod.metadata.clone();
     let state = pod.eviction_state();
-    let workload = pod.metadata.workload().filter(|_| !pod.is_task()).map(|it| format!("{}/{}", it.kind, it.name));
+    let workload = pod
+        .metadata
+        .workload()
+        .filter(|_| !pod.is_task())
+        .map(|it| format!("{}/{}", it.kind, it.name));
     PodView {
-        object: ObjectRef { namespace, name, uid, resource_version },
+        object: ObjectRef {
+            namespace,
+            name,
+            uid,
+            resource_version,
+        },
         is_steerable: workload.is_some() && is_steerable(pod),
         workload: workload.unwrap_or_default(),
         node: pod.spec.node_name.clone(),
         nominated_node: pod.status.nominated_node_name.clone(),
         created: pod.metadata.creation_timestamp.unwrap_or_default(),
         is_terminating: state.is_terminating,
-        is_critical: matches!(&*pod.spec.priority_class_name, "system-cluster-critical" | "system-node-critical"),
+        is_critical: matches!(
+            &*pod.spec.priority_class_name,
+            "system-cluster-critical" | "system-node-critical"
+        ),
         is_unschedulable: pod.spec.node_name.is_empty()
-            && pod.status.conditions.iter().any(|one| one.type_ == "PodScheduled" && one.reason == "Unschedulable"),
-        do_not_disrupt: state.protection(Marker::DoNotDisrupt, Clock::wall()).is_some(),
+            && pod
+                .status
+                .conditions
+                .iter()
+                .any(|one| one.type_ == "PodScheduled" && one.reason == "Unschedulable"),
+        do_not_disrupt: state
+            .protection(Marker::DoNotDisrupt, Clock::wall())
+            .is_some(),
     }
 }
 
@@ -67,7 +103,11 @@ fn is_steerable(pod: &objects::Pod) -> bool {
     matches!(&*pod.spec.scheduler_name, "" | "default-scheduler")
         && pod.spec.scheduling_gates.is_empty()
         && pod.spec.resource_claims.is_empty()
-        && pod.spec.volumes.iter().all(|volume| volume.ephemeral.is_none())
+        && pod
+            .spec
+            .volumes
+            .iter()
+            .all(|volume| volume.ephemeral.is_none())
 }
 
 /// Returns the view of a Node. [`check_replacement_pods`] sets `has_pods` afterwards.
@@ -75,7 +115,11 @@ pub fn node_view(node: &objects::Node) -> NodeView {
     NodeView {
         name: node.metadata.name.clone(),
         provider_id: node.spec.provider_id.clone(),
-        is_tainted: node.spec.taints.iter().any(|taint| taint.key == CONSOLIDATING),
+        is_tainted: node
+            .spec
+            .taints
+            .iter()
+            .any(|taint| taint.key == CONSOLIDATING),
         do_not_disrupt: node.metadata.annotation(DO_NOT_DISRUPT) == Some("true"),
         is_replacement: node.metadata.label(REPLACEMENT).is_some()
             && node.metadata.annotation(REPLACEMENT_FINISHED).is_none(),
@@ -86,9 +130,19 @@ pub fn node_view(node: &objects::Node) -> NodeView {
 
 /// Returns the view of a NodeClaim.
 pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
-    let objects::Meta { name, uid, resource_version, .. } = claim.metadata.clone();
+    let objects::Meta {
+        name,
+        uid,
+        resource_version,
+        ..
+    } = claim.metadata.clone();
     NodeClaimView {
-        object: ObjectRef { namespace: String::new(), name, uid, resource_version },
+        object: ObjectRef {
+            namespace: String::new(),
+            name,
+            uid,
+            resource_version,
+        },
         provider_id: claim.status.provider_id.clone(),
         is_deleting: claim.metadata.deletion_timestamp.is_some(),
         is_initialized: Condition::find_true(&claim.status.conditions, "Initialized").is_some(),
@@ -97,42 +151,104 @@ pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
 }
 
 /// Reads a NodeClaim and the name of its node from the API server.
-pub async fn live_claim(client: &Client, name: &str) -> Result<Option<(NodeClaimView, String)>, ApplyError> {
-    let get = async { node_claims(client).get_opt(name).await?.as_ref().map(read::<objects::NodeClaim>).transpose() };
-    Ok(with_timeout(format!("NodeClaim {name}"), get).await?.map(|claim| (claim_view(&claim), claim.status.node_name)))
+pub async fn live_claim(
+    client: &Client,
+    name: &str,
+) -> Result<Option<(NodeClaimView, String)>, ApplyError> {
+    let get = async {
+        node_claims(client)
+            .get_opt(name)
+            .await?
+            .as_ref()
+            .map(read::<objects::NodeClaim>)
+            .transpose()
+    };
+    Ok(with_timeout(format!("NodeClaim {name}"), get)
+        .await?
+        .map(|claim| (claim_view(&claim), claim.status.node_name)))
 }
 
 /// Reads a Node from the API server.
 pub async fn live_node(client: &Client, name: &str) -> Result<Option<NodeView>, ApplyError> {
-    let get = async { nodes(client).get_opt(name).await?.as_ref().map(read).transpose() };
-    Ok(with_timeout(format!("Node {name}"), get).await?.as_ref().map(node_view))
+    let get = async {
+        nodes(client)
+            .get_opt(name)
+            .await?
+            .as_ref()
+            .map(read)
+            .transpose()
+    };
+    Ok(with_timeout(format!("Node {name}"), get)
+        .await?
+        .as_ref()
+        .map(node_view))
 }
 
 /// Reads a NodePool from the API server.
-pub async fn live_pool(client: &Client, name: &str) -> Result<Option<objects::NodePool>, ApplyError> {
-    let get = async { node_pools(client).get_opt(name).await?.as_ref().map(read).transpose() };
+pub async fn live_pool(
+    client: &Client,
+    name: &str,
+) -> Result<Option<objects::NodePool>, ApplyError> {
+    let get = async {
+        node_pools(client)
+            .get_opt(name)
+            .await?
+            .as_ref()
+            .map(read)
+            .transpose()
+    };
     with_timeout(format!("NodePool {name}"), get).await
 }
 
 /// Lists the active pods of a node, except those that belong to it.
 pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, ApplyError> {
     let on_node = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
-    let (pods, params) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
-    let pods = with_timeout(format!("the pods on node {node}"), pods.list_metadata(&params)).await?;
-    let is_evicted = |meta: &ObjectMeta| meta.deletion_timestamp.is_none() && !pod_controller(meta).belongs_to_node();
-    Ok(pods.items.into_iter().map(|pod| pod.metadata).filter(is_evicted).collect())
+    let (pods, params) = (
+        Api::<Pod>::all(client.clone()),
+        ListParams::default().fields(&on_node),
+    );
+    let pods = with_timeout(
+        format!("the pods on node {node}"),
+        pods.list_metadata(&params),
+    )
+    .await?;
+    let is_evicted = |meta: &ObjectMeta| {
+        meta.deletion_timestamp.is_none() && !pod_controller(meta).belongs_to_node()
+    };
+    Ok(pods
+        .items
+        .into_iter()
+        .map(|pod| pod.metadata)
+        .filter(is_evicted)
+        .collect())
 }
 
 /// Reads a pod from the API server.
-pub async fn live_pod(client: &Client, namespace: &str, name: &str) -> Result<Option<PodView>, ApplyError> {
-    let pods = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
+pub async fn live_pod(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<PodView>, ApplyError> {
+    let pods = Api::<DynamicObject>::namespaced_with(
+        client.clone(),
+        namespace,
+        &ApiResource::erase::<Pod>(&()),
+    );
     let get = async { pods.get_opt(name).await?.as_ref().map(read).transpose() };
-    Ok(with_timeout(format!("Pod {namespace}/{name}"), get).await?.as_ref().map(pod_view))
+    Ok(with_timeout(format!("Pod {namespace}/{name}"), get)
+        .await?
+        .as_ref()
+        .map(pod_view))
 }
 
 /// Lists the pods that have a nominated node.
 pub async fn nominated_pods(client: &Client) -> Result<Vec<PodView>, ApplyError> {
-    list_pods(client, "status.nominatedNodeName!=", "the pods with a nominated node").await
+    list_pods(
+        client,
+        "status.nominatedNodeName!=",
+        "the pods with a nominated node",
+    )
+    .await
 }
 
 /// Lists the pods that have no node.
@@ -140,7 +256,11 @@ pub async fn unscheduled_pods(client: &Client) -> Result<Vec<PodView>, ApplyErro
     list_pods(client, UNSCHEDULED, "the pods without a node").await
 }
 
-async fn list_pods(client: &Client, fields: &str, description: &str) -> Result<Vec<PodView>, ApplyError> {
+async fn list_pods(
+    client: &Client,
+    fields: &str,
+    description: &str,
+) -> Result<Vec<PodView>, ApplyError> {
     let (pods, params) = (all_pods(client), ListParams::default().fields(fields));
     let pods = with_timeout(description.to_owned(), pods.list(&params)).await?;
     Ok(pods.iter().filter_map(read_pod).collect())
@@ -163,12 +283,21 @@ pub fn is_evictable(pod: &objects::Pod) -> bool {
 }
 
 /// Sets `has_pods` on each replacement node.
-pub async fn check_replacement_pods(client: &Client, state: &mut ObservedState) -> Result<(), ApplyError> {
+pub async fn check_replacement_pods(
+    client: &Client,
+    state: &mut ObservedState,
+) -> Result<(), ApplyError> {
     for node in &mut state.nodes {
-        if state.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {
+        if state
+            .claims
+            .iter()
+            .any(|claim| claim.is_replacement && claim.provider_id == node.provider_id)
+        {
             // Drains evict the pod of a custom DaemonSet, but it is no reason to keep a new node.
             let pods = live_pods(client, &node.name).await?;
-            node.has_pods = pods.iter().any(|pod| pod_controller(pod) != Controller::CustomDaemonSet);
+            node.has_pods = pods
+                .iter()
+                .any(|pod| pod_controller(pod) != Controller::CustomDaemonSet);
         }
     }
     Ok(())

@@ -49,7 +49,11 @@ pub async fn outlook(
     let budget_denies = unless_forbidden(budget_denies(client, namespace, query).await)?;
     // One reason is enough, and listing Events is expensive.
     if budget_denies {
-        return Ok(Outlook { budget_denies, is_node_being_added: is_node_launching, ..Outlook::default() });
+        return Ok(Outlook {
+            budget_denies,
+            is_node_being_added: is_node_launching,
+            ..Outlook::default()
+        });
     }
     progress(client, namespace, query, is_node_launching, now).await
 }
@@ -62,9 +66,13 @@ pub async fn progress(
     is_node_launching: bool,
     now: Timestamp,
 ) -> Result<Outlook, ApplyError> {
-    let mut outlook = Outlook { is_node_being_added: is_node_launching, ..Outlook::default() };
+    let mut outlook = Outlook {
+        is_node_being_added: is_node_launching,
+        ..Outlook::default()
+    };
     if !is_node_launching && !query.unschedulable.is_empty() {
-        outlook.is_node_being_added = unless_forbidden(is_node_being_added(client, namespace, query, now).await)?;
+        outlook.is_node_being_added =
+            unless_forbidden(is_node_being_added(client, namespace, query, now).await)?;
     }
     let events = unless_forbidden(events_of(client, namespace, &query.creating).await)?;
     outlook.is_pulling_image = events.iter().any(|events| reports_pull(events, now));
@@ -83,11 +91,25 @@ pub(super) fn unless_forbidden<T: Default>(result: Result<T, ApplyError>) -> Res
 }
 
 /// Returns the Events of each pod.
-async fn events_of(client: &Client, namespace: &str, uids: &BTreeSet<String>) -> Result<Vec<Vec<Event>>, ApplyError> {
-    let (api, mut events) = (Api::<Event>::namespaced(client.clone(), namespace), Vec::new());
+async fn events_of(
+    client: &Client,
+    namespace: &str,
+    uids: &BTreeSet<String>,
+) -> Result<Vec<Vec<Event>>, ApplyError> {
+    let (api, mut events) = (
+        Api::<Event>::namespaced(client.clone(), namespace),
+        Vec::new(),
+    );
     for uid in uids.iter().take(MAX_REPLACEMENTS) {
         let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
-        events.push(with_timeout(format!("the Events in namespace {namespace}"), api.list(&params)).await?.items);
+        events.push(
+            with_timeout(
+                format!("the Events in namespace {namespace}"),
+                api.list(&params),
+            )
+            .await?
+            .items,
+        );
     }
     Ok(events)
 }
@@ -99,22 +121,42 @@ async fn is_node_being_added(
     now: Timestamp,
 ) -> Result<bool, ApplyError> {
     let events = events_of(client, namespace, &query.unschedulable).await?;
-    if let Some(is_added) = events.iter().filter_map(|events| reports_new_node(events)).max() {
+    if let Some(is_added) = events
+        .iter()
+        .filter_map(|events| reports_new_node(events))
+        .max()
+    {
         return Ok(is_added);
     }
     // Cluster Autoscaler emits no Event for a pod that fits on a node that it is adding for another pod.
-    let (events, params) =
-        (Api::<Event>::all(client.clone()), ListParams::default().fields(&format!("reason={SCALE_UP}")));
-    let scale_ups = with_timeout("the Events of Cluster Autoscaler".to_owned(), events.list(&params)).await?;
-    Ok(scale_ups.items.iter().filter_map(last_seen).any(|at| now.duration_since(at) < SCALE_UP_DURATION))
+    let (events, params) = (
+        Api::<Event>::all(client.clone()),
+        ListParams::default().fields(&format!("reason={SCALE_UP}")),
+    );
+    let scale_ups = with_timeout(
+        "the Events of Cluster Autoscaler".to_owned(),
+        events.list(&params),
+    )
+    .await?;
+    Ok(scale_ups
+        .items
+        .iter()
+        .filter_map(last_seen)
+        .any(|at| now.duration_since(at) < SCALE_UP_DURATION))
 }
 
 /// Returns whether a pod's Events show a pull that has not ended, or has just succeeded. The pod's status shows the
 /// container only later.
 fn reports_pull(events: &[Event], now: Timestamp) -> bool {
-    let has_reason = |event: &Event, reasons: &[&str]| event.reason.as_deref().is_some_and(|it| reasons.contains(&it));
+    let has_reason = |event: &Event, reasons: &[&str]| {
+        event
+            .reason
+            .as_deref()
+            .is_some_and(|it| reasons.contains(&it))
+    };
     let is_fresh = |event: &Event| {
-        has_reason(event, &[PULLED]) && last_seen(event).is_some_and(|at| now.duration_since(at) < STALL_WAIT)
+        has_reason(event, &[PULLED])
+            && last_seen(event).is_some_and(|at| now.duration_since(at) < STALL_WAIT)
     };
     let ends = |pull: &Event, other: &Event| {
         has_reason(other, &PULL_ENDED)
@@ -122,23 +164,45 @@ fn reports_pull(events: &[Event], now: Timestamp) -> bool {
             && other.involved_object.field_path == pull.involved_object.field_path
             && last_seen(other) >= last_seen(pull)
     };
-    events.iter().any(|pull| has_reason(pull, &[PULLING]) && !events.iter().any(|other| ends(pull, other)))
+    events
+        .iter()
+        .any(|pull| has_reason(pull, &[PULLING]) && !events.iter().any(|other| ends(pull, other)))
 }
 
 fn last_seen(event: &Event) -> Option<Timestamp> {
-    Some(event.last_timestamp.as_ref().or(event.metadata.creation_timestamp.as_ref())?.0)
+    Some(
+        event
+            .last_timestamp
+            .as_ref()
+            .or(event.metadata.creation_timestamp.as_ref())?
+            .0,
+    )
 }
 
-async fn budget_denies(client: &Client, namespace: &str, query: &OutlookQuery) -> Result<bool, ApplyError> {
+async fn budget_denies(
+    client: &Client,
+    namespace: &str,
+    query: &OutlookQuery,
+) -> Result<bool, ApplyError> {
     let name = &query.held_pod;
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
     let pod = with_timeout(format!("Pod {namespace}/{name}"), pods.get_metadata(name)).await?;
-    let (budgets, params) = (Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace), ListParams::default());
-    let budgets =
-        with_timeout(format!("the PodDisruptionBudgets in namespace {namespace}"), budgets.list(&params)).await?;
-    let mut selecting =
-        budgets.items.iter().filter(|budget| budget_selector(budget).is_some_and(|it| it.matches(pod.labels())));
-    let denies = selecting.next().is_some_and(|budget| !allows_eviction(budget, query.is_ready, query.surge_replicas));
+    let (budgets, params) = (
+        Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace),
+        ListParams::default(),
+    );
+    let budgets = with_timeout(
+        format!("the PodDisruptionBudgets in namespace {namespace}"),
+        budgets.list(&params),
+    )
+    .await?;
+    let mut selecting = budgets
+        .items
+        .iter()
+        .filter(|budget| budget_selector(budget).is_some_and(|it| it.matches(pod.labels())));
+    let denies = selecting
+        .next()
+        .is_some_and(|budget| !allows_eviction(budget, query.is_ready, query.surge_replicas));
     // The API server rejects the eviction of a pod that several budgets select.
     Ok(denies || selecting.next().is_some())
 }
@@ -147,14 +211,25 @@ async fn budget_denies(client: &Client, namespace: &str, query: &OutlookQuery) -
 /// percentage it can still deny the eviction then, as it would without Belay.
 fn allows_eviction(budget: &PodDisruptionBudget, is_ready: bool, surge_replicas: i32) -> bool {
     // An unready pod is not part of the healthy pods (`pkg/registry/core/pod/storage/eviction.go`).
-    let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
+    let policy = budget
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
     if !is_ready && policy == Some("AlwaysAllow") {
         return true;
     }
-    let Some(status) = &budget.status else { return false };
-    let is_fixed = budget.spec.as_ref().is_some_and(|spec| matches!(spec.min_available, Some(IntOrString::Int(_))));
+    let Some(status) = &budget.status else {
+        return false;
+    };
+    let is_fixed = budget
+        .spec
+        .as_ref()
+        .is_some_and(|spec| matches!(spec.min_available, Some(IntOrString::Int(_))));
     let relief = if is_fixed { 0 } else { surge_replicas };
-    status.current_healthy.unwrap_or(0).saturating_add(relief + i32::from(!is_ready))
+    status
+        .current_healthy
+        .unwrap_or(0)
+        .saturating_add(relief + i32::from(!is_ready))
         > status.desired_healthy.unwrap_or(0)
 }
 
@@ -162,21 +237,39 @@ fn allows_eviction(budget: &PodDisruptionBudget, is_ready: bool, surge_replicas:
 fn reports_new_node(events: &[Event]) -> Option<bool> {
     let verdicts = events.iter().filter_map(|event| {
         let reason = event.reason.as_deref()?;
-        (NODE_ADDED.contains(&reason) || reason == NO_NODE_ADDED).then_some((last_seen(event), reason != NO_NODE_ADDED))
+        (NODE_ADDED.contains(&reason) || reason == NO_NODE_ADDED)
+            .then_some((last_seen(event), reason != NO_NODE_ADDED))
     });
     verdicts.max().map(|(_, is_added)| is_added)
 }
 
 /// Returns the name of a running webhook pod that does not recognize a detached pod, if there is one.
-pub async fn outdated_webhook(client: &Client, namespace: &str, selector: &str) -> Result<Option<String>, ApplyError> {
+pub async fn outdated_webhook(
+    client: &Client,
+    namespace: &str,
+    selector: &str,
+) -> Result<Option<String>, ApplyError> {
     let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let params =
-        ListParams::default().labels(&format!("{selector},!{SUPPORTS_DETACH_LABEL}")).fields("status.phase=Running");
-    let listed = with_timeout("Belay's webhook pods".to_owned(), pods.list_metadata(&params)).await?;
+    let params = ListParams::default()
+        .labels(&format!("{selector},!{SUPPORTS_DETACH_LABEL}"))
+        .fields("status.phase=Running");
+    let listed = with_timeout(
+        "Belay's webhook pods".to_owned(),
+        pods.list_metadata(&params),
+    )
+    .await?;
     // A pod on an unreachable node remains after its grace period, but receives no requests.
-    let can_serve =
-        |pod: &&PartialObjectMeta<Pod>| pod.metadata.deletion_timestamp.as_ref().is_none_or(|at| at.0 > Clock::wall());
-    Ok(listed.items.iter().find(can_serve).map(kube::ResourceExt::name_any))
+    let can_serve = |pod: &&PartialObjectMeta<Pod>| {
+        pod.metadata
+            .deletion_timestamp
+            .as_ref()
+            .is_none_or(|at| at.0 > Clock::wall())
+    };
+    Ok(listed
+        .items
+        .iter()
+        .find(can_serve)
+        .map(kube::ResourceExt::name_any))
 }
 
 #[cfg(test)]

@@ -31,20 +31,39 @@ struct Spec {
 }
 
 /// Reads the members of `set` for the eviction of `pod`. Returns `None` if there are too many.
-pub(super) async fn read(client: &Client, set: &Owner, pod: &BusyPod) -> kube::Result<Option<Members>> {
-    let spec = StatefulSet::deserialize(&set.object).map_err(kube::Error::SerdeError)?.spec;
-    let Some(selector) = Selector::try_from(spec.selector).ok().filter(|_| spec.replicas < MAX_MEMBERS) else {
+pub(super) async fn read(
+    client: &Client,
+    set: &Owner,
+    pod: &BusyPod,
+) -> kube::Result<Option<Members>> {
+    let spec = StatefulSet::deserialize(&set.object)
+        .map_err(kube::Error::SerdeError)?
+        .spec;
+    let Some(selector) = Selector::try_from(spec.selector)
+        .ok()
+        .filter(|_| spec.replicas < MAX_MEMBERS)
+    else {
         return Ok(None);
     };
-    let params = ListParams::default().labels_from(&selector).limit(MAX_MEMBERS);
-    let list = Api::<PodSubset>::namespaced(client.clone(), &pod.namespace).list(&params).await?;
-    if list.metadata.continue_.is_some_and(|token| !token.is_empty()) {
+    let params = ListParams::default()
+        .labels_from(&selector)
+        .limit(MAX_MEMBERS);
+    let list = Api::<PodSubset>::namespaced(client.clone(), &pod.namespace)
+        .list(&params)
+        .await?;
+    if list
+        .metadata
+        .continue_
+        .is_some_and(|token| !token.is_empty())
+    {
         return Ok(None);
     }
     let (mut members, mut checks) = (Members::new(), Vec::new());
     for listed in list.items {
         let listed = member(&listed);
-        let Some((_, ordinal)) = listed.slot.filter(|(uid, _)| *uid == set.uid) else { continue };
+        let Some((_, ordinal)) = listed.slot.filter(|(uid, _)| *uid == set.uid) else {
+            continue;
+        };
         members.insert(ordinal, listed.member);
         if let Some(node) = pod.node.as_deref()
             && listed.member.condition == Condition::Unscheduled
@@ -52,12 +71,16 @@ pub(super) async fn read(client: &Client, set: &Owner, pod: &BusyPod) -> kube::R
         {
             let name = listed.name;
             checks.push(async move {
-                member_needs_node(client, &pod.namespace, &name, node).await.map(|needs| needs.then_some(ordinal))
+                member_needs_node(client, &pod.namespace, &name, node)
+                    .await
+                    .map(|needs| needs.then_some(ordinal))
             });
         }
     }
     for ordinal in try_join_all(checks).await?.into_iter().flatten() {
-        members.entry(ordinal).and_modify(|member| member.condition = Condition::NeedsSameNode);
+        members
+            .entry(ordinal)
+            .and_modify(|member| member.condition = Condition::NeedsSameNode);
     }
     Ok(Some(members))
 }

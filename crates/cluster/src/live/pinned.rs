@@ -55,12 +55,20 @@ pub enum ReadError {
 
 impl LiveReader {
     /// Reads whether a pod's node is being removed. kubectl evicts right after it cordons, so the cache can be behind.
-    pub fn read_removal<'a>(&'a self, pod: &'a PodView) -> BoxFuture<'a, Result<Option<NodeRemoval>, String>> {
+    pub fn read_removal<'a>(
+        &'a self,
+        pod: &'a PodView,
+    ) -> BoxFuture<'a, Result<Option<NodeRemoval>, String>> {
         Box::pin(async move {
             let name = pod.node.as_deref().unwrap_or_default();
-            let read = |reader: Self| async move { Api::<NodeSubset>::all(reader.client.clone()).get_opt(name).await };
+            let read = |reader: Self| async move {
+                Api::<NodeSubset>::all(reader.client.clone())
+                    .get_opt(name)
+                    .await
+            };
             let node = self.read_in_time(read).await?;
-            let signals = node.and_then(|node| evaluate_signals(&project::node(&node), &Signals::default()));
+            let signals =
+                node.and_then(|node| evaluate_signals(&project::node(&node), &Signals::default()));
             Ok(signals
                 .filter(|signals| !signals.soft)
                 .map(|signals| NodeRemoval::observe(None, signals, Clock::wall())))
@@ -93,9 +101,14 @@ async fn current_placement(
     pod: &PodView,
     known: Option<Placement>,
 ) -> kube::Result<Option<Placement>> {
-    let live = Api::<PodPlacement>::namespaced(client.clone(), &pod.namespace).get_opt(&pod.name).await?;
+    let live = Api::<PodPlacement>::namespaced(client.clone(), &pod.namespace)
+        .get_opt(&pod.name)
+        .await?;
     let is_subject = |PodPlacement { metadata, .. }: &PodPlacement| {
-        let annotation = metadata.annotations.as_ref().and_then(|all| all.get(HANDOVER_ANNOTATION));
+        let annotation = metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(HANDOVER_ANNOTATION));
         metadata.uid.as_deref() == Some(&*pod.uid) && !is_opted_out(annotation.map(String::as_str))
     };
     match live.filter(is_subject) {
@@ -106,42 +119,84 @@ async fn current_placement(
 
 async fn placement(client: &Client, namespace: &str, pod: PodPlacement) -> kube::Result<Placement> {
     let PodPlacement { metadata, spec } = pod;
-    let controller = metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    let controller = metadata
+        .owner_references
+        .iter()
+        .flatten()
+        .find(|owner| owner.controller == Some(true));
     if !is_recreated_after_drain(controller.map(|owner| &*owner.kind)) {
         return Ok(Placement::Free);
     }
     // Every scheduled pod has a `nodeName`. If its template has one too, the replacement starts despite the cordon.
     let can_be_pinned = spec.selects_one_node() || spec.claims().next().is_some();
     let is_pinned = can_be_pinned && needs_node(client, namespace, &spec, &spec.node_name).await?;
-    Ok(if is_pinned { Placement::Pinned } else { Placement::Free })
+    Ok(if is_pinned {
+        Placement::Pinned
+    } else {
+        Placement::Free
+    })
 }
 
 /// Returns whether `node` is the only one that an unscheduled pod can use.
-pub(super) async fn member_needs_node(client: &Client, namespace: &str, name: &str, node: &str) -> kube::Result<bool> {
-    let Some(pod) = Api::<PodPlacement>::namespaced(client.clone(), namespace).get_opt(name).await? else {
+pub(super) async fn member_needs_node(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+    node: &str,
+) -> kube::Result<bool> {
+    let Some(pod) = Api::<PodPlacement>::namespaced(client.clone(), namespace)
+        .get_opt(name)
+        .await?
+    else {
         return Ok(false);
     };
     needs_node(client, namespace, &pod.spec, node).await
 }
 
 /// Returns whether `node` is the only one that matches the pod's [`NodeConstraint`].
-async fn needs_node(client: &Client, namespace: &str, pod: &HandoverSpec, node: &str) -> kube::Result<bool> {
+async fn needs_node(
+    client: &Client,
+    namespace: &str,
+    pod: &HandoverSpec,
+    node: &str,
+) -> kube::Result<bool> {
     // A generic ephemeral volume is deleted with its pod, so it does not constrain the replacement.
-    let reads: Vec<_> = pod.claims().map(|claim| bound_volume(client, namespace, claim)).collect();
+    let reads: Vec<_> = pod
+        .claims()
+        .map(|claim| bound_volume(client, namespace, claim))
+        .collect();
     let volumes = try_join_all(reads).await?;
     let own = NodeConstraint::new(&pod.node_selector, &pod.affinity);
-    let constraint = volumes.iter().flatten().map(|volume| &volume.spec).fold(own, NodeConstraint::with_volume);
+    let constraint = volumes
+        .iter()
+        .flatten()
+        .map(|volume| &volume.spec)
+        .fold(own, NodeConstraint::with_volume);
     if constraint.specifies(node) {
         return Ok(true);
     }
-    let params = ListParams::default().labels(&constraint.label_selector()).limit(2);
-    let nodes = Api::<NodeSubset>::all(client.clone()).list_metadata(&params).await?.items;
+    let params = ListParams::default()
+        .labels(&constraint.label_selector())
+        .limit(2);
+    let nodes = Api::<NodeSubset>::all(client.clone())
+        .list_metadata(&params)
+        .await?
+        .items;
     Ok(matches!(&nodes[..], [only] if only.metadata.name.as_deref() == Some(node)))
 }
 
-async fn bound_volume(client: &Client, namespace: &str, claim: &str) -> kube::Result<Option<VolumePlacement>> {
-    let claim = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace).get_opt(claim).await?;
-    match claim.and_then(|claim| claim.spec?.volume_name).filter(|name| !name.is_empty()) {
+async fn bound_volume(
+    client: &Client,
+    namespace: &str,
+    claim: &str,
+) -> kube::Result<Option<VolumePlacement>> {
+    let claim = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace)
+        .get_opt(claim)
+        .await?;
+    match claim
+        .and_then(|claim| claim.spec?.volume_name)
+        .filter(|name| !name.is_empty())
+    {
         Some(name) => Api::all(client.clone()).get_opt(&name).await,
         None => Ok(None),
     }

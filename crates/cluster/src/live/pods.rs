@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use belay_decide::busy::members::Members;
-use belay_decide::busy::{BusyPod, ControllerRef, Owner, OwnerLookup, Related, Rule, StateInputs, WaitFor};
+use belay_decide::busy::{
+    BusyPod, ControllerRef, Owner, OwnerLookup, Related, Rule, StateInputs, WaitFor,
+};
 use belay_decide::view::GroupKind;
 use futures::future::{BoxFuture, select_ok};
 use jiff::Timestamp;
@@ -90,26 +92,40 @@ impl LiveFacts {
 
 impl LiveReader {
     pub fn new(client: Client, resources: Resources) -> Self {
-        Self { client, unpooled: None, resources, timeout: READ_TIMEOUT }
+        Self {
+            client,
+            unpooled: None,
+            resources,
+            timeout: READ_TIMEOUT,
+        }
     }
 
     /// Returns a reader that repeats a read with `unpooled` if the read is slow or its connection fails.
     #[must_use]
     pub fn with_fallback(self, unpooled: Client) -> Self {
-        Self { unpooled: Some(unpooled), ..self }
+        Self {
+            unpooled: Some(unpooled),
+            ..self
+        }
     }
 
     /// Returns a reader whose timeout is reduced by the time that the request has already waited.
     #[must_use]
     pub fn with_elapsed(&self, waited: Duration) -> Self {
-        Self { timeout: self.timeout.saturating_sub(waited), ..self.clone() }
+        Self {
+            timeout: self.timeout.saturating_sub(waited),
+            ..self.clone()
+        }
     }
 
     /// Returns a reader whose timeout is longer than any test, so that tests do not depend on timing.
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn with_long_timeout(self) -> Self {
-        Self { timeout: Duration::from_hours(1), ..self }
+        Self {
+            timeout: Duration::from_hours(1),
+            ..self
+        }
     }
 
     /// Reads the objects that determine the pod's state. The error is a message for users.
@@ -120,13 +136,25 @@ impl LiveReader {
         now: Timestamp,
     ) -> BoxFuture<'a, Result<LiveFacts, String>> {
         Box::pin(self.read_in_time(move |reader| async move {
-            let (pod, owner, linked) =
-                tokio::try_join!(reader.pod(rule, pod, now), reader.owner(rule, pod), reader.linked(rule, pod))?;
-            let members = match owner.as_ref().filter(|_| rule.spec.wait_for == WaitFor::StatefulSet) {
+            let (pod, owner, linked) = tokio::try_join!(
+                reader.pod(rule, pod, now),
+                reader.owner(rule, pod),
+                reader.linked(rule, pod)
+            )?;
+            let members = match owner
+                .as_ref()
+                .filter(|_| rule.spec.wait_for == WaitFor::StatefulSet)
+            {
                 Some(set) => Box::pin(super::members::read(&reader.client, set, &pod)).await?,
                 None => None,
             };
-            Ok(LiveFacts { pod, owner, linked, members, related: None })
+            Ok(LiveFacts {
+                pod,
+                owner,
+                linked,
+                members,
+                related: None,
+            })
         }))
     }
 
@@ -136,11 +164,11 @@ impl LiveReader {
         namespace: &'a str,
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<PodSubset>, String>> {
-        Box::pin(
-            self.read_in_time(
-                move |reader| async move { Api::namespaced(reader.client, namespace).get_opt(name).await },
-            ),
-        )
+        Box::pin(self.read_in_time(move |reader| async move {
+            Api::namespaced(reader.client, namespace)
+                .get_opt(name)
+                .await
+        }))
     }
 
     /// Returns the API server's first response to `read`, on either the pooled connection or a new one.
@@ -154,12 +182,21 @@ impl LiveReader {
         }
         let first_response = async {
             let mut pooled = Box::pin(read(self.clone()));
-            let Some(unpooled) = &self.unpooled else { return pooled.await };
-            let repeat = || Box::pin(read(Self { client: unpooled.clone(), ..self.clone() }));
+            let Some(unpooled) = &self.unpooled else {
+                return pooled.await;
+            };
+            let repeat = || {
+                Box::pin(read(Self {
+                    client: unpooled.clone(),
+                    ..self.clone()
+                }))
+            };
             match tokio::time::timeout(REPEAT_AFTER, &mut pooled).await {
                 Ok(response @ (Ok(_) | Err(kube::Error::Api(_)))) => response,
                 Ok(Err(_)) => repeat().await,
-                Err(_) => select_ok([pooled, repeat()]).await.map(|(response, _)| response),
+                Err(_) => select_ok([pooled, repeat()])
+                    .await
+                    .map(|(response, _)| response),
             }
         };
         match tokio::time::timeout(self.timeout, first_response).await {
@@ -174,21 +211,37 @@ impl LiveReader {
         if !rule.reads("pod") && !rule.spec.wait_for.is_recovery() {
             return Ok(pod.clone());
         }
-        let pods: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &pod.namespace, &ApiResource::erase::<Pod>(&()));
-        let live = pods.get_opt(&pod.name).await?.map(|live| project::busy::pod(&live, rule, now));
-        Ok(live.filter(|live| live.uid == pod.uid).unwrap_or_else(|| pod.clone()))
+        let pods: Api<DynamicObject> = Api::namespaced_with(
+            self.client.clone(),
+            &pod.namespace,
+            &ApiResource::erase::<Pod>(&()),
+        );
+        let live = pods
+            .get_opt(&pod.name)
+            .await?
+            .map(|live| project::busy::pod(&live, rule, now));
+        Ok(live
+            .filter(|live| live.uid == pod.uid)
+            .unwrap_or_else(|| pod.clone()))
     }
 
     async fn owner(&self, rule: &Rule, pod: &BusyPod) -> kube::Result<Option<Owner>> {
-        let Some(owner_rule) = &rule.spec.owner else { return Ok(None) };
-        let fields = OwnerFields { read: rule.owner_fields.clone(), job_fields: rule.timed_owner_fields().collect() };
+        let Some(owner_rule) = &rule.spec.owner else {
+            return Ok(None);
+        };
+        let fields = OwnerFields {
+            read: rule.owner_fields.clone(),
+            job_fields: rule.timed_owner_fields().collect(),
+        };
         let mut controller = pod.controller.clone();
         if let Some(through) = &owner_rule.through {
-            let intermediate = self.get(through, pod, controller.as_ref(), &OwnerFields::default()).await?;
+            let intermediate = self
+                .get(through, pod, controller.as_ref(), &OwnerFields::default())
+                .await?;
             controller = intermediate.and_then(|step| step.controller);
         }
-        self.get(&owner_rule.kind, pod, controller.as_ref(), &fields).await
+        self.get(&owner_rule.kind, pod, controller.as_ref(), &fields)
+            .await
     }
 
     async fn get(
@@ -198,25 +251,44 @@ impl LiveReader {
         controller: Option<&ControllerRef>,
         fields: &OwnerFields,
     ) -> kube::Result<Option<Owner>> {
-        let Some(controller) = controller.filter(|controller| controller.kind == *kind) else { return Ok(None) };
-        let Some(served) = self.resources.get(kind) else { return Ok(None) };
-        let object = served.api(&self.client, &pod.namespace).get_opt(&controller.name).await?;
+        let Some(controller) = controller.filter(|controller| controller.kind == *kind) else {
+            return Ok(None);
+        };
+        let Some(served) = self.resources.get(kind) else {
+            return Ok(None);
+        };
+        let object = served
+            .api(&self.client, &pod.namespace)
+            .get_opt(&controller.name)
+            .await?;
         let owner = object.map(|found| project::busy::owner(&found, fields));
         Ok(owner.filter(|owner| owner.uid == controller.uid))
     }
 
     async fn linked(&self, rule: &Rule, pod: &BusyPod) -> kube::Result<Vec<Value>> {
-        let Some(label) = &rule.spec.linked_label else { return Ok(Vec::new()) };
-        let pods: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), &pod.namespace, &ApiResource::erase::<Pod>(&()));
+        let Some(label) = &rule.spec.linked_label else {
+            return Ok(Vec::new());
+        };
+        let pods: Api<DynamicObject> = Api::namespaced_with(
+            self.client.clone(),
+            &pod.namespace,
+            &ApiResource::erase::<Pod>(&()),
+        );
         // Label values have at most 63 characters, so no pod links to a longer name, and the selector would be invalid.
         if pod.name.len() > 63 {
             return Ok(Vec::new());
         }
-        let params =
-            ListParams::default().labels(&format!("{label}={}", pod.name)).fields(UNFINISHED).limit(MAX_LINKED_PODS);
+        let params = ListParams::default()
+            .labels(&format!("{label}={}", pod.name))
+            .fields(UNFINISHED)
+            .limit(MAX_LINKED_PODS);
         let items = pods.list(&params).await?.items;
-        let linked = items.iter().filter_map(|item| project::busy::linked(item, label, &rule.linked_fields));
-        Ok(linked.filter(|linked| linked.applies_to(pod)).map(|linked| linked.object).collect())
+        let linked = items
+            .iter()
+            .filter_map(|item| project::busy::linked(item, label, &rule.linked_fields));
+        Ok(linked
+            .filter(|linked| linked.applies_to(pod))
+            .map(|linked| linked.object)
+            .collect())
     }
 }

@@ -26,17 +26,28 @@ impl LiveReader {
             let listed = policies.list(&ListParams::default()).await?;
             let mut policies: Vec<_> = listed.iter().map(populate::policy).collect();
             policies.retain(|policy| {
-                policy.stored_protected().is_some_and(|stored| stored.is_true)
+                policy
+                    .stored_protected()
+                    .is_some_and(|stored| stored.is_true)
                     && !evictor_matches(&policy.view.settings.ignore_evictors, evictor)
             });
-            let is_selected = |workload: &DeploymentView| policies.iter().any(|it| it.target.selects(workload));
+            let is_selected =
+                |workload: &DeploymentView| policies.iter().any(|it| it.target.selects(workload));
             if is_selected(workload) || policies.iter().all(|policy| policy.view.by_name) {
                 return Ok(is_selected(workload));
             }
             // A selector can match a label that is not cached yet.
             let deployments: Api<Deployment> = Api::namespaced(reader.client, &workload.namespace);
-            let labels = deployments.get_metadata_opt(&workload.name).await?.and_then(|live| live.metadata.labels);
-            Ok(labels.is_some_and(|labels| is_selected(&DeploymentView { labels, ..workload.clone() })))
+            let labels = deployments
+                .get_metadata_opt(&workload.name)
+                .await?
+                .and_then(|live| live.metadata.labels);
+            Ok(labels.is_some_and(|labels| {
+                is_selected(&DeploymentView {
+                    labels,
+                    ..workload.clone()
+                })
+            }))
         }))
     }
 }

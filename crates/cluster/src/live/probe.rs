@@ -15,7 +15,8 @@ use std::time::Duration;
 use belay_core::api_versions::POLICY_V1;
 use belay_core::labels::{APP_INSTANCE, APP_NAME};
 use belay_decide::probe::{
-    ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Entries, EntryView, NotReachedReason, POD, Reply, Verdict,
+    ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Entries, EntryView, NotReachedReason, POD, Reply,
+    Verdict,
 };
 use http::{HeaderMap, HeaderValue, Request, header};
 use http_body_util::BodyExt as _;
@@ -62,21 +63,38 @@ pub struct ProbeOutcome {
 impl Prober {
     /// Creates a prober for the webhook in `namespace` and its ValidatingWebhookConfiguration.
     pub fn new(client: Client, namespace: String, configuration: String) -> Self {
-        Self { client, namespace, configuration }
+        Self {
+            client,
+            namespace,
+            configuration,
+        }
     }
 
     /// Runs one probe.
     pub async fn probe(&self) -> ProbeOutcome {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.client.clone());
         let object = format!("ValidatingWebhookConfiguration {}", self.configuration);
-        let (entries, unread) = match with_timeout(object, configurations.get_opt(&self.configuration)).await {
-            Ok(Some(configuration)) => (Some(entries(&configuration)), None),
-            Ok(None) => return Verdict::NotReached(NotReachedReason::NoConfiguration).into(),
-            Err(ApplyError::Forbidden { message, .. }) => (None, Some(message)),
-            Err(ApplyError::Unreachable { message, .. }) => return Verdict::Unreachable { message }.into(),
-            Err(error) => return Verdict::Unreachable { message: error.to_string() }.into(),
+        let (entries, unread) =
+            match with_timeout(object, configurations.get_opt(&self.configuration)).await {
+                Ok(Some(configuration)) => (Some(entries(&configuration)), None),
+                Ok(None) => return Verdict::NotReached(NotReachedReason::NoConfiguration).into(),
+                Err(ApplyError::Forbidden { message, .. }) => (None, Some(message)),
+                Err(ApplyError::Unreachable { message, .. }) => {
+                    return Verdict::Unreachable { message }.into();
+                }
+                Err(error) => {
+                    return Verdict::Unreachable {
+                        message: error.to_string(),
+                    }
+                    .into();
+                }
+            };
+        let Some(entries) = entries else {
+            return ProbeOutcome {
+                verdict: self.probe_canary().await,
+                unread,
+            };
         };
-        let Some(entries) = entries else { return ProbeOutcome { verdict: self.probe_canary().await, unread } };
         match Verdict::from_entries(&entries) {
             Some(verdict) => verdict.into(),
             None => self.probe_canary().await.for_evictions(&entries).into(),
@@ -87,25 +105,42 @@ impl Prober {
     pub async fn ready_replicas(&self) -> Result<Vec<String>, String> {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.client.clone());
         let object = format!("ValidatingWebhookConfiguration {}", self.configuration);
-        let configuration = with_timeout(object.clone(), configurations.get_opt(&self.configuration)).await;
-        let Some(configuration) = configuration.map_err(|error| error.to_string())? else { return Ok(Vec::new()) };
-        let terms = WEBHOOK_LABELS.iter().map(|key| match configuration.labels().get(*key) {
-            Some(value) => Ok(format!("{key}={value}")),
-            None => Err(format!("{object} has no label {key}")),
-        });
+        let configuration =
+            with_timeout(object.clone(), configurations.get_opt(&self.configuration)).await;
+        let Some(configuration) = configuration.map_err(|error| error.to_string())? else {
+            return Ok(Vec::new());
+        };
+        let terms = WEBHOOK_LABELS
+            .iter()
+            .map(|key| match configuration.labels().get(*key) {
+                Some(value) => Ok(format!("{key}={value}")),
+                None => Err(format!("{object} has no label {key}")),
+            });
         let params = ListParams::default().labels(&terms.collect::<Result<Vec<_>, _>>()?.join(","));
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-        let pods = with_timeout(format!("pods in namespace {}", self.namespace), pods.list(&params)).await;
+        let pods = with_timeout(
+            format!("pods in namespace {}", self.namespace),
+            pods.list(&params),
+        )
+        .await;
         let pods = pods.map_err(|error| error.to_string())?;
-        Ok(pods.into_iter().filter(is_endpoint).filter_map(|pod| pod.metadata.name).collect())
+        Ok(pods
+            .into_iter()
+            .filter(is_endpoint)
+            .filter_map(|pod| pod.metadata.name)
+            .collect())
     }
 
     async fn probe_canary(&self) -> Verdict {
         let nonce = nonce();
         match tokio::time::timeout(PROBE_TIMEOUT, self.evict(&nonce)).await {
             Ok(Ok(reply)) => Verdict::from_reply(&reply, &nonce),
-            Ok(Err(error)) => Verdict::Unreachable { message: client::describe(&error) },
-            Err(_) => Verdict::Unreachable { message: format!("timed out after {}s", PROBE_TIMEOUT.as_secs()) },
+            Ok(Err(error)) => Verdict::Unreachable {
+                message: client::describe(&error),
+            },
+            Err(_) => Verdict::Unreachable {
+                message: format!("timed out after {}s", PROBE_TIMEOUT.as_secs()),
+            },
         }
     }
 
@@ -117,7 +152,10 @@ impl Prober {
             "metadata": { "name": POD, "namespace": self.namespace, "annotations": { ANNOTATION: nonce } },
             "deleteOptions": { "dryRun": ["All"] },
         });
-        let path = format!("/api/v1/namespaces/{}/pods/{POD}/eviction?dryRun=All", self.namespace);
+        let path = format!(
+            "/api/v1/namespaces/{}/pods/{POD}/eviction?dryRun=All",
+            self.namespace
+        );
         let request = Request::post(path)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Body::from(eviction.to_string().into_bytes()))
@@ -126,7 +164,10 @@ impl Prober {
         let bytes = body.collect().await?.to_bytes();
         // A body that is not a Status comes from a proxy, or is another object.
         let status: Status = serde_json::from_slice(&bytes).unwrap_or_default();
-        let missing_kind = status.details.and_then(|details| details.kind).unwrap_or_default();
+        let missing_kind = status
+            .details
+            .and_then(|details| details.kind)
+            .unwrap_or_default();
         Ok(Reply {
             code: head.status.as_u16(),
             warnings: warnings(&head.headers),
@@ -138,13 +179,19 @@ impl Prober {
 
 impl From<Verdict> for ProbeOutcome {
     fn from(verdict: Verdict) -> Self {
-        Self { verdict, unread: None }
+        Self {
+            verdict,
+            unread: None,
+        }
     }
 }
 
 /// Returns whether a pod is Ready and not terminating.
 fn is_endpoint(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let mut conditions = pod
+        .status
+        .iter()
+        .flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
         && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
@@ -157,21 +204,41 @@ fn nonce() -> String {
 /// Extracts the eviction entry and the canary entry from a webhook configuration.
 fn entries(configuration: &ValidatingWebhookConfiguration) -> Entries {
     let entry_view = |name: &str| {
-        let entry = configuration.webhooks.iter().flatten().find(|entry| entry.name == name)?;
+        let entry = configuration
+            .webhooks
+            .iter()
+            .flatten()
+            .find(|entry| entry.name == name)?;
         Some(view(&entry.client_config))
     };
-    Entries { eviction: entry_view(EVICTION_ENTRY), canary: entry_view(CANARY_ENTRY) }
+    Entries {
+        eviction: entry_view(EVICTION_ENTRY),
+        canary: entry_view(CANARY_ENTRY),
+    }
 }
 
 fn view(client: &WebhookClientConfig) -> EntryView {
     let (server, path) = match &client.service {
-        Some(ServiceReference { namespace, name, port, path }) => (
+        Some(ServiceReference {
+            namespace,
+            name,
+            port,
+            path,
+        }) => (
             format!("{namespace}/{name}:{}", port.unwrap_or(DEFAULT_PORT)),
             path.clone().unwrap_or_else(|| "/".to_owned()),
         ),
         None => (client.url.clone().unwrap_or_default(), String::new()),
     };
-    EntryView { server, path, ca_bundle: client.ca_bundle.clone().map(|bundle| bundle.0).unwrap_or_default() }
+    EntryView {
+        server,
+        path,
+        ca_bundle: client
+            .ca_bundle
+            .clone()
+            .map(|bundle| bundle.0)
+            .unwrap_or_default(),
+    }
 }
 
 /// Lists the Belay installations that can be probed, as the namespace of the webhook Service and the name of the
@@ -180,9 +247,20 @@ pub async fn find_installations(client: &Client) -> kube::Result<Vec<(String, St
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let list = configurations.list(&ListParams::default()).await?;
     let installations = list.items.into_iter().filter_map(|configuration| {
-        let find_entry = |name: &str| configuration.webhooks.iter().flatten().find(|entry| entry.name == name);
+        let find_entry = |name: &str| {
+            configuration
+                .webhooks
+                .iter()
+                .flatten()
+                .find(|entry| entry.name == name)
+        };
         let belay_entry = find_entry(CANARY_ENTRY).or_else(|| find_entry(EVICTION_ENTRY))?;
-        let namespace = belay_entry.client_config.service.as_ref()?.namespace.clone();
+        let namespace = belay_entry
+            .client_config
+            .service
+            .as_ref()?
+            .namespace
+            .clone();
         Some((namespace, configuration.name_any()))
     });
     Ok(installations.collect())
@@ -192,7 +270,12 @@ pub async fn find_installations(client: &Client) -> kube::Result<Vec<(String, St
 /// RFC 9111, section 5.5 obsoletes this header, but Kubernetes still uses it. Quoted dates are also returned, but never
 /// match an echo.
 fn warnings(headers: &HeaderMap) -> Vec<String> {
-    headers.get_all("warning").iter().filter_map(|value| HeaderValue::to_str(value).ok()).flat_map(quoted).collect()
+    headers
+        .get_all("warning")
+        .iter()
+        .filter_map(|value| HeaderValue::to_str(value).ok())
+        .flat_map(quoted)
+        .collect()
 }
 
 /// Returns all quoted strings in a header.

@@ -27,29 +27,52 @@ fn api(client: &Client, namespace: &str, resource: &ApiResource) -> Api<DynamicO
 }
 
 /// Reads the ResourceQuotas and StatefulSets of the pods on these nodes.
-pub async fn replacement_inputs(client: &Client, nodes: &[String]) -> Result<ReplacementInputs, ApplyError> {
+pub async fn replacement_inputs(
+    client: &Client,
+    nodes: &[String],
+) -> Result<ReplacementInputs, ApplyError> {
     let (mut namespaces, mut sets) = (BTreeSet::new(), BTreeSet::new());
     for node in nodes {
         for pod in live_pods(client, node).await? {
             let namespace = pod.namespace.unwrap_or_default();
             let owners = pod.owner_references.into_iter().flatten();
-            let owners = owners.filter(|owner| owner.kind == "StatefulSet" && owner.api_version == APPS_V1);
+            let owners =
+                owners.filter(|owner| owner.kind == "StatefulSet" && owner.api_version == APPS_V1);
             sets.extend(owners.map(|owner| (namespace.clone(), owner.name)));
             namespaces.insert(namespace);
         }
     }
     let mut inputs = ReplacementInputs::default();
     for namespace in &namespaces {
-        let quotas = api(client, namespace, &ApiResource::erase::<core::ResourceQuota>(&()));
-        let list = async { quotas.list(&ListParams::default()).await?.iter().map(read).collect() };
+        let quotas = api(
+            client,
+            namespace,
+            &ApiResource::erase::<core::ResourceQuota>(&()),
+        );
+        let list = async {
+            quotas
+                .list(&ListParams::default())
+                .await?
+                .iter()
+                .map(read)
+                .collect()
+        };
         let quotas: Vec<ResourceQuota> =
             with_timeout(format!("the ResourceQuotas in namespace {namespace}"), list).await?;
         inputs.quotas.extend(quotas);
     }
     for (namespace, name) in &sets {
         let sets = api(client, namespace, &ApiResource::erase::<StatefulSet>(&()));
-        let get = async { sets.get_opt(name).await?.as_ref().map(read::<Workload>).transpose() };
-        inputs.stateful_sets.extend(with_timeout(format!("StatefulSet {namespace}/{name}"), get).await?);
+        let get = async {
+            sets.get_opt(name)
+                .await?
+                .as_ref()
+                .map(read::<Workload>)
+                .transpose()
+        };
+        inputs
+            .stateful_sets
+            .extend(with_timeout(format!("StatefulSet {namespace}/{name}"), get).await?);
     }
     Ok(inputs)
 }
@@ -82,7 +105,9 @@ impl Scaled {
     /// A Job follows `manageJob` in `pkg/controller/job/job_controller.go`.
     fn desired_pods(&self) -> usize {
         let Self { spec, status } = self;
-        let Some(parallelism) = spec.parallelism else { return spec.replicas.unwrap_or(1) };
+        let Some(parallelism) = spec.parallelism else {
+            return spec.replicas.unwrap_or(1);
+        };
         let is_true = |type_| Condition::find_true(&status.conditions, type_).is_some();
         match spec.completions {
             _ if ["Complete", "Failed", "Suspended"].into_iter().any(is_true) => 0,
@@ -94,7 +119,11 @@ impl Scaled {
 }
 
 /// Returns how many running pods a workload (`KIND/NAME`) wants, or `None` if that is unknown.
-pub async fn desired_pods(client: &Client, namespace: &str, workload: &str) -> Result<Option<usize>, ApplyError> {
+pub async fn desired_pods(
+    client: &Client,
+    namespace: &str,
+    workload: &str,
+) -> Result<Option<usize>, ApplyError> {
     let (kind, name) = workload.split_once('/').unwrap_or_default();
     // Other API groups also have kinds named StatefulSet and Job, so a missing one need not have been deleted.
     let (resource, if_missing) = match kind {
@@ -102,14 +131,24 @@ pub async fn desired_pods(client: &Client, namespace: &str, workload: &str) -> R
         "ReplicaSet" => (ApiResource::erase::<ReplicaSet>(&()), Some(0)),
         "Rollout" => {
             let (group, version) = ARGO_V1ALPHA1.split_once('/').unwrap_or_default();
-            (ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)), Some(0))
+            (
+                ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind)),
+                Some(0),
+            )
         }
         "StatefulSet" => (ApiResource::erase::<StatefulSet>(&()), None),
         "Job" => (ApiResource::erase::<Job>(&()), None),
         _ => return Ok(None),
     };
     let objects = api(client, namespace, &resource);
-    let get = async { objects.get_opt(name).await?.as_ref().map(read::<Scaled>).transpose() };
+    let get = async {
+        objects
+            .get_opt(name)
+            .await?
+            .as_ref()
+            .map(read::<Scaled>)
+            .transpose()
+    };
     let scaled = with_timeout(format!("{kind} {namespace}/{name}"), get).await?;
     Ok(scaled.as_ref().map(Scaled::desired_pods).or(if_missing))
 }

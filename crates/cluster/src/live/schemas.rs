@@ -25,9 +25,12 @@ pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<
         let failure = match tokio::time::timeout_at(deadline, document(client, &kind)).await {
             Ok(Ok(Some(document))) => {
                 schemas.add(&kind, document);
-                (!schemas.has(&kind)).then(|| "the cluster does not publish an OpenAPI schema for it".to_owned())
+                (!schemas.has(&kind))
+                    .then(|| "the cluster does not publish an OpenAPI schema for it".to_owned())
             }
-            Ok(Ok(None)) => Some("the cluster has no such kind; check its spelling or install its CRD".to_owned()),
+            Ok(Ok(None)) => Some(
+                "the cluster has no such kind; check its spelling or install its CRD".to_owned(),
+            ),
             Ok(Err(error)) => Some(describe(&error)),
             Err(_) => Some(format!("timed out after {}s", TIMEOUT.as_secs())),
         };
@@ -37,7 +40,11 @@ pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<
 }
 
 async fn document(client: &Client, kind: &GroupKind) -> kube::Result<Option<Value>> {
-    let Some(served) = look_up(client, kind).await? else { return Ok(None) };
-    let request = http::Request::get(served.schema_path()).body(Vec::new()).map_err(kube::Error::HttpError)?;
+    let Some(served) = look_up(client, kind).await? else {
+        return Ok(None);
+    };
+    let request = http::Request::get(served.schema_path())
+        .body(Vec::new())
+        .map_err(kube::Error::HttpError)?;
     client.request(request).await.map(Some)
 }

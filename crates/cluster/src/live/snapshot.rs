@@ -6,8 +6,8 @@ mod tests;
 use belay_decide::view::GroupKind;
 use belay_objects::Kind;
 use belay_snapshot::{
-    AUTOSCALER_STATUS, Cluster, ForecastHeader, Header, List, Lists, NOMINATED, PART_OF_LABEL, Progress, ReadError,
-    RelatedKind, Unread, karpenter_metrics,
+    AUTOSCALER_STATUS, Cluster, ForecastHeader, Header, List, Lists, NOMINATED, PART_OF_LABEL,
+    Progress, ReadError, RelatedKind, Unread, karpenter_metrics,
 };
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -37,7 +37,14 @@ pub async fn read(
     let discovery = &Documents::new(client);
     let (header, mut lists) = read_lists(discovery, belay_namespace, now, progress).await?;
     let kind = RelatedKind::StatefulSet;
-    let sets = list_kind(discovery, kind.group(), kind.name(), &ListParams::default(), progress).await;
+    let sets = list_kind(
+        discovery,
+        kind.group(),
+        kind.name(),
+        &ListParams::default(),
+        progress,
+    )
+    .await;
     if let Err(error) = sets.and_then(|list| lists.add(list).map_err(invalid_response)) {
         lists.set_stateful_sets_error(describe(&error));
     }
@@ -57,17 +64,24 @@ pub async fn read_with_related(
     let discovery = &Documents::new(client);
     let (mut header, mut lists) = read_lists(discovery, belay_namespace, now, progress).await?;
     let params = ListParams::default();
-    let requests =
-        RelatedKind::ALL.iter().map(|kind| list_kind(discovery, kind.group(), kind.name(), &params, progress));
+    let requests = RelatedKind::ALL
+        .iter()
+        .map(|kind| list_kind(discovery, kind.group(), kind.name(), &params, progress));
     let results = join_all(requests).await;
-    let mut forecast = ForecastHeader { has_security_contexts: true, ..ForecastHeader::default() };
+    let mut forecast = ForecastHeader {
+        has_security_contexts: true,
+        ..ForecastHeader::default()
+    };
     for (kind, result) in RelatedKind::ALL.into_iter().zip(results) {
         let kind = kind.name().to_owned();
         match result.and_then(|list| lists.add(list).map_err(invalid_response)) {
             Ok(()) => {
                 forecast.read.insert(kind);
             }
-            Err(error) => forecast.unread.push(Unread { kind, message: describe(&error) }),
+            Err(error) => forecast.unread.push(Unread {
+                kind,
+                message: describe(&error),
+            }),
         }
     }
     header.forecast = Some(Box::new(forecast));
@@ -84,8 +98,12 @@ async fn read_lists(
     let mut header = Header::new(Some(now));
     header.server_version = Some(client.apiserver_version().await?.git_version);
     let mut all_lists = Lists::default();
-    let lists =
-        join_all(Kind::ALL.iter().map(async |kind| (kind.name(), list(discovery, *kind, progress).await))).await;
+    let lists = join_all(
+        Kind::ALL
+            .iter()
+            .map(async |kind| (kind.name(), list(discovery, *kind, progress).await)),
+    )
+    .await;
     let labels = ListParams::default().labels(&format!("{}={}", PART_OF_LABEL.0, PART_OF_LABEL.1));
     let configuration = list_config_maps(client, belay_namespace, &labels, progress).await;
     let mut first_error = None;
@@ -93,7 +111,10 @@ async fn read_lists(
         match result.and_then(|list| all_lists.add(list).map_err(invalid_response)) {
             Ok(()) => header.read.push(kind.to_owned()),
             Err(error) => {
-                header.unread.push(Unread { kind: kind.to_owned(), message: describe(&error) });
+                header.unread.push(Unread {
+                    kind: kind.to_owned(),
+                    message: describe(&error),
+                });
                 first_error.get_or_insert(error);
             }
         }
@@ -110,14 +131,22 @@ async fn read_lists(
 async fn add_autoscaler_status(client: &Client, lists: &mut Lists, progress: &Progress) {
     const DEFAULT_NAMESPACE: &str = "kube-system";
     let namespaces = lists.namespaces_of_pods("cluster-autoscaler");
-    let others = namespaces.iter().map(String::as_str).filter(|namespace| *namespace != DEFAULT_NAMESPACE);
-    let candidates: Vec<&str> = others.take(MAX_AUTOSCALER_NAMESPACES).chain([DEFAULT_NAMESPACE]).collect();
+    let others = namespaces
+        .iter()
+        .map(String::as_str)
+        .filter(|namespace| *namespace != DEFAULT_NAMESPACE);
+    let candidates: Vec<&str> = others
+        .take(MAX_AUTOSCALER_NAMESPACES)
+        .chain([DEFAULT_NAMESPACE])
+        .collect();
     let params = ListParams::default().fields(&format!("metadata.name={AUTOSCALER_STATUS}"));
     for namespace in candidates {
         let list = list_config_maps(client, namespace, &params, progress).await;
         if list.is_ok_and(|list| lists.add(list).is_ok()) && lists.has_autoscaler_status() {
-            let params =
-                ListParams::default().fields(&format!("metadata.name={}", belay_snapshot::priorities::CONFIG_MAP));
+            let params = ListParams::default().fields(&format!(
+                "metadata.name={}",
+                belay_snapshot::priorities::CONFIG_MAP
+            ));
             // `fit` warns if it needs the priorities and they are missing.
             if let Ok(list) = list_config_maps(client, namespace, &params, progress).await {
                 let _ = lists.add(list);
@@ -133,18 +162,27 @@ async fn list_config_maps(
     params: &ListParams,
     progress: &Progress,
 ) -> kube::Result<List> {
-    let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &core_resource("ConfigMap"));
+    let api: Api<DynamicObject> =
+        Api::namespaced_with(client.clone(), namespace, &core_resource("ConfigMap"));
     list_paginated(client, api.resource_url(), params, progress).await
 }
 
 /// Adds Karpenter's metrics if the cluster has NodePools. Records the error if the scrape fails.
 pub async fn add_karpenter_metrics(cluster: &mut Cluster, client: &Client) {
-    let Some(header) = cluster.info.header.as_mut().filter(|_| cluster.info.kinds.contains(&Kind::NodePool)) else {
+    let Some(header) = cluster
+        .info
+        .header
+        .as_mut()
+        .filter(|_| cluster.info.kinds.contains(&Kind::NodePool))
+    else {
         return;
     };
     match scrape(client).await {
         Ok(metrics) => header.karpenter_metrics = metrics,
-        Err(message) => header.unread.push(Unread { kind: karpenter_metrics::KIND.to_owned(), message }),
+        Err(message) => header.unread.push(Unread {
+            kind: karpenter_metrics::KIND.to_owned(),
+            message,
+        }),
     }
 }
 
@@ -182,9 +220,20 @@ async fn list_kind(
     list_paginated(client, api.resource_url(), params, progress).await
 }
 
-async fn list_paginated(client: &Client, path: &str, params: &ListParams, progress: &Progress) -> kube::Result<List> {
+async fn list_paginated(
+    client: &Client,
+    path: &str,
+    params: &ListParams,
+    progress: &Progress,
+) -> kube::Result<List> {
     let request = |page| async move {
-        client.request_text(Request::new(path).list(&page).map_err(kube::Error::BuildRequest)?).await
+        client
+            .request_text(
+                Request::new(path)
+                    .list(&page)
+                    .map_err(kube::Error::BuildRequest)?,
+            )
+            .await
     };
     read_pages(params, request, |objects: &mut List, text: String| {
         progress.add(text.len() as u64);

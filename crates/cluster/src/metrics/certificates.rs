@@ -98,27 +98,45 @@ impl Metrics {
                 Role::Authority => "Authority",
             },
         };
-        let Certificates { not_before_times, not_after_times, .. } = &self.certificates;
-        let Some(Validity { not_before, not_after }) = validity else {
+        let Certificates {
+            not_before_times,
+            not_after_times,
+            ..
+        } = &self.certificates;
+        let Some(Validity {
+            not_before,
+            not_after,
+        }) = validity
+        else {
             not_before_times.remove(&label);
             not_after_times.remove(&label);
             return;
         };
-        not_before_times.get_or_create(&label).set(not_before.as_second() as f64);
-        not_after_times.get_or_create(&label).set(not_after.as_second() as f64);
+        not_before_times
+            .get_or_create(&label)
+            .set(not_before.as_second() as f64);
+        not_after_times
+            .get_or_create(&label)
+            .set(not_after.as_second() as f64);
     }
 
     /// Sets the next CA rotation step. `None` removes the series.
     pub fn rotation_step(&self, step: Option<&'static str>) {
         self.certificates.steps.clear();
         if let Some(step) = step {
-            self.certificates.steps.get_or_create(&StepLabel { step }).set(1);
+            self.certificates
+                .steps
+                .get_or_create(&StepLabel { step })
+                .set(1);
         }
     }
 
     /// Counts a failed attempt to update the CA or the `caBundle`.
     pub fn certificate_step_failed(&self, reason: &'static str) {
-        self.certificates.failed.get_or_create(&ReasonLabel { reason }).inc();
+        self.certificates
+            .failed
+            .get_or_create(&ReasonLabel { reason })
+            .inc();
     }
 
     /// Counts a rejection of the mounted certificate files.

@@ -39,7 +39,15 @@ pub(super) struct Commands {
 impl Commands {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let commands = Self::default();
-        let Self { started, withdrawn, deleted, savings, step_started, unplanned, evicted } = &commands;
+        let Self {
+            started,
+            withdrawn,
+            deleted,
+            savings,
+            step_started,
+            unplanned,
+            evicted,
+        } = &commands;
         registry.register(
             "consolidation_commands",
             "Number of consolidation commands started in Execute mode, by NodePool and decision. A command is counted \
@@ -80,7 +88,11 @@ impl Commands {
             evicted.clone(),
         );
         for reason in Reason::ALL {
-            withdrawn.get_or_create(&WithdrawalLabels { reason: reason.as_str() }).inc_by(0);
+            withdrawn
+                .get_or_create(&WithdrawalLabels {
+                    reason: reason.as_str(),
+                })
+                .inc_by(0);
         }
         commands
     }
@@ -90,12 +102,23 @@ impl Metrics {
     /// Counts a started command that removes nodes from this pool. `replaces` means that it also adds nodes.
     pub fn command_started(&self, node_pool: &str, replaces: bool) {
         let decision = if replaces { "Replace" } else { "Delete" };
-        self.commands.started.get_or_create(&CommandLabels { node_pool: node_pool.to_owned(), decision }).inc();
+        self.commands
+            .started
+            .get_or_create(&CommandLabels {
+                node_pool: node_pool.to_owned(),
+                decision,
+            })
+            .inc();
     }
 
     /// Counts a withdrawn command.
     pub fn command_withdrawn(&self, reason: Reason) {
-        self.commands.withdrawn.get_or_create(&WithdrawalLabels { reason: reason.as_str() }).inc();
+        self.commands
+            .withdrawn
+            .get_or_create(&WithdrawalLabels {
+                reason: reason.as_str(),
+            })
+            .inc();
     }
 
     /// Counts a NodeClaim that a command deleted.
@@ -112,7 +135,9 @@ impl Metrics {
 
     /// Sets when the oldest current step started. `None` if no command is running or this replica is not the leader.
     pub fn oldest_step_started(&self, since: Option<Timestamp>) {
-        self.commands.step_started.set(since.map_or(0.0, |since| since.as_second() as f64));
+        self.commands
+            .step_started
+            .set(since.map_or(0.0, |since| since.as_second() as f64));
     }
 
     /// Counts nodes that Karpenter launched during a command that did not include them.

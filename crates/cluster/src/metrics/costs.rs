@@ -113,12 +113,18 @@ impl Metrics {
 
     /// Counts a deletion cost write.
     pub fn cost_write(&self, result: &'static str) {
-        self.costs.writes.get_or_create(&ResultLabel { result }).inc();
+        self.costs
+            .writes
+            .get_or_create(&ResultLabel { result })
+            .inc();
     }
 
     /// Records a ranking pass. `renumbered` is the number of `changed_nodes` that changed only because no gap was left.
     pub fn cost_ranking(&self, seconds: f64, changed_nodes: usize, renumbered: usize) {
-        self.costs.passes.get_or_create(&ResultLabel { result: "Ranked" }).inc();
+        self.costs
+            .passes
+            .get_or_create(&ResultLabel { result: "Ranked" })
+            .inc();
         self.costs.ranking_seconds.observe(seconds);
         self.cost_changed_nodes(changed_nodes);
         self.costs.renumberings.inc_by(renumbered as u64);
@@ -131,7 +137,12 @@ impl Metrics {
 
     /// Counts a pass in which nothing relevant had changed.
     pub fn cost_pass_unchanged(&self) {
-        self.costs.passes.get_or_create(&ResultLabel { result: "Unchanged" }).inc();
+        self.costs
+            .passes
+            .get_or_create(&ResultLabel {
+                result: "Unchanged",
+            })
+            .inc();
     }
 
     /// Counts a deletion cost that Belay stopped managing because of a conflict with another client.
@@ -147,7 +158,10 @@ impl Metrics {
     /// Sets the number of nodes and ReplicaSets for which deletion costs are paused.
     pub fn set_costs_paused(&self, nodes: usize, replica_sets: usize) {
         for (kind, count) in [("Node", nodes), ("ReplicaSet", replica_sets)] {
-            self.costs.paused.get_or_create(&PausedKind { kind }).set(count as i64);
+            self.costs
+                .paused
+                .get_or_create(&PausedKind { kind })
+                .set(count as i64);
         }
     }
 

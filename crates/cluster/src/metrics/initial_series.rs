@@ -70,15 +70,32 @@ pub(super) fn initialize(
     handovers: &Family<Outcome, Counter>,
     busy_holds: &Family<Outcome, Counter>,
 ) {
-    for (ended, outcomes) in [(handovers, &HANDOVER_OUTCOMES[..]), (busy_holds, &BUSY_OUTCOMES)] {
+    for (ended, outcomes) in [
+        (handovers, &HANDOVER_OUTCOMES[..]),
+        (busy_holds, &BUSY_OUTCOMES),
+    ] {
         for outcome in outcomes {
-            ended.get_or_create(&Outcome { outcome: outcome.as_str() }).inc_by(0);
+            ended
+                .get_or_create(&Outcome {
+                    outcome: outcome.as_str(),
+                })
+                .inc_by(0);
         }
     }
     for allowed in &ALLOWED {
-        evictions.get_or_create(&Review { decision: "Allow", reason: allowed.reason() }).inc_by(0);
+        evictions
+            .get_or_create(&Review {
+                decision: "Allow",
+                reason: allowed.reason(),
+            })
+            .inc_by(0);
     }
-    evictions.get_or_create(&Review { decision: "Hold", reason: POD_STATE_UNKNOWN }).inc_by(0);
+    evictions
+        .get_or_create(&Review {
+            decision: "Hold",
+            reason: POD_STATE_UNKNOWN,
+        })
+        .inc_by(0);
     for result in REFUSED.into_iter().chain([QUEUE_FULL]) {
         records.get_or_create(&ResultLabel { result }).inc_by(0);
     }
@@ -88,7 +105,12 @@ pub(super) fn initialize(
         }
     }
     for result in REFUSED.into_iter().chain([QUEUE_FULL]) {
-        writes.get_or_create(&Write { kind: "Event", result }).inc_by(0);
+        writes
+            .get_or_create(&Write {
+                kind: "Event",
+                result,
+            })
+            .inc_by(0);
     }
 }
 

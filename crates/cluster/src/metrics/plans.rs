@@ -137,11 +137,16 @@ impl Plans {
         for (name, pool) in pools {
             let node_pool = self.label(name);
             for (outcome, tally) in &pool.nodes {
-                let labels = Obstacle { node_pool: node_pool.clone(), obstacle: outcome.obstacle() };
+                let labels = Obstacle {
+                    node_pool: node_pool.clone(),
+                    obstacle: outcome.obstacle(),
+                };
                 self.nodes.get_or_create(&labels).inc_by(tally.count as i64);
                 self.cost.get_or_create(&labels).inc_by(tally.cost_per_hour);
             }
-            self.savings.get_or_create(&Pool { node_pool }).inc_by(pool.savings_per_hour);
+            self.savings
+                .get_or_create(&Pool { node_pool })
+                .inc_by(pool.savings_per_hour);
         }
     }
 
@@ -153,7 +158,9 @@ impl Plans {
         };
         for search in ["Searched", "Cut", "NotReached"] {
             let count = lanes.iter().filter(|lane| progress(lane) == search).count();
-            self.lanes.get_or_create(&Search { search }).set(count as i64);
+            self.lanes
+                .get_or_create(&Search { search })
+                .set(count as i64);
         }
     }
 
@@ -161,7 +168,16 @@ impl Plans {
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn count_everything(&self) {
         let nodes = [(belay_plan_types::NodeOutcome::Removed, <_>::default())].into();
-        self.set_pools(&[("general".to_owned(), PoolSummary { nodes, ..PoolSummary::default() })].into());
+        self.set_pools(
+            &[(
+                "general".to_owned(),
+                PoolSummary {
+                    nodes,
+                    ..PoolSummary::default()
+                },
+            )]
+            .into(),
+        );
         self.set_lanes(&[]);
         self.target_savings.get_or_create(&Unlabelled {}).set(0.0);
     }
@@ -171,13 +187,22 @@ impl Metrics {
     /// Records that a plan was computed: the time that it is for, and how long the search took.
     pub fn planned(&self, planned_for: Timestamp, elapsed: Duration) {
         self.plans.computed.inc();
-        self.plans.timestamp.get_or_create(&Unlabelled {}).set(planned_for.as_millisecond() as f64 / 1000.0);
-        self.plans.duration.get_or_create(&Unlabelled {}).set(elapsed.as_secs_f64());
+        self.plans
+            .timestamp
+            .get_or_create(&Unlabelled {})
+            .set(planned_for.as_millisecond() as f64 / 1000.0);
+        self.plans
+            .duration
+            .get_or_create(&Unlabelled {})
+            .set(elapsed.as_secs_f64());
     }
 
     /// Sets the gauges from the published plan.
     pub fn published(&self, plan: &Plan, target: &Target, pools: &BTreeMap<String, PoolSummary>) {
-        self.plans.target_savings.get_or_create(&Unlabelled {}).set(target.savings_per_hour().as_f64());
+        self.plans
+            .target_savings
+            .get_or_create(&Unlabelled {})
+            .set(target.savings_per_hour().as_f64());
         self.plans.set_pools(pools);
         self.plans.set_lanes(&plan.lanes);
     }
@@ -185,7 +210,12 @@ impl Metrics {
     /// Counts a new best command that removes nodes from these pools.
     pub fn pools_chosen(&self, pools: &[String]) {
         for pool in pools {
-            self.plans.chosen.get_or_create(&Pool { node_pool: self.plans.label(pool) }).inc();
+            self.plans
+                .chosen
+                .get_or_create(&Pool {
+                    node_pool: self.plans.label(pool),
+                })
+                .inc();
         }
     }
 

@@ -27,7 +27,11 @@ pub(super) struct Probe {
 
 impl Probe {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let probe = Self { reached: Family::default(), last_reached: Family::default(), results: Family::default() };
+        let probe = Self {
+            reached: Family::default(),
+            last_reached: Family::default(),
+            results: Family::default(),
+        };
         registry.register(
             "probe_reached",
             "1 if the most recent self-probe confirmed that the API server sends evictions to the webhook, 0 if it \
@@ -48,7 +52,10 @@ impl Probe {
             probe.results.clone(),
         );
         for result in RESULTS {
-            probe.results.get_or_create(&ResultLabel { result }).inc_by(0);
+            probe
+                .results
+                .get_or_create(&ResultLabel { result })
+                .inc_by(0);
         }
         probe
     }
@@ -57,15 +64,24 @@ impl Probe {
 impl Metrics {
     /// Records a probe result. `reached` is `None` if the probe was inconclusive.
     pub fn probed(&self, result: &'static str, reached: Option<bool>, at: Timestamp) {
-        self.probe.results.get_or_create(&ResultLabel { result }).inc();
+        self.probe
+            .results
+            .get_or_create(&ResultLabel { result })
+            .inc();
         match reached {
             Some(reached) => {
-                self.probe.reached.get_or_create(&Unlabelled {}).set(i64::from(reached));
+                self.probe
+                    .reached
+                    .get_or_create(&Unlabelled {})
+                    .set(i64::from(reached));
             }
             None => self.probe.reached.clear(),
         }
         if reached == Some(true) {
-            self.probe.last_reached.get_or_create(&Unlabelled {}).set(at.as_millisecond() as f64 / 1000.0);
+            self.probe
+                .last_reached
+                .get_or_create(&Unlabelled {})
+                .set(at.as_millisecond() as f64 / 1000.0);
         }
     }
 

@@ -5,7 +5,15 @@ fn every_metric_is_exported_with_help() {
     let metrics = Metrics::default();
     metrics.count_everything();
     let text = metrics.encode().unwrap();
-    assert!(text.contains(r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#), "{text}");
-    let help_lines: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# HELP ")).collect();
+    assert!(
+        text.contains(
+            r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#
+        ),
+        "{text}"
+    );
+    let help_lines: Vec<_> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("# HELP "))
+        .collect();
     assert_eq!(help_lines.len(), 53, "each metric has its HELP: {text}");
 }

@@ -31,7 +31,12 @@ impl Unprotected {
             "Number of protected, ready pods that left without their handover, by outcome: that of the failed handover \
              (Expired, Failed or Reverted), or Bypassed if the webhook did not deny the eviction",
         );
-        let failures = [HoldOutcome::Expired, HoldOutcome::Failed, HoldOutcome::Reverted].map(HoldOutcome::as_str);
+        let failures = [
+            HoldOutcome::Expired,
+            HoldOutcome::Failed,
+            HoldOutcome::Reverted,
+        ]
+        .map(HoldOutcome::as_str);
         for outcome in failures.into_iter().chain([BYPASSED]) {
             evictions.get_or_create(&Outcome { outcome }).inc_by(0);
         }
@@ -41,14 +46,20 @@ impl Unprotected {
             "Current number of HandoverPolicies whose condition Protected is False, by its reason. Reported by every \
              controller replica",
         );
-        Self { evictions, policies }
+        Self {
+            evictions,
+            policies,
+        }
     }
 }
 
 impl Metrics {
     /// Counts a protected pod that left without its handover.
     pub fn unprotected_eviction(&self, outcome: &'static str) {
-        self.unprotected.evictions.get_or_create(&Outcome { outcome }).inc();
+        self.unprotected
+            .evictions
+            .get_or_create(&Outcome { outcome })
+            .inc();
     }
 
     /// Sets the number of policies with `Protected: False` for each reason.
@@ -59,7 +70,10 @@ impl Metrics {
         for (reason, count) in counts {
             // The encoder does not escape label values, and any client with permission can write a status.
             if reason.chars().all(|letter| letter.is_ascii_alphanumeric()) {
-                self.unprotected.policies.get_or_create(&ReasonLabel { reason }).set(count);
+                self.unprotected
+                    .policies
+                    .get_or_create(&ReasonLabel { reason })
+                    .set(count);
             }
         }
     }

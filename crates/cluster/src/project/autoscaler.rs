@@ -41,19 +41,26 @@ pub struct Generated {
 
 impl Autoscaler {
     /// `target` is the qualified name of the workload.
-    fn new(scaler_kind: ScalerKind, meta: &ObjectMeta, spec: &ScalerSpec, target: Option<String>) -> Self {
+    fn new(
+        scaler_kind: ScalerKind,
+        meta: &ObjectMeta,
+        spec: &ScalerSpec,
+        target: Option<String>,
+    ) -> Self {
         let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
         let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-        let view = target.or_else(|| placeholder_target(surge.as_ref())).map(|target| AutoscalerView {
-            scaler_kind,
-            object: object_ref(meta),
-            target,
-            minimum: spec.minimum().map(count),
-            generated_minimum: None,
-            maximum: count(spec.maximum()),
-            paused: scaler_kind == ScalerKind::ScaledObject && is_paused(meta),
-            surge,
-        });
+        let view = target
+            .or_else(|| placeholder_target(surge.as_ref()))
+            .map(|target| AutoscalerView {
+                scaler_kind,
+                object: object_ref(meta),
+                target,
+                minimum: spec.minimum().map(count),
+                generated_minimum: None,
+                maximum: count(spec.maximum()),
+                paused: scaler_kind == ScalerKind::ScaledObject && is_paused(meta),
+                surge,
+            });
         Self {
             scaler_kind,
             namespace: text(meta.namespace.as_ref()),
@@ -77,18 +84,36 @@ fn is_paused(meta: &ObjectMeta) -> bool {
 /// policy does not protect it there.
 pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     let (meta, spec) = (&autoscaler.metadata, &autoscaler.spec);
-    let projected = Autoscaler::new(ScalerKind::HorizontalPodAutoscaler, meta, spec, target_name(spec, ""));
+    let projected = Autoscaler::new(
+        ScalerKind::HorizontalPodAutoscaler,
+        meta,
+        spec,
+        target_name(spec, ""),
+    );
     if !is_owned_by_scaled_object(meta) {
         return projected;
     }
-    let generated = projected.view.map(|view| Generated { target: view.target, minimum: view.minimum });
-    Autoscaler { view: None, generated, ..projected }
+    let generated = projected.view.map(|view| Generated {
+        target: view.target,
+        minimum: view.minimum,
+    });
+    Autoscaler {
+        view: None,
+        generated,
+        ..projected
+    }
 }
 
 /// Returns whether KEDA created the autoscaler.
 pub fn is_owned_by_scaled_object(meta: &ObjectMeta) -> bool {
-    let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
-    owner.is_some_and(|owner| owner.kind == "ScaledObject" && owner.api_version.starts_with("keda.sh/"))
+    let owner = meta
+        .owner_references
+        .iter()
+        .flatten()
+        .find(|owner| owner.controller == Some(true));
+    owner.is_some_and(|owner| {
+        owner.kind == "ScaledObject" && owner.api_version.starts_with("keda.sh/")
+    })
 }
 
 /// Returns a placeholder target for an autoscaler that has a surge but no longer governs a Deployment. No Deployment
@@ -100,7 +125,11 @@ fn placeholder_target(surge: Option<&surge::SurgeRecord>) -> Option<String> {
 /// Returns the [qualified name](WorkloadKind::qualified) of the scaled workload.
 fn target_name(spec: &ScalerSpec, default_version: &str) -> Option<String> {
     let target = &spec.scale_target_ref;
-    let api_version = if target.api_version.is_empty() { default_version } else { &target.api_version };
+    let api_version = if target.api_version.is_empty() {
+        default_version
+    } else {
+        &target.api_version
+    };
     let kind = match (api_version.split_once('/')?.0, target.kind()) {
         ("apps", "Deployment") => WorkloadKind::Deployment,
         ("argoproj.io", "Rollout") => WorkloadKind::Rollout,
@@ -111,7 +140,10 @@ fn target_name(spec: &ScalerSpec, default_version: &str) -> Option<String> {
 
 /// Projects a ScaledObject of `keda.sh/v1alpha1`. One with a malformed spec governs no workload.
 pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
-    keda(&object.metadata, &ScalerSpec::deserialize(&object.data["spec"]).unwrap_or_default())
+    keda(
+        &object.metadata,
+        &ScalerSpec::deserialize(&object.data["spec"]).unwrap_or_default(),
+    )
 }
 
 /// Projects a ScaledObject from a snapshot.
@@ -121,5 +153,10 @@ pub fn from_scaled_object(scaler: &Scaler) -> Autoscaler {
 
 /// KEDA's target defaults to a Deployment (`apis/keda/v1alpha1/gvkr.go`, `ParseGVKR`).
 fn keda(meta: &ObjectMeta, spec: &ScalerSpec) -> Autoscaler {
-    Autoscaler::new(ScalerKind::ScaledObject, meta, spec, target_name(spec, APPS_V1))
+    Autoscaler::new(
+        ScalerKind::ScaledObject,
+        meta,
+        spec,
+        target_name(spec, APPS_V1),
+    )
 }

@@ -59,7 +59,10 @@ pub struct OwnerFields {
 pub fn controller(meta: &ObjectMeta) -> Option<ControllerRef> {
     let owners = meta.owner_references.as_ref()?;
     let owner = owners.iter().find(|owner| owner.controller == Some(true))?;
-    let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+    let group = owner
+        .api_version
+        .split_once('/')
+        .map_or("", |(group, _)| group);
     Some(ControllerRef {
         kind: GroupKind::new(group, &owner.kind),
         name: owner.name.as_str().into(),
@@ -88,12 +91,18 @@ pub fn marks(meta: &ObjectMeta) -> BTreeMap<Key, String> {
         };
         map?.get(key.name()).cloned()
     };
-    hints::keys().into_iter().filter_map(|key| present(&key).map(|value| (key, value))).collect()
+    hints::keys()
+        .into_iter()
+        .filter_map(|key| present(&key).map(|value| (key, value)))
+        .collect()
 }
 
 /// Returns the `belay.dev/managed` annotation.
 pub fn managed(meta: &ObjectMeta) -> Option<Box<str>> {
-    meta.annotations.as_ref()?.get(MANAGED_ANNOTATION).map(|record| record.as_str().into())
+    meta.annotations
+        .as_ref()?
+        .get(MANAGED_ANNOTATION)
+        .map(|record| record.as_str().into())
 }
 
 /// Returns the pod's phase. A pod that was deleted while running is reported as `Running`, because its exit status does
@@ -101,14 +110,23 @@ pub fn managed(meta: &ObjectMeta) -> Option<Box<str>> {
 fn phase(meta: &ObjectMeta, status: &Value) -> PodPhase {
     let phase = PodPhase::parse(status["phase"].as_str());
     let has_ended = matches!(phase, PodPhase::Succeeded | PodPhase::Failed);
-    let Some(deletion) = meta.deletion_timestamp.as_ref().filter(|_| has_ended) else { return phase };
+    let Some(deletion) = meta.deletion_timestamp.as_ref().filter(|_| has_ended) else {
+        return phase;
+    };
     // `deletionTimestamp` is the end of the grace period.
     let grace = SignedDuration::from_secs(meta.deletion_grace_period_seconds.unwrap_or_default());
     let deleted_at = deletion.0.saturating_sub(grace).unwrap_or(deletion.0);
     let statuses = status["containerStatuses"].as_array().into_iter().flatten();
-    let finish_times =
-        statuses.filter_map(|container| container["state"]["terminated"]["finishedAt"].as_str()?.parse().ok());
-    if finish_times.max().is_some_and(|finished_at: Timestamp| finished_at > deleted_at) {
+    let finish_times = statuses.filter_map(|container| {
+        container["state"]["terminated"]["finishedAt"]
+            .as_str()?
+            .parse()
+            .ok()
+    });
+    if finish_times
+        .max()
+        .is_some_and(|finished_at: Timestamp| finished_at > deleted_at)
+    {
         PodPhase::Running
     } else {
         phase
@@ -124,50 +142,75 @@ fn waiting(pod: &Value, created: Timestamp) -> Option<Waiting> {
         list.as_array().into_iter().flatten()
     }
     let (spec, status) = (&pod["spec"], &pod["status"]);
-    let is_bound = spec["nodeName"].as_str().is_some_and(|node| !node.is_empty());
+    let is_bound = spec["nodeName"]
+        .as_str()
+        .is_some_and(|node| !node.is_empty());
     if !is_bound || PodPhase::parse(status["phase"].as_str()) != PodPhase::Pending {
         return None;
     }
     let has_started = |container: &Value| {
-        let evidence =
-            [&container["state"]["running"], &container["state"]["terminated"], &container["lastState"]["terminated"]];
+        let evidence = [
+            &container["state"]["running"],
+            &container["state"]["terminated"],
+            &container["lastState"]["terminated"],
+        ];
         evidence.into_iter().any(Value::is_object)
     };
     let is_sidecar = |container: &Value| {
         items(&spec["initContainers"])
             .any(|init| init["name"] == container["name"] && init["restartPolicy"] == "Always")
     };
-    let is_working =
-        |init: &Value| has_started(init) && init["state"]["terminated"]["exitCode"] != 0 && !is_sidecar(init);
-    let (inits, containers) = (&status["initContainerStatuses"], &status["containerStatuses"]);
+    let is_working = |init: &Value| {
+        has_started(init) && init["state"]["terminated"]["exitCode"] != 0 && !is_sidecar(init)
+    };
+    let (inits, containers) = (
+        &status["initContainerStatuses"],
+        &status["containerStatuses"],
+    );
     if items(containers).any(has_started) || items(inits).any(is_working) {
         return None;
     }
-    let bound = items(&status["conditions"]).filter(|condition| condition["type"] == "PodScheduled");
+    let bound =
+        items(&status["conditions"]).filter(|condition| condition["type"] == "PodScheduled");
     let times = bound
         .map(|condition| &condition["lastTransitionTime"])
         .chain(items(inits).map(|init| &init["state"]["terminated"]["finishedAt"]));
-    let since = times.filter_map(|time| time.as_str()?.parse::<Timestamp>().ok()).fold(created, Ord::max);
+    let since = times
+        .filter_map(|time| time.as_str()?.parse::<Timestamp>().ok())
+        .fold(created, Ord::max);
     // The kubelet reports these two reasons until a container starts or fails (`pkg/kubelet/kubelet_pods.go`).
     let error = items(inits)
         .chain(items(containers))
         .filter_map(|container| container["state"]["waiting"]["reason"].as_str())
         .find(|reason| !matches!(*reason, "ContainerCreating" | "PodInitializing"));
-    Some(Waiting { since, error: error.map(Into::into) })
+    Some(Waiting {
+        since,
+        error: error.map(Into::into),
+    })
 }
 
 fn exited_containers(status: &Value) -> Vec<Box<str>> {
     let containers = status["containerStatuses"].as_array().into_iter().flatten();
     let exited = containers.filter(|container| container["state"]["terminated"].is_object());
-    exited.filter_map(|container| container["name"].as_str().map(Into::into)).collect()
+    exited
+        .filter_map(|container| container["name"].as_str().map(Into::into))
+        .collect()
 }
 
 /// Projects a pod that a rule governs. `now` is used as the creation time of a pod that is still being created.
 pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
     let meta = &object.metadata;
     let status = &object.data["status"];
-    let ready = status["conditions"].as_array().into_iter().flatten().find(|condition| condition["type"] == "Ready");
-    let since = |ready: &Value| ready["lastTransitionTime"].as_str().and_then(|at| at.parse().ok());
+    let ready = status["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|condition| condition["type"] == "Ready");
+    let since = |ready: &Value| {
+        ready["lastTransitionTime"]
+            .as_str()
+            .and_then(|at| at.parse().ok())
+    };
     let created = meta.creation_timestamp.as_ref().map_or(now, |time| time.0);
     BusyPod {
         namespace: text(meta.namespace.as_ref()),
@@ -176,8 +219,14 @@ pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
         resource_version: text(meta.resource_version.as_ref()),
         created,
         terminating: meta.deletion_timestamp.is_some(),
-        mirror: meta.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION)),
-        node: object.data["spec"]["nodeName"].as_str().filter(|node| !node.is_empty()).map(Into::into),
+        mirror: meta
+            .annotations
+            .as_ref()
+            .is_some_and(|all| all.contains_key(MIRROR_ANNOTATION)),
+        node: object.data["spec"]["nodeName"]
+            .as_str()
+            .filter(|node| !node.is_empty())
+            .map(Into::into),
         phase: phase(meta, status),
         ready_since: ready
             .filter(|ready| ready["status"] == "True")
@@ -201,7 +250,10 @@ pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<Li
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
         to: to.as_str().into(),
-        created: meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0),
+        created: meta
+            .creation_timestamp
+            .as_ref()
+            .map_or(Timestamp::UNIX_EPOCH, |time| time.0),
         finished: matches!(phase, PodPhase::Succeeded | PodPhase::Failed),
         object: fields.project(&expression_input(object)),
     })
@@ -220,8 +272,10 @@ pub fn related(object: &DynamicObject, fields: &Fields) -> RelatedObject {
 pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
     let meta = &object.metadata;
     let entries = meta.managed_fields.as_deref().unwrap_or_default();
-    let written =
-        fields.job_fields.iter().filter_map(|field| Some((field.as_str().into(), last_written(entries, field)?)));
+    let written = fields
+        .job_fields
+        .iter()
+        .filter_map(|field| Some((field.as_str().into(), last_written(entries, field)?)));
     let input = expression_input(object);
     Owner {
         namespace: text(meta.namespace.as_ref()),
@@ -238,12 +292,18 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
 /// of the manager's fields last changed (`structured-merge-diff`), so the result can be too late but never too early.
 fn last_written(managed_fields: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
     let owns = |entry: &&ManagedFieldsEntry| {
-        let Some(fields) = &entry.fields_v1 else { return false };
+        let Some(fields) = &entry.fields_v1 else {
+            return false;
+        };
         let mut node = Some(&fields.0);
         for key in path.split('.') {
             node = node.and_then(|place| place.get(format!("f:{key}")));
         }
         node.is_some()
     };
-    managed_fields.iter().filter(owns).filter_map(|entry| entry.time.as_ref().map(|time| time.0)).max()
+    managed_fields
+        .iter()
+        .filter(owns)
+        .filter_map(|entry| entry.time.as_ref().map(|time| time.0))
+        .max()
 }

@@ -12,8 +12,8 @@ use belay_core::node_pool;
 use belay_decide::busy::Rule;
 use belay_decide::cost::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
 use belay_decide::cost::{
-    COST_ANNOTATION, Constraint, CostOwner, CostPod, KeepReason, NodeFacts, OPT_OUT, Readiness, SetKind, SetView,
-    SkipReason, opts_out,
+    COST_ANNOTATION, Constraint, CostOwner, CostPod, KeepReason, NodeFacts, OPT_OUT, Readiness,
+    SetKind, SetView, SkipReason, opts_out,
 };
 use belay_decide::handover::live::LivePod;
 use belay_decide::hold::Rules;
@@ -30,7 +30,8 @@ use kube::core::SelectorExt as _;
 use super::{annotation, condition, controller_uid, label, text};
 use crate::project;
 use crate::watch::subset::{
-    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset, selector,
+    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset,
+    ReplicationControllerSubset, selector,
 };
 use belay_api::config::{Consolidation, RuleSelector};
 
@@ -47,7 +48,10 @@ impl CostExclusions {
     /// Pairs each busy rule's selector with whether the rule writes costs. The first matching rule governs a pod.
     pub fn new(rules: Rules, selectors: &[RuleSelector], busy: &[Rule]) -> Self {
         let writes_cost = busy.iter().map(|rule| rule.spec.hints.deletion_cost);
-        Self { rules, busy: Arc::new(selectors.iter().cloned().zip(writes_cost).collect()) }
+        Self {
+            rules,
+            busy: Arc::new(selectors.iter().cloned().zip(writes_cost).collect()),
+        }
     }
 
     fn writes_cost(&self, namespace: &str, meta: &ObjectMeta) -> bool {
@@ -56,7 +60,10 @@ impl CostExclusions {
             return false;
         }
         let labels = meta.labels.clone().unwrap_or_default();
-        let governing = self.busy.iter().find(|(selector, _)| selector.matches(namespace, &labels));
+        let governing = self
+            .busy
+            .iter()
+            .find(|(selector, _)| selector.matches(namespace, &labels));
         governing.is_some_and(|(_, writes_cost)| *writes_cost)
     }
 }
@@ -71,36 +78,61 @@ pub fn pod(pod: &PodSubset, exclusions: &CostExclusions, now: Timestamp) -> Know
     let namespace: Arc<str> = text(meta.namespace.as_ref());
     let present = annotation(meta, COST_ANNOTATION);
     let managed = annotation(meta, MANAGED_ANNOTATION);
-    let cost_owner = CostOwner::read(present, &managed.map(|record| Record::parse(Some(record))).unwrap_or_default());
+    let cost_owner = CostOwner::read(
+        present,
+        &managed
+            .map(|record| Record::parse(Some(record)))
+            .unwrap_or_default(),
+    );
     // A cost that a busy rule writes is treated like a user's: ranking does not change it.
     let cost_owner = match cost_owner {
         cost_owner if !exclusions.writes_cost(&namespace, meta) => cost_owner,
-        CostOwner::Theirs { value, .. } => CostOwner::Theirs { value, replaced: false },
+        CostOwner::Theirs { value, .. } => CostOwner::Theirs {
+            value,
+            replaced: false,
+        },
         other_owner => CostOwner::Handover(other_owner.effective()),
     };
     let ready = condition(&pod.status.conditions, "Ready");
     // Until the kubelet sets the Ready condition, use the time at which the pod was scheduled.
-    let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|scheduled| scheduled.status == "True");
-    let ready_since = ready.or(scheduled).and_then(|source| source.last_transition_time.as_ref()).map(|time| time.0);
+    let scheduled = condition(&pod.status.conditions, "PodScheduled")
+        .filter(|scheduled| scheduled.status == "True");
+    let ready_since = ready
+        .or(scheduled)
+        .and_then(|source| source.last_transition_time.as_ref())
+        .map(|time| time.0);
     let facts = project::removers::pod(pod, now);
     let movable = !facts.state.controller.belongs_to_node();
     let created = created(meta, now);
-    let (hold, hold_until) = must_stay(&facts, now).map_or((None, None), |stay| (Some(stay.hold), stay.until));
-    let set = controller_uid(meta, "ReplicaSet").or_else(|| controller_uid(meta, "ReplicationController"));
+    let (hold, hold_until) =
+        must_stay(&facts, now).map_or((None, None), |stay| (Some(stay.hold), stay.until));
+    let set = controller_uid(meta, "ReplicaSet")
+        .or_else(|| controller_uid(meta, "ReplicationController"));
     let set = set.filter(|_| !exclusions.rules.excludes(&namespace));
     KnownPod {
         pod: CostPod {
             name: text(meta.name.as_ref()),
             uid: text(meta.uid.as_ref()),
             set,
-            node: pod.spec.node_name.as_deref().filter(|node| !node.is_empty()).map(Into::into),
+            node: pod
+                .spec
+                .node_name
+                .as_deref()
+                .filter(|node| !node.is_empty())
+                .map(Into::into),
             phase: PodPhase::parse(pod.status.phase.as_deref()),
             terminating: meta.deletion_timestamp.is_some(),
             readiness: match ready.map(|ready| ready.status == "True") {
                 Some(true) => Readiness::Ready(ready_since),
                 _ => Readiness::NotReady(ready_since),
             },
-            restarts: pod.status.container_statuses.iter().map(|one| one.restart_count).max().unwrap_or(0),
+            restarts: pod
+                .status
+                .container_statuses
+                .iter()
+                .map(|one| one.restart_count)
+                .max()
+                .unwrap_or(0),
             sidecar_restarts: sidecar_restarts(pod),
             created,
             priority: pod.spec.priority.unwrap_or(0),
@@ -120,17 +152,40 @@ pub fn pod(pod: &PodSubset, exclusions: &CostExclusions, now: Timestamp) -> Know
 
 /// Projects a Pod from a live read.
 pub fn live_pod(pod: &PodSubset, exclusions: &CostExclusions, now: Timestamp) -> LivePod {
-    let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, exclusions, now);
-    LivePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
+    let KnownPod {
+        pod,
+        resource_version,
+        present,
+        managed,
+        ..
+    } = self::pod(pod, exclusions, now);
+    LivePod {
+        pod,
+        value: present,
+        record: Record::parse(managed.as_deref()),
+        resource_version,
+    }
 }
 
 fn sidecar_restarts(pod: &PodSubset) -> i32 {
     let is_sidecar = |name: &str| {
-        let init_container = pod.spec.init_containers.iter().find(|container| container.name == name);
-        init_container.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
+        let init_container = pod
+            .spec
+            .init_containers
+            .iter()
+            .find(|container| container.name == name);
+        init_container
+            .is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
     };
-    let sidecars = pod.status.init_container_statuses.iter().filter(|status| is_sidecar(&status.name));
-    sidecars.map(|status| status.restart_count).max().unwrap_or(0)
+    let sidecars = pod
+        .status
+        .init_container_statuses
+        .iter()
+        .filter(|status| is_sidecar(&status.name));
+    sidecars
+        .map(|status| status.restart_count)
+        .max()
+        .unwrap_or(0)
 }
 
 /// Projects a Node.
@@ -142,13 +197,21 @@ pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
     } else if annotation(meta, SCALE_DOWN_DISABLED) == Some("true") {
         Some(KeepReason::ScaleDownDisabled)
     } else {
-        CONTROL_PLANE.iter().any(|key| label::<Box<str>>(meta, key).is_some()).then_some(KeepReason::ControlPlane)
+        CONTROL_PLANE
+            .iter()
+            .any(|key| label::<Box<str>>(meta, key).is_some())
+            .then_some(KeepReason::ControlPlane)
     };
     NodeFacts {
         node: project::node(node),
         created: created(meta, now),
-        pool: node_pool::from_labels(|key| meta.labels.as_ref()?.get(key).map(String::as_str)).map(Into::into),
-        topology: Arc::new(labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()),
+        pool: node_pool::from_labels(|key| meta.labels.as_ref()?.get(key).map(String::as_str))
+            .map(Into::into),
+        topology: Arc::new(
+            labels
+                .map(|(key, value)| (key.as_str().into(), value.as_str().into()))
+                .collect(),
+        ),
         leaving: meta.deletion_timestamp.is_some(),
         drifted: false,
         planned: None,
@@ -168,13 +231,20 @@ pub struct ReplicationController(pub KnownSet);
 
 /// Projects a ReplicationController.
 pub fn replication_controller(set: &ReplicationControllerSubset) -> ReplicationController {
-    ReplicationController(known_set(SetKind::ReplicationController, &set.metadata, &set.spec))
+    ReplicationController(known_set(
+        SetKind::ReplicationController,
+        &set.metadata,
+        &set.spec,
+    ))
 }
 
 /// Projects a Deployment.
 pub fn deployment(deployment: &DeploymentSubset) -> KnownDeployment {
     let meta = &deployment.metadata;
-    KnownDeployment { uid: text(meta.uid.as_ref()), opts_out: opts_out(annotation(meta, OPT_OUT)) }
+    KnownDeployment {
+        uid: text(meta.uid.as_ref()),
+        opts_out: opts_out(annotation(meta, OPT_OUT)),
+    }
 }
 
 fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSet {
@@ -183,7 +253,11 @@ fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSe
         let selector = constraint.label_selector.as_ref().and_then(selector);
         selector.is_some_and(|selector| selector.matches(&template.metadata.labels))
     };
-    let constraints = template.spec.topology_spread_constraints.iter().filter(selects_own_pods);
+    let constraints = template
+        .spec
+        .topology_spread_constraints
+        .iter()
+        .filter(selects_own_pods);
     let constraints = constraints.map(|constraint| Constraint {
         key: constraint.topology_key.as_str().into(),
         max_skew: constraint.max_skew.max(1),
@@ -212,8 +286,11 @@ pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
     let selector_json = serde_json::to_string(&spec.selector).unwrap_or_default();
     let selector = project::removers::budget_selector(budget);
     let created = created(meta, now);
-    let denied =
-        status.conditions.iter().flatten().find(|one| one.type_ == "DisruptionAllowed" && one.status != "True");
+    let denied = status
+        .conditions
+        .iter()
+        .flatten()
+        .find(|one| one.type_ == "DisruptionAllowed" && one.status != "True");
     let since = denied.map_or(created, |denied| denied.last_transition_time.0);
     let state = project::removers::budget_status(budget);
     Budget {
@@ -221,7 +298,11 @@ pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
         name: text(meta.name.as_ref()),
         created,
         selector: selector_json.into(),
-        selects: Arc::new(move |labels| selector.as_ref().is_some_and(|selector| selector.matches(labels))),
+        selects: Arc::new(move |labels| {
+            selector
+                .as_ref()
+                .is_some_and(|selector| selector.matches(labels))
+        }),
         exhausted_since: state.is_exhausted.then_some(since),
         lets_unready_go: state.always_allows_unready || state.has_desired_healthy,
     }
@@ -230,12 +311,21 @@ pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
 /// Projects a Karpenter NodeClaim.
 pub fn claim(claim: &DynamicObject) -> Claim {
     let status = &claim.data["status"];
-    let drifted = |condition: &serde_json::Value| condition["type"] == "Drifted" && condition["status"] == "True";
+    let drifted = |condition: &serde_json::Value| {
+        condition["type"] == "Drifted" && condition["status"] == "True"
+    };
     Claim {
         name: text(claim.metadata.name.as_ref()),
-        node: status["nodeName"].as_str().filter(|node| !node.is_empty()).map(Into::into),
+        node: status["nodeName"]
+            .as_str()
+            .filter(|node| !node.is_empty())
+            .map(Into::into),
         leaving: claim.metadata.deletion_timestamp.is_some(),
-        drifted: status["conditions"].as_array().into_iter().flatten().any(drifted),
+        drifted: status["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(drifted),
     }
 }
 
@@ -257,12 +347,26 @@ pub fn plan(plan: &DynamicObject, config: &Consolidation) -> Option<PlannedNodes
     }
     let status = &plan.data["status"];
     let executes = config.executes_commands();
-    let command = status.get("command").filter(|_| executes || status["target"].is_null());
-    let further = status["further"].as_array().filter(|_| executes).into_iter().flatten();
+    let command = status
+        .get("command")
+        .filter(|_| executes || status["target"].is_null());
+    let further = status["further"]
+        .as_array()
+        .filter(|_| executes)
+        .into_iter()
+        .flatten();
     let commands = command.into_iter().chain(further).zip(0_u32..);
-    let steps = status["target"]["steps"].as_array().into_iter().flatten().zip(FIRST_TARGET_STEP..);
+    let steps = status["target"]["steps"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .zip(FIRST_TARGET_STEP..);
     let nodes = commands.chain(steps).flat_map(|(removal, step)| {
-        let names = removal["nodes"].as_array().into_iter().flatten().filter_map(serde_json::Value::as_str);
+        let names = removal["nodes"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(serde_json::Value::as_str);
         names.map(move |name| (Arc::<str>::from(name), step))
     });
     Some(PlannedNodes(nodes.collect()))
@@ -280,6 +384,10 @@ pub struct Pool {
 pub fn pool(pool: &DynamicObject) -> Pool {
     let spec = &pool.data["spec"];
     // Karpenter does not consolidate static pools either (`pkg/controllers/disruption/consolidation.go`).
-    let never_consolidates = spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
-    Pool { name: text(pool.metadata.name.as_ref()), never_consolidates }
+    let never_consolidates =
+        spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
+    Pool {
+        name: text(pool.metadata.name.as_ref()),
+        never_consolidates,
+    }
 }

@@ -25,7 +25,10 @@ struct Inner<T: ?Sized> {
 
 impl<T: ?Sized> Default for InternSet<T> {
     fn default() -> Self {
-        Self(Mutex::new(Inner { values: HashSet::new(), purge_at: MIN_PURGE_SIZE }))
+        Self(Mutex::new(Inner {
+            values: HashSet::new(),
+            purge_at: MIN_PURGE_SIZE,
+        }))
     }
 }
 
@@ -72,7 +75,14 @@ impl Interner {
         match (view, known) {
             (Some(view), known) => {
                 share(&mut view.namespace);
-                [&mut view.node, &mut view.replica_set, &mut view.template_hash].into_iter().flatten().for_each(share);
+                [
+                    &mut view.node,
+                    &mut view.replica_set,
+                    &mut view.template_hash,
+                ]
+                .into_iter()
+                .flatten()
+                .for_each(share);
                 let Some(pod) = known else { return };
                 pod.namespace = Arc::clone(&view.namespace);
                 pod.name = Arc::clone(&view.name);
@@ -83,7 +93,10 @@ impl Interner {
             }
             (None, Some(pod)) => {
                 share(&mut pod.namespace);
-                [&mut pod.node, &mut pod.set].into_iter().flatten().for_each(share);
+                [&mut pod.node, &mut pod.set]
+                    .into_iter()
+                    .flatten()
+                    .for_each(share);
             }
             (None, None) => {}
         }
@@ -97,14 +110,19 @@ impl Interner {
     /// Interns a node's name and labels. Shared keys stay in the CPU cache, which speeds up finding a pod's zone.
     pub fn node_facts(&self, facts: &mut NodeFacts) {
         self.node(&mut facts.node);
-        let labels = facts.topology.iter().map(|(key, value)| (self.texts.intern(key), self.texts.intern(value)));
+        let labels = facts
+            .topology
+            .iter()
+            .map(|(key, value)| (self.texts.intern(key), self.texts.intern(value)));
         facts.topology = Arc::new(labels.collect());
     }
 
     /// Interns a ReplicaSet's UID and template hash, which its pods repeat.
     pub fn replica_set(&self, view: &mut ReplicaSetView) {
         self.replica_set_uid(&mut view.uid);
-        view.template_hash.iter_mut().for_each(|hash| self.texts.intern_in_place(hash));
+        view.template_hash
+            .iter_mut()
+            .for_each(|hash| self.texts.intern_in_place(hash));
     }
 
     /// Interns a ReplicaSet's UID, which its pods repeat.

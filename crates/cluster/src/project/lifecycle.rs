@@ -17,20 +17,36 @@ pub fn eviction(object: &DynamicObject) -> EvictionView {
     let pod = spec.and_then(|spec| spec.target.pod).unwrap_or_default();
     let mut requesters: Vec<_> = status.requesters.into_iter().flatten().collect();
     requesters.retain(|requester| requester.intent == INTENT);
-    let mut names: Vec<_> = requesters.into_iter().map(|requester| requester.name).collect();
+    let mut names: Vec<_> = requesters
+        .into_iter()
+        .map(|requester| requester.name)
+        .collect();
     names.sort_unstable();
     let targets = status.target_responders.into_iter().flatten();
-    let state = targets.filter(|target| target.name == RESPONDER).map(|target| State::parse(&target.state)).next();
-    let belay_status = status.responders.into_iter().flatten().find(|responder| responder.name == RESPONDER);
-    let reported = belay_status.map_or_else(ResponderStatus::default, |responder_status| ResponderStatus {
-        started: responder_status.start_time.map(|time| time.0),
-        heartbeat: responder_status.heartbeat_time.map(|time| time.0),
-        expected: responder_status.expected_completion_time.map(|time| time.0),
-        completed: responder_status.completion_time.map(|time| time.0),
-        message: responder_status.message.unwrap_or_default(),
+    let state = targets
+        .filter(|target| target.name == RESPONDER)
+        .map(|target| State::parse(&target.state))
+        .next();
+    let belay_status = status
+        .responders
+        .into_iter()
+        .flatten()
+        .find(|responder| responder.name == RESPONDER);
+    let reported = belay_status.map_or_else(ResponderStatus::default, |responder_status| {
+        ResponderStatus {
+            started: responder_status.start_time.map(|time| time.0),
+            heartbeat: responder_status.heartbeat_time.map(|time| time.0),
+            expected: responder_status.expected_completion_time.map(|time| time.0),
+            completed: responder_status.completion_time.map(|time| time.0),
+            message: responder_status.message.unwrap_or_default(),
+        }
     });
     let conditions = status.conditions.unwrap_or_default();
-    let is_true = |kind: &str| conditions.iter().any(|one| one.type_ == kind && one.status == "True");
+    let is_true = |kind: &str| {
+        conditions
+            .iter()
+            .any(|one| one.type_ == kind && one.status == "True")
+    };
     EvictionView {
         object: object_ref(&object.metadata),
         pod: pod.name,

@@ -45,28 +45,48 @@ struct Condition {
 pub fn node_claim(claim: &DynamicObject) -> NodeClaim {
     NodeClaim {
         name: claim.name_any().into(),
-        launch: claim.creation_timestamp().zip(launching_until(claim)).map(|(created, until)| created.0..until),
+        launch: claim
+            .creation_timestamp()
+            .zip(launching_until(claim))
+            .map(|(created, until)| created.0..until),
         termination: termination::node_claim(claim),
     }
 }
 
 /// Returns whether a launch can be for a pod. Karpenter reacts within seconds, so a much later launch is for other pods.
-pub(crate) fn is_launch_for(launch: &Range<Timestamp>, needed_since: Timestamp, now: Timestamp) -> bool {
+pub(crate) fn is_launch_for(
+    launch: &Range<Timestamp>,
+    needed_since: Timestamp,
+    now: Timestamp,
+) -> bool {
     now < launch.end && launch.start.duration_since(needed_since) <= STALL_WAIT
 }
 
 fn launching_until(claim: &DynamicObject) -> Option<Timestamp> {
-    let conditions = Vec::<Condition>::deserialize(&claim.data["status"]["conditions"]).unwrap_or_default();
+    let conditions =
+        Vec::<Condition>::deserialize(&claim.data["status"]["conditions"]).unwrap_or_default();
     let condition = |name: &str| conditions.iter().find(|condition| condition.r#type == name);
     // A failed launch leaves the status `Unknown`, so only the reason shows it.
-    let has_failed = condition("Launched")
-        .is_some_and(|launched| launched.status != "True" && !matches!(&*launched.reason, "" | NOT_EVALUATED));
+    let has_failed = condition("Launched").is_some_and(|launched| {
+        launched.status != "True" && !matches!(&*launched.reason, "" | NOT_EVALUATED)
+    });
     if has_failed || claim.metadata.deletion_timestamp.is_some() {
         return None;
     }
-    let timeout = claim.creation_timestamp()?.0.checked_add(REGISTRATION_TIMEOUT).ok()?;
+    let timeout = claim
+        .creation_timestamp()?
+        .0
+        .checked_add(REGISTRATION_TIMEOUT)
+        .ok()?;
     match condition("Initialized").filter(|initialized| initialized.status == "True") {
-        Some(initialized) => Some(timeout.min(initialized.last_transition_time?.checked_add(BINDING_TIME).ok()?)),
+        Some(initialized) => Some(
+            timeout.min(
+                initialized
+                    .last_transition_time?
+                    .checked_add(BINDING_TIME)
+                    .ok()?,
+            ),
+        ),
         None => Some(timeout),
     }
 }

@@ -22,7 +22,11 @@ static EMPTY_MAP: BTreeMap<String, String> = BTreeMap::new();
 /// that its eviction would be allowed.
 pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
     let meta = &pod.metadata;
-    let controller = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    let controller = meta
+        .owner_references
+        .iter()
+        .flatten()
+        .find(|owner| owner.controller == Some(true));
     let grace = grace_period(pod.spec.termination_grace_period_seconds);
     let deleted = meta.deletion_timestamp.as_ref();
     let labels = meta.labels.as_ref().unwrap_or(&EMPTY_MAP);
@@ -58,19 +62,24 @@ pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
 
 /// Returns the kind of controller that creates a pod.
 pub fn pod_controller(meta: &ObjectMeta) -> Controller {
-    let owners = meta.owner_references.iter().flatten().map(|owner| OwnerRef {
-        api_version: &owner.api_version,
-        kind: &owner.kind,
-        is_controller: owner.controller == Some(true),
-    });
+    let owners = meta
+        .owner_references
+        .iter()
+        .flatten()
+        .map(|owner| OwnerRef {
+            api_version: &owner.api_version,
+            kind: &owner.kind,
+            is_controller: owner.controller == Some(true),
+        });
     Controller::new(meta.annotations.as_ref().unwrap_or(&EMPTY_MAP), owners)
 }
 
 /// Projects the PodDisruptionBudgets that select the pod. `budgets` are those of its namespace.
 pub fn budgets(pod: &PodSubset, budgets: &[PodDisruptionBudget]) -> Vec<PodBudget> {
     let labels = pod.metadata.labels.as_ref().unwrap_or(&EMPTY_MAP);
-    let selecting =
-        budgets.iter().filter(|object| budget_selector(object).is_some_and(|selector| selector.matches(labels)));
+    let selecting = budgets
+        .iter()
+        .filter(|object| budget_selector(object).is_some_and(|selector| selector.matches(labels)));
     let project = |object: &PodDisruptionBudget| PodBudget {
         name: object.metadata.name.clone().unwrap_or_default(),
         status: budget_status(object),
@@ -85,19 +94,43 @@ pub(crate) fn budget_selector(budget: &PodDisruptionBudget) -> Option<Selector> 
 }
 
 pub(super) fn budget_status(budget: &PodDisruptionBudget) -> BudgetStatus {
-    let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
-    let count =
-        |field: fn(&PodDisruptionBudgetStatus) -> Option<i32>| budget.status.as_ref().and_then(field).unwrap_or(0);
-    BudgetStatus::new(count(|status| status.disruptions_allowed), policy.unwrap_or_default())
-        .with_health(count(|status| status.current_healthy).into(), count(|status| status.desired_healthy).into())
+    let policy = budget
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
+    let count = |field: fn(&PodDisruptionBudgetStatus) -> Option<i32>| {
+        budget.status.as_ref().and_then(field).unwrap_or(0)
+    };
+    BudgetStatus::new(
+        count(|status| status.disruptions_allowed),
+        policy.unwrap_or_default(),
+    )
+    .with_health(
+        count(|status| status.current_healthy).into(),
+        count(|status| status.desired_healthy).into(),
+    )
 }
 
 fn operator(budget: &PodDisruptionBudget) -> Option<Operator> {
     let meta = &budget.metadata;
-    let selected = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref()?.match_labels.as_ref());
+    let selected = budget
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.selector.as_ref()?.match_labels.as_ref());
     Operator::from_budget(&BudgetIdentity {
         name: meta.name.as_deref().unwrap_or_default(),
-        label_keys: meta.labels.iter().chain(selected).flat_map(BTreeMap::keys).map(String::as_str).collect(),
-        owner_api_versions: meta.owner_references.iter().flatten().map(|owner| &*owner.api_version).collect(),
+        label_keys: meta
+            .labels
+            .iter()
+            .chain(selected)
+            .flat_map(BTreeMap::keys)
+            .map(String::as_str)
+            .collect(),
+        owner_api_versions: meta
+            .owner_references
+            .iter()
+            .flatten()
+            .map(|owner| &*owner.api_version)
+            .collect(),
     })
 }

@@ -11,7 +11,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::project;
-use crate::watch::subset::{DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy};
+use crate::watch::subset::{
+    DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy,
+};
 
 /// Returns the group and kind of an Argo Rollout.
 pub fn kind() -> GroupKind {
@@ -38,11 +40,16 @@ pub fn rollout(object: &DynamicObject) -> Rollout {
             min_ready_seconds: field(&spec["minReadySeconds"]),
             progress_deadline_seconds: field(&spec["progressDeadlineSeconds"]),
             selector: field(&spec["selector"]),
-            strategy: Strategy { type_: None, rolling_update: field(&spec["strategy"]["canary"]) },
+            strategy: Strategy {
+                type_: None,
+                rolling_update: field(&spec["strategy"]["canary"]),
+            },
             template: field(&spec["template"]),
         },
         status: DeploymentStatus {
-            observed_generation: status["observedGeneration"].as_str().and_then(|number| number.parse().ok()),
+            observed_generation: status["observedGeneration"]
+                .as_str()
+                .and_then(|number| number.parse().ok()),
             replicas: field(&status["replicas"]),
             updated_replicas: field(&status["updatedReplicas"]),
             available_replicas: field(&status["availableReplicas"]),
@@ -55,19 +62,45 @@ pub fn rollout(object: &DynamicObject) -> Rollout {
 pub fn from_workload(rollout: &Workload) -> Rollout {
     let mut subset = DeploymentSubset::from(rollout);
     subset.spec.paused = rollout.status.stable_hash != rollout.status.current_pod_hash;
-    subset.spec.strategy =
-        Strategy { type_: None, rolling_update: rollout.spec.strategy.canary.as_ref().map(RollingUpdate::from) };
+    subset.spec.strategy = Strategy {
+        type_: None,
+        rolling_update: rollout
+            .spec
+            .strategy
+            .canary
+            .as_ref()
+            .map(RollingUpdate::from),
+    };
     subset.status.conditions.clear();
     from_subset(subset)
 }
 
 /// The rolling update of `subset` is the canary strategy, which a blue-green Rollout lacks.
 fn from_subset(mut subset: DeploymentSubset) -> Rollout {
-    subset.metadata.annotations.get_or_insert_default().remove(DEPLOYMENT_REVISION);
-    let blue_green = RollingUpdate { max_surge: None, max_unavailable: Some(IntOrString::Int(0)) };
-    subset.spec.strategy.rolling_update.get_or_insert(blue_green);
+    subset
+        .metadata
+        .annotations
+        .get_or_insert_default()
+        .remove(DEPLOYMENT_REVISION);
+    let blue_green = RollingUpdate {
+        max_surge: None,
+        max_unavailable: Some(IntOrString::Int(0)),
+    };
+    subset
+        .spec
+        .strategy
+        .rolling_update
+        .get_or_insert(blue_green);
     let view = project::deployment(&subset);
     // With `workloadRef`, the selector can be on the referenced Deployment instead.
-    let query = if view.query.is_empty() { ROLLOUT_HASH_LABEL.to_owned() } else { view.query };
-    Rollout(DeploymentView { kind: WorkloadKind::Rollout, query, ..view })
+    let query = if view.query.is_empty() {
+        ROLLOUT_HASH_LABEL.to_owned()
+    } else {
+        view.query
+    };
+    Rollout(DeploymentView {
+        kind: WorkloadKind::Rollout,
+        query,
+        ..view
+    })
 }

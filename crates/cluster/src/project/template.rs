@@ -14,8 +14,9 @@ use crate::watch::subset::{TemplateMeta, selector};
 
 /// Projects a pod template.
 pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView {
-    let all_lack =
-        |has: fn(&TemplateContainer) -> bool| !spec.containers.is_empty() && !spec.containers.iter().any(has);
+    let all_lack = |has: fn(&TemplateContainer) -> bool| {
+        !spec.containers.is_empty() && !spec.containers.iter().any(has)
+    };
     TemplateView {
         lacks_pre_stop_hook: spec.lacks_pre_stop_delay(),
         lacks_readiness_probe: spec.readiness_gates.is_empty()
@@ -24,7 +25,12 @@ pub(super) fn view(metadata: &TemplateMeta, spec: &HandoverSpec) -> TemplateView
         has_self_affinity: has_self_affinity(metadata, spec),
         spread: spec.topology_spread_constraints.iter().map(spread).max(),
         grace_period_seconds: spec.termination_grace_period_seconds,
-        declared_startup_seconds: spec.containers.iter().map(declared_startup_seconds).max().unwrap_or(0),
+        declared_startup_seconds: spec
+            .containers
+            .iter()
+            .map(declared_startup_seconds)
+            .max()
+            .unwrap_or(0),
     }
 }
 
@@ -35,26 +41,50 @@ fn declared_startup_seconds(container: &TemplateContainer) -> u32 {
     const SUCCESSES: i32 = 1;
     const FAILURES: i32 = 3;
     let seconds = |probe: &Probe| {
-        let attempts = probe.failure_threshold.unwrap_or(FAILURES).max(probe.success_threshold.unwrap_or(SUCCESSES));
-        let probing = probe.period_seconds.unwrap_or(PERIOD).saturating_mul(attempts);
-        u32::try_from(probe.initial_delay_seconds.unwrap_or(0).saturating_add(probing)).unwrap_or(0)
+        let attempts = probe
+            .failure_threshold
+            .unwrap_or(FAILURES)
+            .max(probe.success_threshold.unwrap_or(SUCCESSES));
+        let probing = probe
+            .period_seconds
+            .unwrap_or(PERIOD)
+            .saturating_mul(attempts);
+        u32::try_from(
+            probe
+                .initial_delay_seconds
+                .unwrap_or(0)
+                .saturating_add(probing),
+        )
+        .unwrap_or(0)
     };
     let of = |probe: &Option<Probe>| probe.as_ref().map_or(0, seconds);
-    of(&container.startup_probe).saturating_add(of(&container.readiness_probe).max(of(&container.liveness_probe)))
+    of(&container.startup_probe)
+        .saturating_add(of(&container.readiness_probe).max(of(&container.liveness_probe)))
 }
 
 fn spread(constraint: &SpreadConstraint) -> Spread {
-    if constraint.when_unsatisfiable == "ScheduleAnyway" { Spread::Preferred } else { Spread::Required }
+    if constraint.when_unsatisfiable == "ScheduleAnyway" {
+        Spread::Preferred
+    } else {
+        Spread::Required
+    }
 }
 
 /// Returns whether a required pod affinity selects the template's own pods on the same node.
 fn has_self_affinity(metadata: &TemplateMeta, spec: &HandoverSpec) -> bool {
     spec.affinity.pod_affinity.required.iter().any(|term| {
         // These fields can exclude the held pod, for example by its `pod-template-hash`.
-        let lists = [&term.namespaces, &term.match_label_keys, &term.mismatch_label_keys];
-        let is_narrowed = term.namespace_selector.is_some() || lists.into_iter().any(|list| !list.is_empty());
+        let lists = [
+            &term.namespaces,
+            &term.match_label_keys,
+            &term.mismatch_label_keys,
+        ];
+        let is_narrowed =
+            term.namespace_selector.is_some() || lists.into_iter().any(|list| !list.is_empty());
         let selector = term.label_selector.as_ref().and_then(selector);
-        term.topology_key == HOSTNAME && !is_narrowed && selector.is_some_and(|it| it.matches(&metadata.labels))
+        term.topology_key == HOSTNAME
+            && !is_narrowed
+            && selector.is_some_and(|it| it.matches(&metadata.labels))
     })
 }
 
@@ -65,10 +95,17 @@ pub(super) fn misplaced_opt_in(workload: &ObjectMeta, template: &TemplateMeta) -
         ("pod template annotation", Some(&template.annotations)),
         ("pod template label", Some(&template.labels)),
     ];
-    let misplaced =
-        places.into_iter().find(|(_, keys)| keys.is_some_and(|keys| keys.contains_key(HANDOVER_ANNOTATION)));
-    misplaced.map(|(place, _)| format!("the {place} {HANDOVER_ANNOTATION}")).or_else(|| {
-        let (key, _) = workload.annotations.iter().flatten().find(|(key, value)| is_misspelled_opt_in(key, value))?;
-        Some(format!("the annotation {key}"))
-    })
+    let misplaced = places
+        .into_iter()
+        .find(|(_, keys)| keys.is_some_and(|keys| keys.contains_key(HANDOVER_ANNOTATION)));
+    misplaced
+        .map(|(place, _)| format!("the {place} {HANDOVER_ANNOTATION}"))
+        .or_else(|| {
+            let (key, _) = workload
+                .annotations
+                .iter()
+                .flatten()
+                .find(|(key, value)| is_misspelled_opt_in(key, value))?;
+            Some(format!("the annotation {key}"))
+        })
 }

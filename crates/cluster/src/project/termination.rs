@@ -35,8 +35,12 @@ pub struct Termination {
 
 /// Projects an Event that [`NODE_EVENT_SELECTOR`] selects. Returns `None` if it does not report an interruption.
 pub fn interruption(event: &DynamicObject) -> Option<Termination> {
-    event.data["reason"].as_str().filter(|reason| INTERRUPTIONS.contains(reason))?;
-    let first_seen = event.data["firstTimestamp"].as_str().and_then(|time| time.parse().ok());
+    event.data["reason"]
+        .as_str()
+        .filter(|reason| INTERRUPTIONS.contains(reason))?;
+    let first_seen = event.data["firstTimestamp"]
+        .as_str()
+        .and_then(|time| time.parse().ok());
     let noticed_at: Timestamp = first_seen.or(event.creation_timestamp().map(|time| time.0))?;
     Some(Termination {
         name: event.name_any().into(),
@@ -48,7 +52,11 @@ pub fn interruption(event: &DynamicObject) -> Option<Termination> {
 /// Projects a NodeClaim. Returns `None` if it has no termination time.
 pub(super) fn node_claim(claim: &DynamicObject) -> Option<Termination> {
     Some(Termination {
-        at: claim.annotations().get(TERMINATION_TIMESTAMP)?.parse().ok()?,
+        at: claim
+            .annotations()
+            .get(TERMINATION_TIMESTAMP)?
+            .parse()
+            .ok()?,
         name: claim.name_any().into(),
         node: claim.data["status"]["nodeName"].as_str()?.into(),
     })

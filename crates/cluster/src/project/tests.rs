@@ -12,14 +12,24 @@ fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
 fn template_fingerprint_ignores_only_restarts() {
     let fingerprint = |metadata: Value, image: &str| {
         let template = json!({"metadata": metadata, "spec": {"containers": [{"image": image}]}});
-        replica_set(&read(json!({"metadata": {}, "spec": {"template": template}}))).template_fingerprint
+        replica_set(&read(
+            json!({"metadata": {}, "spec": {"template": template}}),
+        ))
+        .template_fingerprint
     };
     let first = fingerprint(json!({"labels": {"pod-template-hash": "1"}}), "good");
-    let restarted = json!({"labels": {"pod-template-hash": "2"}, "annotations": {"belay.dev/restart": "a"}});
+    let restarted =
+        json!({"labels": {"pod-template-hash": "2"}, "annotations": {"belay.dev/restart": "a"}});
     assert_eq!(fingerprint(restarted.clone(), "good"), first);
     assert_ne!(fingerprint(restarted, "bad"), first);
-    assert_ne!(fingerprint(json!({"annotations": {"checksum/config": "7"}}), "good"), first);
-    assert_ne!(fingerprint(json!({"labels": {"version": "7"}}), "good"), first);
+    assert_ne!(
+        fingerprint(json!({"annotations": {"checksum/config": "7"}}), "good"),
+        first
+    );
+    assert_ne!(
+        fingerprint(json!({"labels": {"version": "7"}}), "good"),
+        first
+    );
 }
 
 #[test]
@@ -31,15 +41,55 @@ fn surge_is_read_from_label_if_rollback_changed_record() {
     };
     let copy = RaisedField::Replicas.label(&at(50, None));
     for (name, record, label, expected) in [
-        ("the record and its copy agree", Some(at(50, Some(4))), &*copy, Some((50, 1))),
+        (
+            "the record and its copy agree",
+            Some(at(50, Some(4))),
+            &*copy,
+            Some((50, 1)),
+        ),
         ("the record is gone", None, &copy, Some((50, 1))),
-        ("an earlier record is restored during a surge", Some(at(9, Some(1))), &copy, Some((50, 1))),
-        ("an earlier record is restored without a surge", Some(at(9, Some(1))), "", Some((9, 0))),
-        ("the copy was stripped", Some(at(50, Some(5))), "", Some((50, 1))),
-        ("a record from a Belay version that writes no copy", Some(at(9, None)), "", Some((9, 1))),
-        ("a record without a revision, and an older copy", Some(at(70, None)), &copy, Some((70, 1))),
-        ("a copy of the autoscaler's surge", None, "minimum.3.3.1.50", None),
-        ("a days-old copy without a record", None, "replicas.3.3.1.9", Some((9, 0))),
+        (
+            "an earlier record is restored during a surge",
+            Some(at(9, Some(1))),
+            &copy,
+            Some((50, 1)),
+        ),
+        (
+            "an earlier record is restored without a surge",
+            Some(at(9, Some(1))),
+            "",
+            Some((9, 0)),
+        ),
+        (
+            "the copy was stripped",
+            Some(at(50, Some(5))),
+            "",
+            Some((50, 1)),
+        ),
+        (
+            "a record from a Belay version that writes no copy",
+            Some(at(9, None)),
+            "",
+            Some((9, 1)),
+        ),
+        (
+            "a record without a revision, and an older copy",
+            Some(at(70, None)),
+            &copy,
+            Some((70, 1)),
+        ),
+        (
+            "a copy of the autoscaler's surge",
+            None,
+            "minimum.3.3.1.50",
+            None,
+        ),
+        (
+            "a days-old copy without a record",
+            None,
+            "replicas.3.3.1.9",
+            Some((9, 0)),
+        ),
         ("a damaged copy", None, "replicas.0.3.1.50", None),
     ] {
         let record = record.as_ref().map(surge::render).unwrap_or_default();
@@ -48,7 +98,11 @@ fn surge_is_read_from_label_if_rollback_changed_record() {
             &read(json!({"annotations": annotations, "labels": {SURGE_LABEL: label}})),
             Timestamp::from_second(172_840).unwrap(),
         );
-        assert_eq!(workload_surge.map(|parsed| (parsed.since.as_second(), parsed.surge)), expected, "{name}");
+        assert_eq!(
+            workload_surge.map(|parsed| (parsed.since.as_second(), parsed.surge)),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -67,11 +121,18 @@ fn karpenter_taint_toleration_matches_kubernetes() {
         (json!({"operator": "Exists"}), true),
         (json!({"operator": "Exists", "effect": "NoSchedule"}), true),
         (json!({"key": "karpenter.sh/disrupted"}), true),
-        (json!({"key": "karpenter.sh/disrupted", "value": "true"}), false),
+        (
+            json!({"key": "karpenter.sh/disrupted", "value": "true"}),
+            false,
+        ),
         (json!({"operator": "Exists", "effect": "NoExecute"}), false),
         (json!({"key": "gpu", "operator": "Exists"}), false),
     ] {
-        assert_eq!(read::<Toleration>(toleration.clone()).tolerates_disruption(), expected, "{toleration}");
+        assert_eq!(
+            read::<Toleration>(toleration.clone()).tolerates_disruption(),
+            expected,
+            "{toleration}"
+        );
     }
 }
 
@@ -84,7 +145,11 @@ fn claim_is_exclusive_unless_an_access_mode_is_shared() {
         ("ReadOnlyMany", "ReadOnlyMany", false),
     ] {
         let object = json!({"metadata": {}, "spec": {"accessModes": [requested]}, "status": {"accessModes": [bound]}});
-        assert_eq!(claim(&read(object)).is_exclusive, expected, "{requested}, {bound}");
+        assert_eq!(
+            claim(&read(object)).is_exclusive,
+            expected,
+            "{requested}, {bound}"
+        );
     }
 }
 
@@ -98,7 +163,18 @@ fn rollout_between_revisions_projects_to_paused_deployment() {
             "status": {"observedGeneration": "7", "stableRS": stable, "currentPodHash": "new"},
         })))
         .0;
-        assert_eq!((view.paused, view.is_observed(), view.revision, view.replicas), (paused, true, Some(2), 8));
-        assert_eq!((&*view.query, view.strategy.max_unavailable_pods(8)), (ROLLOUT_HASH_LABEL, Some(0)));
+        assert_eq!(
+            (
+                view.paused,
+                view.is_observed(),
+                view.revision,
+                view.replicas
+            ),
+            (paused, true, Some(2), 8)
+        );
+        assert_eq!(
+            (&*view.query, view.strategy.max_unavailable_pods(8)),
+            (ROLLOUT_HASH_LABEL, Some(0))
+        );
     }
 }

@@ -6,14 +6,29 @@ use crate::testing;
 #[tokio::test(start_paused = true)]
 async fn reload_changes_hold_settings_but_not_ranking() {
     let text = |hold: bool, cost: bool| {
-        format!("{}evictionHold: {{enabled: {hold}}}\ndeletionCost: {{enabled: {cost}}}\n", testing::REQUIRED_KEYS)
+        format!(
+            "{}evictionHold: {{enabled: {hold}}}\ndeletionCost: {{enabled: {cost}}}\n",
+            testing::REQUIRED_KEYS
+        )
     };
     for ranked in [false, true] {
-        let path = std::env::temp_dir().join(format!("belay-settings-{}-{ranked}.yaml", std::process::id()));
+        let path = std::env::temp_dir().join(format!(
+            "belay-settings-{}-{ranked}.yaml",
+            std::process::id()
+        ));
         std::fs::write(&path, text(true, ranked)).unwrap();
         let config = Config::load(&path).unwrap();
-        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system")));
-        assert_eq!((settings.load().hold_enabled, settings.load().costs_are_ranked), (true, ranked));
+        let settings = Arc::new(ArcSwap::from_pointee(Settings::from_config(
+            &config,
+            "belay-system",
+        )));
+        assert_eq!(
+            (
+                settings.load().hold_enabled,
+                settings.load().costs_are_ranked
+            ),
+            (true, ranked)
+        );
         std::fs::write(&path, text(false, !ranked)).unwrap();
         let stop = CancellationToken::new();
         let stopping = stop.clone();
@@ -27,7 +42,13 @@ async fn reload_changes_hold_settings_but_not_ranking() {
         )
         .await;
         std::fs::remove_file(&path).unwrap();
-        assert_eq!((settings.load().hold_enabled, settings.load().costs_are_ranked), (false, ranked));
+        assert_eq!(
+            (
+                settings.load().hold_enabled,
+                settings.load().costs_are_ranked
+            ),
+            (false, ranked)
+        );
     }
 }
 
@@ -35,7 +56,10 @@ async fn reload_changes_hold_settings_but_not_ranking() {
 fn defaults_are_conservative() {
     let settings = Settings::from_config(&crate::testing::config(""), "belay-system");
     let default = settings.default_policy.settings;
-    assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Restart, Trigger::OnEviction, 1));
+    assert_eq!(
+        (default.mode, default.trigger, default.surge_replicas),
+        (Mode::Restart, Trigger::OnEviction, 1)
+    );
     assert_eq!(settings.handovers.abandon_after.as_mins(), 6);
 }
 
@@ -47,6 +71,9 @@ fn configured_values_reach_settings() {
     );
     let settings = Settings::from_config(&config, "belay-system");
     let default = settings.default_policy.settings;
-    assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Scale, Trigger::OnNodeRemoval, 3));
+    assert_eq!(
+        (default.mode, default.trigger, default.surge_replicas),
+        (Mode::Scale, Trigger::OnNodeRemoval, 3)
+    );
     assert_eq!(settings.handovers.abandon_after.as_secs(), 270);
 }

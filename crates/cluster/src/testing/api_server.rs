@@ -54,12 +54,18 @@ pub struct Kind {
 impl Kind {
     /// Creates a cluster-scoped kind from its group, version, kind and plural.
     pub const fn cluster_scoped(names: [&'static str; 4]) -> Self {
-        Self { names, namespaced: false }
+        Self {
+            names,
+            namespaced: false,
+        }
     }
 
     /// Creates a namespaced kind from its group, version, kind and plural.
     pub const fn namespaced(names: [&'static str; 4]) -> Self {
-        Self { names, namespaced: true }
+        Self {
+            names,
+            namespaced: true,
+        }
     }
 }
 
@@ -80,7 +86,9 @@ impl Drop for ApiServer {
 impl ApiServer {
     /// Starts a server that responds with `respond`. The server handles discovery itself, and serves `Runner` and the
     /// cluster-scoped `Pool` in `ci.example`, and `Set` in `apps`.
-    pub async fn start(respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static) -> Self {
+    pub async fn start(
+        respond: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
+    ) -> Self {
         Self::serving(&[], respond).await
     }
 
@@ -123,7 +131,11 @@ impl ApiServer {
         config.root_cert = Some(Vec::new());
         // Match Belay's own client.
         config.default_retry = false;
-        Self { client: Client::try_from(config).unwrap(), requests, task }
+        Self {
+            client: Client::try_from(config).unwrap(),
+            requests,
+            task,
+        }
     }
 
     /// Returns the requests received since the last call, except for discovery.
@@ -145,11 +157,22 @@ impl ApiServer {
 async fn read(request: Request) -> RecordedRequest {
     let (parts, body) = request.into_parts();
     let body: Bytes = body.collect().await.unwrap().to_bytes();
-    let content_type = parts.headers.get(header::CONTENT_TYPE).map(|kind| kind.to_str().unwrap()).unwrap_or_default();
-    let query = parts.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
+    let content_type = parts
+        .headers
+        .get(header::CONTENT_TYPE)
+        .map(|kind| kind.to_str().unwrap())
+        .unwrap_or_default();
+    let query = parts
+        .uri
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .filter_map(|pair| pair.split_once('='));
     RecordedRequest {
         method_and_path: format!("{} {}", parts.method, parts.uri.path()),
-        query: query.map(|(key, value)| (key.to_owned(), decode(value))).collect(),
+        query: query
+            .map(|(key, value)| (key.to_owned(), decode(value)))
+            .collect(),
         content_type: content_type.to_owned(),
         body: serde_json::from_slice(&body).unwrap_or_default(),
     }
@@ -188,25 +211,39 @@ fn reason(code: u16) -> &'static str {
 
 /// Returns the response to a discovery request, or `None` for any other request.
 fn discovery(method_and_path: &str, extra_kinds: &[Kind]) -> Option<Value> {
-    let version =
-        |group: &str, version: &str| json!({"groupVersion": format!("{group}/{version}"), "version": version});
+    let version = |group: &str, version: &str| json!({"groupVersion": format!("{group}/{version}"), "version": version});
     let resource = |kind: &str, plural: &str, namespaced: bool| {
         json!({"name": plural, "singularName": "", "kind": kind, "namespaced": namespaced,
             "verbs": ["get", "list", "watch", "delete"]})
     };
     let list = |group_version: &str, resources: Vec<Value>| json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": resources});
     let api_group = |[group, v, ..]: &[&str; 4]| {
-        let others = extra_kinds.iter().filter(|kind| kind.names[0] == *group && kind.names[1] != *v);
-        let versions: Vec<_> =
-            [*v].into_iter().chain(others.map(|kind| kind.names[1])).map(|v| version(group, v)).collect();
+        let others = extra_kinds
+            .iter()
+            .filter(|kind| kind.names[0] == *group && kind.names[1] != *v);
+        let versions: Vec<_> = [*v]
+            .into_iter()
+            .chain(others.map(|kind| kind.names[1]))
+            .map(|v| version(group, v))
+            .collect();
         json!({"name": group, "versions": versions, "preferredVersion": version(group, v)})
     };
     let is_requested = |kind: &&Kind| {
-        method_and_path.strip_prefix("GET /apis/") == Some(&format!("{}/{}", kind.names[0], kind.names[1]))
+        method_and_path.strip_prefix("GET /apis/")
+            == Some(&format!("{}/{}", kind.names[0], kind.names[1]))
     };
-    if let Some(Kind { names: [group, v, ..], .. }) = extra_kinds.iter().find(is_requested) {
+    if let Some(Kind {
+        names: [group, v, ..],
+        ..
+    }) = extra_kinds.iter().find(is_requested)
+    {
         let kinds = extra_kinds.iter().filter(is_requested);
-        let kinds = kinds.map(|Kind { names: [_, _, kind, plural], namespaced }| resource(kind, plural, *namespaced));
+        let kinds = kinds.map(
+            |Kind {
+                 names: [_, _, kind, plural],
+                 namespaced,
+             }| resource(kind, plural, *namespaced),
+        );
         return Some(list(&format!("{group}/{v}"), kinds.collect()));
     }
     Some(match method_and_path {
@@ -216,18 +253,30 @@ fn discovery(method_and_path: &str, extra_kinds: &[Kind]) -> Option<Value> {
                     "preferredVersion": version("ci.example", "v2")}),
                 api_group(&["apps", "v1", "", ""]),
             ];
-            let groups: Vec<_> =
-                known.into_iter().chain(extra_kinds.iter().map(|kind| api_group(&kind.names))).collect();
+            let groups: Vec<_> = known
+                .into_iter()
+                .chain(extra_kinds.iter().map(|kind| api_group(&kind.names)))
+                .collect();
             json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
         }
-        "GET /apis/ci.example/v2" => {
-            list("ci.example/v2", vec![resource("Runner", "runners", true), resource("Runner", "runners/status", true)])
-        }
-        "GET /apis/ci.example/v1" => {
-            list("ci.example/v1", vec![resource("Runner", "runners", true), resource("Pool", "pools", false)])
-        }
+        "GET /apis/ci.example/v2" => list(
+            "ci.example/v2",
+            vec![
+                resource("Runner", "runners", true),
+                resource("Runner", "runners/status", true),
+            ],
+        ),
+        "GET /apis/ci.example/v1" => list(
+            "ci.example/v1",
+            vec![
+                resource("Runner", "runners", true),
+                resource("Pool", "pools", false),
+            ],
+        ),
         "GET /apis/apps/v1" => list("apps/v1", vec![resource("Set", "sets", true)]),
-        "GET /api" => json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []}),
+        "GET /api" => {
+            json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})
+        }
         "GET /api/v1" => list("v1", vec![resource("Pod", "pods", true)]),
         _ => return None,
     })

@@ -45,7 +45,10 @@ impl ServedKind {
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     {
-        Self { resource: ApiResource::erase::<K>(&()), namespaced: true }
+        Self {
+            resource: ApiResource::erase::<K>(&()),
+            namespaced: true,
+        }
     }
 
     /// Returns the API for all namespaces.
@@ -55,7 +58,11 @@ impl ServedKind {
 
     /// Returns the path of the kind's OpenAPI v3 document, which every user can read (ClusterRole `system:discovery`).
     pub fn schema_path(&self) -> String {
-        let apis = if self.resource.group.is_empty() { "api" } else { "apis" };
+        let apis = if self.resource.group.is_empty() {
+            "api"
+        } else {
+            "apis"
+        };
         format!("/openapi/v3/{apis}/{}", self.resource.api_version)
     }
 
@@ -78,7 +85,10 @@ impl ServedKind {
     /// Describes a namespaced kind with this version and plural.
     pub fn new(kind: &GroupKind, version: &str, plural: &str) -> Self {
         let gvk = GroupVersionKind::gvk(&kind.group, version, &kind.kind);
-        Self { resource: ApiResource::from_gvk_with_plural(&gvk, plural), namespaced: true }
+        Self {
+            resource: ApiResource::from_gvk_with_plural(&gvk, plural),
+            namespaced: true,
+        }
     }
 }
 
@@ -120,27 +130,46 @@ impl WatchedKind {
     /// Pins the kind to one version, because other versions can have different semantics. A kind that is served only in
     /// other versions is treated as not served.
     pub fn only_in(kind: GroupKind, version: &'static str) -> Self {
-        Self { version: Some(version), ..kind.into() }
+        Self {
+            version: Some(version),
+            ..kind.into()
+        }
     }
 
     /// Sets a purpose that distinguishes this watch from others of the same kind.
     #[must_use]
     pub fn with_purpose(self, purpose: &'static str) -> Self {
-        Self { purpose: Some(purpose), ..self }
+        Self {
+            purpose: Some(purpose),
+            ..self
+        }
     }
 
     /// Sets a field selector, a page size, and a purpose that distinguishes this watch from others of the same kind.
     #[must_use]
     pub fn with_list_options(self, purpose: &'static str, fields: Option<&str>, page: u32) -> Self {
-        let config = watcher::Config { field_selector: fields.map(str::to_owned), ..self.config }.page_size(page);
-        Self { purpose: Some(purpose), config, ..self }
+        let config = watcher::Config {
+            field_selector: fields.map(str::to_owned),
+            ..self.config
+        }
+        .page_size(page);
+        Self {
+            purpose: Some(purpose),
+            config,
+            ..self
+        }
     }
 }
 
 impl From<GroupKind> for WatchedKind {
     /// Uses the API server's preferred version.
     fn from(kind: GroupKind) -> Self {
-        Self { kind, version: None, purpose: None, config: watcher::Config::default() }
+        Self {
+            kind,
+            version: None,
+            purpose: None,
+            config: watcher::Config::default(),
+        }
     }
 }
 
@@ -154,15 +183,23 @@ pub fn follow<V: Send + 'static>(
 ) -> Health {
     let discovery = KindDiscovery::new(watches, resources, kind.into());
     let health = discovery.health.clone();
-    watches.tasks.spawn("custom resource watch", discovery.follow(project, sink));
+    watches
+        .tasks
+        .spawn("custom resource watch", discovery.follow(project, sink));
     health
 }
 
 /// Tracks whether a kind is served, without watching its objects. Ready once that is known.
-pub fn track_served(watches: &Watches, resources: Resources, kind: impl Into<WatchedKind>) -> Health {
+pub fn track_served(
+    watches: &Watches,
+    resources: Resources,
+    kind: impl Into<WatchedKind>,
+) -> Health {
     let discovery = KindDiscovery::new(watches, resources, kind.into());
     let health = discovery.health.clone();
-    watches.tasks.spawn("API discovery", discovery.track_served());
+    watches
+        .tasks
+        .spawn("API discovery", discovery.track_served());
     health
 }
 
@@ -179,7 +216,10 @@ struct KindDiscovery {
 
 impl KindDiscovery {
     fn new(watches: &Watches, resources: Resources, target: WatchedKind) -> Self {
-        let purpose = target.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
+        let purpose = target
+            .purpose
+            .map(|purpose| format!(" for {purpose}"))
+            .unwrap_or_default();
         let what: Arc<str> = format!("{}{purpose}", target.kind).into();
         Self {
             client: watches.client.clone(),
@@ -198,13 +238,18 @@ impl KindDiscovery {
             let pause = match self.look_up().await {
                 Ok(served) => {
                     pauses = watch::backoff();
-                    let pause = if served.is_some() { SERVED_KIND_INTERVAL } else { MISSING_KIND_INTERVAL };
+                    let pause = if served.is_some() {
+                        SERVED_KIND_INTERVAL
+                    } else {
+                        MISSING_KIND_INTERVAL
+                    };
                     self.resources.set(&self.kind, served);
                     self.health.mark_absent();
                     pause
                 }
                 Err(problem) => {
-                    self.health.report_error(&format!("API discovery failed: {problem}"), false);
+                    self.health
+                        .report_error(&format!("API discovery failed: {problem}"), false);
                     pauses.next().unwrap_or(MISSING_KIND_INTERVAL)
                 }
             };
@@ -246,7 +291,8 @@ impl KindDiscovery {
                     MISSING_KIND_INTERVAL
                 }
                 Err(problem) => {
-                    self.health.report_error(&format!("API discovery failed: {problem}"), false);
+                    self.health
+                        .report_error(&format!("API discovery failed: {problem}"), false);
                     pauses.next().unwrap_or(MISSING_KIND_INTERVAL)
                 }
             };
@@ -263,7 +309,14 @@ impl KindDiscovery {
             let project = project.clone();
             let project = move |object: &DynamicObject| Some(project(object));
             let config = self.config.clone();
-            let watching = watch::run(api, config, project, sink.clone(), self.health.clone(), stop.clone());
+            let watching = watch::run(
+                api,
+                config,
+                project,
+                sink.clone(),
+                self.health.clone(),
+                stop.clone(),
+            );
             tokio::select! {
                 () = watching => {}
                 // Discovery continues alongside the watch, which restarts only if the result changes.
@@ -295,17 +348,27 @@ impl KindDiscovery {
                         return;
                     }
                 }
-                Err(problem) => tracing::debug!(kind = %self.kind, %problem, "API discovery failed; keeping the watch"),
+                Err(problem) => {
+                    tracing::debug!(kind = %self.kind, %problem, "API discovery failed; keeping the watch")
+                }
             }
         }
     }
 
     async fn look_up(&self) -> Result<Option<ServedKind>, String> {
         let documents = Documents::new(&self.client);
-        match tokio::time::timeout(LOOKUP_TIMEOUT, look_up_with(&documents, &self.kind, self.version)).await {
+        match tokio::time::timeout(
+            LOOKUP_TIMEOUT,
+            look_up_with(&documents, &self.kind, self.version),
+        )
+        .await
+        {
             Ok(Ok(served)) => Ok(served),
             Ok(Err(error)) => Err(crate::client::describe(&error)),
-            Err(_) => Err(format!("the API server did not respond within {}s", LOOKUP_TIMEOUT.as_secs())),
+            Err(_) => Err(format!(
+                "the API server did not respond within {}s",
+                LOOKUP_TIMEOUT.as_secs()
+            )),
         }
     }
 }
@@ -326,11 +389,19 @@ pub(crate) async fn look_up_with(
         client.list_core_api_versions().await?.versions
     } else {
         let groups = documents.groups().await?.groups;
-        let Some(group) = groups.into_iter().find(|group| *group.name == *kind.group) else { return Ok(None) };
+        let Some(group) = groups.into_iter().find(|group| *group.name == *kind.group) else {
+            return Ok(None);
+        };
         let preferred = group.preferred_version.into_iter();
-        preferred.chain(group.versions).map(|version| version.version).collect()
+        preferred
+            .chain(group.versions)
+            .map(|version| version.version)
+            .collect()
     };
-    for version in versions.into_iter().filter(|version| only.is_none_or(|only| only == version)) {
+    for version in versions
+        .into_iter()
+        .filter(|version| only.is_none_or(|only| only == version))
+    {
         let gvk = GroupVersionKind::gvk(&kind.group, &version, &kind.kind);
         let resources = if kind.group.is_empty() {
             client.list_core_api_resources(&version).await
@@ -343,12 +414,15 @@ pub(crate) async fn look_up_with(
             Err(kube::Error::Api(status)) if status.code == 404 => continue,
             Err(error) => return Err(error),
         };
-        let found = resources
-            .into_iter()
-            .find(|resource_info| *resource_info.kind == *kind.kind && !resource_info.name.contains('/'));
+        let found = resources.into_iter().find(|resource_info| {
+            *resource_info.kind == *kind.kind && !resource_info.name.contains('/')
+        });
         if let Some(found) = found {
             let resource = ApiResource::from_gvk_with_plural(&gvk, &found.name);
-            return Ok(Some(ServedKind { resource, namespaced: found.namespaced }));
+            return Ok(Some(ServedKind {
+                resource,
+                namespaced: found.namespaced,
+            }));
         }
     }
     Ok(None)

@@ -22,10 +22,17 @@ const MAX_REREADS: usize = 4;
 #[derive(Debug, Error)]
 pub enum ReadError {
     /// A file cannot be read.
-    #[error("cannot read {path}: {source}; mount the Secret with tls.crt, tls.key and ca.crt in that directory")]
-    Unreadable { path: PathBuf, source: std::io::Error },
+    #[error(
+        "cannot read {path}: {source}; mount the Secret with tls.crt, tls.key and ca.crt in that directory"
+    )]
+    Unreadable {
+        path: PathBuf,
+        source: std::io::Error,
+    },
     /// The files change faster than they can be read.
-    #[error("the certificate files in {folder} changed on every read; update all of them in one atomic operation")]
+    #[error(
+        "the certificate files in {folder} changed on every read; update all of them in one atomic operation"
+    )]
     Changing { folder: PathBuf },
 }
 
@@ -34,10 +41,16 @@ pub enum ReadError {
 pub fn read_files(directory: &Path) -> Result<TlsFiles, ReadError> {
     let read_once = || {
         let authorities = match read(directory, "ca.crt") {
-            Err(ReadError::Unreadable { source, .. }) if source.kind() == ErrorKind::NotFound => Vec::new(),
+            Err(ReadError::Unreadable { source, .. }) if source.kind() == ErrorKind::NotFound => {
+                Vec::new()
+            }
             found => found?,
         };
-        Ok(TlsFiles { certificate: read(directory, "tls.crt")?, key: read(directory, "tls.key")?, authorities })
+        Ok(TlsFiles {
+            certificate: read(directory, "tls.crt")?,
+            key: read(directory, "tls.key")?,
+            authorities,
+        })
     };
     read_until_stable(directory, read_once)
 }
@@ -60,7 +73,9 @@ fn read_until_stable<T: PartialEq>(
         }
         last = next;
     }
-    Err(ReadError::Changing { folder: directory.into() })
+    Err(ReadError::Changing {
+        folder: directory.into(),
+    })
 }
 
 fn read(directory: &Path, name: &str) -> Result<Vec<u8>, ReadError> {

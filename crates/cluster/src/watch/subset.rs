@@ -196,13 +196,32 @@ impl TryFrom<Value> for Template {
     type Error = serde_json::Error;
 
     fn try_from(template: Value) -> Result<Self, Self::Error> {
-        let metadata = Option::<TemplateMeta>::deserialize(&template["metadata"])?.unwrap_or_default();
+        let metadata =
+            Option::<TemplateMeta>::deserialize(&template["metadata"])?.unwrap_or_default();
         let spec = Option::<HandoverSpec>::deserialize(&template["spec"])?.unwrap_or_default();
-        let labels: Vec<_> = metadata.labels.iter().filter(|(key, _)| *key != TEMPLATE_HASH_LABEL).collect();
-        let annotations: Vec<_> = metadata.annotations.iter().filter(|(key, _)| *key != SLOT_ANNOTATION).collect();
+        let labels: Vec<_> = metadata
+            .labels
+            .iter()
+            .filter(|(key, _)| *key != TEMPLATE_HASH_LABEL)
+            .collect();
+        let annotations: Vec<_> = metadata
+            .annotations
+            .iter()
+            .filter(|(key, _)| *key != SLOT_ANNOTATION)
+            .collect();
         let mut hasher = DefaultHasher::new();
-        (labels, annotations, &template["metadata"]["finalizers"], &template["spec"]).hash(&mut hasher);
-        Ok(Self { release: hasher.finish(), metadata, spec })
+        (
+            labels,
+            annotations,
+            &template["metadata"]["finalizers"],
+            &template["spec"],
+        )
+            .hash(&mut hasher);
+        Ok(Self {
+            release: hasher.finish(),
+            metadata,
+            spec,
+        })
     }
 }
 

@@ -24,7 +24,14 @@ async fn silent_watch_recovers_after_one_failure() {
     let watches = AtomicUsize::new(0);
     let api = ApiServer::start(move |request: &RecordedRequest| {
         let is_watch = request.query.contains_key("watch");
-        match (is_watch, if is_watch { watches.fetch_add(1, Ordering::SeqCst) } else { 0 }) {
+        match (
+            is_watch,
+            if is_watch {
+                watches.fetch_add(1, Ordering::SeqCst)
+            } else {
+                0
+            },
+        ) {
             (false, _) => Reply::Json(json!({"kind": "ConfigMapList", "apiVersion": "v1",
                 "metadata": {"resourceVersion": "1"}, "items": []})),
             (true, 0) => Reply::Status(500, "storage is (re)initializing"),
@@ -32,11 +39,22 @@ async fn silent_watch_recovers_after_one_failure() {
         }
     })
     .await;
-    let (health, stop, lists) = (Health::new("things", Gauge::default()), CancellationToken::new(), Arc::default());
+    let (health, stop, lists) = (
+        Health::new("things", Gauge::default()),
+        CancellationToken::new(),
+        Arc::default(),
+    );
     let maps: Api<ConfigMap> = Api::all(api.client.clone());
     let sink = ListCounter(Arc::clone(&lists));
     let config = watcher::Config::default();
-    let task = tokio::spawn(run(maps, config, |_| Some(()), sink, health.clone(), stop.clone()));
+    let task = tokio::spawn(run(
+        maps,
+        config,
+        |_| Some(()),
+        sink,
+        health.clone(),
+        stop.clone(),
+    ));
     while lists.load(Ordering::SeqCst) < 2 || health.is_failing() {
         tokio::task::yield_now().await;
     }
@@ -48,15 +66,27 @@ async fn silent_watch_recovers_after_one_failure() {
 #[test]
 fn backoff_grows_to_maximum_and_stays_there() {
     let pauses: Vec<_> = backoff().take(20).collect();
-    assert!(pauses[0] >= MIN_BACKOFF && pauses[0] <= MIN_BACKOFF * 2, "{pauses:?}");
-    assert!(pauses[10..].iter().all(|pause| (MAX_BACKOFF..=MAX_BACKOFF * 2).contains(pause)), "{pauses:?}");
+    assert!(
+        pauses[0] >= MIN_BACKOFF && pauses[0] <= MIN_BACKOFF * 2,
+        "{pauses:?}"
+    );
+    assert!(
+        pauses[10..]
+            .iter()
+            .all(|pause| (MAX_BACKOFF..=MAX_BACKOFF * 2).contains(pause)),
+        "{pauses:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn synced_watch_ignores_brief_denial_during_api_server_start() {
     let health = Health::new("things", Gauge::default());
     health.report_error("missing permission", true);
-    assert_eq!(health.access_error().as_deref(), Some("missing permission"), "the watch has never synced");
+    assert_eq!(
+        health.access_error().as_deref(),
+        Some("missing permission"),
+        "the watch has never synced"
+    );
     health.mark_synced();
     for _outage in 0..2 {
         health.report_error("connection refused", false);
@@ -68,7 +98,11 @@ async fn synced_watch_ignores_brief_denial_during_api_server_start() {
     health.report_error("missing permission", true);
     tokio::time::advance(PERSISTENT_AFTER).await;
     health.report_error("missing permission", true);
-    assert_eq!(health.access_error().as_deref(), Some("missing permission"), "the permission was revoked");
+    assert_eq!(
+        health.access_error().as_deref(),
+        Some("missing permission"),
+        "the permission was revoked"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,13 +118,27 @@ async fn list_waits_for_retry_after_and_is_not_abandoned() {
                     std::future::pending::<()>().await;
                 }
                 let status = json!({"code": 429, "details": {"retryAfterSeconds": requested}});
-                http::Response::builder().status(429).body(status.to_string())
+                http::Response::builder()
+                    .status(429)
+                    .body(status.to_string())
             }
         });
         let maps: Api<ConfigMap> = Api::all(Client::new(server, "default"));
-        let (sink, health) = (ListCounter(Arc::default()), Health::new("things", Gauge::default()));
-        let watch = run(maps, watcher::Config::default(), |_| Some(()), sink, health, CancellationToken::new());
-        tokio::time::timeout(Duration::from_mins(1), Box::pin(watch)).await.unwrap_err();
+        let (sink, health) = (
+            ListCounter(Arc::default()),
+            Health::new("things", Gauge::default()),
+        );
+        let watch = run(
+            maps,
+            watcher::Config::default(),
+            |_| Some(()),
+            sink,
+            health,
+            CancellationToken::new(),
+        );
+        tokio::time::timeout(Duration::from_mins(1), Box::pin(watch))
+            .await
+            .unwrap_err();
         assert_eq!(*requests.lock(), [0, expected]);
     }
 }

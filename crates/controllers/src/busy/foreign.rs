@@ -35,16 +35,29 @@ struct Count {
 impl Controller {
     /// Records the hints on `pod` that Belay does not own. `rule` is `None` if no rule governs the pod.
     pub(super) fn count_foreign(&self, pod: &PodKey, rule: Option<usize>, keys: &[Key]) {
-        let current: Vec<Hint> = keys.iter().filter_map(|key| Some((rule?, key.clone()))).collect();
+        let current: Vec<Hint> = keys
+            .iter()
+            .filter_map(|key| Some((rule?, key.clone())))
+            .collect();
         let mut tally = self.state.foreign.lock();
         let previous = tally.by_pod.remove(pod).unwrap_or_default();
-        let removed = previous.iter().filter(|hint| !current.contains(hint)).map(|hint| (hint, -1));
-        let added = current.iter().filter(|hint| !previous.contains(hint)).map(|hint| (hint, 1));
+        let removed = previous
+            .iter()
+            .filter(|hint| !current.contains(hint))
+            .map(|hint| (hint, -1));
+        let added = current
+            .iter()
+            .filter(|hint| !previous.contains(hint))
+            .map(|hint| (hint, 1));
         for (hint, change) in removed.chain(added) {
-            let Some(rule) = self.shared.index.rules().get(hint.0) else { continue };
+            let Some(rule) = self.shared.index.rules().get(hint.0) else {
+                continue;
+            };
             let count = tally.counts.entry(hint.clone()).or_default();
             count.pods += change;
-            self.shared.metrics.foreign_hints(&rule.spec.name, hint.1.name(), count.pods);
+            self.shared
+                .metrics
+                .foreign_hints(&rule.spec.name, hint.1.name(), count.pods);
             if count.pods >= REPORT_THRESHOLD && !count.is_reported {
                 count.is_reported = true;
                 self.report_foreign_hint(&rule.spec.name, hint.1.name(), pod);
@@ -68,6 +81,8 @@ impl Controller {
              Belay. Its value does not change when the pods become busy or idle. Remove it from the pod template, or \
              disable this hint in the rule"
         );
-        self.shared.applier.publish_distinct_event(&self.own_pod.event(true, "HintNotManaged", "Yield", note));
+        self.shared
+            .applier
+            .publish_distinct_event(&self.own_pod.event(true, "HintNotManaged", "Yield", note));
     }
 }

@@ -47,7 +47,11 @@ impl Stored {
     fn write(&self, merge: &Value) -> Value {
         let mut pod = self.0.lock();
         json_patch::merge(&mut pod, merge);
-        let version: u64 = pod["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
+        let version: u64 = pod["metadata"]["resourceVersion"]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap();
         pod["metadata"]["resourceVersion"] = json!((version + 1).to_string());
         pod.clone()
     }
@@ -58,14 +62,17 @@ impl Stored {
             GET => Reply::Json(self.get()),
             PATCH => {
                 let (pod, preconditions) = (self.get(), &request.body["metadata"]);
-                if ["uid", "resourceVersion"].iter().any(|field| pod["metadata"][field] != preconditions[field]) {
+                if ["uid", "resourceVersion"]
+                    .iter()
+                    .any(|field| pod["metadata"][field] != preconditions[field])
+                {
                     return Reply::Status(409, "the object has been modified");
                 }
                 Reply::Json(self.write(&request.body))
             }
-            DELETE_OWNER => {
-                Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}))
-            }
+            DELETE_OWNER => Reply::Json(
+                json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}),
+            ),
             method_and_path if method_and_path.ends_with("-retire/status") => {
                 let mut hold = json!(null);
                 json_patch::merge(&mut hold, &serde_json::to_value(retire_hold()).unwrap());
@@ -89,7 +96,9 @@ fn key() -> PodKey {
 }
 
 fn pod(app: &str, annotations: &Value) -> Value {
-    let hour_ago = Clock::wall().saturating_sub(SignedDuration::from_hours(1)).unwrap();
+    let hour_ago = Clock::wall()
+        .saturating_sub(SignedDuration::from_hours(1))
+        .unwrap();
     json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {"namespace": "ci", "name": "w", "uid": "p", "resourceVersion": "1", "creationTimestamp": hour_ago,
@@ -107,7 +116,9 @@ fn idle() -> Value {
 }
 
 fn retire_hold() -> belay_api::EvictionHold {
-    let in_one_hour = Clock::wall().saturating_add(SignedDuration::from_hours(1)).unwrap();
+    let in_one_hour = Clock::wall()
+        .saturating_add(SignedDuration::from_hours(1))
+        .unwrap();
     let hold = json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
         "metadata": {"namespace": "ci", "name": hold_name(HoldReason::Retire, "w", "p"), "uid": "e", "resourceVersion": "1"},
@@ -126,7 +137,9 @@ async fn fixture_with(pod: Value, extra_config: &str, rule_health: RuleHealth) -
     let server_pod = stored.clone();
     let api = ApiServer::start(move |request| server_pod.respond(request)).await;
     let rules = RULES.replace('\n', "\n    ");
-    let config = testing::config(&format!("{extra_config}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
+    let config = testing::config(&format!(
+        "{extra_config}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"
+    ));
     let (rules, selects) = config.busy_hints.compile().unwrap();
     let (index, dirty) = Index::with_dirty_tracking(rules);
     let (applier, leadership, metrics) =
@@ -136,7 +149,10 @@ async fn fixture_with(pod: Value, extra_config: &str, rule_health: RuleHealth) -
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(
+            &config,
+            "belay-system",
+        ))),
         leadership,
         metrics,
         health: Vec::new(),
@@ -150,7 +166,11 @@ async fn fixture_with(pod: Value, extra_config: &str, rule_health: RuleHealth) -
         pending_writes: PendingWrites::default(),
         state: ControllerState::default(),
     };
-    Fixture { api, stored, controller }
+    Fixture {
+        api,
+        stored,
+        controller,
+    }
 }
 
 impl Fixture {
@@ -167,9 +187,16 @@ impl Fixture {
             _ => None,
         };
         let index = self.index();
-        IndexSink(index.clone()).apply(project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false));
+        IndexSink(index.clone()).apply(project::pod(
+            &serde_json::from_value::<PodSubset>(pod.clone()).unwrap(),
+            false,
+        ));
         if let Some(rule) = rule {
-            let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[rule], Clock::wall());
+            let pod = project::busy::pod(
+                &serde_json::from_value(pod).unwrap(),
+                &index.rules()[rule],
+                Clock::wall(),
+            );
             BusyPodSink { index, rule }.apply(pod);
         }
     }
@@ -177,7 +204,10 @@ impl Fixture {
     fn sync_owner(&self, busy: bool) {
         let owner = json!({"apiVersion": "ci.example/v2", "kind": "Runner",
             "metadata": {"namespace": "ci", "name": "r", "uid": "r-1"}, "status": {"busy": busy}});
-        let mut sink = OwnerSink { index: self.index(), kind: GroupKind::new("ci.example", "Runner") };
+        let mut sink = OwnerSink {
+            index: self.index(),
+            kind: GroupKind::new("ci.example", "Runner"),
+        };
         let owner = project::busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
         sink.apply(owner);
     }
@@ -186,17 +216,28 @@ impl Fixture {
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
         let requeue_at = self.controller.reconcile(&key()).await;
-        let requests = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
-        (requests, requeue_at.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
+        let requests = self
+            .api
+            .take_requests()
+            .into_iter()
+            .map(|asked| asked.method_and_path)
+            .collect();
+        (
+            requests,
+            requeue_at.map(|at| at.duration_since(before).as_secs_f64().round() as i64),
+        )
     }
 
     fn metric(&self, name: &str) -> Option<String> {
         let text = self.controller.shared.metrics.encode().unwrap();
-        text.lines().find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
+        text.lines()
+            .find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()))
     }
 
     fn busy_pods_gauge(&self, rule: &str, state: &str) -> Option<String> {
-        self.metric(&format!("belay_busy_pods{{rule=\"{rule}\",state=\"{state}\"}}"))
+        self.metric(&format!(
+            "belay_busy_pods{{rule=\"{rule}\",state=\"{state}\"}}"
+        ))
     }
 }
 
@@ -208,32 +249,59 @@ fn no_requests() -> Vec<String> {
 async fn each_state_change_updates_hints_with_one_patch() {
     let stage = fixture(pod("plain", &json!({}))).await;
     stage.sync_pod();
-    assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None), "a pod that was there before the rule");
+    assert_eq!(
+        stage.reconcile().await,
+        (vec![PATCH.into()], None),
+        "a pod that was there before the rule"
+    );
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
     assert_eq!(stage.busy_pods_gauge("plain", "Idle").as_deref(), Some("1"));
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (no_requests(), None));
 
-    stage.stored.write(&json!({"metadata": {"annotations": {"work": ""}}}));
+    stage
+        .stored
+        .write(&json!({"metadata": {"annotations": {"work": ""}}}));
     stage.sync_pod();
-    assert_eq!(stage.reconcile().await.0, [PATCH], "marked busy immediately");
-    let meta = stage.stored.get()["metadata"].clone();
-    assert_eq!((&meta["annotations"][SAFE], &meta["labels"]["belay.dev/busy"]), (&json!("false"), &json!("true")));
     assert_eq!(
-        (stage.busy_pods_gauge("plain", "Busy").as_deref(), stage.busy_pods_gauge("plain", "Idle").as_deref()),
+        stage.reconcile().await.0,
+        [PATCH],
+        "marked busy immediately"
+    );
+    let meta = stage.stored.get()["metadata"].clone();
+    assert_eq!(
+        (
+            &meta["annotations"][SAFE],
+            &meta["labels"]["belay.dev/busy"]
+        ),
+        (&json!("false"), &json!("true"))
+    );
+    assert_eq!(
+        (
+            stage.busy_pods_gauge("plain", "Busy").as_deref(),
+            stage.busy_pods_gauge("plain", "Idle").as_deref()
+        ),
         (Some("1"), Some("0"))
     );
     stage.sync_pod();
     let (requests, requeue_seconds) = stage.reconcile().await;
     let six_hours = 6 * 3600;
     assert!(
-        requests.is_empty() && requeue_seconds.is_some_and(|seconds| (six_hours - 60..=six_hours).contains(&seconds)),
+        requests.is_empty()
+            && requeue_seconds
+                .is_some_and(|seconds| (six_hours - 60..=six_hours).contains(&seconds)),
         "{requeue_seconds:?}"
     );
 
-    stage.stored.write(&json!({"metadata": {"annotations": {"work": null}}}));
+    stage
+        .stored
+        .write(&json!({"metadata": {"annotations": {"work": null}}}));
     stage.sync_pod();
-    assert_eq!(stage.reconcile().await, (no_requests(), Some(15)), "idle only after the debounce");
+    assert_eq!(
+        stage.reconcile().await,
+        (no_requests(), Some(15)),
+        "idle only after the debounce"
+    );
 }
 
 #[tokio::test]
@@ -242,7 +310,11 @@ async fn pod_is_skipped_until_cache_reflects_write() {
     stage.sync_pod();
     stage.reconcile().await;
     for _ in 0..3 {
-        assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "a patch from the stale cache would conflict");
+        assert_eq!(
+            stage.reconcile().await,
+            (no_requests(), Some(2)),
+            "a patch from the stale cache would conflict"
+        );
     }
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (no_requests(), None));
@@ -252,9 +324,15 @@ async fn pod_is_skipped_until_cache_reflects_write() {
 async fn write_conflict_requeues_pod() {
     let stage = fixture(pod("plain", &json!({}))).await;
     stage.sync_pod();
-    stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
+    stage
+        .stored
+        .write(&json!({"metadata": {"annotations": {"note": "x"}}}));
     assert_eq!(stage.reconcile().await, (vec![PATCH.into()], Some(2)));
-    assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({"note": "x"}), "nothing was written");
+    assert_eq!(
+        stage.stored.get()["metadata"]["annotations"],
+        json!({"note": "x"}),
+        "nothing was written"
+    );
     stage.sync_pod();
     assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None));
     assert_eq!(stage.stored.get()["metadata"]["annotations"][SAFE], "true");
@@ -265,30 +343,56 @@ async fn changed_hint_is_yielded_and_counted_after_patch() {
     let changed = json!({SAFE: "false", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")});
     let stage = fixture(pod("plain", &changed)).await;
     stage.sync_pod();
-    stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
+    stage
+        .stored
+        .write(&json!({"metadata": {"annotations": {"note": "x"}}}));
     stage.reconcile().await;
-    assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("0"), "a failed patch must not be counted");
+    assert_eq!(
+        stage.metric("belay_hint_conflicts_total").as_deref(),
+        Some("0"),
+        "a failed patch must not be counted"
+    );
     stage.sync_pod();
     stage.reconcile().await;
-    assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({SAFE: "false", "note": "x"}));
-    assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("1"));
+    assert_eq!(
+        stage.stored.get()["metadata"]["annotations"],
+        json!({SAFE: "false", "note": "x"})
+    );
+    assert_eq!(
+        stage.metric("belay_hint_conflicts_total").as_deref(),
+        Some("1")
+    );
     stage.sync_pod();
-    assert_eq!(stage.reconcile().await, (no_requests(), None), "the hint is not overwritten");
+    assert_eq!(
+        stage.reconcile().await,
+        (no_requests(), None),
+        "the hint is not overwritten"
+    );
 }
 
 #[tokio::test]
 async fn unsynced_rule_is_skipped_and_other_rules_continue() {
     let unsynced_watch = Health::new("Runner.ci.example", Gauge::default());
-    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![unsynced_watch.clone()]] };
+    let health = RuleHealth {
+        pods: Vec::new(),
+        inputs: vec![Vec::new(), vec![unsynced_watch.clone()]],
+    };
     let stage = fixture_with(pod("runner", &idle()), "", health).await;
     stage.sync_pod();
-    assert_eq!(stage.reconcile().await, (no_requests(), Some(30)), "the owner is not known to be missing");
+    assert_eq!(
+        stage.reconcile().await,
+        (no_requests(), Some(30)),
+        "the owner is not known to be missing"
+    );
     unsynced_watch.mark_absent();
     stage.sync_owner(true);
     assert_eq!(stage.reconcile().await.0, [PATCH]);
 
     let unsynced_watch = Health::new("Runner.ci.example", Gauge::default());
-    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![unsynced_watch]] };
+    let health = RuleHealth {
+        pods: Vec::new(),
+        inputs: vec![Vec::new(), vec![unsynced_watch]],
+    };
     let plain = fixture_with(pod("plain", &json!({})), "", health).await;
     plain.sync_pod();
     assert_eq!(plain.reconcile().await.0, [PATCH]);
@@ -304,9 +408,16 @@ async fn hints_are_removed_from_ungoverned_pod() {
     ungoverned_pod["metadata"]["labels"]["belay.dev/busy"] = json!("true");
     let stage = fixture(ungoverned_pod).await;
     stage.sync_pod();
-    assert_eq!(stage.reconcile().await, (vec![GET.into(), PATCH.into()], None));
+    assert_eq!(
+        stage.reconcile().await,
+        (vec![GET.into(), PATCH.into()], None)
+    );
     let meta = stage.stored.get()["metadata"].clone();
-    assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "a foreign hint must remain");
+    assert_eq!(
+        meta["annotations"],
+        json!({"karpenter.sh/do-not-disrupt": "true"}),
+        "a foreign hint must remain"
+    );
     assert_eq!(meta["labels"], json!({"app": "none"}));
     // The watch has not delivered the patch yet.
     assert_eq!(stage.reconcile().await, (vec![GET.into()], None));
@@ -318,15 +429,27 @@ async fn hints_are_removed_from_ungoverned_pod() {
 async fn selected_pod_keeps_hints_when_rule_watch_lags() {
     let stage = fixture(pod("none", &idle())).await;
     stage.sync_pod();
-    stage.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
+    stage
+        .stored
+        .write(&json!({"metadata": {"labels": {"app": "plain"}}}));
     assert_eq!(stage.reconcile().await, (vec![GET.into()], Some(2)));
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
 
-    let excluded =
-        fixture_with(pod("none", &idle()), "evictionHold: {excludedNamespaces: [ci]}", RuleHealth::default()).await;
+    let excluded = fixture_with(
+        pod("none", &idle()),
+        "evictionHold: {excludedNamespaces: [ci]}",
+        RuleHealth::default(),
+    )
+    .await;
     excluded.sync_pod();
-    excluded.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
-    assert_eq!(excluded.reconcile().await, (vec![GET.into(), PATCH.into()], None), "its namespace is excluded");
+    excluded
+        .stored
+        .write(&json!({"metadata": {"labels": {"app": "plain"}}}));
+    assert_eq!(
+        excluded.reconcile().await,
+        (vec![GET.into(), PATCH.into()], None),
+        "its namespace is excluded"
+    );
 
     let deleted = self::fixture(pod("none", &idle())).await;
     deleted.sync_pod();
@@ -342,11 +465,20 @@ async fn retire_hold_deletes_idle_pod_owner_once() {
     IndexSink(stage.index()).apply(project::hold(&retire_hold()));
     let (requests, _) = stage.reconcile().await;
     assert_eq!(requests[0], DELETE_OWNER);
-    assert!(requests[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"), "{requests:?}");
-    assert_eq!(stage.reconcile().await.0, no_requests(), "waits for the cache to reflect the hold update");
+    assert!(
+        requests[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"),
+        "{requests:?}"
+    );
+    assert_eq!(
+        stage.reconcile().await.0,
+        no_requests(),
+        "waits for the cache to reflect the hold update"
+    );
     let mut active_hold = retire_hold();
     active_hold.metadata.resource_version = Some("2".into());
-    active_hold.status = Some(serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap());
+    active_hold.status = Some(
+        serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap(),
+    );
     IndexSink(stage.index()).apply(project::hold(&active_hold));
     assert_eq!(stage.reconcile().await.0, no_requests());
 }
@@ -376,7 +508,11 @@ async fn losing_leadership_clears_metrics_and_state() {
     stage.controller.observe(true);
     stage.sync_pod();
     stage.reconcile().await;
-    assert_eq!(stage.busy_pods_gauge("plain", "Busy").as_deref(), Some("1"), "the new leader must count the pod again");
+    assert_eq!(
+        stage.busy_pods_gauge("plain", "Busy").as_deref(),
+        Some("1"),
+        "the new leader must count the pod again"
+    );
 }
 
 #[tokio::test]
@@ -386,11 +522,30 @@ async fn deleted_pod_leaves_no_state() {
     stage.reconcile().await;
     let pod = stage.stored.get();
     let index = stage.index();
-    let busy = project::busy::pod(&serde_json::from_value(pod.clone()).unwrap(), &index.rules()[PLAIN], Clock::wall());
-    BusyPodSink { index: index.clone(), rule: PLAIN }.delete(busy);
-    IndexSink(index).delete(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
+    let busy = project::busy::pod(
+        &serde_json::from_value(pod.clone()).unwrap(),
+        &index.rules()[PLAIN],
+        Clock::wall(),
+    );
+    BusyPodSink {
+        index: index.clone(),
+        rule: PLAIN,
+    }
+    .delete(busy);
+    IndexSink(index).delete(project::pod(
+        &serde_json::from_value::<PodSubset>(pod).unwrap(),
+        false,
+    ));
     assert_eq!(stage.reconcile().await, (no_requests(), None));
     assert_eq!(stage.busy_pods_gauge("plain", "Busy").as_deref(), Some("0"));
-    assert!(stage.controller.state.memories.lock().is_empty() && stage.controller.state.states.lock().is_empty());
-    assert!(!stage.controller.pending_writes.is_cache_stale(&key(), [("p".to_owned(), "1".to_owned())].into_iter()));
+    assert!(
+        stage.controller.state.memories.lock().is_empty()
+            && stage.controller.state.states.lock().is_empty()
+    );
+    assert!(
+        !stage
+            .controller
+            .pending_writes
+            .is_cache_stale(&key(), [("p".to_owned(), "1".to_owned())].into_iter())
+    );
 }

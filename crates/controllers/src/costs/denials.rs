@@ -58,11 +58,18 @@ impl Denials {
             return None;
         }
         let (mut denial, now) = (self.0.lock(), Instant::now());
-        let previous = denial.take_if(|denial| denial.until.is_some() || now < denial.denied_at + RESET_AFTER);
+        let previous =
+            denial.take_if(|denial| denial.until.is_some() || now < denial.denied_at + RESET_AFTER);
         let next = match previous {
             // Concurrent writes count as one attempt.
-            Some(previous) if !previous.is_attempt_running && previous.until.is_some_and(|until| now < until) => {
-                Denial { denied_at: now, ..previous }
+            Some(previous)
+                if !previous.is_attempt_running
+                    && previous.until.is_some_and(|until| now < until) =>
+            {
+                Denial {
+                    denied_at: now,
+                    ..previous
+                }
             }
             Some(previous) => {
                 let pause = (previous.backoff * 2).min(MAX_BACKOFF);
@@ -76,7 +83,13 @@ impl Denials {
             }
             None => {
                 let (message, pause) = (error.to_string(), INITIAL_BACKOFF);
-                Denial { message, denied_at: now, backoff: pause, until: Some(now + pause), is_attempt_running: false }
+                Denial {
+                    message,
+                    denied_at: now,
+                    backoff: pause,
+                    until: Some(now + pause),
+                    is_attempt_running: false,
+                }
             }
         };
         let pause = next.until.map(|until| until.saturating_duration_since(now));
@@ -95,7 +108,8 @@ impl Denials {
     /// Returns the first denial's message while the permission is treated as missing.
     pub(super) fn error_message(&self) -> Option<String> {
         let mut denial = self.0.lock();
-        denial.take_if(|denial| denial.until.is_none() && denial.denied_at.elapsed() >= RESET_AFTER);
+        denial
+            .take_if(|denial| denial.until.is_none() && denial.denied_at.elapsed() >= RESET_AFTER);
         denial.as_ref().map(|denial| denial.message.clone())
     }
 

@@ -28,12 +28,18 @@ impl Controller {
     /// Publishes an Event if the node order changed, at most once per [`ORDER_EVENT_INTERVAL`].
     pub(super) fn report_order(&self, now: Timestamp) {
         let mut last_reported = self.state.last_reported.lock();
-        if last_reported.order_reported_at.is_some_and(|at| now.duration_since(at) < ORDER_EVENT_INTERVAL) {
+        if last_reported
+            .order_reported_at
+            .is_some_and(|at| now.duration_since(at) < ORDER_EVENT_INTERVAL)
+        {
             return;
         }
         let note = self.costs.read(|cluster| {
             let ranking = cluster.ranking();
-            if ranking.order().eq(last_reported.order.iter().map(|name| &**name)) {
+            if ranking
+                .order()
+                .eq(last_reported.order.iter().map(|name| &**name))
+            {
                 return None;
             }
             last_reported.order = ranking.order().map(Into::into).collect();
@@ -42,15 +48,21 @@ impl Controller {
         let Some(note) = note else { return };
         last_reported.order_reported_at = Some(now);
         tracing::info!(order = %note, "ranked nodes for scale-down");
-        self.shared.applier.publish_distinct_event(&self.own_pod.event(false, "RankingCompleted", "Rank", note));
+        self.shared
+            .applier
+            .publish_distinct_event(&self.own_pod.event(false, "RankingCompleted", "Rank", note));
     }
 
     pub(super) fn report_negative_cost(&self, MarkedPod { set, pod }: &MarkedPod) {
         let object = self.costs.read(|cluster| {
-            let set = cluster.set(set).filter(|set| set.skip_reason == Some(SkipReason::Steered))?;
+            let set = cluster
+                .set(set)
+                .filter(|set| set.skip_reason == Some(SkipReason::Steered))?;
             Some((set.namespace.to_string(), reference(set)))
         });
-        let Some((namespace, regarding)) = object else { return };
+        let Some((namespace, regarding)) = object else {
+            return;
+        };
         tracing::warn!(
             %namespace, %pod,
             "stopped managing a workload's deletion costs because another client set a negative cost"
@@ -80,7 +92,9 @@ impl Controller {
                 Some((set.namespace.to_string(), reference(set)))
             }
         });
-        let Some((namespace, regarding)) = object else { return };
+        let Some((namespace, regarding)) = object else {
+            return;
+        };
         let name = format!("{} {}", regarding.kind, regarding.name);
         let (reason, note) = match pause_change.until {
             Some(until) => {
@@ -97,12 +111,22 @@ impl Controller {
             }
             None => {
                 tracing::info!(object = %name, "resumed deletion cost updates because the other controller stopped");
-                let note = format!("Resumed pod deletion cost updates for {name}: no other controller overwrites them");
+                let note = format!(
+                    "Resumed pod deletion cost updates for {name}: no other controller overwrites them"
+                );
                 ("DeletionCostResumed", note)
             }
         };
         let warning = pause_change.until.is_some();
-        let event = Event { namespace, regarding, related: None, warning, reason, action: "Yield", note };
+        let event = Event {
+            namespace,
+            regarding,
+            related: None,
+            warning,
+            reason,
+            action: "Yield",
+            note,
+        };
         self.shared.applier.publish_distinct_event(&event);
     }
 }
@@ -111,17 +135,33 @@ fn reference(set: &SetView) -> Reference {
     let reference = Reference::replica_set(&set.name, &set.uid);
     match set.kind {
         SetKind::ReplicaSet => reference,
-        SetKind::ReplicationController => Reference { api_version: "v1", kind: set.kind.as_str(), ..reference },
+        SetKind::ReplicationController => Reference {
+            api_version: "v1",
+            kind: set.kind.as_str(),
+            ..reference
+        },
     }
 }
 
 /// The groups of nodes that have a rank.
-const RANKED: [Group; 4] = [Group::Draining, Group::Planned, Group::Drifted, Group::Normal];
+const RANKED: [Group; 4] = [
+    Group::Draining,
+    Group::Planned,
+    Group::Drifted,
+    Group::Normal,
+];
 
 /// Counts the nodes in each group.
 pub(super) fn count_nodes_by_group(cluster: &Cluster) -> [(&'static str, i64); 6] {
     let [draining, planned, drifted, normal] = RANKED.map(|group| (group.as_str(), 0));
-    let mut counts = [draining, planned, drifted, normal, ("Waiting", 0), ("Protected", 0)];
+    let mut counts = [
+        draining,
+        planned,
+        drifted,
+        normal,
+        ("Waiting", 0),
+        ("Protected", 0),
+    ];
     for (_, verdict) in cluster.ranking().verdicts() {
         let index = match verdict {
             Verdict::Ranked(ranked) => ranked.group as usize,
@@ -143,10 +183,19 @@ pub(super) fn describe_order(cluster: &Cluster) -> String {
     if count == 0 {
         return "No nodes ranked for scale-down: no node is currently eligible".to_owned();
     }
-    let groups = count_nodes_by_group(cluster).into_iter().take(RANKED.len()).filter(|(_, count)| *count > 0);
-    let groups: Vec<_> = groups.map(|(group, count)| format!("{count} {}", group.to_lowercase())).collect();
+    let groups = count_nodes_by_group(cluster)
+        .into_iter()
+        .take(RANKED.len())
+        .filter(|(_, count)| *count > 0);
+    let groups: Vec<_> = groups
+        .map(|(group, count)| format!("{count} {}", group.to_lowercase()))
+        .collect();
     let first: Vec<_> = ranking.order().take(MAX_LISTED_NODES).collect();
-    let more = if count > MAX_LISTED_NODES { ", …" } else { "" };
+    let more = if count > MAX_LISTED_NODES {
+        ", …"
+    } else {
+        ""
+    };
     format!(
         "Ranked {count} node(s) ({}); scale-downs delete pods from these nodes first: {}{more}",
         groups.join(", "),

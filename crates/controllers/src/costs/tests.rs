@@ -44,30 +44,50 @@ struct Stored {
 impl Stored {
     /// Applies a merge patch and increments the resource version.
     fn write(&mut self, name: &str, merge: &Value) -> Value {
-        let pod = self.pods.get_mut(name).expect("the mock API server has no pod with this name");
+        let pod = self
+            .pods
+            .get_mut(name)
+            .expect("the mock API server has no pod with this name");
         json_patch::merge(pod, merge);
-        let version: u64 = pod["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
+        let version: u64 = pod["metadata"]["resourceVersion"]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap();
         pod["metadata"]["resourceVersion"] = json!((version + 1).to_string());
         pod.clone()
     }
 
     fn respond(&mut self, request: &RecordedRequest) -> Reply {
-        if request.method_and_path.contains("/apis/events.k8s.io/v1/namespaces/") {
+        if request
+            .method_and_path
+            .contains("/apis/events.k8s.io/v1/namespaces/")
+        {
             let mut event = request.body.clone();
-            event["metadata"]["namespace"] = json!(request.method_and_path.split('/').nth(5).unwrap());
+            event["metadata"]["namespace"] =
+                json!(request.method_and_path.split('/').nth(5).unwrap());
             self.events.push(event.clone());
             return Reply::Json(event);
         }
-        let Some((_, name)) = request.method_and_path.split_once(PODS).filter(|(method, _)| *method == "PATCH ") else {
+        let Some((_, name)) = request
+            .method_and_path
+            .split_once(PODS)
+            .filter(|(method, _)| *method == "PATCH ")
+        else {
             return Reply::Status(403, "unexpected request");
         };
         self.patches.push(request.clone());
         if let Some(error_reply) = &self.patch_error {
             return error_reply.clone();
         }
-        let Some(pod) = self.pods.get(name) else { return Reply::Status(404, "there is no such pod") };
+        let Some(pod) = self.pods.get(name) else {
+            return Reply::Status(404, "there is no such pod");
+        };
         let preconditions = &request.body["metadata"];
-        if ["uid", "resourceVersion"].iter().any(|field| pod["metadata"][field] != preconditions[field]) {
+        if ["uid", "resourceVersion"]
+            .iter()
+            .any(|field| pod["metadata"][field] != preconditions[field])
+        {
             return Reply::Status(409, "the object has been modified");
         }
         Reply::Json(self.write(name, &request.body))
@@ -115,7 +135,9 @@ fn keys(names: &[&str]) -> BTreeSet<PodKey> {
 }
 
 /// The pods that are expected to get a deletion cost.
-const RANKED: [&str; 8] = ["api-1", "api-2", "api-3", "web-1", "web-2", "web-3", "web-4", "web-5"];
+const RANKED: [&str; 8] = [
+    "api-1", "api-2", "api-3", "web-1", "web-2", "web-3", "web-4", "web-5",
+];
 
 async fn fixture() -> Fixture {
     fixture_with(Vec::new(), 1000).await
@@ -134,15 +156,30 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(Settings::from_config(
+            &config,
+            "belay-system",
+        ))),
         leadership: Arc::clone(&leadership),
         metrics,
         health: Vec::new(),
     };
-    let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
-    let own_pod = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
+    let costs = DeletionCostCache::new(Cluster::new(
+        Options::default(),
+        SignedDuration::from_mins(10),
+    ));
+    let own_pod = OwnPod {
+        namespace: "belay-system".into(),
+        name: "belay-controller-0".into(),
+        uid: "own".into(),
+    };
     let controller = Controller::new(shared, costs, health, own_pod, writes_per_second);
-    let stage = Fixture { stored, leadership, controller, _api: api };
+    let stage = Fixture {
+        stored,
+        leadership,
+        controller,
+        _api: api,
+    };
     for name in ["n1", "n2", "n3"] {
         stage.sync_node(name, &json!({}));
     }
@@ -154,7 +191,9 @@ async fn fixture_with(health: Vec<Health>, writes_per_second: u32) -> Fixture {
         .iter()
         .flat_map(|(set, nodes)| {
             let numbered = nodes.chars().enumerate();
-            numbered.map(move |(index, node)| pod(set, &format!("{set}-{}", index + 1), &format!("n{node}")))
+            numbered.map(move |(index, node)| {
+                pod(set, &format!("{set}-{}", index + 1), &format!("n{node}"))
+            })
         })
         .collect();
     all_pods.push(pod("web", "web-5", "n3"));
@@ -180,7 +219,8 @@ impl Fixture {
 
     fn sync_node(&self, name: &str, overrides: &Value) {
         let node = serde_json::from_value(node(name, overrides)).unwrap();
-        CostSink(Some(self.controller.costs.clone())).apply(project::cost::node(&node, Clock::wall()));
+        CostSink(Some(self.controller.costs.clone()))
+            .apply(project::cost::node(&node, Clock::wall()));
     }
 
     fn sync_replica_set(&self, name: &str, replicas: i32) {
@@ -194,20 +234,34 @@ impl Fixture {
             constraints: Vec::new(),
             paused: false,
         };
-        CostSink(Some(self.controller.costs.clone())).apply(KnownSet { set, deployment: None });
+        CostSink(Some(self.controller.costs.clone())).apply(KnownSet {
+            set,
+            deployment: None,
+        });
     }
 
     /// Patches a pod's annotations as another client, and syncs the cache.
     fn annotate(&self, name: &str, annotations: &Value) {
-        self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
+        self.stored
+            .lock()
+            .write(name, &json!({"metadata": {"annotations": annotations}}));
         self.sync_pod(name);
     }
 
     /// Like `annotate`, but the cache observes the change at `now`.
     fn annotate_at(&self, name: &str, annotations: &Value, now: Timestamp) {
-        let pod = self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
-        let pod = project::cost::pod(&serde_json::from_value(pod).unwrap(), &CostExclusions::default(), now);
-        self.controller.costs.write(|cluster| cluster.put_pod(pod, now));
+        let pod = self
+            .stored
+            .lock()
+            .write(name, &json!({"metadata": {"annotations": annotations}}));
+        let pod = project::cost::pod(
+            &serde_json::from_value(pod).unwrap(),
+            &CostExclusions::default(),
+            now,
+        );
+        self.controller
+            .costs
+            .write(|cluster| cluster.put_pod(pod, now));
     }
 
     /// Reconciles one pod. Returns the number of patches and the requeue delay in seconds.
@@ -215,7 +269,10 @@ impl Fixture {
         let before = (Clock::wall(), self.stored.lock().patches.len());
         let requeue_at = self.controller.reconcile(&key(name)).await;
         let patches = self.stored.lock().patches.len() - before.1;
-        (patches, requeue_at.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64))
+        (
+            patches,
+            requeue_at.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64),
+        )
     }
 
     /// Ranks the nodes, reconciles the resulting pods and syncs the cache. Returns the patched pods.
@@ -238,11 +295,17 @@ impl Fixture {
     }
 
     fn annotations(&self, name: &str) -> Value {
-        self.stored.lock().pods[name]["metadata"].get("annotations").cloned().unwrap_or_default()
+        self.stored.lock().pods[name]["metadata"]
+            .get("annotations")
+            .cloned()
+            .unwrap_or_default()
     }
 
     fn rank(&self, node: &str) -> i32 {
-        self.controller.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("the node has no rank")
+        self.controller
+            .costs
+            .read(|cluster| cluster.ranking().rank_of(node))
+            .expect("the node has no rank")
     }
 
     fn patches(&self) -> Vec<RecordedRequest> {
@@ -252,18 +315,29 @@ impl Fixture {
     /// Waits for pending Events, and returns the reason and object of each.
     async fn events(&self) -> Vec<(String, String)> {
         let events = self.take_events().await;
-        events.iter().map(|event| (text(&event["reason"]), event_object(event))).collect()
+        events
+            .iter()
+            .map(|event| (text(&event["reason"]), event_object(event)))
+            .collect()
     }
 
     /// Publishes a marker Event and waits for it to arrive, then removes and returns the Events stored before it.
     async fn take_events(&self) -> Vec<Value> {
         let applier = &self.controller.shared.applier;
-        let mark =
-            Event { namespace: "end".into(), ..self.controller.own_pod.event(false, "Mark", "Mark", String::new()) };
+        let mark = Event {
+            namespace: "end".into(),
+            ..self
+                .controller
+                .own_pod
+                .event(false, "Mark", "Mark", String::new())
+        };
         applier.publish_event(&mark);
         let take = || {
             let mut stored = self.stored.lock();
-            let marker_index = stored.events.iter().position(|event| event["reason"] == "Mark")?;
+            let marker_index = stored
+                .events
+                .iter()
+                .position(|event| event["reason"] == "Mark")?;
             let events = stored.events.drain(..=marker_index);
             Some(events.filter(|event| event["reason"] != "Mark").collect())
         };
@@ -275,13 +349,21 @@ impl Fixture {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, wait_for_marker).await.expect("timed out waiting for Events")
+        tokio::time::timeout(TIMEOUT, wait_for_marker)
+            .await
+            .expect("timed out waiting for Events")
     }
 
     fn metric(&self, name: &str) -> Option<String> {
         let text = self.controller.shared.metrics.encode().unwrap();
-        text.lines()
-            .find_map(|line| Some(line.strip_prefix("belay_deletion_cost_")?.strip_prefix(name)?.trim().to_owned()))
+        text.lines().find_map(|line| {
+            Some(
+                line.strip_prefix("belay_deletion_cost_")?
+                    .strip_prefix(name)?
+                    .trim()
+                    .to_owned(),
+            )
+        })
     }
 }
 
@@ -292,7 +374,12 @@ fn text(value: &Value) -> String {
 /// Returns the kind and name of the Event's object, with the Event's namespace.
 fn event_object(event: &Value) -> String {
     let (namespace, regarding) = (&event["metadata"]["namespace"], &event["regarding"]);
-    format!("{} {}/{}", text(&regarding["kind"]), text(namespace), text(&regarding["name"]))
+    format!(
+        "{} {}/{}",
+        text(&regarding["kind"]),
+        text(namespace),
+        text(&regarding["name"])
+    )
 }
 
 #[tokio::test]
@@ -300,7 +387,11 @@ async fn pod_outside_the_scope_is_not_patched() {
     for (scope, expected) in [("shop", 1), ("other", 0)] {
         let stage = fixture().await;
         let config = testing::config(&format!("scope: {{namespaces: [{scope}]}}"));
-        stage.controller.shared.settings.store(Arc::new(Settings::from_config(&config, "belay-system")));
+        stage
+            .controller
+            .shared
+            .settings
+            .store(Arc::new(Settings::from_config(&config, "belay-system")));
         stage.controller.rank(Clock::wall());
         stage.controller.reconcile_pod(&key("web-1")).await;
         assert_eq!(stage.stored.lock().patches.len(), expected, "{scope}");

@@ -41,20 +41,30 @@ struct Stored {
 impl Stored {
     fn respond(&self, request: &RecordedRequest) -> Reply {
         match request.method_and_path.as_str() {
-            CREATE if self.rejects_holds.load(Ordering::Relaxed) => Reply::Status(403, "exceeded quota"),
+            CREATE if self.rejects_holds.load(Ordering::Relaxed) => {
+                Reply::Status(403, "exceeded quota")
+            }
             CREATE => Reply::Json(request.body.clone()),
-            DELETE => Reply::Json(json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}})),
+            DELETE => Reply::Json(
+                json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "metadata": {}}),
+            ),
             NOTE => Reply::Json(hold("2", &json!({}))),
             GET_POD => Reply::Json(self.pod.lock().clone()),
             RESPOND => {
                 let mut eviction = self.eviction.lock();
-                if eviction["metadata"]["resourceVersion"] != request.body["metadata"]["resourceVersion"] {
+                if eviction["metadata"]["resourceVersion"]
+                    != request.body["metadata"]["resourceVersion"]
+                {
                     return Reply::Status(409, "the object has been modified");
                 }
                 // Mimic a strategic merge patch, which merges entries by name.
                 let belay_status = request.body["status"]["responders"][0].clone();
                 json_patch::merge(&mut eviction["status"]["responders"][1], &belay_status);
-                let version: u64 = eviction["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
+                let version: u64 = eviction["metadata"]["resourceVersion"]
+                    .as_str()
+                    .unwrap()
+                    .parse()
+                    .unwrap();
                 eviction["metadata"]["resourceVersion"] = json!((version + 1).to_string());
                 Reply::Json(eviction.clone())
             }
@@ -74,7 +84,9 @@ fn key() -> PodKey {
 }
 
 fn ago(seconds: i64) -> Timestamp {
-    Clock::wall().saturating_sub(SignedDuration::from_secs(seconds)).unwrap()
+    Clock::wall()
+        .saturating_sub(SignedDuration::from_secs(seconds))
+        .unwrap()
 }
 
 fn pod(app: &str) -> Value {
@@ -122,7 +134,11 @@ fn hold(version: &str, status: &Value) -> Value {
 /// Creates a fixture with synced caches and a protected Deployment.
 async fn fixture(pod: Value) -> Fixture {
     let (eviction, pod) = (Arc::new(Mutex::new(eviction())), Arc::new(Mutex::new(pod)));
-    let stored = Stored { eviction, pod, rejects_holds: Arc::default() };
+    let stored = Stored {
+        eviction,
+        pod,
+        rejects_holds: Arc::default(),
+    };
     let server_state = stored.clone();
     let api = ApiServer::start(move |request| server_state.respond(request)).await;
     let config = testing::config_with_rules(RULES);
@@ -135,10 +151,9 @@ async fn fixture(pod: Value) -> Fixture {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(belay_cluster::settings::Settings::from_config(
-            &config,
-            "belay-system",
-        ))),
+        settings: Arc::new(ArcSwap::from_pointee(
+            belay_cluster::settings::Settings::from_config(&config, "belay-system"),
+        )),
         leadership,
         metrics,
         health: Vec::new(),
@@ -151,7 +166,11 @@ async fn fixture(pod: Value) -> Fixture {
         pending_writes: PendingWrites::default(),
     };
     controller.evictions.mark_absent();
-    let stage = Fixture { api, stored, controller };
+    let stage = Fixture {
+        api,
+        stored,
+        controller,
+    };
     stage.sync_workload();
     stage.sync_eviction();
     stage
@@ -170,11 +189,15 @@ impl Fixture {
             "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "web"}}},
             "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1},
         });
-        sink.apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(deployment).unwrap()));
+        sink.apply(project::deployment(
+            &serde_json::from_value::<DeploymentSubset>(deployment).unwrap(),
+        ));
         let set = json!({"metadata": {"namespace": "shop", "name": "web-h", "uid": "r",
             "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "h"},
             "ownerReferences": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "d", "controller": true}]}});
-        sink.apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
+        sink.apply(project::replica_set(
+            &serde_json::from_value::<ReplicaSetSubset>(set).unwrap(),
+        ));
         let policy: belay_api::HandoverPolicy = serde_json::from_value(json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
             "metadata": {"namespace": "shop", "name": "web"}, "spec": {"targetRef": {"name": "web"}},
@@ -183,23 +206,39 @@ impl Fixture {
         let view = project::policy(&policy);
         let (resource_version, uid) = ("1".to_owned(), "h".to_owned());
         let target = Target::parse(Some("web"), None);
-        sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
+        sink.apply(Policy {
+            view,
+            target,
+            generation: 1,
+            resource_version,
+            uid,
+            status: None,
+        });
         self.sync_pod();
     }
 
     fn sync_pod(&self) {
         let pod = self.stored.pod.lock().clone();
-        self.sink().apply(project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false));
+        self.sink().apply(project::pod(
+            &serde_json::from_value::<PodSubset>(pod.clone()).unwrap(),
+            false,
+        ));
         if pod["metadata"]["labels"]["app"] == "plain" {
             let index = self.controller.shared.index.clone();
-            let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[0], Clock::wall());
+            let pod = project::busy::pod(
+                &serde_json::from_value(pod).unwrap(),
+                &index.rules()[0],
+                Clock::wall(),
+            );
             BusyPodSink { index, rule: 0 }.apply(pod);
         }
     }
 
     fn sync_eviction(&self) {
         let eviction = self.stored.eviction.lock().clone();
-        self.sink().apply(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
+        self.sink().apply(project::lifecycle::eviction(
+            &serde_json::from_value(eviction).unwrap(),
+        ));
     }
 
     fn sync_hold(&self, status: &Value) {
@@ -216,13 +255,22 @@ impl Fixture {
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
         let requeue_at = self.controller.reconcile(&key()).await;
-        let requests = self.api.take_requests().into_iter().map(|asked| asked.method_and_path).collect();
-        (requests, requeue_at.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
+        let requests = self
+            .api
+            .take_requests()
+            .into_iter()
+            .map(|asked| asked.method_and_path)
+            .collect();
+        (
+            requests,
+            requeue_at.map(|at| at.duration_since(before).as_secs_f64().round() as i64),
+        )
     }
 
     fn was_counted_once(&self, result: &str) -> bool {
         let text = self.controller.shared.metrics.encode().unwrap();
-        text.lines().any(|line| line == format!("belay_eviction_requests_total{{result=\"{result}\"}} 1"))
+        text.lines()
+            .any(|line| line == format!("belay_eviction_requests_total{{result=\"{result}\"}} 1"))
     }
 }
 
@@ -233,14 +281,30 @@ fn no_requests() -> Vec<String> {
 #[tokio::test]
 async fn responder_creates_hold_reports_and_completes() {
     let stage = fixture(pod("web")).await;
-    assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a new Eviction enqueues the pod");
+    assert_eq!(
+        stage.controller.take(),
+        BTreeSet::from([key()]),
+        "a new Eviction enqueues the pod"
+    );
     assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(30)));
 
     stage.sync_hold(&json!({}));
-    assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a new hold enqueues the pod");
+    assert_eq!(
+        stage.controller.take(),
+        BTreeSet::from([key()]),
+        "a new hold enqueues the pod"
+    );
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(120)));
-    assert!(stage.reported()["heartbeatTime"].is_string() && stage.was_counted_once("Held"), "{}", stage.reported());
-    assert_eq!(stage.reconcile().await, (no_requests(), Some(2)), "waits for the cache to reflect the write");
+    assert!(
+        stage.reported()["heartbeatTime"].is_string() && stage.was_counted_once("Held"),
+        "{}",
+        stage.reported()
+    );
+    assert_eq!(
+        stage.reconcile().await,
+        (no_requests(), Some(2)),
+        "waits for the cache to reflect the write"
+    );
     stage.sync_eviction();
     let (requests, requeue_seconds) = stage.reconcile().await;
     assert_eq!(requests, no_requests());
@@ -253,12 +317,22 @@ async fn responder_creates_hold_reports_and_completes() {
     stage.sync_hold(&json!({"phase": "Active", "message": "replacement web-2 is starting"}));
     let (requests, requeue_seconds) = stage.reconcile().await;
     assert_eq!(requests, no_requests(), "reports are rate limited");
-    assert!(requeue_seconds.is_some_and(|requeue_seconds| (1..=20).contains(&requeue_seconds)), "{requeue_seconds:?}");
+    assert!(
+        requeue_seconds.is_some_and(|requeue_seconds| (1..=20).contains(&requeue_seconds)),
+        "{requeue_seconds:?}"
+    );
     let status = json!({"phase": "Released", "outcome": "HandedOver", "message": "replacement web-2 is available",
         "fromRevision": 1, "releasedAt": Clock::wall()});
     stage.sync_hold(&status);
-    assert_eq!(stage.reconcile().await.0, [NOTE, RESPOND], "completes immediately; the eviction is still requested");
-    assert_eq!(stage.reported()["message"], "HandedOver: replacement web-2 is available");
+    assert_eq!(
+        stage.reconcile().await.0,
+        [NOTE, RESPOND],
+        "completes immediately; the eviction is still requested"
+    );
+    assert_eq!(
+        stage.reported()["message"],
+        "HandedOver: replacement web-2 is available"
+    );
     assert!(
         stage.reported()["completionTime"].is_string() && stage.was_counted_once("Completed"),
         "{}",
@@ -266,7 +340,10 @@ async fn responder_creates_hold_reports_and_completes() {
     );
     stage.stored.eviction.lock()["status"]["targetResponders"][1]["state"] = json!("Completed");
     stage.sync_eviction();
-    let mut updated_hold = hold("2", &json!({"phase": "Released", "outcome": "HandedOver", "fromRevision": 1}));
+    let mut updated_hold = hold(
+        "2",
+        &json!({"phase": "Released", "outcome": "HandedOver", "fromRevision": 1}),
+    );
     updated_hold["status"]["lastRequestedAt"] = json!(Clock::wall());
     let updated_hold: belay_api::EvictionHold = serde_json::from_value(updated_hold).unwrap();
     stage.sink().apply(project::hold(&updated_hold));
@@ -279,7 +356,10 @@ async fn eviction_conflict_is_retried_soon() {
     stage.sync_hold(&json!({}));
     stage.stored.eviction.lock()["metadata"]["resourceVersion"] = json!("9");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(2)));
-    assert!(!stage.was_counted_once("Held"), "a failed status patch must not be counted");
+    assert!(
+        !stage.was_counted_once("Held"),
+        "a failed status patch must not be counted"
+    );
     stage.sync_eviction();
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
     assert!(stage.was_counted_once("Held"));
@@ -294,12 +374,18 @@ async fn denied_hold_is_retried_then_passed_to_next_responder() {
         stage.sync_eviction();
     };
     set_started_seconds_ago(10);
-    assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "a 403 must use the slow retry delay");
+    assert_eq!(
+        stage.reconcile().await,
+        (vec![CREATE.into()], Some(15)),
+        "a 403 must use the slow retry delay"
+    );
     assert!(stage.reported()["completionTime"].is_null());
     set_started_seconds_ago(31);
-    assert_eq!(stage.reconcile().await, (vec![CREATE.into(), RESPOND.into()], Some(15)));
-    let message =
-        "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
+    assert_eq!(
+        stage.reconcile().await,
+        (vec![CREATE.into(), RESPOND.into()], Some(15))
+    );
+    let message = "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
     assert_eq!(stage.reported()["message"], message);
     assert!(
         stage.reported()["completionTime"].is_string() && stage.was_counted_once("Completed"),
@@ -323,9 +409,14 @@ async fn unprotected_pod_is_passed_to_next_responder() {
     let mut unprotected = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "d",
         "annotations": {"belay.dev/handover": "Off"}}});
     unprotected["spec"] = json!({"replicas": 1});
-    stage.sink().apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(unprotected).unwrap()));
+    stage.sink().apply(project::deployment(
+        &serde_json::from_value::<DeploymentSubset>(unprotected).unwrap(),
+    ));
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], None));
-    assert_eq!(stage.reported()["message"], "NotProtected: Belay is not holding this pod");
+    assert_eq!(
+        stage.reported()["message"],
+        "NotProtected: Belay is not holding this pod"
+    );
 }
 
 #[tokio::test]
@@ -348,10 +439,17 @@ async fn busy_pod_is_held_and_idle_state_is_confirmed_live() {
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
     stage.sync_pod();
     *stage.stored.pod.lock() = with_job;
-    assert_eq!(stage.reconcile().await.0, [GET_POD], "the hold must continue while the live pod is busy");
+    assert_eq!(
+        stage.reconcile().await.0,
+        [GET_POD],
+        "the hold must continue while the live pod is busy"
+    );
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
     assert_eq!(stage.reconcile().await.0, [GET_POD, RESPOND]);
-    assert_eq!(stage.reported()["message"], "Idle: Belay is not holding this pod");
+    assert_eq!(
+        stage.reported()["message"],
+        "Idle: Belay is not holding this pod"
+    );
 }
 
 #[tokio::test]
@@ -364,14 +462,29 @@ async fn withdrawal_deletes_hold_unless_unsynced_or_started() {
             stage.controller.evictions = Health::new("Evictions", Gauge::default());
         }
         stage.controller.take();
-        stage.sink().delete(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
-        assert_eq!(stage.controller.take(), BTreeSet::from([key()]), "a deleted Eviction enqueues the pod");
+        stage.sink().delete(project::lifecycle::eviction(
+            &serde_json::from_value(eviction).unwrap(),
+        ));
+        assert_eq!(
+            stage.controller.take(),
+            BTreeSet::from([key()]),
+            "a deleted Eviction enqueues the pod"
+        );
         let requests = stage.reconcile().await.0;
         (requests, stage.was_counted_once("Withdrawn"))
     };
-    assert_eq!(withdraw(json!({"phase": "Active", "message": "waiting"}), true).await, (vec![DELETE.into()], true));
-    assert_eq!(withdraw(json!({"phase": "Active", "message": "waiting"}), false).await, (no_requests(), false));
-    assert_eq!(withdraw(json!({"phase": "Active", "fromRevision": 1}), true).await, (no_requests(), false));
+    assert_eq!(
+        withdraw(json!({"phase": "Active", "message": "waiting"}), true).await,
+        (vec![DELETE.into()], true)
+    );
+    assert_eq!(
+        withdraw(json!({"phase": "Active", "message": "waiting"}), false).await,
+        (no_requests(), false)
+    );
+    assert_eq!(
+        withdraw(json!({"phase": "Active", "fromRevision": 1}), true).await,
+        (no_requests(), false)
+    );
 }
 
 #[tokio::test]

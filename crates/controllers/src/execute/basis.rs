@@ -29,12 +29,17 @@ impl ValidationInputs {
     /// Records a simulated object if it is relevant to the request.
     pub(super) fn record(&mut self, request: &ValidationRequest, object: &Object) {
         match object {
-            Object::Node(node) if request.nodes.contains(&node.metadata.name) => self.nodes.push(node_view(node)),
+            Object::Node(node) if request.nodes.contains(&node.metadata.name) => {
+                self.nodes.push(node_view(node))
+            }
             Object::NodePool(pool) if request.node_pools.contains(&pool.metadata.name) => {
                 self.pools.push(NodePool::clone(pool));
             }
             Object::Pod(pod) if request.nodes.contains(&pod.spec.node_name) => {
-                self.pods.insert(pod.metadata.uid.clone(), pod.metadata.annotation(DO_NOT_DISRUPT).map(str::to_owned));
+                self.pods.insert(
+                    pod.metadata.uid.clone(),
+                    pod.metadata.annotation(DO_NOT_DISRUPT).map(str::to_owned),
+                );
             }
             Object::NodeClaim(_) => self.has_claims = true,
             _ => {}
@@ -42,19 +47,31 @@ impl ValidationInputs {
     }
 
     /// Returns whether the inputs still match the API server, ignoring pods that have left the nodes.
-    pub(super) async fn is_current(&self, request: &ValidationRequest, client: &Client) -> Result<bool, ApplyError> {
+    pub(super) async fn is_current(
+        &self,
+        request: &ValidationRequest,
+        client: &Client,
+    ) -> Result<bool, ApplyError> {
         if !self.has_claims {
             return Ok(false);
         }
         for name in &request.node_pools {
             let simulated = self.pools.iter().find(|pool| pool.metadata.name == *name);
-            if live_pool(client, name).await?.map(|live| live.spec).as_ref() != simulated.map(|pool| &pool.spec) {
+            if live_pool(client, name)
+                .await?
+                .map(|live| live.spec)
+                .as_ref()
+                != simulated.map(|pool| &pool.spec)
+            {
                 return Ok(false);
             }
         }
         for node in &self.nodes {
             if live_node(client, &node.name).await?.as_ref() != Some(node)
-                || !live_pods(client, &node.name).await?.iter().all(|pod| self.matches_pod(pod))
+                || !live_pods(client, &node.name)
+                    .await?
+                    .iter()
+                    .all(|pod| self.matches_pod(pod))
             {
                 return Ok(false);
             }
@@ -63,8 +80,14 @@ impl ValidationInputs {
     }
 
     fn matches_pod(&self, pod: &ObjectMeta) -> bool {
-        let annotation = pod.annotations.as_ref().and_then(|annotations| annotations.get(DO_NOT_DISRUPT));
-        pod.uid.as_ref().and_then(|uid| self.pods.get(uid)).is_some_and(|simulated| simulated.as_ref() == annotation)
+        let annotation = pod
+            .annotations
+            .as_ref()
+            .and_then(|annotations| annotations.get(DO_NOT_DISRUPT));
+        pod.uid
+            .as_ref()
+            .and_then(|uid| self.pods.get(uid))
+            .is_some_and(|simulated| simulated.as_ref() == annotation)
     }
 }
 

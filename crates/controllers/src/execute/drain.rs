@@ -27,7 +27,11 @@ pub(super) async fn run(
     unscheduled: &UnscheduledPods,
     mut running: watch::Receiver<Vec<Execution>>,
 ) {
-    while running.wait_for(|executions| !steering(shared, executions).is_empty()).await.is_ok() {
+    while running
+        .wait_for(|executions| !steering(shared, executions).is_empty())
+        .await
+        .is_ok()
+    {
         let work = async {
             let mut drains = BTreeMap::new();
             loop {
@@ -36,7 +40,15 @@ pub(super) async fn run(
                     return;
                 }
                 drains.retain(|id, _| executions.iter().any(|execution| execution.id() == id));
-                poll(shared, planner, options, unscheduled, &executions, &mut drains).await;
+                poll(
+                    shared,
+                    planner,
+                    options,
+                    unscheduled,
+                    &executions,
+                    &mut drains,
+                )
+                .await;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
@@ -46,7 +58,11 @@ pub(super) async fn run(
 
 fn steering(shared: &Shared, executions: &[Execution]) -> Vec<Execution> {
     let now = Clock::wall();
-    executions.iter().filter(|execution| execution.is_steering(now) && shared.leadership.is_leader()).cloned().collect()
+    executions
+        .iter()
+        .filter(|execution| execution.is_steering(now) && shared.leadership.is_leader())
+        .cloned()
+        .collect()
 }
 
 async fn poll(
@@ -61,18 +77,25 @@ async fn poll(
     for execution in executions {
         pods.extend(pods_on_sources(planner, execution).await);
     }
-    let Some(unscheduled) = unscheduled.list().filter(|_| planner.is_synced()) else { return };
+    let Some(unscheduled) = unscheduled.list().filter(|_| planner.is_synced()) else {
+        return;
+    };
     pods.extend(unscheduled);
     for execution in executions {
         let now = Clock::wall();
-        let (drain, evaluation) =
-            drains.entry(execution.id().to_owned()).or_insert_with(|| (Drain::new(execution, &pods, now), None));
+        let (drain, evaluation) = drains
+            .entry(execution.id().to_owned())
+            .or_insert_with(|| (Drain::new(execution, &pods, now), None));
         let nominations = drain.nominations(execution, &pods, now);
         let evict = async {
             if drain.has_evictions(execution, &pods, now) {
                 let clearance = clearance(planner, options, execution, evaluation).await;
                 if !is_canceled(planner, execution, &pods) {
-                    perform_all(shared, &drain.evictions(execution, &pods, &clearance, Clock::wall())).await;
+                    perform_all(
+                        shared,
+                        &drain.evictions(execution, &pods, &clearance, Clock::wall()),
+                    )
+                    .await;
                 }
             }
         };
@@ -86,7 +109,10 @@ async fn perform_all(shared: &Shared, actions: &[Action]) {
 
 /// Returns whether a user canceled the command, which the executor may not have noticed during a search.
 fn is_canceled(planner: &Planner, execution: &Execution, pods: &[PodView]) -> bool {
-    let in_use = execution.sources.iter().filter(|source| pods.iter().any(|pod| pod.node == source.node));
+    let in_use = execution
+        .sources
+        .iter()
+        .filter(|source| pods.iter().any(|pod| pod.node == source.node));
     let mut nodes = in_use.filter_map(|source| node(&planner.object(Kind::Node, &source.node)?));
     nodes.any(|node| !node.is_tainted || node.do_not_disrupt)
 }
@@ -97,6 +123,8 @@ async fn perform(shared: &Shared, action: &Action) {
         Ok(true) if matches!(action, Action::Evict(_)) => shared.metrics.pod_evicted(),
         Ok(_) => {}
         Err(error) if error.is_benign() => tracing::debug!(%error, "write skipped; retrying"),
-        Err(error) => tracing::warn!(%error, "failed to evict or steer a pod during consolidation; retrying"),
+        Err(error) => {
+            tracing::warn!(%error, "failed to evict or steer a pod during consolidation; retrying")
+        }
     }
 }

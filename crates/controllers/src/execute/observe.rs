@@ -10,12 +10,14 @@ use belay_api::ConsolidationPlan;
 use belay_cluster::apply::ApplyError;
 use belay_cluster::clock::Clock;
 use belay_cluster::live::commands::{
-    check_replacement_pods, claim_view, is_evictable, live_claim, live_node, node_view, nominated_pods, pod_view,
-    recorded_state,
+    check_replacement_pods, claim_view, is_evictable, live_claim, live_node, node_view,
+    nominated_pods, pod_view, recorded_state,
 };
 use belay_core::labels::REPLACEMENT;
 use belay_core::node_pool::KARPENTER;
-use belay_decide::consolidation::{Execution, NodeClaimView, NodeView, ObservedState, PodMove, PodView, Source, Step};
+use belay_decide::consolidation::{
+    Execution, NodeClaimView, NodeView, ObservedState, PodMove, PodView, Source, Step,
+};
 use belay_objects::{Kind, Meta, Object, Pod};
 use belay_planner::OtherSteps;
 use kube::Client;
@@ -38,7 +40,10 @@ pub(super) async fn observe(
         None => observe_leftovers(client, planner, &mut observed).await?,
     }
     // Only needed to finish or clean up a command.
-    if observed.execution.as_ref().is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing))
+    if observed
+        .execution
+        .as_ref()
+        .is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing))
     {
         check_replacement_pods(client, &mut observed).await?;
     }
@@ -53,29 +58,56 @@ async fn observe_command(
 ) -> Result<(), ApplyError> {
     let may_be_deleted = matches!(command.step, Step::Deleting | Step::Withdrawing);
     for source in &command.sources {
-        observed.nodes.extend(planner.object(Kind::Node, &source.node).as_ref().and_then(node));
-        observed.claims.extend(match planner.object(Kind::NodeClaim, &source.node_claim).as_ref().and_then(claim) {
-            Some(cached) if may_be_deleted && !cached.is_deleting => {
-                live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim)
-            }
-            cached => cached,
-        });
+        observed.nodes.extend(
+            planner
+                .object(Kind::Node, &source.node)
+                .as_ref()
+                .and_then(node),
+        );
+        observed.claims.extend(
+            match planner
+                .object(Kind::NodeClaim, &source.node_claim)
+                .as_ref()
+                .and_then(claim)
+            {
+                Some(cached) if may_be_deleted && !cached.is_deleting => {
+                    live_claim(client, &source.node_claim)
+                        .await?
+                        .map(|(claim, _)| claim)
+                }
+                cached => cached,
+            },
+        );
     }
     // A starting API server may report that it does not serve NodeClaims. Do not mistake that for removed nodes.
     if command.step == Step::Deleting && observed.claims.is_empty() {
         for source in &command.sources {
-            observed.claims.extend(live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim));
+            observed.claims.extend(
+                live_claim(client, &source.node_claim)
+                    .await?
+                    .map(|(claim, _)| claim),
+            );
         }
     }
-    for replacement in command.replacements.iter().filter(|_| command.step != Step::Tainting) {
+    for replacement in command
+        .replacements
+        .iter()
+        .filter(|_| command.step != Step::Tainting)
+    {
         add_replacement(client, &replacement.node_claim, observed).await?;
     }
     let now = Clock::wall();
-    let has_live_source = command.sources.iter().any(|source| observed.is_live(source));
+    let has_live_source = command
+        .sources
+        .iter()
+        .any(|source| observed.is_live(source));
     if command.step == Step::Evicting || (command.step == Step::Deleting && has_live_source) {
-        observed.pods.extend(pods_on_sources(planner, command).await);
+        observed
+            .pods
+            .extend(pods_on_sources(planner, command).await);
     }
-    let may_end = command.step == Step::Withdrawing || (command.step == Step::Deleting && !observed.is_draining(now));
+    let may_end = command.step == Step::Withdrawing
+        || (command.step == Step::Deleting && !observed.is_draining(now));
     if may_end && command.evicting_since.is_some() {
         observed.pods.extend(nominated_pods(client).await?);
     }
@@ -86,15 +118,24 @@ async fn observe_command(
 pub(super) async fn pods_on_sources(planner: &Planner, command: &Execution) -> Vec<PodView> {
     let (planner, command) = (planner.clone(), command.clone());
     let read = move || {
-        let pods = command.moves.iter().filter_map(|one| pod(&planner, &one.pod)).map(|pod| pod_view(&pod));
-        pods.filter(|pod| command.sources.iter().any(|source| source.node == pod.node)).collect()
+        let pods = command
+            .moves
+            .iter()
+            .filter_map(|one| pod(&planner, &one.pod))
+            .map(|pod| pod_view(&pod));
+        pods.filter(|pod| command.sources.iter().any(|source| source.node == pod.node))
+            .collect()
     };
     read_cache(read).await
 }
 
 /// Adds the workload to each pair of a pod and its destination. Keeps as many evictable pods as fit in the command's share of the
 /// ConsolidationPlan. Karpenter evicts the other pods.
-pub(super) async fn pod_moves(planner: &Planner, moves: Vec<(String, String)>, max_concurrent: usize) -> Vec<PodMove> {
+pub(super) async fn pod_moves(
+    planner: &Planner,
+    moves: Vec<(String, String)>,
+    max_concurrent: usize,
+) -> Vec<PodMove> {
     let planner = planner.clone();
     let read = move || {
         let mut bytes_left = MAX_MOVES_BYTES / max_concurrent.max(1);
@@ -103,10 +144,19 @@ pub(super) async fn pod_moves(planner: &Planner, moves: Vec<(String, String)>, m
             Some((name, workload, to))
         };
         let to_move = |(name, workload, to): (String, String, String)| {
-            bytes_left = bytes_left.checked_sub(MOVE_OVERHEAD_BYTES + name.len() + workload.len() + to.len())?;
-            Some(PodMove { pod: name, workload, to })
+            bytes_left = bytes_left
+                .checked_sub(MOVE_OVERHEAD_BYTES + name.len() + workload.len() + to.len())?;
+            Some(PodMove {
+                pod: name,
+                workload,
+                to,
+            })
         };
-        moves.into_iter().filter_map(with_workload).map_while(to_move).collect()
+        moves
+            .into_iter()
+            .filter_map(with_workload)
+            .map_while(to_move)
+            .collect()
     };
     read_cache(read).await
 }
@@ -114,11 +164,28 @@ pub(super) async fn pod_moves(planner: &Planner, moves: Vec<(String, String)>, m
 /// Returns what these commands have reserved.
 pub(super) async fn other_steps(planner: &Planner, commands: &[Execution]) -> OtherSteps {
     let mut steps = OtherSteps::default();
-    for command in commands.iter().filter(|command| command.step != Step::Withdrawing) {
-        let node_name =
-            |name: &String| if command.launches(name) { node_of(planner, name) } else { Some(name.clone()) };
-        steps.reserved_nodes.extend(command.replacements.iter().filter_map(|one| node_name(&one.node_claim)));
-        let destinations: BTreeMap<_, _> = command.moves.iter().map(|one| (&one.pod, &one.to)).collect();
+    for command in commands
+        .iter()
+        .filter(|command| command.step != Step::Withdrawing)
+    {
+        let node_name = |name: &String| {
+            if command.launches(name) {
+                node_of(planner, name)
+            } else {
+                Some(name.clone())
+            }
+        };
+        steps.reserved_nodes.extend(
+            command
+                .replacements
+                .iter()
+                .filter_map(|one| node_name(&one.node_claim)),
+        );
+        let destinations: BTreeMap<_, _> = command
+            .moves
+            .iter()
+            .map(|one| (&one.pod, &one.to))
+            .collect();
         for pod in pods_on_sources(planner, command).await {
             let name = format!("{}/{}", pod.object.namespace, pod.object.name);
             let to = destinations.get(&name).copied().and_then(node_name);
@@ -131,22 +198,36 @@ pub(super) async fn other_steps(planner: &Planner, commands: &[Execution]) -> Ot
     steps
 }
 
-async fn observe_leftovers(client: &Client, planner: &Planner, observed: &mut ObservedState) -> Result<(), ApplyError> {
+async fn observe_leftovers(
+    client: &Client,
+    planner: &Planner,
+    observed: &mut ObservedState,
+) -> Result<(), ApplyError> {
     let (mut nodes, claims) = all_nodes_and_claims(planner).await;
     nodes.retain(|node| node.is_tainted || node.is_replacement || node.is_excluded);
     observed.nodes = nodes;
     for claim in claims {
         if claim.is_replacement {
             add_replacement(client, &claim.object.name, observed).await?;
-        } else if observed.nodes.iter().any(|node| node.provider_id == claim.provider_id) {
+        } else if observed
+            .nodes
+            .iter()
+            .any(|node| node.provider_id == claim.provider_id)
+        {
             observed.claims.push(claim);
         }
     }
     Ok(())
 }
 
-async fn add_replacement(client: &Client, name: &str, observed: &mut ObservedState) -> Result<(), ApplyError> {
-    let Some((claim, node)) = live_claim(client, name).await? else { return Ok(()) };
+async fn add_replacement(
+    client: &Client,
+    name: &str,
+    observed: &mut ObservedState,
+) -> Result<(), ApplyError> {
+    let Some((claim, node)) = live_claim(client, name).await? else {
+        return Ok(());
+    };
     observed.claims.push(claim);
     if !node.is_empty() {
         observed.nodes.retain(|other| other.name != node);
@@ -159,9 +240,18 @@ async fn add_replacement(client: &Client, name: &str, observed: &mut ObservedSta
 pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<Source>> {
     let (nodes, claims) = all_nodes_and_claims(planner).await;
     let source = |name: &String| {
-        let node = nodes.iter().find(|node| node.name == *name && !node.provider_id.is_empty())?;
-        let claim = &claims.iter().find(|claim| claim.provider_id == node.provider_id)?.object;
-        Some(Source { node: name.clone(), node_claim: claim.name.clone(), uid: claim.uid.clone() })
+        let node = nodes
+            .iter()
+            .find(|node| node.name == *name && !node.provider_id.is_empty())?;
+        let claim = &claims
+            .iter()
+            .find(|claim| claim.provider_id == node.provider_id)?
+            .object;
+        Some(Source {
+            node: name.clone(),
+            node_claim: claim.name.clone(),
+            uid: claim.uid.clone(),
+        })
     };
     names.iter().map(source).collect()
 }
@@ -170,36 +260,61 @@ pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<S
 pub(super) async fn unplanned_node_claims(planner: &Planner, command: &Execution) -> Vec<String> {
     let (planner, command) = (planner.clone(), command.clone());
     let read = move || {
-        let since = command.evicting_since.or((command.step == Step::Deleting).then_some(command.since));
+        let since = command
+            .evicting_since
+            .or((command.step == Step::Deleting).then_some(command.since));
         let is_unplanned = |meta: &&Meta| {
             since.is_some_and(|since| meta.creation_timestamp >= Some(since))
-                && command.node_pools.iter().any(|pool| meta.label(KARPENTER) == Some(pool))
+                && command
+                    .node_pools
+                    .iter()
+                    .any(|pool| meta.label(KARPENTER) == Some(pool))
                 && meta.label(REPLACEMENT).is_none()
                 && !command.launches(&meta.name)
         };
         let claims = planner.objects(Kind::NodeClaim);
-        claims.iter().map(Object::metadata).filter(is_unplanned).map(|meta| meta.name.clone()).collect()
+        claims
+            .iter()
+            .map(Object::metadata)
+            .filter(is_unplanned)
+            .map(|meta| meta.name.clone())
+            .collect()
     };
     read_cache(read).await
 }
 
 /// Returns the node name in a NodeClaim's status, or `None` if the NodeClaim is not cached.
 pub(super) fn node_of(planner: &Planner, claim: &str) -> Option<String> {
-    let Object::NodeClaim(claim) = planner.object(Kind::NodeClaim, claim)? else { return None };
+    let Object::NodeClaim(claim) = planner.object(Kind::NodeClaim, claim)? else {
+        return None;
+    };
     Some(claim.status.node_name)
 }
 
 async fn all_nodes_and_claims(planner: &Planner) -> (Vec<NodeView>, Vec<NodeClaimView>) {
     let planner = planner.clone();
     let read = move || {
-        let nodes = planner.objects(Kind::Node).iter().filter_map(node).collect();
-        (nodes, planner.objects(Kind::NodeClaim).iter().filter_map(claim).collect())
+        let nodes = planner
+            .objects(Kind::Node)
+            .iter()
+            .filter_map(node)
+            .collect();
+        (
+            nodes,
+            planner
+                .objects(Kind::NodeClaim)
+                .iter()
+                .filter_map(claim)
+                .collect(),
+        )
     };
     read_cache(read).await
 }
 
 /// Runs `read` on a blocking thread, because it may unpack thousands of cached objects.
-pub(super) async fn read_cache<T: Default + Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn read_cache<T: Default + Send + 'static>(
+    read: impl FnOnce() -> T + Send + 'static,
+) -> T {
     tokio::task::spawn_blocking(read).await.unwrap_or_else(|error| {
         tracing::error!(%error, "failed to read the cached cluster state during consolidation; report this as a bug");
         T::default()
@@ -208,16 +323,22 @@ pub(super) async fn read_cache<T: Default + Send + 'static>(read: impl FnOnce() 
 
 fn pod(planner: &Planner, namespace_and_name: &str) -> Option<Pod> {
     let (namespace, name) = namespace_and_name.split_once('/')?;
-    let Object::Pod(pod) = planner.namespaced(Kind::Pod, namespace, name)? else { return None };
+    let Object::Pod(pod) = planner.namespaced(Kind::Pod, namespace, name)? else {
+        return None;
+    };
     Some(*pod)
 }
 
 pub(super) fn node(object: &Object) -> Option<NodeView> {
-    let Object::Node(node) = object else { return None };
+    let Object::Node(node) = object else {
+        return None;
+    };
     Some(node_view(node))
 }
 
 fn claim(object: &Object) -> Option<NodeClaimView> {
-    let Object::NodeClaim(claim) = object else { return None };
+    let Object::NodeClaim(claim) = object else {
+        return None;
+    };
     Some(claim_view(claim))
 }

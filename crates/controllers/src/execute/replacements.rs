@@ -29,13 +29,21 @@ pub(super) struct LiveObjects {
 impl LiveObjects {
     /// Reads the objects for the pods on these nodes.
     pub(super) async fn read(client: &Client, nodes: &[String]) -> Result<Self, ApplyError> {
-        Ok(Self { inputs: Arc::new(replacement_inputs(client, nodes).await?), stateful_pods: Arc::default() })
+        Ok(Self {
+            inputs: Arc::new(replacement_inputs(client, nodes).await?),
+            stateful_pods: Arc::default(),
+        })
     }
 
     /// Call this for each cached object that is added to the builder.
     pub(super) fn observe(&self, object: &Object) {
         let Object::Pod(pod) = object else { return };
-        let is_owner = |set: &Workload| pod.metadata.owner_references.iter().any(|one| one.uid == set.metadata.uid);
+        let is_owner = |set: &Workload| {
+            pod.metadata
+                .owner_references
+                .iter()
+                .any(|one| one.uid == set.metadata.uid)
+        };
         if self.inputs.stateful_sets.iter().any(is_owner) {
             self.stateful_pods.lock().push(object.clone());
         }
@@ -47,7 +55,14 @@ impl LiveObjects {
         }
         // A StatefulSet applies only to the pods that are added after it.
         let pods = std::mem::take(&mut *self.stateful_pods.lock());
-        for object in self.inputs.quotas.iter().cloned().map(Object::from).chain(pods) {
+        for object in self
+            .inputs
+            .quotas
+            .iter()
+            .cloned()
+            .map(Object::from)
+            .chain(pods)
+        {
             builder.add_object(object);
         }
     }
@@ -62,9 +77,19 @@ pub(super) async fn unreplaced_workload(
     on_sources: &[PodView],
 ) -> Option<String> {
     for evicted in execution.evicted(on_sources) {
-        let Evicted { namespace, workload, .. } = evicted;
-        let WorkloadPods { unfinished, succeeded } = pods_of(planner, namespace, workload).await;
-        let Some(Shortfall { pods }) = execution.shortfall(&evicted, &unfinished, &succeeded) else { continue };
+        let Evicted {
+            namespace,
+            workload,
+            ..
+        } = evicted;
+        let WorkloadPods {
+            unfinished,
+            succeeded,
+        } = pods_of(planner, namespace, workload).await;
+        let Some(Shortfall { pods }) = execution.shortfall(&evicted, &unfinished, &succeeded)
+        else {
+            continue;
+        };
         // The workload can have been scaled down in the meantime. An error must not stop the command's timeouts.
         let desired = desired_pods(client, namespace, workload).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to check whether a workload was scaled down; waiting for its replacement pods");
@@ -87,8 +112,15 @@ struct WorkloadPods {
 async fn pods_of(planner: &Planner, namespace: &str, workload: &str) -> WorkloadPods {
     let (kind, name) = workload.split_once('/').unwrap_or_default();
     // Only the pods of a built-in controller are known to start with its name.
-    let name = if matches!(kind, "Deployment" | "ReplicaSet" | "StatefulSet") { name } else { "" };
-    let prefix = format!("{namespace}/{}", name.get(..SHARED_PREFIX_LENGTH).unwrap_or(name));
+    let name = if matches!(kind, "Deployment" | "ReplicaSet" | "StatefulSet") {
+        name
+    } else {
+        ""
+    };
+    let prefix = format!(
+        "{namespace}/{}",
+        name.get(..SHARED_PREFIX_LENGTH).unwrap_or(name)
+    );
     let (planner, workload) = (planner.clone(), workload.to_owned());
     let read = move || {
         let mut pods = WorkloadPods::default();

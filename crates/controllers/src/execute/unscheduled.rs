@@ -22,7 +22,10 @@ pub(super) struct UnscheduledPods(Arc<Mutex<Option<BTreeMap<String, PodView>>>>)
 impl UnscheduledPods {
     /// Returns `None` unless the pods are being watched.
     pub(super) fn list(&self) -> Option<Vec<PodView>> {
-        self.0.lock().as_ref().map(|pods| pods.values().cloned().collect())
+        self.0
+            .lock()
+            .as_ref()
+            .map(|pods| pods.values().cloned().collect())
     }
 
     /// Fills the cache until `work` ends.
@@ -41,7 +44,11 @@ impl UnscheduledPods {
 
 impl Sink<PodView> for UnscheduledPods {
     fn replace(&mut self, pods: Vec<PodView>) {
-        *self.0.lock() = Some(pods.into_iter().map(|pod| (pod.object.uid.clone(), pod)).collect());
+        *self.0.lock() = Some(
+            pods.into_iter()
+                .map(|pod| (pod.object.uid.clone(), pod))
+                .collect(),
+        );
     }
 
     fn apply(&mut self, pod: PodView) {

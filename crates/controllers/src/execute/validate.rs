@@ -6,14 +6,14 @@ use belay_cluster::apply::{ApplyError, with_timeout};
 use belay_cluster::client::{node_claims, node_pools};
 use belay_core::labels::KARPENTER_INITIALIZED;
 use belay_decide::consolidation::{
-    Execution, NodeClaimRequirements, Reason, Replacement, Validated, ValidationRequest, ValidationResult, Withdrawal,
-    node_claim,
+    Execution, NodeClaimRequirements, Reason, Replacement, Validated, ValidationRequest,
+    ValidationResult, Withdrawal, node_claim,
 };
 use belay_objects::{Kind, Object};
 use belay_plan_types::{HourlyPrice, PlanOptions};
 use belay_planner::{
-    ExpectedReplacement, InvalidCommand, NodeClaimNeeds, Placement, StartedStep, ValidationFailure, disregard_taint,
-    place, unread_for_commands, validate,
+    ExpectedReplacement, InvalidCommand, NodeClaimNeeds, Placement, StartedStep, ValidationFailure,
+    disregard_taint, place, unread_for_commands, validate,
 };
 use belay_simulate::Cluster;
 use parking_lot::Mutex;
@@ -37,7 +37,10 @@ impl Controller {
     /// Returns `None` until the watches of governed pods have synced.
     pub(super) fn options(&self) -> Option<impl FnOnce() -> PlanOptions + Send + 'static + use<>> {
         let (busy_pods, options) = (self.busy_pods.clone(), self.options.clone());
-        busy_pods.is_synced().then_some(move || PlanOptions { busy_pods: busy_pods.list(), ..options })
+        busy_pods.is_synced().then_some(move || PlanOptions {
+            busy_pods: busy_pods.list(),
+            ..options
+        })
     }
 
     /// Validates a command with the `others` in place. Returns `None` if there is no result yet because the cache lags
@@ -48,11 +51,16 @@ impl Controller {
         execution: &Execution,
         others: &[Execution],
     ) -> Result<Option<ValidationResult>, ApplyError> {
-        let Some(options) = self.options().filter(|_| request.started.iter().all(|name| self.is_initialized(name)))
+        let Some(options) = self
+            .options()
+            .filter(|_| request.started.iter().all(|name| self.is_initialized(name)))
         else {
             return Ok(None);
         };
-        let (shared_request, inputs) = (Arc::new(request.clone()), Arc::<Mutex<ValidationInputs>>::default());
+        let (shared_request, inputs) = (
+            Arc::new(request.clone()),
+            Arc::<Mutex<ValidationInputs>>::default(),
+        );
         let (edited_request, recorded_inputs) = (Arc::clone(&shared_request), Arc::clone(&inputs));
         let others = other_steps(&self.planner, others).await;
         let live = LiveObjects::read(&self.shared.client, &request.nodes).await?;
@@ -68,7 +76,9 @@ impl Controller {
             live.add_to(&mut model.builder);
             let cluster = model.builder.finish(model.now, model.options);
             // A starting API server briefly denies all requests. If the denials persist, the step times out.
-            unread_for_commands(&cluster).is_none().then(|| simulate(&cluster, &options(), &shared_request))
+            unread_for_commands(&cluster)
+                .is_none()
+                .then(|| simulate(&cluster, &options(), &shared_request))
         };
         let verdict = match self.planner.on_model(edit, job).await {
             Some(Ok(Some(verdict))) => verdict,
@@ -82,21 +92,28 @@ impl Controller {
         }
         Ok(Some(match verdict {
             Err(invalid) => Err(withdrawal(invalid)),
-            Ok(Simulated::Launch(needs)) => self.node_claims(execution, needs.map(requirements)).await?,
+            Ok(Simulated::Launch(needs)) => {
+                self.node_claims(execution, needs.map(requirements)).await?
+            }
             Ok(Simulated::Placed(Placement::Waiting(message))) => {
                 tracing::debug!(why = message, "waiting for a replacement node");
                 Ok(Validated::Waiting(message))
             }
-            Ok(Simulated::Placed(Placement::Ready { moves, savings_per_hour })) => Ok(Validated::Ready {
+            Ok(Simulated::Placed(Placement::Ready {
+                moves,
+                savings_per_hour,
+            })) => Ok(Validated::Ready {
                 moves: pod_moves(&self.planner, moves, self.max_concurrent).await,
-                savings_per_hour: savings_per_hour.map(|savings| HourlyPrice::new(savings).to_string()),
+                savings_per_hour: savings_per_hour
+                    .map(|savings| HourlyPrice::new(savings).to_string()),
             }),
         }))
     }
 
     /// Returns whether the cache shows this NodeClaim's node as initialized.
     fn is_initialized(&self, claim: &str) -> bool {
-        let node = node_of(&self.planner, claim).and_then(|node| self.planner.object(Kind::Node, &node));
+        let node =
+            node_of(&self.planner, claim).and_then(|node| self.planner.object(Kind::Node, &node));
         node.is_some_and(|node| node.metadata().label(KARPENTER_INITIALIZED) == Some("true"))
     }
 
@@ -106,12 +123,25 @@ impl Controller {
         execution: &Execution,
         computed: Option<NodeClaimRequirements>,
     ) -> Result<ValidationResult, ApplyError> {
-        let (pools, all_claims) = (node_pools(&self.shared.client), node_claims(&self.shared.client));
-        let name = execution.sources.first().map_or("", |source| &source.node_claim);
-        let source = json!(with_timeout(format!("NodeClaim {name}"), all_claims.get_opt(name)).await?);
+        let (pools, all_claims) = (
+            node_pools(&self.shared.client),
+            node_claims(&self.shared.client),
+        );
+        let name = execution
+            .sources
+            .first()
+            .map_or("", |source| &source.node_claim);
+        let source =
+            json!(with_timeout(format!("NodeClaim {name}"), all_claims.get_opt(name)).await?);
         let mut claims = Vec::new();
-        for Replacement { node_pool, node_claim: name, requirements } in &execution.replacements {
-            let pool = with_timeout(format!("NodePool {node_pool}"), pools.get_opt(node_pool)).await?;
+        for Replacement {
+            node_pool,
+            node_claim: name,
+            requirements,
+        } in &execution.replacements
+        {
+            let pool =
+                with_timeout(format!("NodePool {node_pool}"), pools.get_opt(node_pool)).await?;
             claims.push(match (pool, requirements.as_ref().or(computed.as_ref())) {
                 (Some(pool), Some(needs)) => node_claim(&json!(pool), &source, name, needs),
                 (None, _) => Err(Reason::ReplacementChanged.because(format!("NodePool {node_pool} no longer exists"))),
@@ -120,7 +150,10 @@ impl Controller {
                 ))),
             });
         }
-        Ok(claims.into_iter().collect::<Result<_, _>>().map(Validated::Launch))
+        Ok(claims
+            .into_iter()
+            .collect::<Result<_, _>>()
+            .map(Validated::Launch))
     }
 }
 
@@ -131,19 +164,45 @@ fn simulate(
 ) -> Result<Simulated, InvalidCommand> {
     let expected = match &request.launch[..] {
         [] => {
-            let moves: Vec<_> = request.moves.iter().map(|one| (one.pod.clone(), one.to.clone())).collect();
-            let step = StartedStep { nodes: &request.nodes, node_claims: &request.started, moves: &moves };
+            let moves: Vec<_> = request
+                .moves
+                .iter()
+                .map(|one| (one.pod.clone(), one.to.clone()))
+                .collect();
+            let step = StartedStep {
+                nodes: &request.nodes,
+                node_claims: &request.started,
+                moves: &moves,
+            };
             return place(cluster, options, &step).map(Simulated::Placed);
         }
-        [Replacement { node_pool, requirements: None, .. }] => ExpectedReplacement::NewNodeIn(node_pool.clone()),
-        planned => ExpectedReplacement::PlannedNodesIn(planned.iter().map(|one| one.node_pool.clone()).collect()),
+        [
+            Replacement {
+                node_pool,
+                requirements: None,
+                ..
+            },
+        ] => ExpectedReplacement::NewNodeIn(node_pool.clone()),
+        planned => ExpectedReplacement::PlannedNodesIn(
+            planned.iter().map(|one| one.node_pool.clone()).collect(),
+        ),
     };
     validate(cluster, options, &request.nodes, &expected).map(Simulated::Launch)
 }
 
 pub(super) fn requirements(needs: NodeClaimNeeds) -> NodeClaimRequirements {
-    let NodeClaimNeeds { requirements, requests, labels, annotations } = needs;
-    NodeClaimRequirements { requirements: json!(requirements), requests, labels, annotations }
+    let NodeClaimNeeds {
+        requirements,
+        requests,
+        labels,
+        annotations,
+    } = needs;
+    NodeClaimRequirements {
+        requirements: json!(requirements),
+        requests,
+        labels,
+        annotations,
+    }
 }
 
 pub(super) fn withdrawal(InvalidCommand { reason, message }: InvalidCommand) -> Withdrawal {

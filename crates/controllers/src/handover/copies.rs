@@ -23,16 +23,21 @@ impl SurgeCopies {
     /// Returns whether these actions write a copy that has been removed too often.
     pub(super) fn exceeds_write_limit(&self, key: &WorkloadKey, sequence: &[Action]) -> bool {
         let copies = self.0.lock();
-        copies
-            .get(key)
-            .is_some_and(|(label, writes)| *writes >= MAX_WRITES && label_of(sequence).as_ref() == Some(label))
+        copies.get(key).is_some_and(|(label, writes)| {
+            *writes >= MAX_WRITES && label_of(sequence).as_ref() == Some(label)
+        })
     }
 
     /// Records that these actions succeeded.
     pub(super) fn record_success(&self, key: &WorkloadKey, sequence: &[Action]) {
-        let Some(label) = label_of(sequence) else { return };
+        let Some(label) = label_of(sequence) else {
+            return;
+        };
         let mut copies = self.0.lock();
-        let previous_writes = copies.get(key).filter(|(known, _)| *known == label).map_or(0, |(_, writes)| *writes);
+        let previous_writes = copies
+            .get(key)
+            .filter(|(known, _)| *known == label)
+            .map_or(0, |(_, writes)| *writes);
         copies.insert(key.clone(), (label, previous_writes.saturating_add(1)));
     }
 
@@ -43,10 +48,19 @@ impl SurgeCopies {
 }
 
 /// Returns the label that these actions write, `Some(None)` if they remove it, or `None` if they do not affect it.
-#[allow(clippy::option_option, reason = "not writing the label differs from removing it")]
+#[allow(
+    clippy::option_option,
+    reason = "not writing the label differs from removing it"
+)]
 fn label_of(sequence: &[Action]) -> Option<Option<String>> {
-    let [Action::CopySurge { record, .. }] = sequence else { return None };
-    Some(record.as_ref().map(|record| RaisedField::Minimum.label(record)))
+    let [Action::CopySurge { record, .. }] = sequence else {
+        return None;
+    };
+    Some(
+        record
+            .as_ref()
+            .map(|record| RaisedField::Minimum.label(record)),
+    )
 }
 
 #[cfg(test)]

@@ -29,14 +29,26 @@ struct Rejection {
 impl Refusals {
     /// Returns the error if the workload's last change was rejected.
     pub(super) fn get(&self, key: &WorkloadKey) -> Option<String> {
-        self.0.lock().get(key).map(|rejection| rejection.message.clone())
+        self.0
+            .lock()
+            .get(key)
+            .map(|rejection| rejection.message.clone())
     }
 
     /// Returns when to retry, if these actions repeat a rejected change too soon. Otherwise every change to the
     /// workload or its pods would cause another attempt.
-    pub(super) fn delayed_until(&self, key: &WorkloadKey, sequence: &[Action], now: Timestamp) -> Option<Timestamp> {
+    pub(super) fn delayed_until(
+        &self,
+        key: &WorkloadKey,
+        sequence: &[Action],
+        now: Timestamp,
+    ) -> Option<Timestamp> {
         let retry_at = self.0.lock().get(key)?.retry_at?;
-        (now < retry_at && sequence.iter().any(|action| changed_object(action).is_some())).then_some(retry_at)
+        (now < retry_at
+            && sequence
+                .iter()
+                .any(|action| changed_object(action).is_some()))
+        .then_some(retry_at)
     }
 
     /// Drops the workload's error.
@@ -46,7 +58,10 @@ impl Refusals {
 
     /// Clears the error if these successful actions start a replacement pod.
     pub(super) fn record_success(&self, key: &WorkloadKey, sequence: &[Action]) {
-        if sequence.iter().any(|action| changed_object(action).is_some()) {
+        if sequence
+            .iter()
+            .any(|action| changed_object(action).is_some())
+        {
             self.forget(key);
         }
     }
@@ -65,7 +80,10 @@ impl Refusals {
             ApplyError::Unreachable { object, message } if message.contains("webhook") => object,
             _ => return None,
         };
-        sequence.iter().filter_map(changed_object).find(|object| object == rejected_object)?;
+        sequence
+            .iter()
+            .filter_map(changed_object)
+            .find(|object| object == rejected_object)?;
         // Keep the first message. It may differ on each attempt, and each change would cause a write and another attempt.
         match self.0.lock().entry(key.clone()) {
             Entry::Occupied(mut entry) => {
@@ -74,7 +92,10 @@ impl Refusals {
             }
             Entry::Vacant(entry) => {
                 let message = truncate_message(&error.to_string());
-                entry.insert(Rejection { message: message.clone(), retry_at: None });
+                entry.insert(Rejection {
+                    message: message.clone(),
+                    retry_at: None,
+                });
                 Some(message)
             }
         }
@@ -84,9 +105,18 @@ impl Refusals {
 /// Returns the object whose replica count, pod template or owner the action changes, named as in [`ApplyError`].
 fn changed_object(action: &Action) -> Option<String> {
     match action {
-        Action::Surge { scaler_kind, object, .. } => Some(scaler_display_name(*scaler_kind, object)),
-        Action::PatchTemplate { deployment, .. } => Some(scaler_display_name(ScalerKind::Deployment, deployment)),
-        Action::MarkPod { pod, detach: Some(_) } => Some(describe_pod(pod)),
+        Action::Surge {
+            scaler_kind,
+            object,
+            ..
+        } => Some(scaler_display_name(*scaler_kind, object)),
+        Action::PatchTemplate { deployment, .. } => {
+            Some(scaler_display_name(ScalerKind::Deployment, deployment))
+        }
+        Action::MarkPod {
+            pod,
+            detach: Some(_),
+        } => Some(describe_pod(pod)),
         _ => None,
     }
 }

@@ -46,8 +46,11 @@ impl LastPrices {
         if let Ok(Some(metrics)) = &scrape {
             self.0 = Some((now, metrics.clone()));
         }
-        self.0.take_if(|(at, _)| now.duration_since(*at) > MAX_PRICE_AGE);
-        self.0.as_ref().map_or(scrape, |(_, metrics)| Ok(Some(metrics.clone())))
+        self.0
+            .take_if(|(at, _)| now.duration_since(*at) > MAX_PRICE_AGE);
+        self.0
+            .as_ref()
+            .map_or(scrape, |(_, metrics)| Ok(Some(metrics.clone())))
     }
 }
 
@@ -94,16 +97,33 @@ impl Cache {
                 .with_list_options("plans", fields, PAGE_SIZE);
             let cache = objects.clone();
             let project = move |object: &DynamicObject| entry(&cache, kind, object);
-            (kind, follow(watches, Resources::default(), watched_kind, project, objects.sink(kind)))
+            (
+                kind,
+                follow(
+                    watches,
+                    Resources::default(),
+                    watched_kind,
+                    project,
+                    objects.sink(kind),
+                ),
+            )
         });
         let kinds = kinds.collect();
         let types_config_map = (!types_config_map.is_empty()).then(|| {
             let name = format!("ConfigMap {namespace}/{types_config_map}");
-            let sink = TypesSink { objects: objects.clone(), name: name.clone(), parsed: Arc::default() };
+            let sink = TypesSink {
+                objects: objects.clone(),
+                name: name.clone(),
+                parsed: Arc::default(),
+            };
             let api: Api<ConfigMap> = Api::namespaced(watches.client.clone(), namespace);
-            let config = watcher::Config::default().fields(&format!("metadata.name={types_config_map}"));
+            let config =
+                watcher::Config::default().fields(&format!("metadata.name={types_config_map}"));
             let project = move |map: &ConfigMap| Some(parse_instance_types(&name, map));
-            (sink.clone(), watches.start("instance types", api, config, project, sink))
+            (
+                sink.clone(),
+                watches.start("instance types", api, config, project, sink),
+            )
         });
         Self {
             objects,
@@ -117,23 +137,43 @@ impl Cache {
 
     /// Returns the health of each watch.
     pub(super) fn health(&self) -> impl Iterator<Item = &Health> {
-        self.kinds.iter().map(|(_, health)| health).chain(self.types.iter().map(|(_, health)| health))
+        self.kinds
+            .iter()
+            .map(|(_, health)| health)
+            .chain(self.types.iter().map(|(_, health)| health))
     }
 
     /// Returns the kinds that Belay is denied access to, with the reasons.
     ///
     /// Fails if they include nodes or pods, or if any other kind is out of sync.
     pub(super) fn denied_kinds(&self) -> Result<Vec<Unread>, String> {
-        let kinds = self.kinds.iter().map(|(kind, health)| (kind.name(), health));
+        let kinds = self
+            .kinds
+            .iter()
+            .map(|(kind, health)| (kind.name(), health));
         let mut unread = Vec::new();
-        for (kind, health) in kinds.chain(self.types.iter().map(|(_, health)| (INSTANCE_TYPES, health))) {
+        for (kind, health) in kinds.chain(
+            self.types
+                .iter()
+                .map(|(_, health)| (INSTANCE_TYPES, health)),
+        ) {
             match health.access_error() {
                 Some(why) if [Kind::Node.name(), Kind::Pod.name()].contains(&kind) => {
-                    return Err(format!("planning requires access to nodes and to pods in all namespaces: {why}"));
+                    return Err(format!(
+                        "planning requires access to nodes and to pods in all namespaces: {why}"
+                    ));
                 }
-                Some(message) => unread.push(Unread { kind: kind.to_owned(), message }),
+                Some(message) => unread.push(Unread {
+                    kind: kind.to_owned(),
+                    message,
+                }),
                 None if health.is_current() => {}
-                None => return Err(format!("the cache of {} is not in sync with the API server", health.what)),
+                None => {
+                    return Err(format!(
+                        "the cache of {} is not in sync with the API server",
+                        health.what
+                    ));
+                }
             }
         }
         Ok(unread)
@@ -142,20 +182,39 @@ impl Cache {
     /// Returns the inputs other than objects. Fails with a one-line reason if a plan cannot be computed now.
     pub(super) async fn cluster_info(&self) -> Result<ClusterInfo, String> {
         self.denied_kinds()?;
-        let PolledInputs { server_version, karpenter, autoscaler_status } = self.poll_inputs().await?;
+        let PolledInputs {
+            server_version,
+            karpenter,
+            autoscaler_status,
+        } = self.poll_inputs().await?;
         let mut header = Header::new(None);
         (header.server_version, header.unread) = (Some(server_version), self.denied_kinds()?);
         let read = Kind::for_plans().map(Kind::name);
-        header.read =
-            read.filter(|kind| header.unread.iter().all(|unread| unread.kind != *kind)).map(String::from).collect();
-        let mut add_unread = |kind: &str, message| header.unread.push(Unread { kind: kind.to_owned(), message });
+        header.read = read
+            .filter(|kind| header.unread.iter().all(|unread| unread.kind != *kind))
+            .map(String::from)
+            .collect();
+        let mut add_unread = |kind: &str, message| {
+            header.unread.push(Unread {
+                kind: kind.to_owned(),
+                message,
+            })
+        };
         let types = self.types.as_ref().map(|(sink, _)| sink.types());
-        let types = types.and_then(|types| types.map_err(|why| add_unread(INSTANCE_TYPES, why)).ok());
-        let metrics =
-            karpenter.and_then(|metrics| metrics.map_err(|why| add_unread(karpenter_metrics::KIND, why)).ok());
+        let types =
+            types.and_then(|types| types.map_err(|why| add_unread(INSTANCE_TYPES, why)).ok());
+        let metrics = karpenter.and_then(|metrics| {
+            metrics
+                .map_err(|why| add_unread(karpenter_metrics::KIND, why))
+                .ok()
+        });
         header.karpenter_metrics = metrics.flatten();
         Ok(ClusterInfo {
-            about: InputInfo { header: Some(header), autoscaler_status, ..InputInfo::default() },
+            about: InputInfo {
+                header: Some(header),
+                autoscaler_status,
+                ..InputInfo::default()
+            },
             types: types.unwrap_or_default(),
         })
     }
@@ -173,12 +232,21 @@ impl Cache {
         let version = with_timeout(String::new(), self.client.apiserver_version()).await;
         let version = version.map_err(|_| "failed to get the API server's version".to_owned())?;
         let previous = last.take().map(|(_, inputs)| inputs);
-        let scrape =
-            if needs_metrics { Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await) } else { None };
+        let scrape = if needs_metrics {
+            Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await)
+        } else {
+            None
+        };
         let karpenter = scrape.map(|scrape| self.prices.lock().update(scrape, Instant::now()));
-        let previous_status = previous.as_ref().and_then(|inputs| inputs.autoscaler_status.clone());
+        let previous_status = previous
+            .as_ref()
+            .and_then(|inputs| inputs.autoscaler_status.clone());
         let autoscaler_status = autoscaler_status::read(&self.client, previous_status).await;
-        let inputs = PolledInputs { server_version: version.git_version, karpenter, autoscaler_status };
+        let inputs = PolledInputs {
+            server_version: version.git_version,
+            karpenter,
+            autoscaler_status,
+        };
         if previous.is_some_and(|previous| previous != inputs) {
             self.objects.mark_changed();
         }
@@ -192,12 +260,20 @@ fn entry(objects: &Objects, kind: Kind, object: &DynamicObject) -> Entry {
     let json = serde_json::to_string(object);
     json.and_then(|json| kind.read_json(&json)).map_or_else(
         |error| {
-            let [namespace, name] = [&object.metadata.namespace, &object.metadata.name].map(Option::as_deref);
+            let [namespace, name] =
+                [&object.metadata.namespace, &object.metadata.name].map(Option::as_deref);
             // The position is useless to a user, and changes with fields that do not affect the plan.
-            let (message, position) =
-                (error.to_string(), format!(" at line {} column {}", error.line(), error.column()));
+            let (message, position) = (
+                error.to_string(),
+                format!(" at line {} column {}", error.line(), error.column()),
+            );
             let reason = message.trim_end_matches(&position);
-            Entry::unreadable(kind, namespace.unwrap_or_default(), name.unwrap_or_default(), reason)
+            Entry::unreadable(
+                kind,
+                namespace.unwrap_or_default(),
+                name.unwrap_or_default(),
+                reason,
+            )
         },
         |object| objects.entry(object),
     )
@@ -212,7 +288,10 @@ fn parse_instance_types(name: &str, map: &ConfigMap) -> InstanceTypesResult {
         ));
     }
     let [text] = texts[..] else {
-        return Err(format!("{name} has {} keys in data; it needs exactly one, listing instance types", texts.len()));
+        return Err(format!(
+            "{name} has {} keys in data; it needs exactly one, listing instance types",
+            texts.len()
+        ));
     };
     let types = belay_prices::from_text(name, text).map_err(|error| error.to_string())?;
     Ok(types.into_iter().map(Into::into).collect())
@@ -228,7 +307,12 @@ struct TypesSink {
 
 impl TypesSink {
     fn types(&self) -> InstanceTypesResult {
-        let missing = || Err(format!("{} does not exist; create it or change consolidation.instanceTypes", self.name));
+        let missing = || {
+            Err(format!(
+                "{} does not exist; create it or change consolidation.instanceTypes",
+                self.name
+            ))
+        };
         self.parsed.lock().clone().unwrap_or_else(missing)
     }
 

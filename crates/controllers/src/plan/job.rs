@@ -21,9 +21,19 @@ pub(super) struct Job {
 }
 
 impl Job {
-    pub(super) fn new(guard: OwnedMutexGuard<()>, cancelled: CancellationToken, deadline: Duration) -> Self {
+    pub(super) fn new(
+        guard: OwnedMutexGuard<()>,
+        cancelled: CancellationToken,
+        deadline: Duration,
+    ) -> Self {
         let lock = Arc::clone(OwnedMutexGuard::mutex(&guard));
-        Self { lock, guard: Some(guard), cancelled, deadline, start: None }
+        Self {
+            lock,
+            guard: Some(guard),
+            cancelled,
+            deadline,
+            start: None,
+        }
     }
 
     /// Lets other jobs start. [`Job::has_time`] then blocks while one of them runs. At least half of the deadline

@@ -72,7 +72,13 @@ impl Planner {
     /// Creates a planner. It has no cache until [`Planner::maintain_cache`] runs.
     pub fn new(config: Consolidation) -> Self {
         let (cache, changes) = (ArcSwapOption::empty(), watch::Sender::new(0));
-        Self(Arc::new(Inner { config, cache, changes, replan: Notify::new(), job_lock: Arc::default() }))
+        Self(Arc::new(Inner {
+            config,
+            cache,
+            changes,
+            replan: Notify::new(),
+            job_lock: Arc::default(),
+        }))
     }
 
     /// Runs `job` on the current objects. `edit` can modify each object, or drop it by returning `false`.
@@ -87,13 +93,31 @@ impl Planner {
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(Model, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Option<Result<T, String>> {
-        let simulate = |JobInput { builder, now, options, unreadable, .. }, running: &mut Job| {
-            unreadable
-                .refusal()
-                .map_or_else(|| Ok(job(Model { builder, now, options }, &mut || running.has_time())), Err)
+        let simulate = |JobInput {
+                            builder,
+                            now,
+                            options,
+                            unreadable,
+                            ..
+                        },
+                        running: &mut Job| {
+            unreadable.refusal().map_or_else(
+                || {
+                    Ok(job(
+                        Model {
+                            builder,
+                            now,
+                            options,
+                        },
+                        &mut || running.has_time(),
+                    ))
+                },
+                Err,
+            )
         };
         let done = self.run(edit, simulate).await.map(|done| done.result);
-        done.inspect_err(|why| tracing::debug!(%why, "skipped a consolidation simulation")).ok()
+        done.inspect_err(|why| tracing::debug!(%why, "skipped a consolidation simulation"))
+            .ok()
     }
 
     /// Like [`Planner::on_model`], but also runs if objects cannot be parsed. Fails with a one-line reason.
@@ -103,7 +127,11 @@ impl Planner {
         job: impl FnOnce(JobInput, &mut Job) -> T + Send + 'static,
     ) -> Result<JobResult<T>, String> {
         let job_guard = Arc::clone(&self.0.job_lock).lock_owned().await;
-        let cache_and_token = self.0.cache.load_full().ok_or("this replica is not the leader")?;
+        let cache_and_token = self
+            .0
+            .cache
+            .load_full()
+            .ok_or("this replica is not the leader")?;
         let (cache, cancelled) = (&cache_and_token.0, cache_and_token.1.child_token());
         let ClusterInfo { about, types } = cache.cluster_info().await?;
         let changes = *self.0.changes.borrow();
@@ -117,19 +145,39 @@ impl Planner {
             builder.instance_types(types);
             let unreadable = add_objects(&mut builder, entries, &about, edit);
             builder.set_context(about.context());
-            let options =
-                Options { setting_style: SettingStyle::HelmValue, ..config.simulation_options(about.options()) };
-            let result = job(JobInput { builder, now: Clock::wall(), options, about, unreadable }, &mut running);
-            let result = if running.is_cancelled() { Err("the simulation was cancelled") } else { Ok(result) };
+            let options = Options {
+                setting_style: SettingStyle::HelmValue,
+                ..config.simulation_options(about.options())
+            };
+            let result = job(
+                JobInput {
+                    builder,
+                    now: Clock::wall(),
+                    options,
+                    about,
+                    unreadable,
+                },
+                &mut running,
+            );
+            let result = if running.is_cancelled() {
+                Err("the simulation was cancelled")
+            } else {
+                Ok(result)
+            };
             // The receiver is gone if the caller was cancelled.
             drop(done.send(result));
         };
-        let thread = std::thread::Builder::new().name("planner".to_owned()).spawn(work);
+        let thread = std::thread::Builder::new()
+            .name("planner".to_owned())
+            .spawn(work);
         thread.map_err(|error| format!("cannot start the planner thread: {error}"))?;
-        let result = result
-            .await
-            .map_err(|_| "the planner thread panicked; this is a bug in Belay, see the log for details")??;
-        Ok(JobResult { result, is_current: *self.0.changes.borrow() == changes })
+        let result = result.await.map_err(
+            |_| "the planner thread panicked; this is a bug in Belay, see the log for details",
+        )??;
+        Ok(JobResult {
+            result,
+            is_current: *self.0.changes.borrow() == changes,
+        })
     }
 
     /// Returns a cached cluster-scoped object, including its `resourceVersion`.
@@ -139,28 +187,57 @@ impl Planner {
 
     /// Returns a cached namespaced object.
     pub fn namespaced(&self, kind: Kind, namespace: &str, name: &str) -> Option<Object> {
-        self.0.cache.load().as_ref()?.0.objects.get(kind, namespace, name)?.object().ok()
+        self.0
+            .cache
+            .load()
+            .as_ref()?
+            .0
+            .objects
+            .get(kind, namespace, name)?
+            .object()
+            .ok()
     }
 
     /// Returns all cached objects of a kind, sorted by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
-        self.entries(kind).iter().filter_map(|entry| entry.object().ok()).collect()
+        self.entries(kind)
+            .iter()
+            .filter_map(|entry| entry.object().ok())
+            .collect()
     }
 
     /// Like [`Planner::objects`], but does not parse the objects.
     pub(crate) fn entries(&self, kind: Kind) -> Vec<Entry> {
-        self.0.cache.load().as_ref().map(|cache| cache.0.objects.of_kind(kind)).unwrap_or_default()
+        self.0
+            .cache
+            .load()
+            .as_ref()
+            .map(|cache| cache.0.objects.of_kind(kind))
+            .unwrap_or_default()
     }
 
     /// Returns the cached pods whose `NAMESPACE/NAME` starts with `prefix`.
     pub fn pods_with_prefix(&self, prefix: &str) -> Vec<Object> {
-        let entries = self.0.cache.load().as_ref().map(|cache| cache.0.objects.with_prefix(Kind::Pod, prefix));
-        entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
+        let entries = self
+            .0
+            .cache
+            .load()
+            .as_ref()
+            .map(|cache| cache.0.objects.with_prefix(Kind::Pod, prefix));
+        entries
+            .iter()
+            .flatten()
+            .filter_map(|entry| entry.object().ok())
+            .collect()
     }
 
     /// Returns whether the cache exists and is synced. Until then, an object that is not found may still exist.
     pub fn is_synced(&self) -> bool {
-        self.0.cache.load().as_ref().is_some_and(|cache| cache.0.denied_kinds().is_ok())
+        self.0
+            .cache
+            .load()
+            .as_ref()
+            .is_some_and(|cache| cache.0.denied_kinds().is_ok())
     }
 
     /// Returns a counter of changes to the planner's inputs. It also notifies when the cache's sync state changes.
@@ -189,14 +266,29 @@ impl Planner {
         Box::pin(async move {
             let mut leadership_changes = leadership.changes();
             while matches!(
-                stop.run_until_cancelled(async { leadership_changes.wait_for(|it| *it).await.is_ok() }).await,
+                stop.run_until_cancelled(async {
+                    leadership_changes.wait_for(|it| *it).await.is_ok()
+                })
+                .await,
                 Some(true)
             ) {
                 let stop_watches = stop.child_token();
-                let (client, metrics) = (base_watches.client.clone(), Arc::clone(&base_watches.metrics));
-                let watches =
-                    Watches { client, metrics, tasks: Tasks::new(stop_watches.clone()), stop: stop_watches.clone() };
-                let cache = Cache::start(&watches, &namespace, &self.0.config.instance_types, self.0.changes.clone());
+                let (client, metrics) = (
+                    base_watches.client.clone(),
+                    Arc::clone(&base_watches.metrics),
+                );
+                let watches = Watches {
+                    client,
+                    metrics,
+                    tasks: Tasks::new(stop_watches.clone()),
+                    stop: stop_watches.clone(),
+                };
+                let cache = Cache::start(
+                    &watches,
+                    &namespace,
+                    &self.0.config.instance_types,
+                    self.0.changes.clone(),
+                );
                 let cache_and_token = Arc::new((cache, stop_watches.clone()));
                 self.0.cache.store(Some(Arc::clone(&cache_and_token)));
                 let failed_task = tokio::select! {
@@ -247,7 +339,10 @@ fn add_objects(
 ) -> UnreadableObjects {
     let mut unreadable = UnreadableObjects::default();
     // Skip kinds that Belay can no longer read, because their cached objects are stale.
-    for entry in entries.into_iter().filter(|entry| input_info.why_unread(entry.kind().name()).is_none()) {
+    for entry in entries
+        .into_iter()
+        .filter(|entry| input_info.why_unread(entry.kind().name()).is_none())
+    {
         if let Some(mut object) = unreadable.parse(&entry)
             && edit(&mut object)
         {

@@ -51,29 +51,53 @@ impl Publisher {
         let api: Api<ConsolidationPlan> = Api::all(self.client.clone());
         let owner = self.owner().await?;
         let stored = ensure(&self.client, &self.applier).await?;
-        let (uid, params) = (stored.metadata.uid.unwrap_or_default(), belay_patch_params());
-        if let Some(owner) = owner.filter(|it| !stored.metadata.owner_references.iter().flatten().any(|o| o == it)) {
+        let (uid, params) = (
+            stored.metadata.uid.unwrap_or_default(),
+            belay_patch_params(),
+        );
+        if let Some(owner) = owner.filter(|it| {
+            !stored
+                .metadata
+                .owner_references
+                .iter()
+                .flatten()
+                .any(|o| o == it)
+        }) {
             let patch = Patch::Merge(json!({"metadata": {"uid": uid, "ownerReferences": [owner]}}));
-            self.applier.write("ConsolidationPlan", OBJECT.to_owned(), api.patch(NAME, &params, &patch)).await?;
+            self.applier
+                .write(
+                    "ConsolidationPlan",
+                    OBJECT.to_owned(),
+                    api.patch(NAME, &params, &patch),
+                )
+                .await?;
         }
-        let Some(status) = status::patch(&stored.status.plan, plan) else { return Ok(false) };
+        let Some(status) = status::patch(&stored.status.plan, plan) else {
+            return Ok(false);
+        };
         // No resource version is needed, because other writers set different fields.
         let patch = Patch::Merge(json!({"metadata": {"uid": uid}, "status": status}));
         let write = api.patch_status(NAME, &params, &patch);
-        self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
+        self.applier
+            .write("ConsolidationPlanStatus", OBJECT.to_owned(), write)
+            .await?;
         let mut reported = self.reported_blockers.lock();
         reported.retain(|_, at| at.elapsed() < EVENT_TTL);
         for blocker in status::new_blockers(&stored.status.plan, plan) {
-            reported.entry((blocker.node_pool.clone(), blocker.by.clone())).or_insert_with(|| {
-                self.applier.publish_distinct_event(&event(&uid, blocker));
-                Instant::now()
-            });
+            reported
+                .entry((blocker.node_pool.clone(), blocker.by.clone()))
+                .or_insert_with(|| {
+                    self.applier.publish_distinct_event(&event(&uid, blocker));
+                    Instant::now()
+                });
         }
         Ok(true)
     }
 
     async fn owner(&self) -> Result<Option<OwnerReference>, ApplyError> {
-        let Some(name) = &self.owner else { return Ok(None) };
+        let Some(name) = &self.owner else {
+            return Ok(None);
+        };
         let roles: Api<ClusterRole> = Api::all(self.client.clone());
         let role = with_timeout(format!("ClusterRole {name}"), roles.get_metadata(name)).await?;
         Ok(Some(OwnerReference {
@@ -86,10 +110,28 @@ impl Publisher {
     }
 }
 
-fn event(uid: &str, KeptBy { node_pool, by, message, is_named_in_message }: &KeptBy) -> Event {
+fn event(
+    uid: &str,
+    KeptBy {
+        node_pool,
+        by,
+        message,
+        is_named_in_message,
+    }: &KeptBy,
+) -> Event {
     let (api_version, kind) = (ConsolidationPlan::API_VERSION, ConsolidationPlan::KIND);
-    let regarding = Reference { api_version, kind, name: NAME.to_owned(), uid: uid.to_owned(), field: None };
-    let cause = if *is_named_in_message { String::new() } else { format!(" because of {by}") };
+    let regarding = Reference {
+        api_version,
+        kind,
+        name: NAME.to_owned(),
+        uid: uid.to_owned(),
+        field: None,
+    };
+    let cause = if *is_named_in_message {
+        String::new()
+    } else {
+        format!(" because of {by}")
+    };
     let mut note = format!("No node in pool {node_pool} can be removed{cause}: {message}");
     note.truncate(note.floor_char_boundary(MAX_NOTE_BYTES));
     Event {

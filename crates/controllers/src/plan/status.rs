@@ -14,10 +14,24 @@ use super::messages;
 use super::truncate::{commands, truncate};
 
 /// Converts a plan to its published form, which is limited in size.
-pub(super) fn published(plan: Plan, savings: Savings, kept_by: Vec<KeptBy>, max_bytes: usize) -> Published {
+pub(super) fn published(
+    plan: Plan,
+    savings: Savings,
+    kept_by: Vec<KeptBy>,
+    max_bytes: usize,
+) -> Published {
     let (savings_per_hour, nodes) = totals(&plan);
-    let total = Total { nodes, savings_per_hour };
-    let mut published = Published { plan, savings, total, kept_by, left_out: None };
+    let total = Total {
+        nodes,
+        savings_per_hour,
+    };
+    let mut published = Published {
+        plan,
+        savings,
+        total,
+        kept_by,
+        left_out: None,
+    };
     messages::limit_lengths(&mut published);
     truncate(&mut published, max_bytes);
     published
@@ -26,7 +40,10 @@ pub(super) fn published(plan: Plan, savings: Savings, kept_by: Vec<KeptBy>, max_
 /// Returns the total savings of all commands, if known, and the number of nodes that they remove.
 fn totals(plan: &Plan) -> (Option<HourlyPrice>, usize) {
     let savings = commands(plan).map(|command| command.savings_per_hour);
-    (savings.sum(), commands(plan).map(|command| command.nodes.len()).sum())
+    (
+        savings.sum(),
+        commands(plan).map(|command| command.nodes.len()).sum(),
+    )
 }
 
 /// Returns whether `new` timed out without improving on `old`, a plan for the same cluster state.
@@ -43,20 +60,29 @@ pub(super) fn is_no_better(old: &Plan, new: &Plan) -> bool {
 /// Returns whether the search for `new` timed out without improving on `old`, a target for the same cluster state.
 pub(super) fn is_no_cheaper(old: &Savings, new: &Savings) -> bool {
     let cost = |savings: &Savings| savings.target.cost_per_hour.after;
-    new.warnings.iter().any(|warning| warning.reason == WarningReason::SearchTimedOut) && cost(new) >= cost(old)
+    new.warnings
+        .iter()
+        .any(|warning| warning.reason == WarningReason::SearchTimedOut)
+        && cost(new) >= cost(old)
 }
 
 /// Returns the merge patch from the stored status to `new`, or `None` if they differ only in the timestamp and in how
 /// many node sets were searched. The patch includes only fields that appear in one of the two plans.
 pub(super) fn patch(stored: &Map<String, Value>, new: &Published) -> Option<Map<String, Value>> {
-    let Ok(Value::Object(new)) = serde_json::to_value(new) else { return None };
+    let Ok(Value::Object(new)) = serde_json::to_value(new) else {
+        return None;
+    };
     (without_volatile_fields(stored.clone()) != without_volatile_fields(new.clone()))
         .then(|| replacement_patch(stored, new))
 }
 
 fn without_volatile_fields(mut plan: Map<String, Value>) -> Map<String, Value> {
     plan.remove("plannedFor");
-    let lanes = plan.get_mut("lanes").and_then(Value::as_array_mut).into_iter().flatten();
+    let lanes = plan
+        .get_mut("lanes")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten();
     for lane in lanes.filter_map(Value::as_object_mut) {
         lane.retain(|key, _| key != "sets" && key != "obstaclesLeftOut");
     }
@@ -66,7 +92,9 @@ fn without_volatile_fields(mut plan: Map<String, Value>) -> Map<String, Value> {
 /// Builds a merge patch that replaces `old` with `new`, by setting removed fields to `null`.
 fn replacement_patch(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<String, Value> {
     for (key, old) in old {
-        if let (Value::Object(old), Value::Object(new)) = (old, new.entry(key).or_insert(Value::Null)) {
+        if let (Value::Object(old), Value::Object(new)) =
+            (old, new.entry(key).or_insert(Value::Null))
+        {
             *new = replacement_patch(old, std::mem::take(new));
         }
     }
@@ -75,9 +103,17 @@ fn replacement_patch(old: &Map<String, Value>, mut new: Map<String, Value>) -> M
 
 /// Returns the pool blockers that the stored plan does not list, so that each is reported once across leaders.
 pub(super) fn new_blockers<'a>(stored: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
-    let stored_blockers = stored.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let stored_blockers = stored
+        .get("keptBy")
+        .and_then(Value::as_array)
+        .map_or(&[][..], Vec::as_slice);
     let is_stored = |blocker: &KeptBy| {
-        stored_blockers.iter().any(|entry| entry["nodePool"] == blocker.node_pool && entry["by"] == blocker.by)
+        stored_blockers
+            .iter()
+            .any(|entry| entry["nodePool"] == blocker.node_pool && entry["by"] == blocker.by)
     };
-    new.kept_by.iter().filter(|blocker| !is_stored(blocker)).collect()
+    new.kept_by
+        .iter()
+        .filter(|blocker| !is_stored(blocker))
+        .collect()
 }

@@ -48,8 +48,12 @@ pub(super) fn truncate(published: &mut Published, max_bytes: usize) {
     let (full, mut is_truncated) = (Lengths::new(published), false);
     let required_steps = required_steps(&published.savings.target.steps);
     while size(published) > max_bytes {
-        let lists = List::ALL.into_iter().map(|list| (list.bytes(published, required_steps), list));
-        let Some((1.., list)) = lists.max_by_key(|(bytes, _)| *bytes) else { break };
+        let lists = List::ALL
+            .into_iter()
+            .map(|list| (list.bytes(published, required_steps), list));
+        let Some((1.., list)) = lists.max_by_key(|(bytes, _)| *bytes) else {
+            break;
+        };
         list.halve(published, required_steps);
         is_truncated = true;
     }
@@ -59,7 +63,11 @@ pub(super) fn truncate(published: &mut Published, max_bytes: usize) {
 /// Returns the number of steps that are never omitted: those up to the first step that moves a pod. The steps before it
 /// remove empty nodes, so they give deletion costs nothing to follow.
 fn required_steps(steps: &[Step]) -> usize {
-    steps.iter().take(MAX_REQUIRED_STEPS).position(|step| !step.moves.is_empty()).map_or(1, |index| index + 1)
+    steps
+        .iter()
+        .take(MAX_REQUIRED_STEPS)
+        .position(|step| !step.moves.is_empty())
+        .map_or(1, |index| index + 1)
 }
 
 impl List {
@@ -85,21 +93,47 @@ impl List {
 
     /// Returns the size of the list's entries, excluding nested lists that are truncated separately. It is 0 only if
     /// the list cannot be truncated.
-    fn bytes(self, Published { plan, savings, kept_by, .. }: &Published, required_steps: usize) -> usize {
-        let nested_size =
-            |command: &CommandReport| sizes(&command.moves) + sizes(&command.nodes) + sizes(types(command));
+    fn bytes(
+        self,
+        Published {
+            plan,
+            savings,
+            kept_by,
+            ..
+        }: &Published,
+        required_steps: usize,
+    ) -> usize {
+        let nested_size = |command: &CommandReport| {
+            sizes(&command.moves) + sizes(&command.nodes) + sizes(types(command))
+        };
         let steps = &savings.target.steps[..];
         let can_omit_steps = steps.len() > required_steps;
-        let in_steps =
-            |bytes: fn(&Step) -> usize| -> usize { if can_omit_steps { 0 } else { steps.iter().map(bytes).sum() } };
+        let in_steps = |bytes: fn(&Step) -> usize| -> usize {
+            if can_omit_steps {
+                0
+            } else {
+                steps.iter().map(bytes).sum()
+            }
+        };
         match self {
             Self::Excluded => sizes(&plan.excluded),
             Self::Obstacles => plan.lanes.iter().map(|lane| sizes(&lane.obstacles)).sum(),
             Self::Moves => commands(plan).map(|command| sizes(&command.moves)).sum(),
             Self::InstanceTypes => commands(plan).map(|command| sizes(types(command))).sum(),
-            Self::Further => plan.further.iter().map(|command| size(command) - nested_size(command)).sum(),
-            Self::Lanes => plan.lanes.iter().map(|lane| size(lane) - sizes(&lane.obstacles)).sum(),
-            Self::Nodes => commands(plan).map(|one| sizes(&one.nodes)).sum::<usize>().div_ceil(NODES_SHARE),
+            Self::Further => plan
+                .further
+                .iter()
+                .map(|command| size(command) - nested_size(command))
+                .sum(),
+            Self::Lanes => plan
+                .lanes
+                .iter()
+                .map(|lane| size(lane) - sizes(&lane.obstacles))
+                .sum(),
+            Self::Nodes => commands(plan)
+                .map(|one| sizes(&one.nodes))
+                .sum::<usize>()
+                .div_ceil(NODES_SHARE),
             Self::Diagnosis => sizes(&plan.diagnosis),
             Self::KeptBy => sizes(kept_by),
             Self::Steps if can_omit_steps => sizes(steps).div_ceil(NODES_SHARE),
@@ -108,19 +142,50 @@ impl List {
             Self::StepNodes => in_steps(|step| sizes(&step.nodes)).div_ceil(NODES_SHARE),
             Self::StepNewNodes => in_steps(|step| sizes(&step.new_nodes)),
             Self::Verdicts => sizes(&savings.nodes),
-            Self::Blockers => savings.blockers.iter().map(|blocker| size(blocker) - sizes(&blocker.nodes)).sum(),
-            Self::BlockerNodes => savings.blockers.iter().map(|blocker| sizes(&blocker.nodes)).sum(),
+            Self::Blockers => savings
+                .blockers
+                .iter()
+                .map(|blocker| size(blocker) - sizes(&blocker.nodes))
+                .sum(),
+            Self::BlockerNodes => savings
+                .blockers
+                .iter()
+                .map(|blocker| sizes(&blocker.nodes))
+                .sum(),
             Self::Warnings => sizes(&savings.warnings),
         }
     }
 
-    fn halve(self, Published { plan, savings, kept_by, .. }: &mut Published, required_steps: usize) {
-        let Plan { command, further, lanes, excluded, diagnosis, .. } = plan;
-        let Savings { target, warnings, blockers, nodes, .. } = savings;
+    fn halve(
+        self,
+        Published {
+            plan,
+            savings,
+            kept_by,
+            ..
+        }: &mut Published,
+        required_steps: usize,
+    ) {
+        let Plan {
+            command,
+            further,
+            lanes,
+            excluded,
+            diagnosis,
+            ..
+        } = plan;
+        let Savings {
+            target,
+            warnings,
+            blockers,
+            nodes,
+            ..
+        } = savings;
         match self {
             Self::Excluded => halve([excluded]),
             Self::Obstacles => {
-                let previous_lengths: Vec<usize> = lanes.iter().map(|lane| lane.obstacles.len()).collect();
+                let previous_lengths: Vec<usize> =
+                    lanes.iter().map(|lane| lane.obstacles.len()).collect();
                 halve(lanes.iter_mut().map(|lane| &mut lane.obstacles));
                 for (lane, previous_length) in lanes.iter_mut().zip(previous_lengths) {
                     lane.obstacles_left_out += previous_length - lane.obstacles.len();
@@ -128,17 +193,27 @@ impl List {
             }
             Self::Moves => halve(command.iter_mut().chain(further).map(|one| &mut one.moves)),
             Self::InstanceTypes => {
-                let replacements = command.iter_mut().chain(further).filter_map(|one| one.replacement.as_mut());
+                let replacements = command
+                    .iter_mut()
+                    .chain(further)
+                    .filter_map(|one| one.replacement.as_mut());
                 halve(replacements.map(|replacement| &mut replacement.instance_types));
             }
             Self::Further => halve([further]),
             Self::Lanes => halve([lanes]),
             Self::Nodes => {
-                halve(command.iter_mut().chain(further).flat_map(|one| [&mut one.nodes, &mut one.node_pools]));
+                halve(
+                    command
+                        .iter_mut()
+                        .chain(further)
+                        .flat_map(|one| [&mut one.nodes, &mut one.node_pools]),
+                );
             }
             Self::Diagnosis => halve([diagnosis]),
             Self::KeptBy => halve([kept_by]),
-            Self::Steps => target.steps.truncate((target.steps.len() / 2).max(required_steps)),
+            Self::Steps => target
+                .steps
+                .truncate((target.steps.len() / 2).max(required_steps)),
             Self::StepMoves => halve(target.steps.iter_mut().map(|step| &mut step.moves)),
             Self::StepNodes => halve(target.steps.iter_mut().map(|step| &mut step.nodes)),
             Self::StepNewNodes => halve(target.steps.iter_mut().map(|step| &mut step.new_nodes)),
@@ -153,7 +228,12 @@ impl List {
 /// Truncates the lists to half the length of the longest, and frees the rest.
 fn halve<'a, T: 'a>(lists: impl IntoIterator<Item = &'a mut Vec<T>>) {
     let lists: Vec<&mut Vec<T>> = lists.into_iter().collect();
-    let length = lists.iter().map(|list| list.len()).max().unwrap_or_default() / 2;
+    let length = lists
+        .iter()
+        .map(|list| list.len())
+        .max()
+        .unwrap_or_default()
+        / 2;
     for list in lists {
         list.truncate(length);
         list.shrink_to_fit();
@@ -177,7 +257,14 @@ struct Lengths {
 }
 
 impl Lengths {
-    fn new(Published { plan, savings, kept_by, .. }: &Published) -> Self {
+    fn new(
+        Published {
+            plan,
+            savings,
+            kept_by,
+            ..
+        }: &Published,
+    ) -> Self {
         let steps = savings.target.steps.iter();
         Self {
             lanes: plan.lanes.len(),
@@ -186,15 +273,25 @@ impl Lengths {
             kept_by: kept_by.len(),
             verdicts: savings.nodes.len(),
             warnings: savings.warnings.len(),
-            commands: commands(plan).map(|one| [one.moves.len(), one.nodes.len(), types(one).len()]).collect(),
-            steps: steps.map(|step| [step.moves.len(), step.nodes.len(), step.new_nodes.len()]).collect(),
-            blockers: savings.blockers.iter().map(|blocker| [blocker.nodes.len()]).collect(),
+            commands: commands(plan)
+                .map(|one| [one.moves.len(), one.nodes.len(), types(one).len()])
+                .collect(),
+            steps: steps
+                .map(|step| [step.moves.len(), step.nodes.len(), step.new_nodes.len()])
+                .collect(),
+            blockers: savings
+                .blockers
+                .iter()
+                .map(|blocker| [blocker.nodes.len()])
+                .collect(),
         }
     }
 
     fn omitted_in(&self, truncated: &Self) -> OmittedCounts {
-        let [moves, nodes, instance_types] = omitted_from_listed(&self.commands, &truncated.commands);
-        let [step_moves, step_nodes, step_new_nodes] = omitted_from_listed(&self.steps, &truncated.steps);
+        let [moves, nodes, instance_types] =
+            omitted_from_listed(&self.commands, &truncated.commands);
+        let [step_moves, step_nodes, step_new_nodes] =
+            omitted_from_listed(&self.steps, &truncated.steps);
         let [blocker_nodes] = omitted_from_listed(&self.blockers, &truncated.blockers);
         OmittedCounts {
             further: self.commands.len() - truncated.commands.len(),
@@ -218,8 +315,16 @@ impl Lengths {
 }
 
 /// Sums the entries omitted from each nested list, over the items that are still listed.
-fn omitted_from_listed<const N: usize>(full: &[[usize; N]], truncated: &[[usize; N]]) -> [usize; N] {
-    std::array::from_fn(|list| full.iter().zip(truncated).map(|(full, truncated)| full[list] - truncated[list]).sum())
+fn omitted_from_listed<const N: usize>(
+    full: &[[usize; N]],
+    truncated: &[[usize; N]],
+) -> [usize; N] {
+    std::array::from_fn(|list| {
+        full.iter()
+            .zip(truncated)
+            .map(|(full, truncated)| full[list] - truncated[list])
+            .sum()
+    })
 }
 
 /// Returns `command` and the commands in `further`.
@@ -228,7 +333,10 @@ pub(super) fn commands(plan: &Plan) -> impl Iterator<Item = &CommandReport> {
 }
 
 fn types(command: &CommandReport) -> &[String] {
-    command.replacement.as_ref().map_or(&[], |replacement| &replacement.instance_types)
+    command
+        .replacement
+        .as_ref()
+        .map_or(&[], |replacement| &replacement.instance_types)
 }
 
 /// Returns the size of the value as JSON, without allocating it. The moves of a large cluster take many megabytes.

@@ -29,7 +29,11 @@ impl UnreadableObjects {
             let mut error = error.to_string();
             error.truncate(error.floor_char_boundary(MAX_ERROR_BYTES));
             let object = format!("{} {}", entry.kind().name(), entry.name());
-            self.0.push(Unreadable { kind: entry.kind(), object, error });
+            self.0.push(Unreadable {
+                kind: entry.kind(),
+                object,
+                error,
+            });
         };
         entry.object().map_err(record).ok()
     }
@@ -39,7 +43,9 @@ impl UnreadableObjects {
         let Unreadable { object, error, .. } = self.0.first()?;
         let message = match self.0.len() {
             1 => format!("{object} cannot be parsed and was skipped: {error}."),
-            count => format!("{count} objects cannot be parsed and were skipped. The first is {object}: {error}."),
+            count => format!(
+                "{count} objects cannot be parsed and were skipped. The first is {object}: {error}."
+            ),
         };
         let objects = self.0.iter().map(|unreadable| &unreadable.object);
         Some(Warning::new(WarningReason::UnreadableObject, message).with_objects(objects))

@@ -38,17 +38,23 @@ impl DryRuns {
         let subjects = if !settings.hold_enabled || shared.excludes(namespace) {
             Vec::new()
         } else {
-            shared.index.map_protected(namespace, &settings.default_policy, |workload, protection| {
-                let deployment = workload.deployment;
-                let subject = Subject {
-                    uid: deployment.uid.clone(),
-                    generation: deployment.generation,
-                    autoscaler_uid: workload.autoscaler.map(|autoscaler| autoscaler.object.uid.clone()),
-                    methods: trial::methods(workload, &protection.settings),
-                    protection,
-                };
-                (WorkloadKey::for_workload(deployment).name, subject)
-            })
+            shared.index.map_protected(
+                namespace,
+                &settings.default_policy,
+                |workload, protection| {
+                    let deployment = workload.deployment;
+                    let subject = Subject {
+                        uid: deployment.uid.clone(),
+                        generation: deployment.generation,
+                        autoscaler_uid: workload
+                            .autoscaler
+                            .map(|autoscaler| autoscaler.object.uid.clone()),
+                        methods: trial::methods(workload, &protection.settings),
+                        protection,
+                    };
+                    (WorkloadKey::for_workload(deployment).name, subject)
+                },
+            )
         };
         let mut schedule = self.schedule.lock();
         schedule.update(namespace, subjects, Instant::now());
@@ -69,12 +75,20 @@ impl DryRuns {
                 continue;
             };
             let Some(writes) = writes_to_try(shared, &key, &subject) else {
-                self.schedule.lock().record(&key, &subject, Attempt::Postponed, false, Instant::now());
+                self.schedule.lock().record(
+                    &key,
+                    &subject,
+                    Attempt::Postponed,
+                    false,
+                    Instant::now(),
+                );
                 tokio::task::yield_now().await;
                 continue;
             };
             let attempt = try_in_order(shared, &writes).await;
-            self.schedule.lock().record(&key, &subject, attempt, true, Instant::now());
+            self.schedule
+                .lock()
+                .record(&key, &subject, attempt, true, Instant::now());
             // This also reevaluates how long the workload's pods have been unready, which causes no watch event.
             shared.dirty.mark_policies(&key.namespace);
             tokio::time::sleep(MIN_INTERVAL).await;
@@ -83,14 +97,26 @@ impl DryRuns {
 }
 
 /// Returns the first write of each method, or `None` if the workload cannot be checked now.
-fn writes_to_try(shared: &Shared, key: &WorkloadKey, subject: &Subject) -> Option<Vec<(Mode, Action)>> {
+fn writes_to_try(
+    shared: &Shared,
+    key: &WorkloadKey,
+    subject: &Subject,
+) -> Option<Vec<(Mode, Action)>> {
     let (settings, now) = (&subject.protection.settings, Clock::wall());
-    shared.index.with_deployment(key, &shared.settings.load().default_policy, |_, workload, holds| {
-        if trial::is_in_handover(workload, &holds) {
-            return None;
-        }
-        subject.methods.iter().map(|mode| Some((*mode, trial::first_write(workload, settings, *mode, now)?))).collect()
-    })?
+    shared.index.with_deployment(
+        key,
+        &shared.settings.load().default_policy,
+        |_, workload, holds| {
+            if trial::is_in_handover(workload, &holds) {
+                return None;
+            }
+            subject
+                .methods
+                .iter()
+                .map(|mode| Some((*mode, trial::first_write(workload, settings, *mode, now)?)))
+                .collect()
+        },
+    )?
 }
 
 /// Tries the writes until the API server accepts one.

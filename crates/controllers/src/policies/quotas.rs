@@ -24,16 +24,28 @@ pub fn resource() -> ApiResource {
 
 /// Projects a ResourceQuota.
 pub fn project(quota: &DynamicObject) -> Option<ResourceQuota> {
-    serde_json::to_value(quota).and_then(serde_json::from_value).ok()
+    serde_json::to_value(quota)
+        .and_then(serde_json::from_value)
+        .ok()
 }
 
 /// Reads the spec of a running pod.
-pub async fn read_spec(client: &Client, namespace: &str, name: &str) -> Result<PodSpec, ApplyError> {
-    let pods: Api<DynamicObject> =
-        Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<core::Pod>(&()));
+pub async fn read_spec(
+    client: &Client,
+    namespace: &str,
+    name: &str,
+) -> Result<PodSpec, ApplyError> {
+    let pods: Api<DynamicObject> = Api::namespaced_with(
+        client.clone(),
+        namespace,
+        &ApiResource::erase::<core::Pod>(&()),
+    );
     let object = format!("Pod {namespace}/{name}");
     let pod = with_timeout(object.clone(), pods.get(name)).await?;
-    PodSpec::deserialize(&pod.data["spec"]).map_err(|error| ApplyError::Refused { object, message: error.to_string() })
+    PodSpec::deserialize(&pod.data["spec"]).map_err(|error| ApplyError::Refused {
+        object,
+        message: error.to_string(),
+    })
 }
 
 /// The cached ResourceQuotas by namespace and name. A change enqueues the namespace's policies. Cheap to clone.
@@ -46,17 +58,32 @@ pub struct Quotas {
 impl Quotas {
     /// Creates an empty cache.
     pub fn new(dirty: Dirty) -> Self {
-        Self { by_namespace: Arc::default(), dirty }
+        Self {
+            by_namespace: Arc::default(),
+            dirty,
+        }
     }
 
     /// Starts the watch that fills the cache. Nothing waits for it, because custom RBAC may not grant it.
     pub fn watch(&self, watches: &Watches) {
         let api = Api::all_with(watches.client.clone(), &resource());
-        watches.start("ResourceQuotas", api, watcher::Config::default(), project, self.clone());
+        watches.start(
+            "ResourceQuotas",
+            api,
+            watcher::Config::default(),
+            project,
+            self.clone(),
+        );
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<ResourceQuota> {
-        self.by_namespace.lock().get(namespace).into_iter().flat_map(BTreeMap::values).cloned().collect()
+        self.by_namespace
+            .lock()
+            .get(namespace)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .cloned()
+            .collect()
     }
 }
 
@@ -64,16 +91,26 @@ impl Sink<ResourceQuota> for Quotas {
     fn replace(&mut self, quotas: Vec<ResourceQuota>) {
         let mut listed: HashMap<String, BTreeMap<_, _>> = HashMap::new();
         for quota in quotas {
-            listed.entry(quota.metadata.namespace.clone()).or_default().insert(quota.metadata.name.clone(), quota);
+            listed
+                .entry(quota.metadata.namespace.clone())
+                .or_default()
+                .insert(quota.metadata.name.clone(), quota);
         }
         let mut current = self.by_namespace.lock();
         let previous = std::mem::replace(&mut *current, listed);
-        previous.keys().chain(current.keys()).for_each(|namespace| self.dirty.mark_policies(namespace));
+        previous
+            .keys()
+            .chain(current.keys())
+            .for_each(|namespace| self.dirty.mark_policies(namespace));
     }
 
     fn apply(&mut self, quota: ResourceQuota) {
         let namespace = quota.metadata.namespace.clone();
-        self.by_namespace.lock().entry(namespace.clone()).or_default().insert(quota.metadata.name.clone(), quota);
+        self.by_namespace
+            .lock()
+            .entry(namespace.clone())
+            .or_default()
+            .insert(quota.metadata.name.clone(), quota);
         self.dirty.mark_policies(&namespace);
     }
 

@@ -41,7 +41,9 @@ impl Subject {
     /// with the replica count, and the status must not change with it.
     fn result_applies_to(&self, next: &Self) -> bool {
         let (before, after) = (&self.protection.settings, &next.protection.settings);
-        self.uid == next.uid && before.is_auto == after.is_auto && (after.is_auto || before.mode == after.mode)
+        self.uid == next.uid
+            && before.is_auto == after.is_auto
+            && (after.is_auto || before.mode == after.mode)
     }
 }
 
@@ -78,15 +80,27 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Replaces the workloads of a namespace. New and changed workloads become due.
-    pub(super) fn update(&mut self, namespace: &str, subjects: Vec<(Box<str>, Subject)>, now: Instant) {
+    pub(super) fn update(
+        &mut self,
+        namespace: &str,
+        subjects: Vec<(Box<str>, Subject)>,
+        now: Instant,
+    ) {
         let mut known = self.entries.remove(namespace).unwrap_or_default();
         let entries = subjects.into_iter().map(|(name, subject)| {
             let entry = match known.remove(&name) {
                 Some(entry) if entry.subject == subject => entry,
-                Some(entry) if entry.subject.result_applies_to(&subject) => {
-                    Entry { subject, due: entry.due.min(now), ..entry }
-                }
-                _ => Entry { subject, result: None, due: now, failing_since: None },
+                Some(entry) if entry.subject.result_applies_to(&subject) => Entry {
+                    subject,
+                    due: entry.due.min(now),
+                    ..entry
+                },
+                _ => Entry {
+                    subject,
+                    result: None,
+                    due: now,
+                    failing_since: None,
+                },
             };
             (name, entry)
         });
@@ -99,19 +113,29 @@ impl Schedule {
     /// Returns the results in a namespace, by qualified name.
     pub(super) fn results(&self, namespace: &str) -> BTreeMap<Box<str>, Writes> {
         let entries = self.entries.get(namespace).into_iter().flatten();
-        entries.filter_map(|(name, entry)| Some((name.clone(), entry.result.clone()?))).collect()
+        entries
+            .filter_map(|(name, entry)| Some((name.clone(), entry.result.clone()?)))
+            .collect()
     }
 
     /// Returns the workload to check now. A first check that a policy's status waits for has priority.
     pub(super) fn next(&self, now: Instant) -> Option<(WorkloadKey, Subject)> {
-        let may_repeat = self.last_repeat.is_none_or(|last| now >= last + REPEAT_INTERVAL);
-        let all = self.entries.iter().flat_map(|(namespace, named)| named.iter().map(move |entry| (namespace, entry)));
-        let is_awaited =
-            |entry: &Entry| !entry.is_repeat() && matches!(entry.subject.protection.source, Source::Policy(_));
+        let may_repeat = self
+            .last_repeat
+            .is_none_or(|last| now >= last + REPEAT_INTERVAL);
+        let all = self
+            .entries
+            .iter()
+            .flat_map(|(namespace, named)| named.iter().map(move |entry| (namespace, entry)));
+        let is_awaited = |entry: &Entry| {
+            !entry.is_repeat() && matches!(entry.subject.protection.source, Source::Policy(_))
+        };
         all.filter(|(_, (_, entry))| entry.due <= now && (may_repeat || !entry.is_repeat()))
             .filter(|(_, (_, entry))| !entry.subject.methods.is_empty())
             .min_by_key(|(_, (_, entry))| (!is_awaited(entry), entry.due))
-            .map(|(namespace, (name, entry))| (WorkloadKey::new(namespace, name), entry.subject.clone()))
+            .map(|(namespace, (name, entry))| {
+                (WorkloadKey::new(namespace, name), entry.subject.clone())
+            })
     }
 
     /// Records a check of `subject`. `was_sent` is false if it needed no request.
@@ -123,7 +147,11 @@ impl Schedule {
         was_sent: bool,
         now: Instant,
     ) {
-        let Some(entry) = self.entries.get_mut(&key.namespace).and_then(|named| named.get_mut(&key.name)) else {
+        let Some(entry) = self
+            .entries
+            .get_mut(&key.namespace)
+            .and_then(|named| named.get_mut(&key.name))
+        else {
             return;
         };
         if was_sent && entry.is_repeat() {
@@ -135,17 +163,27 @@ impl Schedule {
         let delay = match attempt {
             Attempt::Postponed => RETRY_POSTPONED,
             Attempt::Finished(writes) => {
-                let delay = if writes == Writes::Accepted { RECHECK_ACCEPTED } else { RECHECK_REJECTED };
+                let delay = if writes == Writes::Accepted {
+                    RECHECK_ACCEPTED
+                } else {
+                    RECHECK_REJECTED
+                };
                 (entry.result, entry.failing_since) = (Some(writes), None);
                 delay
             }
-            Attempt::Failed(error) if now >= *entry.failing_since.get_or_insert(now) + MAX_FAILING => {
+            Attempt::Failed(error)
+                if now >= *entry.failing_since.get_or_insert(now) + MAX_FAILING =>
+            {
                 entry.result = Some(Writes::Failing(error));
                 RECHECK_REJECTED
             }
             Attempt::Failed(_) => RETRY_FAILED,
         };
         // A workload that changed during the check remains due.
-        entry.due = if entry.subject == *subject { now + delay } else { now };
+        entry.due = if entry.subject == *subject {
+            now + delay
+        } else {
+            now
+        };
     }
 }

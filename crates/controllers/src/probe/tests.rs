@@ -28,13 +28,20 @@ struct Stored {
 
 impl Stored {
     fn respond(&mut self, request: &RecordedRequest) -> Reply {
-        if request.method_and_path.starts_with("POST /apis/events.k8s.io/") {
+        if request
+            .method_and_path
+            .starts_with("POST /apis/events.k8s.io/")
+        {
             self.events.push(request.body.clone());
             return Reply::Json(request.body.clone());
         }
-        if request.method_and_path.starts_with("GET /apis/admissionregistration.k8s.io/") {
+        if request
+            .method_and_path
+            .starts_with("GET /apis/admissionregistration.k8s.io/")
+        {
             let entry = |name: &str, path: &str| {
-                let service = json!({ "namespace": "belay-system", "name": "belay-webhook", "path": path });
+                let service =
+                    json!({ "namespace": "belay-system", "name": "belay-webhook", "path": path });
                 json!({ "name": name, "sideEffects": "None", "admissionReviewVersions": ["v1"],
                     "clientConfig": { "service": service, "caBundle": "eA==" } })
             };
@@ -44,7 +51,9 @@ impl Stored {
                 "webhooks": [entry(EVICTION_ENTRY, "/validate/eviction"), entry(CANARY_ENTRY, "/validate/canary")],
             }));
         }
-        let nonce = request.body["metadata"]["annotations"][ANNOTATION].as_str().expect("the eviction has no nonce");
+        let nonce = request.body["metadata"]["annotations"][ANNOTATION]
+            .as_str()
+            .expect("the eviction has no nonce");
         match self.connectivity {
             Connectivity::Open => Reply::NoSuchPod(vec![echo(nonce, "belay-webhook-1").unwrap()]),
             Connectivity::Blocked => Reply::NoSuchPod(Vec::new()),
@@ -60,12 +69,19 @@ struct Fixture {
 }
 
 async fn fixture() -> Fixture {
-    let stored = Arc::new(Mutex::new(Stored { connectivity: Connectivity::Open, events: Vec::new() }));
+    let stored = Arc::new(Mutex::new(Stored {
+        connectivity: Connectivity::Open,
+        events: Vec::new(),
+    }));
     let server_state = Arc::clone(&stored);
     let api = ApiServer::start(move |request| server_state.lock().respond(request)).await;
     let (applier, leadership, metrics) =
         testing::leading_applier(&api, Resources::default(), Some("belay-controller-0"));
-    let own_pod = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
+    let own_pod = OwnPod {
+        namespace: "belay-system".into(),
+        name: "belay-controller-0".into(),
+        uid: "own".into(),
+    };
     let prober = Prober::new(api.client.clone(), "belay-system".into(), "belay".into());
     let memory = ProbeHistory::default();
     let controller = Controller {
@@ -79,7 +95,11 @@ async fn fixture() -> Fixture {
         reachability: watch::Sender::default(),
         last_config_error: None,
     };
-    Fixture { stored, controller, _api: api }
+    Fixture {
+        stored,
+        controller,
+        _api: api,
+    }
 }
 
 impl Fixture {
@@ -91,7 +111,8 @@ impl Fixture {
     /// Returns the value of `belay_probe_reached`.
     fn reached(&self) -> Option<String> {
         let text = self.controller.metrics.encode().unwrap();
-        text.lines().find_map(|line| Some(line.strip_prefix("belay_probe_reached ")?.to_owned()))
+        text.lines()
+            .find_map(|line| Some(line.strip_prefix("belay_probe_reached ")?.to_owned()))
     }
 
     /// Waits for the next Event.
@@ -104,7 +125,9 @@ impl Fixture {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, next).await.expect("timed out waiting for an Event")
+        tokio::time::timeout(TIMEOUT, next)
+            .await
+            .expect("timed out waiting for an Event")
     }
 }
 
@@ -114,22 +137,51 @@ async fn outage_and_recovery_each_publish_one_event() {
     assert_eq!(stage.probe(Connectivity::Open).await, INTERVAL);
     assert_eq!(stage.reached().as_deref(), Some("1"));
     for _ in 0..4 {
-        assert_eq!(stage.probe(Connectivity::Blocked).await, RETRY_INTERVAL, "probes more often during an outage");
-        assert_eq!(stage.reached().as_deref(), Some("0"), "the metric must be 0 from the first failed probe");
+        assert_eq!(
+            stage.probe(Connectivity::Blocked).await,
+            RETRY_INTERVAL,
+            "probes more often during an outage"
+        );
+        assert_eq!(
+            stage.reached().as_deref(),
+            Some("0"),
+            "the metric must be 0 from the first failed probe"
+        );
     }
-    assert!(matches!(*stage.controller.reachability.borrow(), Reachability::Lost(_)));
+    assert!(matches!(
+        *stage.controller.reachability.borrow(),
+        Reachability::Lost(_)
+    ));
     let lost = stage.event().await;
-    assert_eq!((&lost["reason"], &lost["type"]), (&json!("WebhookNotReached"), &json!("Warning")));
+    assert_eq!(
+        (&lost["reason"], &lost["type"]),
+        (&json!("WebhookNotReached"), &json!("Warning"))
+    );
     let regarding = json!({ "apiVersion": "v1", "kind": "Pod", "namespace": "belay-system",
         "name": "belay-controller-0", "uid": "own" });
     assert_eq!(lost["regarding"], regarding);
-    assert!(lost["note"].as_str().unwrap().contains("no webhook replica answered"), "{lost}");
+    assert!(
+        lost["note"]
+            .as_str()
+            .unwrap()
+            .contains("no webhook replica answered"),
+        "{lost}"
+    );
     assert_eq!(stage.probe(Connectivity::Open).await, INTERVAL);
-    assert_eq!(*stage.controller.reachability.borrow(), Reachability::NoKnownOutage);
+    assert_eq!(
+        *stage.controller.reachability.borrow(),
+        Reachability::NoKnownOutage
+    );
     let recovered = stage.event().await;
-    assert_eq!((&recovered["reason"], &recovered["type"]), (&json!("WebhookReached"), &json!("Normal")));
+    assert_eq!(
+        (&recovered["reason"], &recovered["type"]),
+        (&json!("WebhookReached"), &json!("Normal"))
+    );
     assert_eq!(stage.reached().as_deref(), Some("1"));
-    assert!(stage.stored.lock().events.is_empty(), "each Event is published once");
+    assert!(
+        stage.stored.lock().events.is_empty(),
+        "each Event is published once"
+    );
 }
 
 #[tokio::test]
@@ -141,31 +193,52 @@ async fn forbidden_probe_reports_no_reachability() {
         assert_eq!(stage.reached(), None);
     }
     let text = stage.controller.metrics.encode().unwrap();
-    assert!(text.contains("belay_probes_total{result=\"Refused\"} 3"), "{text}");
+    assert!(
+        text.contains("belay_probes_total{result=\"Refused\"} 3"),
+        "{text}"
+    );
     stage.probe(Connectivity::Blocked).await;
     stage.probe(Connectivity::Blocked).await;
-    assert_eq!(stage.event().await["reason"], "WebhookNotReached", "forbidden probes must publish no Event");
+    assert_eq!(
+        stage.event().await["reason"],
+        "WebhookNotReached",
+        "forbidden probes must publish no Event"
+    );
 }
 
 #[tokio::test]
 async fn follower_does_not_probe_and_clears_metrics() {
     let mut stage = fixture().await;
     stage.probe(Connectivity::Open).await;
-    let (leadership, metrics) = (Arc::clone(&stage.controller.leadership), Arc::clone(&stage.controller.metrics));
+    let (leadership, metrics) = (
+        Arc::clone(&stage.controller.leadership),
+        Arc::clone(&stage.controller.metrics),
+    );
     stage.stored.lock().connectivity = Connectivity::Blocked;
     leadership.lose();
-    let Fixture { controller, stored, _api: api } = stage;
+    let Fixture {
+        controller,
+        stored,
+        _api: api,
+    } = stage;
     api.take_requests();
     let stop = CancellationToken::new();
     let running = tokio::spawn(controller.run(stop.clone()));
-    let metric_equals = |value: &str| metrics.encode().unwrap().contains(&format!("belay_probe_reached {value}\n"));
+    let metric_equals = |value: &str| {
+        metrics
+            .encode()
+            .unwrap()
+            .contains(&format!("belay_probe_reached {value}\n"))
+    };
     let wait_until = async |condition: &dyn Fn() -> bool| {
         let waiting = async {
             while !condition() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, waiting).await.expect("timed out waiting for the condition");
+        tokio::time::timeout(TIMEOUT, waiting)
+            .await
+            .expect("timed out waiting for the condition");
     };
     wait_until(&|| !metric_equals("1")).await;
     assert!(api.take_requests().is_empty() && !metric_equals("0"));
@@ -173,5 +246,8 @@ async fn follower_does_not_probe_and_clears_metrics() {
     wait_until(&|| metric_equals("0")).await;
     stop.cancel();
     running.await.unwrap();
-    assert!(stored.lock().events.is_empty(), "a single failed probe must publish no Event");
+    assert!(
+        stored.lock().events.is_empty(),
+        "a single failed probe must publish no Event"
+    );
 }

@@ -33,7 +33,9 @@ struct ReconcileCall {
 
 impl ReconcileCall {
     fn end(self, requeue_at: Option<Timestamp>) {
-        self.end.send(requeue_at).expect("the queue dropped the reconcile");
+        self.end
+            .send(requeue_at)
+            .expect("the queue dropped the reconcile");
     }
 }
 
@@ -54,15 +56,22 @@ impl Reconciler for MockReconciler {
     }
 
     async fn reconcile(&self, key: &u32) -> Option<Timestamp> {
-        assert!(self.shared.in_flight.lock().insert(*key), "{key} is reconciled concurrently");
+        assert!(
+            self.shared.in_flight.lock().insert(*key),
+            "{key} is reconciled concurrently"
+        );
         let in_flight_count = self.shared.in_flight.lock().len();
         {
             let mut max = self.shared.max_in_flight.lock();
             *max = in_flight_count.max(*max);
         }
         let (end, ended) = oneshot::channel();
-        self.calls.send(ReconcileCall { key: *key, end }).expect("the test dropped the receiver");
-        let requeue_at = ended.await.expect("the test dropped the reconcile without ending it");
+        self.calls
+            .send(ReconcileCall { key: *key, end })
+            .expect("the test dropped the receiver");
+        let requeue_at = ended
+            .await
+            .expect("the test dropped the reconcile without ending it");
         self.shared.in_flight.lock().remove(key);
         requeue_at
     }
@@ -91,17 +100,32 @@ struct Running {
 
 /// Starts a queue for these keys, as a follower with an unsynced cache.
 fn start(keys: impl IntoIterator<Item = u32>) -> Running {
-    let shared = Arc::new(Shared { all_keys: Mutex::new(keys.into_iter().collect()), ..Shared::default() });
+    let shared = Arc::new(Shared {
+        all_keys: Mutex::new(keys.into_iter().collect()),
+        ..Shared::default()
+    });
     let (sender, calls) = mpsc::unbounded_channel();
     let (observed_sender, observed) = watch::channel(None);
-    let reconciler = MockReconciler { shared: Arc::clone(&shared), calls: sender, observed: observed_sender };
+    let reconciler = MockReconciler {
+        shared: Arc::clone(&shared),
+        calls: sender,
+        observed: observed_sender,
+    };
     let (leadership, stop) = (Arc::new(Leadership::default()), CancellationToken::new());
     let health = Health::new("numbers", Gauge::default());
     let task = tokio::spawn({
         let (leadership, stop, health) = (Arc::clone(&leadership), stop.clone(), health.clone());
         async move { run(reconciler, &leadership, &[health], stop).await }
     });
-    Running { shared, calls, observed, leadership, health, stop, task }
+    Running {
+        shared,
+        calls,
+        observed,
+        leadership,
+        health,
+        stop,
+        task,
+    }
 }
 
 /// Starts a queue as the leader with a synced cache.
@@ -120,7 +144,10 @@ impl Running {
 
     /// Waits for the next reconcile to start.
     async fn next(&mut self) -> ReconcileCall {
-        tokio::time::timeout(TIMEOUT, self.calls.recv()).await.expect("no reconcile started").unwrap()
+        tokio::time::timeout(TIMEOUT, self.calls.recv())
+            .await
+            .expect("no reconcile started")
+            .unwrap()
     }
 
     /// Asserts that this key is reconciled next, and ends that reconcile.
@@ -135,7 +162,11 @@ impl Running {
         let mut keys: BTreeSet<_> = keys.into_iter().collect();
         while !keys.is_empty() {
             let call = self.next().await;
-            assert!(keys.remove(&call.key), "unexpected reconcile of {}", call.key);
+            assert!(
+                keys.remove(&call.key),
+                "unexpected reconcile of {}",
+                call.key
+            );
             call.end(None);
         }
     }
@@ -143,7 +174,10 @@ impl Running {
     /// Waits until the queue observes this leadership state.
     async fn observes(&mut self, leading: bool) {
         let seen = self.observed.wait_for(|seen| *seen == Some(leading));
-        tokio::time::timeout(TIMEOUT, seen).await.expect("the leadership state was not observed").unwrap();
+        tokio::time::timeout(TIMEOUT, seen)
+            .await
+            .expect("the leadership state was not observed")
+            .unwrap();
     }
 
     /// Waits until the queue has taken all changed keys.
@@ -153,16 +187,23 @@ impl Running {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(TIMEOUT, taken).await.expect("the changed keys were not taken");
+        tokio::time::timeout(TIMEOUT, taken)
+            .await
+            .expect("the changed keys were not taken");
     }
 
     async fn wait_until_stopped(self) {
-        tokio::time::timeout(TIMEOUT, self.task).await.expect("the queue did not stop").unwrap();
+        tokio::time::timeout(TIMEOUT, self.task)
+            .await
+            .expect("the queue did not stop")
+            .unwrap();
     }
 }
 
 fn millis_from_now(millis: i64) -> Timestamp {
-    Clock::wall().checked_add(SignedDuration::from_millis(millis)).unwrap()
+    Clock::wall()
+        .checked_add(SignedDuration::from_millis(millis))
+        .unwrap()
 }
 
 /// Returns a time after the end of any test.
@@ -177,7 +218,10 @@ async fn key_is_reconciled_on_change_and_on_timer() {
     let requeue_at = millis_from_now(50);
     running.expect_reconcile(1, Some(requeue_at)).await;
     running.expect_reconcile(1, None).await;
-    assert!(Clock::wall() >= requeue_at, "the key was reconciled before its timer expired");
+    assert!(
+        Clock::wall() >= requeue_at,
+        "the key was reconciled before its timer expired"
+    );
     // Without a timer, key 1 is reconciled only when it changes, so key 2 is next.
     running.touch([2]);
     running.expect_reconcile(2, None).await;
@@ -194,7 +238,10 @@ async fn change_reconciles_immediately_and_resets_timer() {
     let requeue_at = millis_from_now(50);
     running.expect_reconcile(1, Some(requeue_at)).await;
     running.expect_reconcile(1, Some(never())).await;
-    assert!(Clock::wall() >= requeue_at, "the key was reconciled before its new timer expired");
+    assert!(
+        Clock::wall() >= requeue_at,
+        "the key was reconciled before its new timer expired"
+    );
     running.touch([2]);
     running.expect_reconcile(2, None).await;
 }
@@ -223,7 +270,10 @@ async fn concurrency_is_limited_and_no_key_is_lost() {
     running.touch(50..60);
     let mut seen: BTreeSet<_> = in_flight.iter().map(|call| call.key).collect();
     while seen.len() < 60 {
-        in_flight.pop().expect("no reconcile is in progress").end(None);
+        in_flight
+            .pop()
+            .expect("no reconcile is in progress")
+            .end(None);
         let next = running.next().await;
         assert!(seen.insert(next.key), "{} was reconciled twice", next.key);
         in_flight.push(next);
@@ -240,7 +290,10 @@ async fn urgent_key_overtakes_due_keys() {
         in_flight.push(running.next().await);
     }
     running.touch([URGENT]);
-    in_flight.pop().expect("no reconcile is in progress").end(None);
+    in_flight
+        .pop()
+        .expect("no reconcile is in progress")
+        .end(None);
     let next = running.next().await;
     assert_eq!(next.key, URGENT);
     for call in in_flight.into_iter().chain([next]) {
@@ -265,7 +318,11 @@ async fn follower_skips_work_and_new_leader_reconciles_every_key() {
 async fn existing_leader_reconciles_every_key_immediately() {
     let started_at = tokio::time::Instant::now();
     leading([1, 2]).expect_reconciles([1, 2]).await;
-    assert!(started_at.elapsed() < Duration::from_secs(1), "{:?}", started_at.elapsed());
+    assert!(
+        started_at.elapsed() < Duration::from_secs(1),
+        "{:?}",
+        started_at.elapsed()
+    );
 }
 
 #[tokio::test]
@@ -328,26 +385,48 @@ async fn stop_finishes_running_reconciles_and_starts_none() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        assert!(!running.task.is_finished(), "the queue stopped while key {} was being reconciled", call.key);
+        assert!(
+            !running.task.is_finished(),
+            "the queue stopped while key {} was being reconciled",
+            call.key
+        );
         running.touch([call.key, 3]);
         call.end(Some(millis_from_now(0)));
     }
     let mut calls = std::mem::replace(&mut running.calls, mpsc::unbounded_channel().1);
     running.wait_until_stopped().await;
-    assert!(calls.recv().await.is_none(), "a reconcile started after the stop");
+    assert!(
+        calls.recv().await.is_none(),
+        "a reconcile started after the stop"
+    );
 }
 
 #[test]
 fn due_queue_is_fifo_with_urgent_keys_first() {
     let mut due = DueQueue::default();
-    for (key, is_urgent) in [("z", false), ("a", false), ("m", false), ("u", true), ("m", true), ("z", false)] {
+    for (key, is_urgent) in [
+        ("z", false),
+        ("a", false),
+        ("m", false),
+        ("u", true),
+        ("m", true),
+        ("z", false),
+    ] {
         due.insert(key, is_urgent);
     }
-    assert_eq!(due.take(2, &HashSet::from(["u"])), ["m", "z"], "a key that is being reconciled waits");
+    assert_eq!(
+        due.take(2, &HashSet::from(["u"])),
+        ["m", "z"],
+        "a key that is being reconciled waits"
+    );
     assert_eq!(due.take(9, &HashSet::new()), ["u", "a"]);
     assert!(due.take(9, &HashSet::new()).is_empty() && due.queued.is_empty());
     due.insert("m", false);
-    assert_eq!(due.take(9, &HashSet::new()), ["m"], "a taken key can be queued again");
+    assert_eq!(
+        due.take(9, &HashSet::new()),
+        ["m"],
+        "a taken key can be queued again"
+    );
 }
 
 #[test]
@@ -373,14 +452,35 @@ fn failed_write_is_retried_soon_unless_rejected() {
         (ApplyError::NotLeading { object: object() }, RETRY),
         (ApplyError::Conflict { object: object() }, RETRY),
         (ApplyError::Gone { object: object() }, RETRY),
-        (ApplyError::Unreachable { object: object(), message: message() }, RETRY),
-        (ApplyError::Forbidden { object: object(), message: message() }, RETRY_REFUSED),
-        (ApplyError::Refused { object: object(), message: message() }, RETRY_REFUSED),
+        (
+            ApplyError::Unreachable {
+                object: object(),
+                message: message(),
+            },
+            RETRY,
+        ),
+        (
+            ApplyError::Forbidden {
+                object: object(),
+                message: message(),
+            },
+            RETRY_REFUSED,
+        ),
+        (
+            ApplyError::Refused {
+                object: object(),
+                message: message(),
+            },
+            RETRY_REFUSED,
+        ),
     ];
     for (error, delay) in table {
         assert_eq!(retry_at(&error, now), now + delay, "{error}");
     }
-    assert_eq!(retry_at(&ApplyError::Gone { object: object() }, Timestamp::MAX), Timestamp::MAX);
+    assert_eq!(
+        retry_at(&ApplyError::Gone { object: object() }, Timestamp::MAX),
+        Timestamp::MAX
+    );
 }
 
 #[test]
@@ -390,18 +490,41 @@ fn consecutive_pod_write_failures_back_off() {
     let (object, message) = (|| "Pod ci/w".to_owned(), || "words".to_owned());
     let table: [(ApplyError, &[i64]); 4] = [
         (ApplyError::Conflict { object: object() }, &[2, 4, 8]),
-        (ApplyError::Unreachable { object: object(), message: message() }, &[2, 4, 8, 16, 30, 30]),
-        (ApplyError::Forbidden { object: object(), message: message() }, &[15, 30, 60, 120, 240, 300]),
-        (ApplyError::Refused { object: object(), message: message() }, &[300, 300]),
+        (
+            ApplyError::Unreachable {
+                object: object(),
+                message: message(),
+            },
+            &[2, 4, 8, 16, 30, 30],
+        ),
+        (
+            ApplyError::Forbidden {
+                object: object(),
+                message: message(),
+            },
+            &[15, 30, 60, 120, 240, 300],
+        ),
+        (
+            ApplyError::Refused {
+                object: object(),
+                message: message(),
+            },
+            &[300, 300],
+        ),
     ];
     for (error, seconds) in table {
         let failures = Failures::default();
         let next_delay = || {
-            handle_pod_write_error(&pod, "not written", &error, failures.add(&pod), now).duration_since(now).as_secs()
+            handle_pod_write_error(&pod, "not written", &error, failures.add(&pod), now)
+                .duration_since(now)
+                .as_secs()
         };
         let delays: Vec<_> = seconds.iter().map(|_| next_delay()).collect();
         assert_eq!(delays, seconds, "{error}");
-        assert_eq!(handle_pod_write_error(&pod, "not written", &error, u32::MAX, Timestamp::MAX), Timestamp::MAX);
+        assert_eq!(
+            handle_pod_write_error(&pod, "not written", &error, u32::MAX, Timestamp::MAX),
+            Timestamp::MAX
+        );
         failures.forget(&pod);
         assert_eq!(failures.add(&pod), 0);
     }
@@ -409,25 +532,53 @@ fn consecutive_pod_write_failures_back_off() {
 
 #[test]
 fn write_is_pending_until_cache_has_new_version() {
-    let old = |uid: &str, version: &str| Superseded { uid: uid.into(), version: version.into() };
+    let old = |uid: &str, version: &str| Superseded {
+        uid: uid.into(),
+        version: version.into(),
+    };
     let cached = |versions: &[(&str, &str)]| {
-        let owned: Vec<_> = versions.iter().map(|(uid, version)| ((*uid).to_owned(), (*version).to_owned())).collect();
+        let owned: Vec<_> = versions
+            .iter()
+            .map(|(uid, version)| ((*uid).to_owned(), (*version).to_owned()))
+            .collect();
         owned.into_iter()
     };
     let pending = PendingWrites::default();
-    assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])), "nothing was written");
+    assert!(
+        !pending.is_cache_stale(&1, cached(&[("a", "1")])),
+        "nothing was written"
+    );
     pending.add(&1, vec![old("a", "1")]);
     pending.add(&1, vec![old("b", "5"), old("a", "2")]);
     pending.add(&2, Vec::new());
-    for versions in [[("a", "1"), ("b", "6")], [("a", "2"), ("b", "6")], [("a", "3"), ("b", "5")]] {
-        assert!(pending.is_cache_stale(&1, cached(&versions)), "{versions:?}");
+    for versions in [
+        [("a", "1"), ("b", "6")],
+        [("a", "2"), ("b", "6")],
+        [("a", "3"), ("b", "5")],
+    ] {
+        assert!(
+            pending.is_cache_stale(&1, cached(&versions)),
+            "{versions:?}"
+        );
     }
-    assert!(!pending.is_cache_stale(&2, cached(&[("a", "1")])), "another key, or a write that changed nothing");
-    assert!(!pending.is_cache_stale(&1, cached(&[("a", "3"), ("b", "6")])), "the cache has caught up");
-    assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])), "the entry is cleared");
+    assert!(
+        !pending.is_cache_stale(&2, cached(&[("a", "1")])),
+        "another key, or a write that changed nothing"
+    );
+    assert!(
+        !pending.is_cache_stale(&1, cached(&[("a", "3"), ("b", "6")])),
+        "the cache has caught up"
+    );
+    assert!(
+        !pending.is_cache_stale(&1, cached(&[("a", "1")])),
+        "the entry is cleared"
+    );
 
     pending.add(&1, vec![old("a", "1")]);
-    assert!(!pending.is_cache_stale(&1, cached(&[])), "the object is gone");
+    assert!(
+        !pending.is_cache_stale(&1, cached(&[])),
+        "the object is gone"
+    );
     pending.add(&1, vec![old("a", "1")]);
     pending.forget(&1);
     assert!(!pending.is_cache_stale(&1, cached(&[("a", "1")])));

@@ -13,6 +13,10 @@ fn annotation_value_is_parsed_like_karpenter() {
         ("2562047h", Some(Timestamp::MAX), DoNotDisrupt::Always),
     ];
     for (value, started, expected) in table {
-        assert_eq!(DoNotDisrupt::parse(value, started, at(1000)), expected, "{value} since {started:?}");
+        assert_eq!(
+            DoNotDisrupt::parse(value, started, at(1000)),
+            expected,
+            "{value} since {started:?}"
+        );
     }
 }

@@ -36,6 +36,10 @@ fn durations_are_parsed_like_go() {
         ("false", None),
         ("1H", None),
     ] {
-        assert_eq!(parse(text), nanos.map(SignedDuration::from_nanos), "{text:?}");
+        assert_eq!(
+            parse(text),
+            nanos.map(SignedDuration::from_nanos),
+            "{text:?}"
+        );
     }
 }

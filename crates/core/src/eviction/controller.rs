@@ -65,7 +65,10 @@ impl Controller {
     ///
     /// An owner that ties the pod to a node or to a name counts even if it is not marked as the controller, as in
     /// Karpenter (`pkg/utils/pod/scheduling.go`, `IsOwnedBy`).
-    pub fn new<'a>(annotations: &BTreeMap<String, String>, owners: impl IntoIterator<Item = OwnerRef<'a>>) -> Self {
+    pub fn new<'a>(
+        annotations: &BTreeMap<String, String>,
+        owners: impl IntoIterator<Item = OwnerRef<'a>>,
+    ) -> Self {
         if annotations.contains_key(MIRROR) {
             return Self::Kubelet;
         }
@@ -81,7 +84,10 @@ impl Controller {
     }
 
     fn from_owner(owner: OwnerRef<'_>) -> Self {
-        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+        let group = owner
+            .api_version
+            .split_once('/')
+            .map_or("", |(group, _)| group);
         match (group, owner.kind) {
             ("", "Node") => Self::Kubelet,
             ("apps" | "extensions", "DaemonSet") => Self::DaemonSet,
@@ -90,7 +96,9 @@ impl Controller {
             ("apps", "Deployment") => Self::Detached,
             ("apps", "StatefulSet") => Self::StatefulSet,
             ("batch", "Job") => Self::Job,
-            (group, kind) => Operator::from_node_pod_owner(group, kind).map_or(Self::Custom, Self::NodeOperator),
+            (group, kind) => {
+                Operator::from_node_pod_owner(group, kind).map_or(Self::Custom, Self::NodeOperator)
+            }
         }
     }
 
@@ -106,13 +114,18 @@ impl Controller {
             | Self::Detached => None,
             Self::ReplicaSet => replacement(Timing::Immediately, Template::Same),
             Self::Job => replacement(Timing::AfterTermination, Template::Same),
-            Self::StatefulSet | Self::Custom => replacement(Timing::AfterTermination, Template::Current),
+            Self::StatefulSet | Self::Custom => {
+                replacement(Timing::AfterTermination, Template::Current)
+            }
         }
     }
 
     /// Returns whether the pod only serves its node, so that it needs no other node if its own is removed.
     pub fn belongs_to_node(self) -> bool {
-        matches!(self, Self::Kubelet | Self::DaemonSet | Self::NodeOperator(_))
+        matches!(
+            self,
+            Self::Kubelet | Self::DaemonSet | Self::NodeOperator(_)
+        )
     }
 
     /// Returns whether drains skip the pod (kubernetes/kubectl `pkg/drain/filters.go`). They do evict an operator's pod,

@@ -99,9 +99,15 @@ impl PodState {
             },
             is_terminating: pod.is_terminating,
             tolerates_disruption: pod.tolerates_disruption,
-            do_not_disrupt: annotation(DO_NOT_DISRUPT).map(|value| DoNotDisrupt::new(value, pod.started)),
-            safe_to_evict: annotation(SAFE_TO_EVICT).and_then(SafeToEvict::parse).filter(|_| !is_ignored_by_autoscaler),
-            drain_label: pod.labels.get(CLUSTER_API_DRAIN).and_then(|value| DrainLabel::parse(value)),
+            do_not_disrupt: annotation(DO_NOT_DISRUPT)
+                .map(|value| DoNotDisrupt::new(value, pod.started)),
+            safe_to_evict: annotation(SAFE_TO_EVICT)
+                .and_then(SafeToEvict::parse)
+                .filter(|_| !is_ignored_by_autoscaler),
+            drain_label: pod
+                .labels
+                .get(CLUSTER_API_DRAIN)
+                .and_then(|value| DrainLabel::parse(value)),
         }
     }
 
@@ -121,7 +127,11 @@ impl PodState {
 
     /// Returns the state of a ready pod without markers.
     pub fn running(controller: Controller) -> Self {
-        Self { phase: PodPhase::Running, readiness: Readiness::Ready, ..Self::pending(controller) }
+        Self {
+            phase: PodPhase::Running,
+            readiness: Readiness::Ready,
+            ..Self::pending(controller)
+        }
     }
 
     /// Returns whether the pod has neither finished nor started to terminate.
@@ -138,8 +148,15 @@ impl PodState {
 
     /// Returns what a client with these rules does with the pod at `now`.
     pub fn treatment(&self, rules: ClientRules, now: Timestamp) -> Treatment {
-        let by_marker = rules.markers.iter().find_map(|marker| self.effect_of(*marker, now));
-        by_marker.unwrap_or(if self.is_evicted_by(rules) { Treatment::Evicted } else { Treatment::Skipped })
+        let by_marker = rules
+            .markers
+            .iter()
+            .find_map(|marker| self.effect_of(*marker, now));
+        by_marker.unwrap_or(if self.is_evicted_by(rules) {
+            Treatment::Evicted
+        } else {
+            Treatment::Skipped
+        })
     }
 
     /// Returns how this marker protects the pod at `now`, if it does.
@@ -156,7 +173,12 @@ impl PodState {
             Controller::DaemonSet => !rules.evicts_daemon_set_pods,
             controller => controller.is_skipped_by_drains(),
         };
-        self.is_active() && !is_skipped && !rules.markers.iter().any(|marker| self.is_exempted_by(*marker))
+        self.is_active()
+            && !is_skipped
+            && !rules
+                .markers
+                .iter()
+                .any(|marker| self.is_exempted_by(*marker))
     }
 
     /// Returns why the PodDisruptionBudgets that select the pod deny its eviction, or `None` if they allow it.
@@ -169,24 +191,28 @@ impl PodState {
             _ if !self.is_active() => None,
             BudgetCheck::EvictionApi if self.phase == PodPhase::Pending => None,
             BudgetCheck::EvictionApi => blocks(budgets, |budget| {
-                self.readiness != Readiness::Ready && (budget.always_allows_unready || budget.has_desired_healthy)
+                self.readiness != Readiness::Ready
+                    && (budget.always_allows_unready || budget.has_desired_healthy)
             }),
-            BudgetCheck::Karpenter => {
-                blocks(budgets, |budget| self.readiness == Readiness::NotReady && budget.always_allows_unready)
-            }
+            BudgetCheck::Karpenter => blocks(budgets, |budget| {
+                self.readiness == Readiness::NotReady && budget.always_allows_unready
+            }),
         }
     }
 
     fn is_exempted_by(&self, marker: Marker) -> bool {
         match marker {
-            Marker::DisruptionToleration => self.tolerates_disruption && self.controller != Controller::Kubelet,
+            Marker::DisruptionToleration => {
+                self.tolerates_disruption && self.controller != Controller::Kubelet
+            }
             Marker::DrainLabel => self.effective_drain_label() == Some(DrainLabel::Skip),
             Marker::DoNotDisrupt | Marker::SafeToEvict => false,
         }
     }
 
     fn effective_drain_label(&self) -> Option<DrainLabel> {
-        self.drain_label.filter(|_| !self.controller.is_skipped_by_drains())
+        self.drain_label
+            .filter(|_| !self.controller.is_skipped_by_drains())
     }
 
     fn effect_of(&self, marker: Marker, now: Timestamp) -> Option<Treatment> {
@@ -196,10 +222,15 @@ impl PodState {
             _ if self.is_exempted_by(marker) => Some(Treatment::RemovedWithNode(marker)),
             Marker::DoNotDisrupt => {
                 let annotation = self.do_not_disrupt?.at(now);
-                annotation.is_active().then(|| protected(annotation.until()))
+                annotation
+                    .is_active()
+                    .then(|| protected(annotation.until()))
             }
-            Marker::SafeToEvict => (self.safe_to_evict? != SafeToEvict::True).then(|| protected(None)),
-            Marker::DrainLabel => (self.effective_drain_label()? == DrainLabel::WaitCompleted).then(|| protected(None)),
+            Marker::SafeToEvict => {
+                (self.safe_to_evict? != SafeToEvict::True).then(|| protected(None))
+            }
+            Marker::DrainLabel => (self.effective_drain_label()? == DrainLabel::WaitCompleted)
+                .then(|| protected(None)),
             Marker::DisruptionToleration => None,
         }
     }

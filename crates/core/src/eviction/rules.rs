@@ -46,8 +46,11 @@ pub struct ClientRules {
 
 impl ClientRules {
     /// The rules of `kubectl drain`, and of clients that use its library.
-    pub const DRAIN: Self =
-        Self { markers: &[], budget_check: BudgetCheck::EvictionApi, evicts_daemon_set_pods: false };
+    pub const DRAIN: Self = Self {
+        markers: &[],
+        budget_check: BudgetCheck::EvictionApi,
+        evicts_daemon_set_pods: false,
+    };
 
     /// Karpenter's rules (`pkg/utils/pod/scheduling.go`, `IsDisruptable` and `IsEvictable`), which `belay plan` and
     /// Execute mode follow too.

@@ -3,20 +3,36 @@ use super::*;
 #[test]
 fn operator_is_recognized_from_its_budget() {
     let cases = [
-        ("pg-primary", "cnpg.io/cluster", Some(Operator::CloudNativePg)),
+        (
+            "pg-primary",
+            "cnpg.io/cluster",
+            Some(Operator::CloudNativePg),
+        ),
         // The budget of the standbys is an ordinary budget.
         ("pg", "cnpg.io/cluster", None),
         ("redis-primary", "app", None),
-        ("instance-manager-4f1c", "longhorn.io/component", Some(Operator::Longhorn)),
+        (
+            "instance-manager-4f1c",
+            "longhorn.io/component",
+            Some(Operator::Longhorn),
+        ),
         ("csi-attacher", "longhorn.io/component", None),
         ("rook-ceph-osd", "app", Some(Operator::Rook)),
         ("rook-ceph-osd-zone-a", "app", Some(Operator::Rook)),
         ("rook-ceph-mon-pdb", "app", None),
-        ("events-kafka", "strimzi.io/cluster", Some(Operator::Strimzi)),
+        (
+            "events-kafka",
+            "strimzi.io/cluster",
+            Some(Operator::Strimzi),
+        ),
         ("events-connect", "strimzi.io/cluster", None),
     ];
     for (name, label, expected) in cases {
-        let budget = BudgetIdentity { name, label_keys: vec![label], owner_api_versions: Vec::new() };
+        let budget = BudgetIdentity {
+            name,
+            label_keys: vec![label],
+            owner_api_versions: Vec::new(),
+        };
         assert_eq!(Operator::from_budget(&budget), expected, "{name}");
     }
 }

@@ -23,11 +23,25 @@ pub fn first_hints(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> BTr
     let verdict = evaluate_state(rule, inputs, now);
     let hint_state = match verdict {
         // A missing field is expected while the pod is being created.
-        _ if verdict.reason.is_unknown() && !matches!(verdict.reason, StateReason::OwnerMissing) => HintState::Free,
+        _ if verdict.reason.is_unknown()
+            && !matches!(verdict.reason, StateReason::OwnerMissing) =>
+        {
+            HintState::Free
+        }
         _ if verdict.state == State::Busy => HintState::Busy(super::reconcile::whole_seconds(now)),
         _ => HintState::Free,
     };
     let (desired, _) = hints::desired(&rule.spec.hints, hint_state, now);
-    let outcome = ownership::reconcile(&Record::default(), &pod.marks, &desired, &mut Removals::default(), now);
-    outcome.to_patch(&Record::default()).into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+    let outcome = ownership::reconcile(
+        &Record::default(),
+        &pod.marks,
+        &desired,
+        &mut Removals::default(),
+        now,
+    );
+    outcome
+        .to_patch(&Record::default())
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect()
 }

@@ -26,7 +26,8 @@ use super::recreated;
 pub use super::recreated::ORIGINAL_POD_GONE;
 use super::rule::{OnBusy, OnIdle, Rule, State};
 use super::state::{
-    BusyPod, OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, is_exempt, saturating_add,
+    BusyPod, OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, is_exempt,
+    saturating_add,
 };
 use crate::answer::{Allowed, Answer, Held, format_time};
 use crate::drain::Moment;
@@ -35,7 +36,9 @@ use crate::hold::{Request, Rules, UNRECORDED_GRACE};
 use crate::node_removal::client_deadline;
 use crate::policy::evictor_matches;
 use crate::view::PodPhase;
-use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline,
+};
 
 /// Upper bound on the time that the controller takes to mark a busy pod. It normally takes seconds.
 const HINTS_WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(60);
@@ -147,9 +150,9 @@ impl Decision {
     /// Returns how the pod's hold was released, or `None` if the response is not a release.
     pub fn release(&self) -> Option<&Allowed> {
         match &self.answer {
-            Answer::Allow(allowed @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded)) => {
-                Some(allowed)
-            }
+            Answer::Allow(
+                allowed @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded),
+            ) => Some(allowed),
             _ => None,
         }
     }
@@ -158,11 +161,19 @@ impl Decision {
 /// Evaluates the rule for one eviction request, or asks the caller for a live read.
 ///
 /// A dry run stores nothing. [`crate::eviction`] formats its response.
-pub fn decide(request: &Request<'_>, rules: &Rules, facts: &Facts<'_>, memory: Option<&Memory>, now: Moment) -> Step {
+pub fn decide(
+    request: &Request<'_>,
+    rules: &Rules,
+    facts: &Facts<'_>,
+    memory: Option<&Memory>,
+    now: Moment,
+) -> Step {
     match decide_for_pod(request, rules, facts, memory, now) {
-        Step::Decided(decision) if request.dry_run => {
-            Step::decided(Decision { memory: None, record: None, ..*decision })
-        }
+        Step::Decided(decision) if request.dry_run => Step::decided(Decision {
+            memory: None,
+            record: None,
+            ..*decision
+        }),
         step => step,
     }
 }
@@ -176,7 +187,13 @@ fn decide_for_pod(
 ) -> Step {
     let (rule, inputs) = (facts.rule, &facts.state_inputs);
     let pod = inputs.pod;
-    let allow = |reason| Step::decided(Decision { answer: Answer::Allow(reason), memory: None, record: None });
+    let allow = |reason| {
+        Step::decided(Decision {
+            answer: Answer::Allow(reason),
+            memory: None,
+            record: None,
+        })
+    };
     if request.uid.is_some_and(|uid| uid != &*pod.uid) {
         return allow(Allowed::UidMismatch);
     }
@@ -197,19 +214,32 @@ fn decide_for_pod(
     }
     let verdict = match facts.source {
         ReadSource::Failed(_) | ReadSource::Unsynced(_)
-            if rule.spec.on_unknown == super::OnUnknown::Busy && !is_exempt(rule, pod.ready_since.is_some()) =>
+            if rule.spec.on_unknown == super::OnUnknown::Busy
+                && !is_exempt(rule, pod.ready_since.is_some()) =>
         {
-            Verdict { state: State::Busy, reason: StateReason::OwnerMissing, changes_at: None }
+            Verdict {
+                state: State::Busy,
+                reason: StateReason::OwnerMissing,
+                changes_at: None,
+            }
         }
         _ => evaluate_state(rule, inputs, now.wall),
     };
-    let retire_hold = facts.retire.filter(|hold| hold.is_for(HoldReason::Retire, &pod.uid));
+    let retire_hold = facts
+        .retire
+        .filter(|hold| hold.is_for(HoldReason::Retire, &pod.uid));
     let can_retire = rule.spec.on_idle == OnIdle::DeleteOwner && has_deletable_owner(inputs);
-    let is_owner_terminating = can_retire && matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating);
+    let is_owner_terminating =
+        can_retire && matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating);
     let is_not_picked_up = retire_hold.is_some_and(|hold| is_not_picked_up(hold, now.wall));
-    let context = Context { request, facts, verdict: &verdict, memory, now };
-    let awaits_node =
-        matches!(&verdict.reason, StateReason::Member(member) if member.condition == Condition::Unscheduled);
+    let context = Context {
+        request,
+        facts,
+        verdict: &verdict,
+        memory,
+        now,
+    };
+    let awaits_node = matches!(&verdict.reason, StateReason::Member(member) if member.condition == Condition::Unscheduled);
     let is_recovery = rule.spec.wait_for.is_recovery();
     let unconfirmed = match facts.source {
         ReadSource::Cached => Some(Step::ReadLive),
@@ -219,21 +249,27 @@ fn decide_for_pod(
         ReadSource::Unsynced(_) | ReadSource::Live | ReadSource::Failed(_) => None,
     };
     // A drain also restarts webhook replicas, whose watches must then sync. No live read confirms related objects.
-    let can_replace_cache = matches!(facts.source, ReadSource::Unsynced(_)) && rule.spec.related.is_none();
+    let can_replace_cache =
+        matches!(facts.source, ReadSource::Unsynced(_)) && rule.spec.related.is_none();
     match verdict.state {
         State::Done => Step::Pass(PassReason::Idle),
         // The owner is being deleted, and its finalizer decides when the pod is removed.
         _ if is_owner_terminating || (can_retire && retire_hold.is_some() && !is_not_picked_up) => {
             context.hold(HoldReason::Retire, retire_hold)
         }
-        State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(PassReason::NotHeld),
+        State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => {
+            Step::Pass(PassReason::NotHeld)
+        }
         // The member may be waiting for this pod's node, which the cache does not show.
         State::Busy if awaits_node && let Some(step) = &unconfirmed => step.clone(),
         // The pod has not started, so no work can be lost.
         State::Starting if pod.phase == PodPhase::Pending => Step::Pass(PassReason::NotStarted),
-        State::Busy | State::Starting => {
-            context.hold(HoldReason::Busy, facts.busy.filter(|hold| hold.is_for(HoldReason::Busy, &pod.uid)))
-        }
+        State::Busy | State::Starting => context.hold(
+            HoldReason::Busy,
+            facts
+                .busy
+                .filter(|hold| hold.is_for(HoldReason::Busy, &pod.uid)),
+        ),
         State::Idle if let Some(step) = &unconfirmed => step.clone(),
         State::Idle if can_retire && !is_not_picked_up => context.hold(HoldReason::Retire, None),
         State::Idle if is_recovery && can_replace_cache => Step::ReadLive,
@@ -249,7 +285,8 @@ fn has_deletable_owner(inputs: &StateInputs<'_>) -> bool {
 }
 
 fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
-    hold.status.phase == Phase::Pending && now >= saturating_add(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
+    hold.status.phase == Phase::Pending
+        && now >= saturating_add(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
 }
 
 struct Context<'a> {
@@ -276,12 +313,17 @@ impl Context<'_> {
         let memory = Memory {
             last_request: now.uptime,
             job_started: job_started_at,
-            ..self.remembered(reason, job_started_at).unwrap_or(initial_memory)
+            ..self
+                .remembered(reason, job_started_at)
+                .unwrap_or(initial_memory)
         };
         let release = |reason| {
             Step::decided(Decision {
                 answer: Answer::Allow(reason),
-                memory: Some(Memory { released: true, ..memory }),
+                memory: Some(Memory {
+                    released: true,
+                    ..memory
+                }),
                 record: None,
             })
         };
@@ -289,14 +331,33 @@ impl Context<'_> {
             return release(Allowed::Released);
         }
         let seconds = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX);
-        let from_memory = (memory.first_request.wall, deadline(memory.first_request.wall, seconds));
-        let requested_at = recorded.map_or(from_memory.0, |hold| hold.spec.requested_at.min(from_memory.0));
-        let job_deadline = job_started_at.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
+        let from_memory = (
+            memory.first_request.wall,
+            deadline(memory.first_request.wall, seconds),
+        );
+        let requested_at = recorded.map_or(from_memory.0, |hold| {
+            hold.spec.requested_at.min(from_memory.0)
+        });
+        let job_deadline =
+            job_started_at.map(|since| saturating_add(since, self.facts.rule.spec.max_busy));
         let recorded_deadline = recorded.map(|hold| hold.spec.deadline);
         let grace_period = self.facts.state_inputs.pod.grace_period_seconds;
-        let of_client = client_deadline(self.request.evictor, self.facts.tainted_by, requested_at, grace_period);
-        let other_deadlines = [recorded_deadline, job_deadline, self.facts.node.deadline(), of_client];
-        let until = other_deadlines.into_iter().flatten().fold(from_memory.1, Timestamp::min);
+        let of_client = client_deadline(
+            self.request.evictor,
+            self.facts.tainted_by,
+            requested_at,
+            grace_period,
+        );
+        let other_deadlines = [
+            recorded_deadline,
+            job_deadline,
+            self.facts.node.deadline(),
+            of_client,
+        ];
+        let until = other_deadlines
+            .into_iter()
+            .flatten()
+            .fold(from_memory.1, Timestamp::min);
         let held_for = now.uptime.saturating_sub(memory.first_request.uptime);
         if now.wall >= until || held_for >= limit {
             return release(Allowed::DeadlinePassed);
@@ -305,14 +366,21 @@ impl Context<'_> {
         if recorded.is_none() && job_deadline.is_none() && held_for >= UNRECORDED_GRACE {
             return release(Allowed::NotRecorded);
         }
-        let record = recorded.is_none().then(|| self.hold_spec(reason, requested_at, until));
-        Step::decided(Decision { answer: Answer::Hold(self.held(reason, until)), memory: Some(memory), record })
+        let record = recorded
+            .is_none()
+            .then(|| self.hold_spec(reason, requested_at, until));
+        Step::decided(Decision {
+            answer: Answer::Hold(self.held(reason, until)),
+            memory: Some(memory),
+            record,
+        })
     }
 
     /// Returns the stored memory if it applies to the current job, drain or owner deletion.
     fn remembered(&self, reason: HoldReason, job_started_at: Option<Timestamp>) -> Option<Memory> {
         let memory = self.memory.filter(|memory| memory.reason == Some(reason))?;
-        let is_same_drain = self.now.uptime.saturating_sub(memory.last_request) < DRAIN_ABANDONED_AFTER.unsigned_abs();
+        let is_same_drain = self.now.uptime.saturating_sub(memory.last_request)
+            < DRAIN_ABANDONED_AFTER.unsigned_abs();
         match (memory.job_started, job_started_at) {
             // No annotation separates two recoveries. During a pause in the requests, only the EvictionHold preserves
             // the deadline.
@@ -321,7 +389,9 @@ impl Context<'_> {
             (Some(_), Some(_)) if is_same_drain => Some(*memory),
             // The controller has now written busy-since for the job of the first request. A later time belongs to
             // another job: the drain was abandoned, or the pod was starting for a long time.
-            (None, Some(since)) if since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN) => {
+            (None, Some(since))
+                if since <= saturating_add(memory.first_request.wall, HINTS_WRITTEN_WITHIN) =>
+            {
                 Some(*memory)
             }
             (previous, current) if previous == current => Some(*memory),
@@ -338,11 +408,15 @@ impl Context<'_> {
             uid: uid.to_owned(),
         };
         let workload = match (self.facts.state_inputs.owner, &self.facts.rule.spec.owner) {
-            (OwnerLookup::Owner(owner), Some(rule)) => workload_ref(&rule.kind, &owner.name, &owner.uid),
+            (OwnerLookup::Owner(owner), Some(rule)) => {
+                workload_ref(&rule.kind, &owner.name, &owner.uid)
+            }
             _ => pod
                 .controller
                 .as_ref()
-                .map_or_else(WorkloadRef::default, |owner| workload_ref(&owner.kind, &owner.name, &owner.uid)),
+                .map_or_else(WorkloadRef::default, |owner| {
+                    workload_ref(&owner.kind, &owner.name, &owner.uid)
+                }),
         };
         HoldSpec {
             victim_name: pod.name.to_string(),
@@ -367,20 +441,30 @@ impl Context<'_> {
             (HoldReason::Retire, _) => {
                 let owner = match self.facts.state_inputs.owner {
                     OwnerLookup::Owner(owner) => format!("the pod's owner {}", owner.name),
-                    OwnerLookup::Missing | OwnerLookup::NotConfigured => "the pod's owner".to_owned(),
+                    OwnerLookup::Missing | OwnerLookup::NotConfigured => {
+                        "the pod's owner".to_owned()
+                    }
                 };
-                ("OwnerRetiring", format!("waiting for the deletion of {owner} to remove the pod without losing a job"))
+                (
+                    "OwnerRetiring",
+                    format!(
+                        "waiting for the deletion of {owner} to remove the pod without losing a job"
+                    ),
+                )
             }
-            (_, ReadSource::Failed(why) | ReadSource::Unsynced(why)) => {
-                ("PodStateUnknown", format!("failed to read the pod's state ({why}), so the pod is treated as busy"))
-            }
+            (_, ReadSource::Failed(why) | ReadSource::Unsynced(why)) => (
+                "PodStateUnknown",
+                format!("failed to read the pod's state ({why}), so the pod is treated as busy"),
+            ),
             _ if verdict.reason.is_unknown() => ("PodStateUnknown", state()),
             _ if verdict.state == State::Starting => ("PodStarting", state()),
             _ => ("PodBusy", state()),
         };
         let client = evictors::identify(self.request.evictor, self.facts.tainted_by);
         let impatient = evictor_timeout_warning(client, until.duration_since(now));
-        let impatient = impatient.map(|warning| format!("; note: {warning}")).unwrap_or_default();
+        let impatient = impatient
+            .map(|warning| format!("; note: {warning}"))
+            .unwrap_or_default();
         let name = &self.facts.state_inputs.pod.name;
         let message = format!(
             "belay: holding {name}: {awaited}; released by {} at the latest{impatient}",
@@ -402,7 +486,11 @@ impl Context<'_> {
 /// Describes the pod's state and its cause, for denial and status messages.
 pub(super) fn describe_state(rule: &Rule, pod: &BusyPod, verdict: &Verdict) -> String {
     let state = describe_verdict(rule, verdict);
-    match pod.waiting.as_ref().filter(|_| verdict.state == State::Busy) {
+    match pod
+        .waiting
+        .as_ref()
+        .filter(|_| verdict.state == State::Busy)
+    {
         Some(waiting) => format!(
             "{state}, but its containers have not started ({}); unless they start, it is treated as idle from {}",
             waiting.reason(),
@@ -439,26 +527,38 @@ fn describe_verdict(rule: &Rule, verdict: &Verdict) -> String {
              (busy rule {name}, onUnknown)"
         ),
         (StateReason::MembersUnknown, _) => {
-            format!("the StatefulSet's pods are unknown, so the pod is treated as busy (busy rule {name}, onUnknown)")
+            format!(
+                "the StatefulSet's pods are unknown, so the pod is treated as busy (busy rule {name}, onUnknown)"
+            )
         }
         (StateReason::PodFinished, _) => "the pod has finished".to_owned(),
         (StateReason::OwnerMissing, _) => {
-            format!("the pod's owner was not found, so the pod is treated as busy (busy rule {name}, onUnknown)")
+            format!(
+                "the pod's owner was not found, so the pod is treated as busy (busy rule {name}, onUnknown)"
+            )
         }
         (StateReason::Failed(index, error), _) => {
-            format!("an expression failed, so the pod is treated as busy (busy rule {name}, states[{index}]: {error})")
+            format!(
+                "an expression failed, so the pod is treated as busy (busy rule {name}, states[{index}]: {error})"
+            )
         }
         (StateReason::OwnerNotSeenYet, _) => {
             format!("the pod is new and its owner was not found yet (busy rule {name})")
         }
         (StateReason::NotStarted(why), _) => {
-            format!("the pod's containers did not start in time ({why}), so the pod is treated as idle")
+            format!(
+                "the pod's containers did not start in time ({why}), so the pod is treated as idle"
+            )
         }
-        (StateReason::StartupGrace, _) => format!("the pod is starting (busy rule {name}, startupGrace)"),
+        (StateReason::StartupGrace, _) => {
+            format!("the pod is starting (busy rule {name}, startupGrace)")
+        }
         (StateReason::Expression(index), State::Starting) => {
             format!("the pod is starting (busy rule {name}, states[{index}])")
         }
-        (StateReason::Expression(index), _) => format!("the pod is busy (busy rule {name}, states[{index}])"),
+        (StateReason::Expression(index), _) => {
+            format!("the pod is busy (busy rule {name}, states[{index}])")
+        }
         (StateReason::NoneTrue, _) => format!("the pod is idle (busy rule {name})"),
     }
 }

@@ -7,7 +7,10 @@ use jiff::SignedDuration;
 use crate::evictors::Evictor;
 
 /// Describes the eviction client's per-pod timeout, if it is known and shorter than `hold`.
-pub(super) fn evictor_timeout_warning(client: Option<&Evictor>, hold_duration: SignedDuration) -> Option<String> {
+pub(super) fn evictor_timeout_warning(
+    client: Option<&Evictor>,
+    hold_duration: SignedDuration,
+) -> Option<String> {
     let hold_duration = Duration::try_from(hold_duration).ok()?;
     let known = client.filter(|known| known.gives_up_before(hold_duration))?;
     Some(format!("{} {}", known.name, known.describe_timeout()))

@@ -111,7 +111,11 @@ pub struct Inputs<'a> {
 
 impl Inputs<'_> {
     fn objects(&self) -> impl Iterator<Item = &Json> {
-        self.linked.iter().copied().chain([self.pod]).chain(self.owner)
+        self.linked
+            .iter()
+            .copied()
+            .chain([self.pod])
+            .chain(self.owner)
     }
 }
 
@@ -141,26 +145,46 @@ impl Expression {
         let names = Names::from_expression(&root);
         let first_unknown = |unknown: &mut dyn Iterator<Item = &String>, called| {
             // Report the error that comes first in the text.
-            unknown.map(|name| (position(text, name, called), name.clone())).min()
+            unknown
+                .map(|name| (position(text, name, called), name.clone()))
+                .min()
         };
-        if let Some(((line, column), name)) =
-            first_unknown(&mut names.variables.iter().filter(|name| !is_known(known, name)), false)
-        {
-            return Err(CompileError::UnknownName { line, column, name, known: known.join(", ") });
+        if let Some(((line, column), name)) = first_unknown(
+            &mut names.variables.iter().filter(|name| !is_known(known, name)),
+            false,
+        ) {
+            return Err(CompileError::UnknownName {
+                line,
+                column,
+                name,
+                known: known.join(", "),
+            });
         }
-        if let Some(((line, column), name)) =
-            first_unknown(&mut names.functions.iter().filter(|name| !FUNCTIONS.contains(&name.as_str())), true)
-        {
+        if let Some(((line, column), name)) = first_unknown(
+            &mut names
+                .functions
+                .iter()
+                .filter(|name| !FUNCTIONS.contains(&name.as_str())),
+            true,
+        ) {
             return Err(CompileError::UnknownFunction { line, column, name });
         }
-        let reads = known.iter().copied().filter(|name| names.variables.contains(*name)).collect();
+        let reads = known
+            .iter()
+            .copied()
+            .filter(|name| names.variables.contains(*name))
+            .collect();
         match &root.expr {
             Expr::Literal(LiteralValue::Boolean(_)) => {}
             Expr::Literal(_) | Expr::List(_) | Expr::Map(_) => return Err(CompileError::Constant),
             _ => {}
         }
         order_comprehensions(&mut root);
-        Ok(Self { text: text.to_owned(), root, reads })
+        Ok(Self {
+            text: text.to_owned(),
+            root,
+            reads,
+        })
     }
 
     /// Returns the source text.
@@ -189,30 +213,48 @@ impl Expression {
     }
 
     /// Like [`Self::evaluate`], for an expression that can also read `related` and `maxBusy`.
-    pub(super) fn evaluate_with(&self, inputs: &Inputs<'_>, shared: SharedInputs<'_>) -> Result<bool, EvaluationError> {
+    pub(super) fn evaluate_with(
+        &self,
+        inputs: &Inputs<'_>,
+        shared: SharedInputs<'_>,
+    ) -> Result<bool, EvaluationError> {
         let mut remaining_values = MAX_VALUES;
-        if inputs.linked.len() > MAX_ENTRIES || !inputs.objects().all(|json| fits(json, &mut remaining_values)) {
+        if inputs.linked.len() > MAX_ENTRIES
+            || !inputs
+                .objects()
+                .all(|json| fits(json, &mut remaining_values))
+        {
             return Err(EvaluationError::TooLarge);
         }
-        catch_unwind(AssertUnwindSafe(|| self.run(inputs, shared))).unwrap_or(Err(EvaluationError::InterpreterPanicked))
+        catch_unwind(AssertUnwindSafe(|| self.run(inputs, shared)))
+            .unwrap_or(Err(EvaluationError::InterpreterPanicked))
     }
 
     /// Returns a scope with `related`, unless the evaluation would be too expensive. The list can be much longer than
     /// the estimate at compile time assumes, so the cost is estimated again with the actual lengths.
     fn scope_with<'a>(&self, related: &'a Related, inputs: &Inputs<'_>) -> Option<Context<'a>> {
         let converted = related.converted()?;
-        let longest = inputs.objects().map(longest_collection).fold(converted.longest_collection, usize::max);
-        let lengths = Lengths { related: related.len(), other: longest.max(inputs.linked.len()) };
+        let longest = inputs
+            .objects()
+            .map(longest_collection)
+            .fold(converted.longest_collection, usize::max);
+        let lengths = Lengths {
+            related: related.len(),
+            other: longest.max(inputs.linked.len()),
+        };
         (!shape::is_too_expensive(&self.root, lengths)).then(|| converted.scope.new_inner_scope())
     }
 
     fn run(&self, inputs: &Inputs<'_>, shared: SharedInputs<'_>) -> Result<bool, EvaluationError> {
         let mut context = match shared.related.filter(|_| self.reads("related")) {
-            Some(related) => self.scope_with(related, inputs).ok_or(EvaluationError::TooManyRelated(related.len()))?,
+            Some(related) => self
+                .scope_with(related, inputs)
+                .ok_or(EvaluationError::TooManyRelated(related.len()))?,
             None => Context::with_env(Arc::clone(&ENVIRONMENT)),
         };
         if self.reads("maxBusy") {
-            let max_busy = chrono::Duration::try_seconds(shared.max_busy.as_secs()).unwrap_or_default();
+            let max_busy =
+                chrono::Duration::try_seconds(shared.max_busy.as_secs()).unwrap_or_default();
             context.add_variable_from_value("maxBusy", Value::Duration(max_busy));
         }
         if self.reads("pod") {
@@ -226,7 +268,8 @@ impl Expression {
             context.add_variable_from_value("linked", Value::List(Arc::new(linked)));
         }
         if self.reads("now") {
-            let now = chrono::DateTime::from_timestamp(inputs.now.as_second(), 0).unwrap_or_default();
+            let now =
+                chrono::DateTime::from_timestamp(inputs.now.as_second(), 0).unwrap_or_default();
             context.add_variable_from_value("now", Value::Timestamp(now.fixed_offset()));
         }
         match context.resolve(&self.root) {
@@ -249,29 +292,48 @@ fn parse(text: &str) -> Result<IdedExpr, CompileError> {
     let parse = move || {
         let root = match catch_unwind(|| Parser::new().parse(&owned)) {
             Ok(Ok(root)) => root,
-            Ok(Err(errors)) if errors.errors.iter().any(|error| error.msg.contains(TOO_DEEP_FOR_PARSER)) => {
+            Ok(Err(errors))
+                if errors
+                    .errors
+                    .iter()
+                    .any(|error| error.msg.contains(TOO_DEEP_FOR_PARSER)) =>
+            {
                 return Err(CompileError::TooDeep);
             }
             Ok(Err(errors)) => {
                 let first = errors.errors.into_iter().min_by_key(|error| error.pos);
-                return Err(first.map_or(CompileError::ParserFailed, |error| CompileError::Syntax {
-                    line: error.pos.0,
-                    column: error.pos.1,
-                    problem: shorten_parse_error(&error.msg),
+                return Err(first.map_or(CompileError::ParserFailed, |error| {
+                    CompileError::Syntax {
+                        line: error.pos.0,
+                        column: error.pos.1,
+                        problem: shorten_parse_error(&error.msg),
+                    }
                 }));
             }
             Err(_) => return Err(CompileError::ParserFailed),
         };
         if shape::depth(&root) > MAX_DEPTH {
             Err(CompileError::TooDeep)
-        } else if shape::is_too_expensive(&root, Lengths { related: MAX_ENTRIES, other: MAX_ENTRIES }) {
+        } else if shape::is_too_expensive(
+            &root,
+            Lengths {
+                related: MAX_ENTRIES,
+                other: MAX_ENTRIES,
+            },
+        ) {
             Err(CompileError::TooMuchWork)
         } else {
             Ok(root)
         }
     };
-    let thread = std::thread::Builder::new().name("cel".to_owned()).stack_size(PARSER_STACK).spawn(parse);
-    thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(Err(CompileError::ParserFailed))
+    let thread = std::thread::Builder::new()
+        .name("cel".to_owned())
+        .stack_size(PARSER_STACK)
+        .spawn(parse);
+    thread
+        .ok()
+        .and_then(|thread| thread.join().ok())
+        .unwrap_or(Err(CompileError::ParserFailed))
 }
 
 /// The parser's error text for an expression that exceeds its own limit, which is higher than [`MAX_DEPTH`].
@@ -286,7 +348,11 @@ fn shorten_parse_error(message: &str) -> String {
         );
     }
     let (brief, _) = message.split_once(" expecting {").unwrap_or((message, ""));
-    one_line(&brief.trim_start_matches("Syntax error: ").replace("token recognition error at:", "invalid CEL at"))
+    one_line(
+        &brief
+            .trim_start_matches("Syntax error: ")
+            .replace("token recognition error at:", "invalid CEL at"),
+    )
 }
 
 /// Describes an evaluation error by its kind. The interpreter's own messages include entire values, which can contain
@@ -295,16 +361,24 @@ fn describe(error: ExecutionError) -> String {
     let type_name = |value: Value| value.type_of().to_string();
     let text = match error {
         ExecutionError::NoSuchKey(key) => format!("no such key: {key}"),
-        ExecutionError::UndeclaredReference(name) => format!("{name} does not support these argument types"),
+        ExecutionError::UndeclaredReference(name) => {
+            format!("{name} does not support these argument types")
+        }
         ExecutionError::FunctionError { function, .. } if function == "duration" => {
             "duration: invalid value, expected a duration such as 30s, 10m or 1h30m".to_owned()
         }
         ExecutionError::FunctionError { function, message } => format!("{function}: {message}"),
-        ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => "division by zero".to_owned(),
+        ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => {
+            "division by zero".to_owned()
+        }
         ExecutionError::Overflow(operator, ..) => format!("overflow in {operator}"),
         ExecutionError::IndexOutOfBounds(_) => "list index out of range".to_owned(),
         ExecutionError::UnsupportedBinaryOperator(operator, left, right) => {
-            format!("operator {operator} does not support {} and {}", type_name(left), type_name(right))
+            format!(
+                "operator {operator} does not support {} and {}",
+                type_name(left),
+                type_name(right)
+            )
         }
         ExecutionError::UnexpectedType { want, .. } => format!("unexpected type, expected {want}"),
         _ => "operation not supported for these types".to_owned(),
@@ -324,8 +398,15 @@ fn one_line(text: &str) -> String {
 fn order_comprehensions(expression: &mut IdedExpr) {
     if let Expr::Comprehension(comprehension) = &mut expression.expr {
         let range = std::mem::take(&mut comprehension.iter_range);
-        let call = CallExpr { func_name: ORDERED.to_owned(), target: None, args: vec![range] };
-        comprehension.iter_range = IdedExpr { id: 0, expr: Expr::Call(call) };
+        let call = CallExpr {
+            func_name: ORDERED.to_owned(),
+            target: None,
+            args: vec![range],
+        };
+        comprehension.iter_range = IdedExpr {
+            id: 0,
+            expr: Expr::Call(call),
+        };
     }
     for part in shape::parts_mut(expression) {
         order_comprehensions(part);
@@ -334,23 +415,35 @@ fn order_comprehensions(expression: &mut IdedExpr) {
 
 /// Returns the sorted keys of a map. Any other value is returned unchanged.
 fn ordered(args: Vec<Cow<'_, dyn Val>>) -> Result<Cow<'_, dyn Val>, ExecutionError> {
-    let range = args.into_iter().next().ok_or(ExecutionError::NoSuchOverload)?;
+    let range = args
+        .into_iter()
+        .next()
+        .ok_or(ExecutionError::NoSuchOverload)?;
     let keys = range.downcast_ref::<CelMap>().map(|map| {
         let mut keys: Vec<_> = map.keys().collect();
         keys.sort();
-        keys.into_iter().map(|key| key.inner().clone_as_boxed()).collect::<Vec<_>>()
+        keys.into_iter()
+            .map(|key| key.inner().clone_as_boxed())
+            .collect::<Vec<_>>()
     });
-    Ok(keys.map_or(range, |keys| Cow::<dyn Val>::Owned(Box::new(CelList::from(keys)))))
+    Ok(keys.map_or(range, |keys| {
+        Cow::<dyn Val>::Owned(Box::new(CelList::from(keys)))
+    }))
 }
 
 /// Returns whether `json` is within the size limits, and subtracts its number of values from `remaining_values`.
 fn fits(json: &Json, remaining_values: &mut usize) -> bool {
-    let Some(after_this) = remaining_values.checked_sub(1) else { return false };
+    let Some(after_this) = remaining_values.checked_sub(1) else {
+        return false;
+    };
     *remaining_values = after_this;
     match json {
-        Json::Array(items) => items.len() <= MAX_ENTRIES && items.iter().all(|item| fits(item, remaining_values)),
+        Json::Array(items) => {
+            items.len() <= MAX_ENTRIES && items.iter().all(|item| fits(item, remaining_values))
+        }
         Json::Object(entries) => {
-            entries.len() <= MAX_ENTRIES && entries.values().all(|entry| fits(entry, remaining_values))
+            entries.len() <= MAX_ENTRIES
+                && entries.values().all(|entry| fits(entry, remaining_values))
         }
         _ => true,
     }
@@ -359,8 +452,14 @@ fn fits(json: &Json, remaining_values: &mut usize) -> bool {
 /// Returns the number of entries in the longest list or map in `json`.
 fn longest_collection(json: &Json) -> usize {
     match json {
-        Json::Array(items) => items.iter().map(longest_collection).fold(items.len(), usize::max),
-        Json::Object(entries) => entries.values().map(longest_collection).fold(entries.len(), usize::max),
+        Json::Array(items) => items
+            .iter()
+            .map(longest_collection)
+            .fold(items.len(), usize::max),
+        Json::Object(entries) => entries
+            .values()
+            .map(longest_collection)
+            .fold(entries.len(), usize::max),
         _ => 0,
     }
 }
@@ -377,9 +476,12 @@ fn to_cel_value(json: &Json) -> Value {
         Json::String(text) => Value::String(Arc::new(text.clone())),
         Json::Array(items) => Value::List(Arc::new(items.iter().map(to_cel_value).collect())),
         Json::Object(entries) => {
-            let entries =
-                entries.iter().map(|(key, value)| (cel::objects::Key::from(key.as_str()), to_cel_value(value)));
-            Value::Map(cel::objects::Map { map: Arc::new(entries.collect()) })
+            let entries = entries
+                .iter()
+                .map(|(key, value)| (cel::objects::Key::from(key.as_str()), to_cel_value(value)));
+            Value::Map(cel::objects::Map {
+                map: Arc::new(entries.collect()),
+            })
         }
     }
 }

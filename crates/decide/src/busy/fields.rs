@@ -83,9 +83,15 @@ impl Fields {
         let Self::Some(selection) = self else { return };
         match path.split_first() {
             Some((PathSegment::Field(first), rest)) => {
-                selection.fields.entry((*first).to_owned()).or_default().add(rest, leaf);
+                selection
+                    .fields
+                    .entry((*first).to_owned())
+                    .or_default()
+                    .add(rest, leaf);
             }
-            Some((PathSegment::Element, rest)) => selection.elements.get_or_insert_default().add(rest, leaf),
+            Some((PathSegment::Element, rest)) => {
+                selection.elements.get_or_insert_default().add(rest, leaf)
+            }
             None if leaf == Self::All => *self = Self::All,
             None => {}
         }
@@ -94,14 +100,23 @@ impl Fields {
     /// Returns a copy of `json` with only the selected fields.
     pub fn project(&self, json: &Json) -> Json {
         match (self, json) {
-            (Self::Some(Selection { fields, elements: None }), Json::Object(object)) => {
-                let kept =
-                    fields.iter().filter_map(|(key, child)| Some((key.clone(), child.project(object.get(key)?))));
+            (
+                Self::Some(Selection {
+                    fields,
+                    elements: None,
+                }),
+                Json::Object(object),
+            ) => {
+                let kept = fields.iter().filter_map(|(key, child)| {
+                    Some((key.clone(), child.project(object.get(key)?)))
+                });
                 Json::Object(kept.collect::<Map<_, _>>())
             }
             (Self::Some(selection), Json::Array(items)) => {
-                let each =
-                    selection.elements.as_deref().map(|each| items.iter().map(|item| each.project(item)).collect());
+                let each = selection
+                    .elements
+                    .as_deref()
+                    .map(|each| items.iter().map(|item| each.project(item)).collect());
                 Json::Array(each.unwrap_or_default())
             }
             _ => json.clone(),
@@ -127,9 +142,18 @@ fn select_value<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mu
 }
 
 /// Returns the path that `expression` refers to, if any. Adds any other fields that it reads to `fields`.
-fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<PathSegment<'e>>> {
+fn path_of<'e>(
+    expression: &'e IdedExpr,
+    scope: &mut Scope<'e>,
+    fields: &mut Fields,
+) -> Option<Vec<PathSegment<'e>>> {
     match &expression.expr {
-        Expr::Ident(name) => scope.iter().rev().find(|(known, _)| known == name)?.1.clone(),
+        Expr::Ident(name) => scope
+            .iter()
+            .rev()
+            .find(|(known, _)| known == name)?
+            .1
+            .clone(),
         Expr::Select(select) => {
             let mut path = path_of(&select.operand, scope, fields)?;
             path.push(PathSegment::Field(&select.field));
@@ -141,7 +165,9 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
         }
         Expr::Call(call) if call.func_name == ORDERED => path_of(call.args.first()?, scope, fields),
         Expr::Call(call) if call.func_name == operators::INDEX => {
-            let [operand, index] = call.args.as_slice() else { return select_parts(expression, scope, fields) };
+            let [operand, index] = call.args.as_slice() else {
+                return select_parts(expression, scope, fields);
+            };
             let segment = match &index.expr {
                 Expr::Literal(LiteralValue::String(key)) => PathSegment::Field(key.inner()),
                 Expr::Literal(LiteralValue::Int(_)) => PathSegment::Element,
@@ -152,7 +178,9 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
             Some(path)
         }
         Expr::Call(call) if call.func_name == "size" => {
-            let [counted] = parts(expression)[..] else { return select_parts(expression, scope, fields) };
+            let [counted] = parts(expression)[..] else {
+                return select_parts(expression, scope, fields);
+            };
             select_elements(counted, scope, fields);
             None
         }
@@ -160,9 +188,21 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
             let element = select_elements(&comprehension.iter_range, scope, fields);
             select_value(&comprehension.accu_init, scope, fields);
             let outer_scope_len = scope.len();
-            let names = [Some(&comprehension.iter_var), comprehension.iter_var2.as_ref()];
-            scope.extend(names.into_iter().flatten().map(|name| (name.as_str(), element.clone())));
-            for part in [&comprehension.loop_cond, &comprehension.loop_step, &comprehension.result] {
+            let names = [
+                Some(&comprehension.iter_var),
+                comprehension.iter_var2.as_ref(),
+            ];
+            scope.extend(
+                names
+                    .into_iter()
+                    .flatten()
+                    .map(|name| (name.as_str(), element.clone())),
+            );
+            for part in [
+                &comprehension.loop_cond,
+                &comprehension.loop_step,
+                &comprehension.result,
+            ] {
                 select_value(part, scope, fields);
             }
             scope.truncate(outer_scope_len);
@@ -173,7 +213,11 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
 }
 
 /// Selects the elements of `list`, which matter even if none of their fields is read, and returns their path.
-fn select_elements<'e>(list: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<PathSegment<'e>>> {
+fn select_elements<'e>(
+    list: &'e IdedExpr,
+    scope: &mut Scope<'e>,
+    fields: &mut Fields,
+) -> Option<Vec<PathSegment<'e>>> {
     let mut path = path_of(list, scope, fields)?;
     path.push(PathSegment::Element);
     fields.add(&path, Fields::default());

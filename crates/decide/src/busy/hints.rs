@@ -61,31 +61,50 @@ pub fn keys() -> [Key; 8] {
 /// Returns the keys that only busy rules manage. If nodes are ranked, `crate::cost` manages the deletion cost, except
 /// on pods whose rule enables that hint.
 pub fn own_keys(costs_are_ranked: bool) -> Vec<Key> {
-    keys().into_iter().filter(|key| !costs_are_ranked || key.name() != DELETION_COST).collect()
+    keys()
+        .into_iter()
+        .filter(|key| !costs_are_ranked || key.name() != DELETION_COST)
+        .collect()
 }
 
 /// Returns whether an ownership record includes a key that only busy rules manage.
 pub fn has_busy_hints(record: &str, costs_are_ranked: bool) -> bool {
     let record = Record::parse(Some(record));
     let keys = own_keys(costs_are_ranked);
-    record.keys().any(|key| keys.contains(key) && !is_victim_cost(key, &record))
+    record
+        .keys()
+        .any(|key| keys.contains(key) && !is_victim_cost(key, &record))
 }
 
 /// Returns whether the values that Belay wrote mark the pod as busy.
 pub fn record_says_busy(record: &Record) -> bool {
-    keys().iter().any(|key| match (key.name(), record.written(key)) {
-        (_, None) => false,
-        (SAFE_TO_EVICT, Some(value)) => value != "true",
-        (DELETION_COST, Some(value)) => value == BUSY_COST,
-        _ => true,
-    })
+    keys()
+        .iter()
+        .any(|key| match (key.name(), record.written(key)) {
+            (_, None) => false,
+            (SAFE_TO_EVICT, Some(value)) => value != "true",
+            (DELETION_COST, Some(value)) => value == BUSY_COST,
+            _ => true,
+        })
 }
 
 /// Returns the hints that `switches` enables but that another client owns on this pod.
-pub fn foreign_keys(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
-    let (busy_values, _) = desired(switches, HintState::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
-    let enabled_keys = busy_values.into_iter().filter_map(|(key, value)| value.map(|_| key));
-    enabled_keys.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
+pub fn foreign_keys(
+    switches: &HintSwitches,
+    record: &Record,
+    marks: &BTreeMap<Key, String>,
+) -> Vec<Key> {
+    let (busy_values, _) = desired(
+        switches,
+        HintState::Busy(Timestamp::UNIX_EPOCH),
+        Timestamp::UNIX_EPOCH,
+    );
+    let enabled_keys = busy_values
+        .into_iter()
+        .filter_map(|(key, value)| value.map(|_| key));
+    enabled_keys
+        .filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other)
+        .collect()
 }
 
 /// Returns whether `key` is the deletion cost that a handover set on the held pod. Busy rules never modify it.
@@ -129,8 +148,16 @@ pub fn desired(
         while_busy(switches.spot_ocean, "true"),
     ];
     let ranking_manages_cost = switches.costs_are_ranked && !switches.deletion_cost;
-    let is_managed_by_rule = |(key, _): &(Key, Option<String>)| !ranking_manages_cost || key.name() != DELETION_COST;
-    (keys().into_iter().zip(values).filter(is_managed_by_rule).collect(), changes_at)
+    let is_managed_by_rule =
+        |(key, _): &(Key, Option<String>)| !ranking_manages_cost || key.name() != DELETION_COST;
+    (
+        keys()
+            .into_iter()
+            .zip(values)
+            .filter(is_managed_by_rule)
+            .collect(),
+        changes_at,
+    )
 }
 
 /// Retains `on-completion` for a job that starts within the debounce, because the pod was never marked as idle.
@@ -141,9 +168,11 @@ pub(super) fn keep_on_completion(
     desired: &mut BTreeMap<Key, Option<String>>,
 ) {
     let key = Key::annotation(SAFE_TO_EVICT);
-    if let (AutoscalerHint::OnCompletion, HintState::Busy(_), Some(value @ "on-completion")) =
-        (switches.cluster_autoscaler, hint_state, record.written(&key))
-    {
+    if let (AutoscalerHint::OnCompletion, HintState::Busy(_), Some(value @ "on-completion")) = (
+        switches.cluster_autoscaler,
+        hint_state,
+        record.written(&key),
+    ) {
         desired.insert(key, Some(value.to_owned()));
     }
 }
@@ -159,7 +188,11 @@ fn safe_to_evict(
         (AutoscalerHint::SafeToEvict, HintState::Busy(_)) => (Some("false"), None),
         (AutoscalerHint::OnCompletion, HintState::Busy(since)) => {
             let switch_at = super::state::saturating_add(since, ON_COMPLETION_AFTER);
-            if now < switch_at { (Some("false"), Some(switch_at)) } else { (Some("on-completion"), None) }
+            if now < switch_at {
+                (Some("false"), Some(switch_at))
+            } else {
+                (Some("on-completion"), None)
+            }
         }
     }
 }

@@ -67,9 +67,15 @@ impl fmt::Display for Unavailable {
         match self.condition {
             Condition::Terminating => f.write_str("is terminating"),
             Condition::Missing => f.write_str("is missing"),
-            Condition::Unscheduled | Condition::NeedsSameNode => f.write_str("is not ready and has no node"),
+            Condition::Unscheduled | Condition::NeedsSameNode => {
+                f.write_str("is not ready and has no node")
+            }
             Condition::NotReady => f.write_str("is not ready"),
-            Condition::Ready => write!(f, "has not been ready for minReadySeconds ({}s)", self.min_ready_seconds),
+            Condition::Ready => write!(
+                f,
+                "has not been ready for minReadySeconds ({}s)",
+                self.min_ready_seconds
+            ),
         }
     }
 }
@@ -120,10 +126,20 @@ struct Status {
 
 /// Selects the StatefulSet's fields that this module and the live read of members need.
 pub(super) fn keep_owner_fields(fields: &mut Fields) {
-    for field in ["replicas", "minReadySeconds", "ordinals", "podManagementPolicy", "selector"] {
+    for field in [
+        "replicas",
+        "minReadySeconds",
+        "ordinals",
+        "podManagementPolicy",
+        "selector",
+    ] {
         fields.keep(&["spec", field]);
     }
-    for path in [["metadata", "generation"], ["status", "replicas"], ["status", "observedGeneration"]] {
+    for path in [
+        ["metadata", "generation"],
+        ["status", "replicas"],
+        ["status", "observedGeneration"],
+    ] {
         fields.keep(&path);
     }
 }
@@ -141,7 +157,11 @@ pub(super) fn check(
     max_busy: SignedDuration,
     now: Timestamp,
 ) -> Option<Wait> {
-    let StatefulSet { metadata, spec, status } = StatefulSet::deserialize(&owner.object).ok()?;
+    let StatefulSet {
+        metadata,
+        spec,
+        status,
+    } = StatefulSet::deserialize(&owner.object).ok()?;
     if owner.terminating {
         return Some(Wait::None);
     }
@@ -156,15 +176,23 @@ pub(super) fn check(
         until,
     };
     let (mut overdue, mut first_stuck) = (Vec::new(), None);
-    for (&ordinal, member) in members.range(desired.clone()).filter(|(ordinal, _)| Some(**ordinal) != own) {
+    for (&ordinal, member) in members
+        .range(desired.clone())
+        .filter(|(ordinal, _)| Some(**ordinal) != own)
+    {
         let available_at = saturating_add(member.since, min_ready);
         let overdue_at = saturating_add(member.since, max_busy);
         match member.condition {
             Condition::Ready if min_ready_seconds == 0 || now >= available_at => continue,
             Condition::NeedsSameNode => {}
-            condition if now >= overdue_at => overdue.push(unavailable(ordinal, condition, Some(overdue_at))),
+            condition if now >= overdue_at => {
+                overdue.push(unavailable(ordinal, condition, Some(overdue_at)))
+            }
             condition => {
-                let until = saturating_add(member.since, condition.longest_wait(min_ready_seconds, max_busy));
+                let until = saturating_add(
+                    member.since,
+                    condition.longest_wait(min_ready_seconds, max_busy),
+                );
                 return Some(Wait::For(unavailable(ordinal, condition, Some(until))));
             }
         }
@@ -174,15 +202,27 @@ pub(super) fn check(
     if spec.pod_management_policy != "Parallel" {
         desired.end = first_stuck.unwrap_or(desired.end);
     }
-    if let Some(ordinal) = desired.find(|ordinal| Some(*ordinal) != own && !members.contains_key(ordinal)) {
+    if let Some(ordinal) =
+        desired.find(|ordinal| Some(*ordinal) != own && !members.contains_key(ordinal))
+    {
         // A missing pod has no timestamp, but a status that counts the current pods was written after its deletion.
-        let is_counted = status.replicas == members.len() && status.observed_generation == metadata.generation;
+        let is_counted =
+            status.replicas == members.len() && status.observed_generation == metadata.generation;
         let since = owner.written.get(POD_COUNT_FIELD).filter(|_| is_counted);
-        let missing = unavailable(ordinal, Condition::Missing, since.map(|since| saturating_add(*since, max_busy)));
+        let missing = unavailable(
+            ordinal,
+            Condition::Missing,
+            since.map(|since| saturating_add(*since, max_busy)),
+        );
         if missing.until.is_none_or(|until| now < until) {
             return Some(Wait::For(missing));
         }
         overdue.push(missing);
     }
-    Some(overdue.into_iter().max_by_key(|member| member.until).map_or(Wait::None, Wait::Overdue))
+    Some(
+        overdue
+            .into_iter()
+            .max_by_key(|member| member.until)
+            .map_or(Wait::None, Wait::Overdue),
+    )
 }

@@ -69,7 +69,11 @@ pub enum NodeDrain {
 impl NodeDrain {
     /// Returns the time from which neither a hold nor a hint may delay the pod's eviction.
     pub fn deadline(self) -> Option<Timestamp> {
-        if let Self::Terminating { deadline } = self { Some(deadline) } else { None }
+        if let Self::Terminating { deadline } = self {
+            Some(deadline)
+        } else {
+            None
+        }
     }
 
     fn is_due(self, now: Timestamp) -> bool {
@@ -95,7 +99,9 @@ impl Memory {
     /// The keys that the patch would have restored are still missing, and must not be counted as removed again.
     pub fn after_failed_patch(self, previous: Option<&Self>) -> Option<Self> {
         let previous = previous.filter(|before| before.uid == self.uid);
-        let removals = previous.map(|before| before.removals.clone()).unwrap_or_default();
+        let removals = previous
+            .map(|before| before.removals.clone())
+            .unwrap_or_default();
         let memory = Self { removals, ..self };
         memory.is_worth_keeping().then_some(memory)
     }
@@ -137,16 +143,30 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         if is_recovery {
             // Another rule may have selected the pod before.
             let (pod, costs_are_ranked) = (inputs.pod, rule.spec.hints.costs_are_ranked);
-            let removal = remove_hints(&pod_ref(pod), pod.managed.as_deref(), &pod.marks, costs_are_ranked);
+            let removal = remove_hints(
+                &pod_ref(pod),
+                pod.managed.as_deref(),
+                &pod.marks,
+                costs_are_ranked,
+            );
             plan.sequences.extend(removal.map(|patch| vec![patch]));
             // Without hints, only a hold depends on the pod's state.
-            if input.holds.iter().all(|hold| *hold.spec.victim_uid != *pod.uid) {
+            if input
+                .holds
+                .iter()
+                .all(|hold| *hold.spec.victim_uid != *pod.uid)
+            {
                 holds::reconcile(input, None, &mut plan);
                 return plan;
             }
         }
-        let memory = memory.filter(|memory| memory.uid == inputs.pod.uid).cloned();
-        let mut memory = memory.unwrap_or_else(|| Memory { uid: inputs.pod.uid.clone(), ..Memory::default() });
+        let memory = memory
+            .filter(|memory| memory.uid == inputs.pod.uid)
+            .cloned();
+        let mut memory = memory.unwrap_or_else(|| Memory {
+            uid: inputs.pod.uid.clone(),
+            ..Memory::default()
+        });
         let verdict = evaluate_state(rule, inputs, now);
         plan.wake(verdict.changes_at);
         plan.state = Some(verdict.state);
@@ -155,7 +175,8 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         if verdict.state == State::Busy && memory.idle_since.is_some() && !is_draining {
             memory.busy_since = Some(whole_seconds(now));
         }
-        memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
+        memory.idle_since =
+            (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
         if !is_recovery && needs_hints(inputs.pod) {
             let hint_state = hint_state(rule, inputs, &verdict, &mut memory, &mut plan, now);
             plan.wake(input.node.deadline().filter(|deadline| now < *deadline));
@@ -164,11 +185,21 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
                 HintState::Busy(since) if input.node.is_due(now) => HintState::Overdue(since),
                 other => other,
             };
-            plan_hint_patch(rule, inputs, (hint_state, is_draining), &mut memory, &mut plan, input);
+            plan_hint_patch(
+                rule,
+                inputs,
+                (hint_state, is_draining),
+                &mut memory,
+                &mut plan,
+                input,
+            );
         }
         holds::reconcile(input, Some((rule, inputs, &verdict, &memory)), &mut plan);
         // A pod that was never busy needs no debounce.
-        let was_busy = valid_busy_since(inputs, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
+        let was_busy = valid_busy_since(inputs, now)
+            .or(memory.busy_since)
+            .is_some()
+            || !input.holds.is_empty();
         memory.idle_since = memory.idle_since.filter(|_| was_busy);
         plan.memory = memory.is_worth_keeping().then_some(memory);
     } else {
@@ -180,9 +211,14 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
 /// Returns whether a drain is waiting for the pod. If the rule does not hold busy pods, a PodDisruptionBudget on the
 /// busy label may block the drain, and a cordon is the only sign of it.
 fn is_being_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
-    matches!(input.node, NodeDrain::Removing | NodeDrain::Terminating { .. } | NodeDrain::Unknown)
-        || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
-        || input.holds.iter().any(|hold| *hold.spec.victim_uid == *pod.uid)
+    matches!(
+        input.node,
+        NodeDrain::Removing | NodeDrain::Terminating { .. } | NodeDrain::Unknown
+    ) || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
+        || input
+            .holds
+            .iter()
+            .any(|hold| *hold.spec.victim_uid == *pod.uid)
 }
 
 /// Returns whether the pod's hints must be updated. A terminating pod is skipped, because no client reads its hints. A
@@ -252,11 +288,14 @@ fn hint_state(
         }
     };
     memory.busy_since = match hint_state {
-        HintState::Busy(since) | HintState::Overdue(since) if recorded_since != Some(since) => Some(since),
+        HintState::Busy(since) | HintState::Overdue(since) if recorded_since != Some(since) => {
+            Some(since)
+        }
         _ => None,
     };
     // Rate-limit busy-since updates, unless the deletion cost hint is enabled: then each job causes a write anyway.
-    let Some(recorded_since) = recorded_since.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost)
+    let Some(recorded_since) =
+        recorded_since.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost)
     else {
         return hint_state;
     };
@@ -284,7 +323,9 @@ fn plan_hint_patch(
     // Remove the deletion cost without the debounce, which only node autoscalers need. A ReplicaSet scale-down follows
     // a job's end within seconds, and always deletes some pod.
     if memory.idle_since.is_some() {
-        desired.entry(Key::annotation(DELETION_COST)).and_modify(|cost| *cost = None);
+        desired
+            .entry(Key::annotation(DELETION_COST))
+            .and_modify(|cost| *cost = None);
     }
     hints::keep_on_completion(rule.spec.hints, hint_state, &record, &mut desired);
     if !pod.is_finished() {
@@ -298,9 +339,14 @@ fn plan_hint_patch(
     if changes.is_empty() {
         return;
     }
-    let is_new_hint_change = |key: &Key| key.name() != MANAGED_ANNOTATION && !outcome.restored.contains(key);
-    let became_overdue = matches!(hint_state, HintState::Overdue(_)) && changes.keys().any(is_new_hint_change);
-    let mut sequence = vec![Action::PatchPod { pod: pod_ref(pod), changes }];
+    let is_new_hint_change =
+        |key: &Key| key.name() != MANAGED_ANNOTATION && !outcome.restored.contains(key);
+    let became_overdue =
+        matches!(hint_state, HintState::Overdue(_)) && changes.keys().any(is_new_hint_change);
+    let mut sequence = vec![Action::PatchPod {
+        pod: pod_ref(pod),
+        changes,
+    }];
     for key in &outcome.yielded {
         let note = format!(
             "Stopped managing {} on this pod because another client changed it or keeps removing it. If this is not \
@@ -308,14 +354,31 @@ fn plan_hint_patch(
             key.name()
         );
         let related = Reference::pod_metadata_key(&pod.name, &pod.uid, key);
-        sequence.push(event(inputs, true, "HintConflict", "Yield", note, Some(related)));
+        sequence.push(event(
+            inputs,
+            true,
+            "HintConflict",
+            "Yield",
+            note,
+            Some(related),
+        ));
     }
     if became_overdue && input.node.is_due(now) {
-        let note =
-            "Pod is no longer protected: its node is about to terminate, and the pod needs the remaining time to stop.";
-        sequence.push(event(inputs, true, "NodeTerminating", "Release", note.to_owned(), None));
+        let note = "Pod is no longer protected: its node is about to terminate, and the pod needs the remaining time to stop.";
+        sequence.push(event(
+            inputs,
+            true,
+            "NodeTerminating",
+            "Release",
+            note.to_owned(),
+            None,
+        ));
     } else if became_overdue {
-        let drain_remark = if is_draining { "; consecutive jobs count as one during a drain" } else { "" };
+        let drain_remark = if is_draining {
+            "; consecutive jobs count as one during a drain"
+        } else {
+            ""
+        };
         let note = format!(
             "Pod is no longer protected: it has been busy for more than {:#} (maxBusy of busy rule {}{drain_remark}). Check \
              whether the job is stuck, or increase maxBusy.",
@@ -376,10 +439,21 @@ pub fn remove_hints(
     costs_are_ranked: bool,
 ) -> Option<Action> {
     let record = Record::parse(managed);
-    let keys = hints::own_keys(costs_are_ranked).into_iter().filter(|key| !hints::is_victim_cost(key, &record));
+    let keys = hints::own_keys(costs_are_ranked)
+        .into_iter()
+        .filter(|key| !hints::is_victim_cost(key, &record));
     let desired: BTreeMap<_, _> = keys.map(|key| (key, None)).collect();
-    let mut outcome = ownership::reconcile(&record, marks, &desired, &mut Removals::default(), Timestamp::UNIX_EPOCH);
+    let mut outcome = ownership::reconcile(
+        &record,
+        marks,
+        &desired,
+        &mut Removals::default(),
+        Timestamp::UNIX_EPOCH,
+    );
     outcome.record.drop_given_up(&desired);
     let changes = outcome.to_patch(&record);
-    (!changes.is_empty()).then(|| Action::PatchPod { pod: pod.clone(), changes })
+    (!changes.is_empty()).then(|| Action::PatchPod {
+        pod: pod.clone(),
+        changes,
+    })
 }

@@ -47,21 +47,35 @@ pub(super) fn decide(
         && !request.dry_run
         && request.evictor == hold.spec.evictor
         && now.wall < deadline
-        && hold.status.completed_at.is_none_or(|at| pod.created < saturating_add(at, RETRY_WINDOW));
-    let has_left_drain = facts.node == NodeDrain::None && pod.node.as_deref() != Some(&*hold.spec.victim_node);
-    let is_held = facts.busy.or(facts.retire).is_some() || memory.is_some_and(|memory| memory.reason.is_some());
+        && hold
+            .status
+            .completed_at
+            .is_none_or(|at| pod.created < saturating_add(at, RETRY_WINDOW));
+    let has_left_drain =
+        facts.node == NodeDrain::None && pod.node.as_deref() != Some(&*hold.spec.victim_node);
+    let is_held = facts.busy.or(facts.retire).is_some()
+        || memory.is_some_and(|memory| memory.reason.is_some());
     if !is_retry || !has_left_drain || is_held {
         return None;
     }
     let first_request = memory.map_or(now, |memory| memory.first_request);
     let gone = format!("the pod on node {} no longer exists", hold.spec.victim_node);
-    let (reason, awaited) = if now.uptime.saturating_sub(first_request.uptime) < CORDON_CACHED_WITHIN {
+    let (reason, awaited) = if now.uptime.saturating_sub(first_request.uptime)
+        < CORDON_CACHED_WITHIN
+    {
         (
             "PodRecreated",
-            format!("{gone}; checking whether the new pod with this name is on a node that is being drained"),
+            format!(
+                "{gone}; checking whether the new pod with this name is on a node that is being drained"
+            ),
         )
     } else {
-        (ORIGINAL_POD_GONE, format!("{gone}, and the new pod with this name is not on a node that is being drained"))
+        (
+            ORIGINAL_POD_GONE,
+            format!(
+                "{gone}, and the new pod with this name is not on a node that is being drained"
+            ),
+        )
     };
     let denial = Held {
         victim: pod.name.to_string(),
@@ -73,6 +87,16 @@ pub(super) fn decide(
         is_write_rejected: false,
         template: None,
     };
-    let memory = Memory { first_request, last_request: now.uptime, job_started: None, reason: None, released: false };
-    Some(Decision { answer: Answer::Hold(denial), memory: Some(memory), record: None })
+    let memory = Memory {
+        first_request,
+        last_request: now.uptime,
+        job_started: None,
+        reason: None,
+        released: false,
+    };
+    Some(Decision {
+        answer: Answer::Hold(denial),
+        memory: Some(memory),
+        record: None,
+    })
 }

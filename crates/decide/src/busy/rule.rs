@@ -123,7 +123,10 @@ pub enum AutoscalerHint {
 /// The hints to set on a rule's pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-#[expect(clippy::struct_excessive_bools, reason = "each field is an independent configuration option")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each field is an independent configuration option"
+)]
 pub struct HintSwitches {
     /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict`.
     pub cluster_autoscaler: AutoscalerHint,
@@ -259,45 +262,86 @@ impl Rule {
         // A recovery rule sets no hints, so its pods remain subject to node ranking.
         spec.hints.deletion_cost &= !spec.wait_for.is_recovery();
         let rule = || spec.name.clone();
-        let fail = |key, problem: &str| RuleError::Value { rule: rule(), key, problem: problem.to_owned() };
+        let fail = |key, problem: &str| RuleError::Value {
+            rule: rule(),
+            key,
+            problem: problem.to_owned(),
+        };
         if !is_valid_name(&spec.name) {
             return Err(RuleError::Name(rule()));
         }
-        if (spec.states.is_empty() && spec.wait_for != WaitFor::StatefulSet) || spec.states.len() > MAX_STATES {
-            return Err(RuleError::States { rule: rule(), count: spec.states.len() });
+        if (spec.states.is_empty() && spec.wait_for != WaitFor::StatefulSet)
+            || spec.states.len() > MAX_STATES
+        {
+            return Err(RuleError::States {
+                rule: rule(),
+                count: spec.states.len(),
+            });
         }
-        if spec.max_busy.is_zero() || spec.max_busy.is_negative() || spec.max_busy > MAX_BUSY_LIMIT {
+        if spec.max_busy.is_zero() || spec.max_busy.is_negative() || spec.max_busy > MAX_BUSY_LIMIT
+        {
             return Err(fail("maxBusy", "must be greater than 0s and at most 120h"));
         }
         if spec.on_idle == OnIdle::DeleteOwner {
             match &spec.owner {
-                None => return Err(fail("eviction.idle", "is DeleteOwner, which requires owner to be set")),
-                Some(OwnerRule { through: Some(_), .. }) => {
-                    let problem =
-                        "cannot be DeleteOwner if owner.through is set, because an indirect owner may have other pods";
+                None => {
+                    return Err(fail(
+                        "eviction.idle",
+                        "is DeleteOwner, which requires owner to be set",
+                    ));
+                }
+                Some(OwnerRule {
+                    through: Some(_), ..
+                }) => {
+                    let problem = "cannot be DeleteOwner if owner.through is set, because an indirect owner may have other pods";
                     return Err(fail("eviction.idle", problem));
                 }
                 Some(_) => {}
             }
         }
-        if let Some(key) = spec.linked_label.as_deref().filter(|key| !is_label_key(key)) {
-            return Err(fail("linkedPods.labelKey", &format!("{key:?} is not a valid label key")));
+        if let Some(key) = spec
+            .linked_label
+            .as_deref()
+            .filter(|key| !is_label_key(key))
+        {
+            return Err(fail(
+                "linkedPods.labelKey",
+                &format!("{key:?} is not a valid label key"),
+            ));
         }
         if let Some(owner) = &spec.owner {
             if owner.kind.kind.is_empty() {
                 return Err(fail("owner.kind", "must not be empty"));
             }
-            if owner.through.as_ref().is_some_and(|through| through.kind.is_empty()) {
+            if owner
+                .through
+                .as_ref()
+                .is_some_and(|through| through.kind.is_empty())
+            {
                 return Err(fail("owner.through.kind", "must not be empty"));
             }
-            if let Some(field) = owner.job_fields.iter().find(|field| field.split('.').any(str::is_empty)) {
-                let problem = format!("entry {field:?} is not a valid field path, such as status.jobId");
+            if let Some(field) = owner
+                .job_fields
+                .iter()
+                .find(|field| field.split('.').any(str::is_empty))
+            {
+                let problem =
+                    format!("entry {field:?} is not a valid field path, such as status.jobId");
                 return Err(fail("owner.jobFields", &problem));
             }
         }
-        check_wait_for(&spec).and(check_related(&spec)).map_err(|(key, problem)| fail(key, problem))?;
-        if !spec.messages.values().all(|message| is_valid_message(message)) {
-            return Err(fail("states[].message", &format!("must be one line of 1 to {MAX_MESSAGE} characters")));
+        check_wait_for(&spec)
+            .and(check_related(&spec))
+            .map_err(|(key, problem)| fail(key, problem))?;
+        if !spec
+            .messages
+            .values()
+            .all(|message| is_valid_message(message))
+        {
+            return Err(fail(
+                "states[].message",
+                &format!("must be one line of 1 to {MAX_MESSAGE} characters"),
+            ));
         }
         let known: Vec<_> = VARIABLES
             .into_iter()
@@ -311,12 +355,13 @@ impl Rule {
             .collect();
         let mut states = Vec::with_capacity(spec.states.len());
         for (index, (state, text)) in spec.states.iter().enumerate() {
-            let expression = Expression::compile(text, &known).map_err(|error| RuleError::Expression {
-                rule: rule(),
-                index,
-                state: state.as_str(),
-                error,
-            })?;
+            let expression =
+                Expression::compile(text, &known).map_err(|error| RuleError::Expression {
+                    rule: rule(),
+                    index,
+                    state: state.as_str(),
+                    error,
+                })?;
             states.push((*state, expression));
         }
         let fields = |variable: &str| {
@@ -335,7 +380,14 @@ impl Rule {
             members::keep_owner_fields(&mut owner_fields);
         }
         let related_fields = fields("related").into_element();
-        Ok(Self { spec, states, pod_fields, owner_fields, linked_fields, related_fields })
+        Ok(Self {
+            spec,
+            states,
+            pod_fields,
+            owner_fields,
+            linked_fields,
+            related_fields,
+        })
     }
 
     /// Validates and compiles all rules. Rejects duplicate names.
@@ -357,18 +409,29 @@ impl Rule {
 
     /// Returns whether any expression reads `variable`.
     pub fn reads(&self, variable: &str) -> bool {
-        self.states.iter().any(|(_, expression)| expression.reads(variable))
+        self.states
+            .iter()
+            .any(|(_, expression)| expression.reads(variable))
     }
 
     /// Returns the owner's fields whose last write time the rule needs.
     pub fn timed_owner_fields(&self) -> impl Iterator<Item = String> {
-        let pod_count = (self.spec.wait_for == WaitFor::StatefulSet).then(|| members::POD_COUNT_FIELD.to_owned());
-        self.spec.owner.iter().flat_map(|owner| &owner.job_fields).cloned().chain(pod_count)
+        let pod_count = (self.spec.wait_for == WaitFor::StatefulSet)
+            .then(|| members::POD_COUNT_FIELD.to_owned());
+        self.spec
+            .owner
+            .iter()
+            .flat_map(|owner| &owner.job_fields)
+            .cloned()
+            .chain(pod_count)
     }
 
     /// Returns the kinds that the rule reads for a pod: the intermediate controller, if any, and the owner.
     pub fn owner_kinds(&self) -> impl Iterator<Item = &GroupKind> {
-        self.spec.owner.iter().flat_map(|owner| owner.through.iter().chain([&owner.kind]))
+        self.spec
+            .owner
+            .iter()
+            .flat_map(|owner| owner.through.iter().chain([&owner.kind]))
     }
 }
 
@@ -376,27 +439,45 @@ impl Rule {
 type InvalidValue = (&'static str, &'static str);
 
 fn check_wait_for(spec: &RuleSpec) -> Result<(), InvalidValue> {
-    let is_stateful_set =
-        |owner: &OwnerRule| owner.kind == GroupKind::new("apps", "StatefulSet") && owner.through.is_none();
+    let is_stateful_set = |owner: &OwnerRule| {
+        owner.kind == GroupKind::new("apps", "StatefulSet") && owner.through.is_none()
+    };
     if spec.wait_for == WaitFor::StatefulSet && !spec.owner.as_ref().is_some_and(is_stateful_set) {
-        return Err(("waitFor", "is StatefulSet, which requires owner: {group: apps, kind: StatefulSet}"));
+        return Err((
+            "waitFor",
+            "is StatefulSet, which requires owner: {group: apps, kind: StatefulSet}",
+        ));
     }
     if spec.wait_for.is_recovery() && spec.on_idle == OnIdle::DeleteOwner {
-        return Err(("eviction.idle", "is DeleteOwner, which requires waitFor: Job"));
+        return Err((
+            "eviction.idle",
+            "is DeleteOwner, which requires waitFor: Job",
+        ));
     }
     Ok(())
 }
 
 fn check_related(spec: &RuleSpec) -> Result<(), InvalidValue> {
-    let Some(RelatedRule { kind, namespace }) = &spec.related else { return Ok(()) };
+    let Some(RelatedRule { kind, namespace }) = &spec.related else {
+        return Ok(());
+    };
     if kind.kind.is_empty() {
         return Err(("related.kind", "must not be empty"));
     }
     if kind.group.is_empty() && kind.kind.eq_ignore_ascii_case("Secret") {
-        return Err(("related.kind", "cannot be Secret, because eviction responses could reveal its data"));
+        return Err((
+            "related.kind",
+            "cannot be Secret, because eviction responses could reveal its data",
+        ));
     }
-    if namespace.as_deref().is_some_and(|namespace| !is_dns_label(namespace)) {
-        return Err(("related.namespace", "is not a valid namespace name; omit it to use the pod's namespace"));
+    if namespace
+        .as_deref()
+        .is_some_and(|namespace| !is_dns_label(namespace))
+    {
+        return Err((
+            "related.namespace",
+            "is not a valid namespace name; omit it to use the pod's namespace",
+        ));
     }
     Ok(())
 }

@@ -77,7 +77,14 @@ const SLOW_START_LIMIT: SignedDuration = SignedDuration::from_mins(10);
 impl Waiting {
     /// Returns the time from which the pod is no longer treated as busy.
     pub fn busy_until(&self) -> Timestamp {
-        saturating_add(self.since, if self.error.is_some() { FAILING_START_LIMIT } else { SLOW_START_LIMIT })
+        saturating_add(
+            self.since,
+            if self.error.is_some() {
+                FAILING_START_LIMIT
+            } else {
+                SLOW_START_LIMIT
+            },
+        )
     }
 
     /// Returns the kubelet's reason, for messages.
@@ -138,7 +145,13 @@ pub struct StateInputs<'a> {
 impl<'a> StateInputs<'a> {
     /// Returns inputs without any other objects.
     pub fn new(pod: &'a BusyPod, owner: OwnerLookup<'a>) -> Self {
-        Self { pod, owner, linked: Vec::new(), related: None, members: None }
+        Self {
+            pod,
+            owner,
+            linked: Vec::new(),
+            related: None,
+            members: None,
+        }
     }
 }
 
@@ -184,7 +197,10 @@ pub enum StateReason {
 impl StateReason {
     /// Returns whether the state could not be determined, so that the rule's `onUnknown` applies.
     pub fn is_unknown(&self) -> bool {
-        matches!(self, Self::OwnerMissing | Self::RelatedMissing | Self::MembersUnknown | Self::Failed(..))
+        matches!(
+            self,
+            Self::OwnerMissing | Self::RelatedMissing | Self::MembersUnknown | Self::Failed(..)
+        )
     }
 }
 
@@ -201,23 +217,43 @@ const REEVALUATE_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// A pod whose containers do not start has no work to lose, so it is busy only until [`Waiting::busy_until`].
 pub fn evaluate_state(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) -> Verdict {
     let verdict = evaluate_rule(rule, state_inputs, now);
-    let Some(waiting) = state_inputs.pod.waiting.as_ref().filter(|_| verdict.state == State::Busy) else {
+    let Some(waiting) = state_inputs
+        .pod
+        .waiting
+        .as_ref()
+        .filter(|_| verdict.state == State::Busy)
+    else {
         return verdict;
     };
     let until = waiting.busy_until();
     if now < until {
-        return Verdict { changes_at: Some(verdict.changes_at.map_or(until, |at| at.min(until))), ..verdict };
+        return Verdict {
+            changes_at: Some(verdict.changes_at.map_or(until, |at| at.min(until))),
+            ..verdict
+        };
     }
-    Verdict { state: State::Idle, reason: StateReason::NotStarted(waiting.reason().into()), ..verdict }
+    Verdict {
+        state: State::Idle,
+        reason: StateReason::NotStarted(waiting.reason().into()),
+        ..verdict
+    }
 }
 
 fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) -> Verdict {
     let pod = state_inputs.pod;
     if pod.is_finished() {
-        return Verdict { state: State::Done, reason: StateReason::PodFinished, changes_at: None };
+        return Verdict {
+            state: State::Done,
+            reason: StateReason::PodFinished,
+            changes_at: None,
+        };
     }
     if is_exempt(rule, pod.ready_since.is_some()) {
-        return Verdict { state: State::Idle, reason: StateReason::NotReady, changes_at: None };
+        return Verdict {
+            state: State::Idle,
+            reason: StateReason::NotReady,
+            changes_at: None,
+        };
     }
     let owner = match state_inputs.owner {
         OwnerLookup::NotConfigured => None,
@@ -235,30 +271,72 @@ fn evaluate_rule(rule: &Rule, state_inputs: &StateInputs<'_>, now: Timestamp) ->
             };
         }
     };
-    let changes_at = (rule.reads_time() || rule.reads("related")).then(|| saturating_add(now, REEVALUATE_INTERVAL));
+    let changes_at = (rule.reads_time() || rule.reads("related"))
+        .then(|| saturating_add(now, REEVALUATE_INTERVAL));
     if rule.reads("related") && state_inputs.related.is_none() {
-        return Verdict { changes_at, ..unknown(rule, StateReason::RelatedMissing) };
+        return Verdict {
+            changes_at,
+            ..unknown(rule, StateReason::RelatedMissing)
+        };
     }
-    let shared = SharedInputs { related: state_inputs.related, max_busy: rule.spec.max_busy };
-    let inputs = Inputs { pod: &pod.object, owner: owner.as_ref(), linked: &state_inputs.linked, now };
+    let shared = SharedInputs {
+        related: state_inputs.related,
+        max_busy: rule.spec.max_busy,
+    };
+    let inputs = Inputs {
+        pod: &pod.object,
+        owner: owner.as_ref(),
+        linked: &state_inputs.linked,
+        now,
+    };
     for (index, (state, expression)) in rule.states.iter().enumerate() {
         match expression.evaluate_with(&inputs, shared) {
             Ok(false) => {}
             Ok(true) if *state == State::Idle => {
-                return idle_or_starting(rule, pod, StateReason::Expression(index), changes_at, now);
+                return idle_or_starting(
+                    rule,
+                    pod,
+                    StateReason::Expression(index),
+                    changes_at,
+                    now,
+                );
             }
-            Ok(true) => return Verdict { state: *state, reason: StateReason::Expression(index), changes_at },
-            Err(error) => return Verdict { changes_at, ..unknown(rule, StateReason::Failed(index, error)) },
+            Ok(true) => {
+                return Verdict {
+                    state: *state,
+                    reason: StateReason::Expression(index),
+                    changes_at,
+                };
+            }
+            Err(error) => {
+                return Verdict {
+                    changes_at,
+                    ..unknown(rule, StateReason::Failed(index, error))
+                };
+            }
         }
     }
     match check_members(rule, state_inputs, now) {
         Some(Wait::None) => idle_or_starting(rule, pod, StateReason::NoneTrue, changes_at, now),
-        Some(Wait::Overdue(member)) => idle_or_starting(rule, pod, StateReason::MemberOverdue(member), changes_at, now),
+        Some(Wait::Overdue(member)) => idle_or_starting(
+            rule,
+            pod,
+            StateReason::MemberOverdue(member),
+            changes_at,
+            now,
+        ),
         Some(Wait::For(member)) => {
             let changes_at = changes_at.into_iter().chain(member.until).min();
-            Verdict { state: State::Busy, reason: StateReason::Member(member), changes_at }
+            Verdict {
+                state: State::Busy,
+                reason: StateReason::Member(member),
+                changes_at,
+            }
         }
-        None => Verdict { changes_at, ..unknown(rule, StateReason::MembersUnknown) },
+        None => Verdict {
+            changes_at,
+            ..unknown(rule, StateReason::MembersUnknown)
+        },
     }
 }
 
@@ -270,9 +348,13 @@ pub fn is_exempt(rule: &Rule, is_ready: bool) -> bool {
 
 fn check_members(rule: &Rule, inputs: &StateInputs<'_>, now: Timestamp) -> Option<Wait> {
     match (rule.spec.wait_for, inputs.owner) {
-        (WaitFor::StatefulSet, OwnerLookup::Owner(owner)) => {
-            members::check(&inputs.pod.name, owner, inputs.members?, rule.spec.max_busy, now)
-        }
+        (WaitFor::StatefulSet, OwnerLookup::Owner(owner)) => members::check(
+            &inputs.pod.name,
+            owner,
+            inputs.members?,
+            rule.spec.max_busy,
+            now,
+        ),
         _ => Some(Wait::None),
     }
 }
@@ -282,7 +364,11 @@ fn unknown(rule: &Rule, reason: StateReason) -> Verdict {
         OnUnknown::Busy => State::Busy,
         OnUnknown::Idle => State::Idle,
     };
-    Verdict { state, reason, changes_at: None }
+    Verdict {
+        state,
+        reason,
+        changes_at: None,
+    }
 }
 
 /// Returns `Idle`, or `Starting` within the startup grace: a runner created for a job looks idle until the job appears.
@@ -296,12 +382,23 @@ fn idle_or_starting(
     changes_at: Option<Timestamp>,
     now: Timestamp,
 ) -> Verdict {
-    let until = saturating_add(pod.ready_since.unwrap_or(pod.created), rule.spec.startup_grace);
+    let until = saturating_add(
+        pod.ready_since.unwrap_or(pod.created),
+        rule.spec.startup_grace,
+    );
     if now < until {
         let changes_at = Some(changes_at.map_or(until, |at| at.min(until)));
-        return Verdict { state: State::Starting, reason: StateReason::StartupGrace, changes_at };
+        return Verdict {
+            state: State::Starting,
+            reason: StateReason::StartupGrace,
+            changes_at,
+        };
     }
-    Verdict { state: State::Idle, reason, changes_at }
+    Verdict {
+        state: State::Idle,
+        reason,
+        changes_at,
+    }
 }
 
 /// Returns the owner's fields without the job fields that describe a previous pod.
@@ -321,7 +418,9 @@ fn without_stale_job_fields(rule: &Rule, owner: &Owner, pod_created: Timestamp) 
 }
 
 fn remove_field(object: &mut Json, path: &str) {
-    let (parents, last) = path.rsplit_once('.').map_or(("", path), |(parents, last)| (parents, last));
+    let (parents, last) = path
+        .rsplit_once('.')
+        .map_or(("", path), |(parents, last)| (parents, last));
     let mut current = Some(object);
     for key in parents.split('.').filter(|key| !key.is_empty()) {
         current = current.and_then(|place| place.get_mut(key));

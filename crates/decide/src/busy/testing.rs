@@ -12,14 +12,16 @@ use serde_json::{Value as Json, json};
 
 use super::reconcile::{Input, Memory, NodeDrain, Plan, reconcile};
 use super::{
-    AutoscalerHint, BusyPod, ControllerRef, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner, OwnerLookup, OwnerRule,
-    Rule, RuleSpec, State, StateInputs, Verdict, evaluate_state,
+    AutoscalerHint, BusyPod, ControllerRef, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner,
+    OwnerLookup, OwnerRule, Rule, RuleSpec, State, StateInputs, Verdict, evaluate_state,
 };
 use crate::action::Action;
 use crate::drain::Moment;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::testing::after;
-use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
+};
 use crate::view::{GroupKind, PodPhase};
 
 /// Returns the kind of the worker's owner.
@@ -36,7 +38,10 @@ pub(crate) fn rule_of(states: &[(State, &str)]) -> RuleSpec {
         related: None,
         wait_for: super::WaitFor::Job,
         messages: BTreeMap::new(),
-        states: states.iter().map(|(state, when)| (*state, (*when).to_owned())).collect(),
+        states: states
+            .iter()
+            .map(|(state, when)| (*state, (*when).to_owned()))
+            .collect(),
         on_unknown: OnUnknown::Busy,
         startup_grace: SignedDuration::ZERO,
         idle_debounce: SignedDuration::from_secs(15),
@@ -51,11 +56,18 @@ pub(crate) fn rule_of(states: &[(State, &str)]) -> RuleSpec {
 pub(crate) fn worker_rule() -> RuleSpec {
     let states = [
         (State::Done, "owner.status.phase == 'Done'"),
-        (State::Busy, "linked.size() > 0 || owner.status.phase == 'Busy'"),
+        (
+            State::Busy,
+            "linked.size() > 0 || owner.status.phase == 'Busy'",
+        ),
         (State::Starting, "owner.status.phase == 'Starting'"),
     ];
     RuleSpec {
-        owner: Some(OwnerRule { kind: runner_kind(), through: None, job_fields: vec!["status.job".into()] }),
+        owner: Some(OwnerRule {
+            kind: runner_kind(),
+            through: None,
+            job_fields: vec!["status.job".into()],
+        }),
         linked_label: Some("worker".into()),
         ..rule_of(&states)
     }
@@ -138,7 +150,8 @@ impl Scene {
 
     /// Sets the owner's `status.phase`.
     pub(crate) fn set_owner_phase(&mut self, phase: &str) {
-        self.owner.as_mut().expect("the scene has an owner").object = json!({"status": {"phase": phase}});
+        self.owner.as_mut().expect("the scene has an owner").object =
+            json!({"status": {"phase": phase}});
     }
 
     /// Returns the scene after applying `modify` to it.
@@ -203,7 +216,10 @@ impl Scene {
         match action {
             Action::PatchPod { pod, changes } => {
                 assert_eq!((&*pod.uid, &*pod.name), (&*self.pod.uid, &*self.pod.name));
-                assert_eq!(*pod.resource_version, *self.pod.resource_version, "must patch the observed version");
+                assert_eq!(
+                    *pod.resource_version, *self.pod.resource_version,
+                    "must patch the observed version"
+                );
                 patch(&mut self.pod, changes);
             }
             Action::UpdateHold { hold, status } => {
@@ -228,7 +244,11 @@ impl Scene {
 
     /// Returns the pod's hints as sorted `key=value` strings, without the ownership record.
     pub(crate) fn marks(&self) -> Vec<String> {
-        self.pod.marks.iter().map(|(key, value)| format!("{key}={value}")).collect()
+        self.pod
+            .marks
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect()
     }
 
     pub(crate) fn mark(&self, key: &Key) -> Option<&str> {
@@ -272,7 +292,11 @@ pub(crate) fn worker() -> BusyPod {
         waiting: None,
         exited_containers: Vec::new(),
         grace_period_seconds: None,
-        controller: Some(ControllerRef { kind: runner_kind(), name: "w".into(), uid: "runner-1".into() }),
+        controller: Some(ControllerRef {
+            kind: runner_kind(),
+            name: "w".into(),
+            uid: "runner-1".into(),
+        }),
         marks: BTreeMap::new(),
         managed: None,
         object: json!({}),
@@ -324,45 +348,97 @@ pub(crate) fn patch(pod: &mut BusyPod, changes: &BTreeMap<Key, Option<String>>) 
 
 /// Applies the labels and annotations that the webhook adds to a create request.
 pub(crate) fn patch_new(pod: &mut BusyPod, adds: BTreeMap<Key, String>) {
-    patch(pod, &adds.into_iter().map(|(key, value)| (key, Some(value))).collect());
+    patch(
+        pod,
+        &adds
+            .into_iter()
+            .map(|(key, value)| (key, Some(value)))
+            .collect(),
+    );
 }
 
 /// Increments the pod's resource version.
 pub(crate) fn bump(pod: &mut BusyPod) {
-    let version: u64 = pod.resource_version.parse().expect("versions are numbers here");
+    let version: u64 = pod
+        .resource_version
+        .parse()
+        .expect("versions are numbers here");
     pod.resource_version = (version + 1).to_string().into();
 }
 
 /// Returns the moment `wall` seconds after the test start time and `uptime` seconds after the process start.
 pub(crate) fn moment(wall: i64, uptime: u64) -> Moment {
-    Moment { wall: after(wall), uptime: Duration::from_secs(uptime) }
+    Moment {
+        wall: after(wall),
+        uptime: Duration::from_secs(uptime),
+    }
 }
 
 /// Formats a plan with one line per action, for comparison in table tests.
 pub(crate) fn format_plan(plan: &Plan) -> Vec<Vec<String>> {
     let format_action = |action: &Action| match action {
-        Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
+        Action::UpdateHold { hold, status } => {
+            format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason)
+        }
         Action::DeleteHold { hold } => format!("{}: delete", hold.name),
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
-        Action::DeleteOwner { kind, owner } => format!("{kind} {} {}: delete", owner.name, owner.uid),
-        Action::Event(event) if event.regarding.kind == "Node" => format!("node event: {}", event.reason),
-        Action::Event(event) => format!("{}: {}", if event.warning { "warning" } else { "event" }, event.reason),
+        Action::DeleteOwner { kind, owner } => {
+            format!("{kind} {} {}: delete", owner.name, owner.uid)
+        }
+        Action::Event(event) if event.regarding.kind == "Node" => {
+            format!("node event: {}", event.reason)
+        }
+        Action::Event(event) => format!(
+            "{}: {}",
+            if event.warning { "warning" } else { "event" },
+            event.reason
+        ),
         other => format!("{other:?}"),
     };
-    plan.sequences.iter().map(|sequence| sequence.iter().map(format_action).collect()).collect()
+    plan.sequences
+        .iter()
+        .map(|sequence| sequence.iter().map(format_action).collect())
+        .collect()
 }
 
 /// The files of the presets for jobs, by name.
 pub(crate) const PRESETS: [(&str, &str); 9] = [
-    ("agones", include_str!("../../../../charts/belay/files/presets/agones.yaml")),
-    ("airflow", include_str!("../../../../charts/belay/files/presets/airflow.yaml")),
-    ("arc", include_str!("../../../../charts/belay/files/presets/arc.yaml")),
-    ("argo-workflows", include_str!("../../../../charts/belay/files/presets/argo-workflows.yaml")),
-    ("buildkite", include_str!("../../../../charts/belay/files/presets/buildkite.yaml")),
-    ("gitlab-runner", include_str!("../../../../charts/belay/files/presets/gitlab-runner.yaml")),
-    ("jobs", include_str!("../../../../charts/belay/files/presets/jobs.yaml")),
-    ("spark", include_str!("../../../../charts/belay/files/presets/spark.yaml")),
-    ("tekton", include_str!("../../../../charts/belay/files/presets/tekton.yaml")),
+    (
+        "agones",
+        include_str!("../../../../charts/belay/files/presets/agones.yaml"),
+    ),
+    (
+        "airflow",
+        include_str!("../../../../charts/belay/files/presets/airflow.yaml"),
+    ),
+    (
+        "arc",
+        include_str!("../../../../charts/belay/files/presets/arc.yaml"),
+    ),
+    (
+        "argo-workflows",
+        include_str!("../../../../charts/belay/files/presets/argo-workflows.yaml"),
+    ),
+    (
+        "buildkite",
+        include_str!("../../../../charts/belay/files/presets/buildkite.yaml"),
+    ),
+    (
+        "gitlab-runner",
+        include_str!("../../../../charts/belay/files/presets/gitlab-runner.yaml"),
+    ),
+    (
+        "jobs",
+        include_str!("../../../../charts/belay/files/presets/jobs.yaml"),
+    ),
+    (
+        "spark",
+        include_str!("../../../../charts/belay/files/presets/spark.yaml"),
+    ),
+    (
+        "tekton",
+        include_str!("../../../../charts/belay/files/presets/tekton.yaml"),
+    ),
 ];
 
 /// A rule in a preset file. The configuration tests cover the production parser.
@@ -402,14 +478,18 @@ struct WrittenState {
 /// Returns every rule of every preset.
 pub(crate) fn preset_rules() -> Vec<RuleSpec> {
     let raw_rules = PRESETS.iter().flat_map(|(name, text)| {
-        serde_saphyr::from_str::<Vec<Written>>(text).unwrap_or_else(|error| panic!("preset {name}: {error}"))
+        serde_saphyr::from_str::<Vec<Written>>(text)
+            .unwrap_or_else(|error| panic!("preset {name}: {error}"))
     });
     raw_rules.map(to_rule_spec).collect()
 }
 
 /// Returns the preset rule with this name.
 pub(crate) fn preset_rule(name: &str) -> RuleSpec {
-    preset_rules().into_iter().find(|rule| rule.name == name).expect("a preset has a rule of this name")
+    preset_rules()
+        .into_iter()
+        .find(|rule| rule.name == name)
+        .expect("a preset has a rule of this name")
 }
 
 fn to_rule_spec(raw: Written) -> RuleSpec {
@@ -428,7 +508,9 @@ fn to_rule_spec(raw: Written) -> RuleSpec {
         owner,
         linked_label: raw.linked_pods.map(|linked| linked.label_key),
         states: raw.states.into_iter().map(state).collect(),
-        startup_grace: raw.startup_grace.map_or(SignedDuration::ZERO, |span| span.parse().expect("a duration")),
+        startup_grace: raw.startup_grace.map_or(SignedDuration::ZERO, |span| {
+            span.parse().expect("a duration")
+        }),
         on_idle: match raw.eviction.get("idle").map(String::as_str) {
             Some("DeleteOwner") => OnIdle::DeleteOwner,
             None | Some("Allow") => OnIdle::Allow,

@@ -23,8 +23,16 @@ fn objects() -> impl Strategy<Value = Json> {
         any::<bool>().prop_map(Json::from),
         (-2..3_i64).prop_map(Json::from),
         prop::sample::select(vec![json!(i64::MIN), json!(u64::MAX), json!(0.5)]),
-        prop::sample::select(vec!["", "a", "b", "True", "Running", "Busy", "2026-11-30T13:00:00Z"])
-            .prop_map(Json::from),
+        prop::sample::select(vec![
+            "",
+            "a",
+            "b",
+            "True",
+            "Running",
+            "Busy",
+            "2026-11-30T13:00:00Z"
+        ])
+        .prop_map(Json::from),
     ];
     leaf.prop_recursive(4, 40, 5, |inner| {
         let names = prop::sample::select(vec!["a", "b", "status", "phase", "metadata", "labels", "conditions", "type"]);

@@ -70,21 +70,45 @@ impl Action {
 
     /// Returns all running commands after this write, in their stored order, or `None` if it is not a `Record`.
     pub fn recorded(&self) -> Option<Vec<Execution>> {
-        let Self::Record { execution, others, .. } = self else { return None };
+        let Self::Record {
+            execution, others, ..
+        } = self
+        else {
+            return None;
+        };
         let mut all: Vec<Execution> = execution.iter().chain(others).cloned().collect();
         all.sort_by_key(Execution::nodes);
         Some(all)
     }
 
-    pub(super) fn event(regarding: Reference, warning: bool, reason: &'static str, mut note: String) -> Self {
+    pub(super) fn event(
+        regarding: Reference,
+        warning: bool,
+        reason: &'static str,
+        mut note: String,
+    ) -> Self {
         note.truncate(note.floor_char_boundary(MAX_NOTE_BYTES));
         let namespace = String::new();
-        Self::Event(Event { namespace, regarding, related: None, warning, reason, action: "Consolidate", note })
+        Self::Event(Event {
+            namespace,
+            regarding,
+            related: None,
+            warning,
+            reason,
+            action: "Consolidate",
+            note,
+        })
     }
 }
 
 /// Returns an Event reference to the ConsolidationPlan.
 pub(super) fn regarding(plan: &ObjectRef) -> Reference {
     let (name, uid) = (plan.name.clone(), plan.uid.clone());
-    Reference { api_version: BELAY_V1ALPHA1, kind: "ConsolidationPlan", name, uid, field: None }
+    Reference {
+        api_version: BELAY_V1ALPHA1,
+        kind: "ConsolidationPlan",
+        name,
+        uid,
+        field: None,
+    }
 }

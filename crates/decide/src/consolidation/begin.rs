@@ -23,22 +23,51 @@ pub struct NewCommand {
 }
 
 /// Records a new command, which must precede all its other writes. `others` are the commands that are running.
-pub fn begin(plan: &ObjectRef, others: &[Execution], command: NewCommand, now: Timestamp) -> Vec<Action> {
-    let NewCommand { sources, node_pools, mut replacements, mut moves } = command;
+pub fn begin(
+    plan: &ObjectRef,
+    others: &[Execution],
+    command: NewCommand,
+    now: Timestamp,
+) -> Vec<Action> {
+    let NewCommand {
+        sources,
+        node_pools,
+        mut replacements,
+        mut moves,
+    } = command;
     for (millisecond, replacement) in (now.as_millisecond()..).zip(&mut replacements) {
         let name = claim_name(&replacement.node_pool, millisecond);
-        moves.iter_mut().filter(|one| one.to == replacement.node_claim).for_each(|one| one.to.clone_from(&name));
+        moves
+            .iter_mut()
+            .filter(|one| one.to == replacement.node_claim)
+            .for_each(|one| one.to.clone_from(&name));
         replacement.node_claim = name;
     }
-    let execution = Execution { sources, node_pools, replacements, moves, ..Execution::new(Step::Tainting, now) };
+    let execution = Execution {
+        sources,
+        node_pools,
+        replacements,
+        moves,
+        ..Execution::new(Step::Tainting, now)
+    };
     let nodes = execution.node_list();
     let note = if execution.replacements.is_empty() {
         format!("Removing {nodes} to consolidate nodes")
     } else {
-        format!("Replacing {nodes} with {} to consolidate nodes", execution.replacement_list())
+        format!(
+            "Replacing {nodes} with {} to consolidate nodes",
+            execution.replacement_list()
+        )
     };
-    let record = Action::Record { plan: plan.clone(), execution: Some(execution), others: others.to_vec() };
-    vec![record, Action::event(regarding(plan), false, "ConsolidationStarted", note)]
+    let record = Action::Record {
+        plan: plan.clone(),
+        execution: Some(execution),
+        others: others.to_vec(),
+    };
+    vec![
+        record,
+        Action::event(regarding(plan), false, "ConsolidationStarted", note),
+    ]
 }
 
 /// Generates a NodeClaim name. Commands start one after another, so the time makes it unique. Providers copy the name

@@ -44,21 +44,36 @@ impl Drain {
     /// Starts to track a command. `pods` is as in [`Drain::nominations`].
     pub fn new(execution: &Execution, pods: &[PodView], now: Timestamp) -> Self {
         let open = execution.remaining(pods).map(|(index, _)| index).collect();
-        Self { started: now, requested: BTreeMap::new(), open, destinations: BTreeMap::new() }
+        Self {
+            started: now,
+            requested: BTreeMap::new(),
+            open,
+            destinations: BTreeMap::new(),
+        }
     }
 
     /// Returns the next changes of nominations, which are independent of each other. `pods` has the command's pods that
     /// are still on its nodes, and all pods without a node.
-    pub fn nominations(&mut self, execution: &Execution, pods: &[PodView], now: Timestamp) -> Vec<Action> {
+    pub fn nominations(
+        &mut self,
+        execution: &Execution,
+        pods: &[PodView],
+        now: Timestamp,
+    ) -> Vec<Action> {
         let mut actions = Vec::new();
         for pod in execution.steered(pods, now) {
-            let Some(node) = self.destination(execution, pod) else { continue };
+            let Some(node) = self.destination(execution, pod) else {
+                continue;
+            };
             // kube-scheduler clears the nomination after a denied binding, so it is set again. An unschedulable pod must
             // have none, because Karpenter launches no node for a nominated pod.
             if pod.is_unschedulable && pod.nominated_node == node {
                 actions.push(Action::ClearNomination(pod.object.clone()));
             } else if !pod.is_unschedulable && pod.nominated_node.is_empty() {
-                actions.push(Action::Nominate { pod: pod.object.clone(), node });
+                actions.push(Action::Nominate {
+                    pod: pod.object.clone(),
+                    node,
+                });
             }
         }
         actions
@@ -82,33 +97,65 @@ impl Drain {
             return Vec::new();
         }
         let due = self.due(execution, pods, now);
-        self.requested.extend(due.iter().map(|(index, _)| (*index, now)));
-        due.into_iter().map(|(_, pod)| Action::Evict(pod.object.clone())).collect()
+        self.requested
+            .extend(due.iter().map(|(index, _)| (*index, now)));
+        due.into_iter()
+            .map(|(_, pod)| Action::Evict(pod.object.clone()))
+            .collect()
     }
 
-    fn due<'a>(&self, execution: &'a Execution, pods: &'a [PodView], now: Timestamp) -> Vec<(usize, &'a PodView)> {
+    fn due<'a>(
+        &self,
+        execution: &'a Execution,
+        pods: &'a [PodView],
+        now: Timestamp,
+    ) -> Vec<(usize, &'a PodView)> {
         // While a replacement pod waits for capacity, further evictions could add to the outage. If the control plane is too
         // slow to bind a pod in time, the next pods would miss their planned nodes too.
-        let is_paused =
-            execution.unplaced(pods).any(|pod| pod.is_unschedulable || !pod.is_younger_than(DENIAL_WINDOW, now));
-        if is_paused || execution.step != Step::Evicting || now.duration_since(self.started) < START_DELAY {
+        let is_paused = execution
+            .unplaced(pods)
+            .any(|pod| pod.is_unschedulable || !pod.is_younger_than(DENIAL_WINDOW, now));
+        if is_paused
+            || execution.step != Step::Evicting
+            || now.duration_since(self.started) < START_DELAY
+        {
             return Vec::new();
         }
         // Like Karpenter, evicts a node's critical pods after its other pods have terminated
         // (`pkg/controllers/node/termination/terminator/terminator.go`, `groupPodsByPriority`).
-        let in_use: BTreeSet<&str> =
-            execution.remaining(pods).filter(|(_, pod)| !pod.is_critical).map(|(_, pod)| &*pod.node).collect();
-        let is_due =
-            |index: &usize| self.requested.get(index).is_none_or(|at| now.duration_since(*at) >= EVICTION_RETRY);
+        let in_use: BTreeSet<&str> = execution
+            .remaining(pods)
+            .filter(|(_, pod)| !pod.is_critical)
+            .map(|(_, pod)| &*pod.node)
+            .collect();
+        let is_due = |index: &usize| {
+            self.requested
+                .get(index)
+                .is_none_or(|at| now.duration_since(*at) >= EVICTION_RETRY)
+        };
         let mut due: Vec<(usize, &PodView)> = (execution.remaining(pods))
             .filter(|(index, pod)| !pod.is_terminating && !pod.do_not_disrupt && is_due(index))
             .filter(|(_, pod)| !pod.is_critical || !in_use.contains(&*pod.node))
             .collect();
         // Pods whose eviction is denied must not starve the others. Pods that are not steered come after those that
         // are, because they can take any capacity.
-        due.sort_by_key(|(index, pod)| (self.requested.get(index).copied(), !pod.is_steerable, *index));
-        let recent = self.requested.values().filter(|at| now.duration_since(**at) < RECENT).count();
-        due.truncate(MAX_IN_FLIGHT.saturating_sub(recent + execution.unplaced(pods).count()).min(MAX_BATCH));
+        due.sort_by_key(|(index, pod)| {
+            (
+                self.requested.get(index).copied(),
+                !pod.is_steerable,
+                *index,
+            )
+        });
+        let recent = self
+            .requested
+            .values()
+            .filter(|at| now.duration_since(**at) < RECENT)
+            .count();
+        due.truncate(
+            MAX_IN_FLIGHT
+                .saturating_sub(recent + execution.unplaced(pods).count())
+                .min(MAX_BATCH),
+        );
         due
     }
 
@@ -118,13 +165,24 @@ impl Drain {
         if let Some(node) = self.destinations.get(&pod.object.uid) {
             return Some(node.clone());
         }
-        let same_name = |one: &super::PodMove| one.namespace_and_name() == (&*pod.object.namespace, &*pod.object.name);
-        let of_workload = |index: &usize| execution.moves.get(*index).is_some_and(|one| one.is_of(pod));
-        let index =
-            execution.moves.iter().position(same_name).or_else(|| self.open.iter().copied().find(of_workload))?;
+        let same_name = |one: &super::PodMove| {
+            one.namespace_and_name() == (&*pod.object.namespace, &*pod.object.name)
+        };
+        let of_workload = |index: &usize| {
+            execution
+                .moves
+                .get(*index)
+                .is_some_and(|one| one.is_of(pod))
+        };
+        let index = execution
+            .moves
+            .iter()
+            .position(same_name)
+            .or_else(|| self.open.iter().copied().find(of_workload))?;
         self.open.retain(|open| *open != index);
         let node = execution.moves.get(index)?.to.clone();
-        self.destinations.insert(pod.object.uid.clone(), node.clone());
+        self.destinations
+            .insert(pod.object.uid.clone(), node.clone());
         Some(node)
     }
 }

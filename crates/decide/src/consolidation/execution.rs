@@ -50,8 +50,14 @@ pub enum Step {
 }
 
 impl Step {
-    pub const ALL: [Self; 6] =
-        [Self::Tainting, Self::Validating, Self::Launching, Self::Evicting, Self::Deleting, Self::Withdrawing];
+    pub const ALL: [Self; 6] = [
+        Self::Tainting,
+        Self::Validating,
+        Self::Launching,
+        Self::Evicting,
+        Self::Deleting,
+        Self::Withdrawing,
+    ];
 
     /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
@@ -188,7 +194,10 @@ impl Reason {
 
     /// Creates a [`Withdrawal`] with this reason and `message`.
     pub fn because(self, message: impl Into<String>) -> Withdrawal {
-        Withdrawal { reason: self, message: message.into() }
+        Withdrawal {
+            reason: self,
+            message: message.into(),
+        }
     }
 }
 
@@ -214,7 +223,10 @@ impl Execution {
     }
 
     /// Returns the moved pods that are still on the command's nodes, each with the index of its move.
-    pub fn remaining<'a>(&'a self, pods: &'a [PodView]) -> impl Iterator<Item = (usize, &'a PodView)> {
+    pub fn remaining<'a>(
+        &'a self,
+        pods: &'a [PodView],
+    ) -> impl Iterator<Item = (usize, &'a PodView)> {
         let on_sources: BTreeMap<(&str, &str), &PodView> = (pods.iter())
             .filter(|pod| self.sources.iter().any(|source| source.node == pod.node))
             // A StatefulSet's new pod has the same name, and can return to the node if it tolerates the taint.
@@ -222,17 +234,24 @@ impl Execution {
             .map(|pod| ((&*pod.object.namespace, &*pod.object.name), pod))
             .collect();
         let moves = self.moves.iter().enumerate();
-        moves.filter_map(move |(index, one)| Some((index, *on_sources.get(&one.namespace_and_name())?)))
+        moves.filter_map(move |(index, one)| {
+            Some((index, *on_sources.get(&one.namespace_and_name())?))
+        })
     }
 
     /// Returns whether the command launches this NodeClaim.
     pub fn launches(&self, node_claim: &str) -> bool {
-        self.replacements.iter().any(|replacement| replacement.node_claim == node_claim)
+        self.replacements
+            .iter()
+            .any(|replacement| replacement.node_claim == node_claim)
     }
 
     /// Returns the names of the nodes to remove.
     pub fn nodes(&self) -> Vec<String> {
-        self.sources.iter().map(|source| source.node.clone()).collect()
+        self.sources
+            .iter()
+            .map(|source| source.node.clone())
+            .collect()
     }
 
     /// Formats the node names for a message.
@@ -242,8 +261,16 @@ impl Execution {
 
     /// Formats the replacement NodeClaims for a message.
     pub(super) fn replacement_list(&self) -> String {
-        let names: Vec<String> = self.replacements.iter().map(|one| one.node_claim.clone()).collect();
-        format!("{} {}", plural(names.len(), "NodeClaim", "NodeClaims"), abbreviated_list(&names))
+        let names: Vec<String> = self
+            .replacements
+            .iter()
+            .map(|one| one.node_claim.clone())
+            .collect();
+        format!(
+            "{} {}",
+            plural(names.len(), "NodeClaim", "NodeClaims"),
+            abbreviated_list(&names)
+        )
     }
 
     /// Describes the current step and how to stop the command.
@@ -254,25 +281,44 @@ impl Execution {
         match self.step {
             Step::Tainting => format!("Tainting {nodes}. {STOP}"),
             Step::Launching if !self.replacements.is_empty() => {
-                format!("Waiting for {} to start and replace {nodes}. {STOP}", self.replacement_list())
+                format!(
+                    "Waiting for {} to start and replace {nodes}. {STOP}",
+                    self.replacement_list()
+                )
             }
-            Step::Validating | Step::Launching => format!("Checking that {nodes} can still be removed. {STOP}"),
+            Step::Validating | Step::Launching => {
+                format!("Checking that {nodes} can still be removed. {STOP}")
+            }
             Step::Evicting => format!("Evicting the pods of {nodes}. {STOP}"),
             Step::Deleting => format!(
                 "Karpenter is draining {nodes}. This removal can no longer be canceled. To stop further removals, set \
                  consolidation.mode: Advise"
             ),
             Step::Withdrawing => {
-                let withdrawal_message = self.withdrawal.as_ref().map_or("", |withdrawal| &withdrawal.message);
-                let mode_changed = self.withdrawal.as_ref().is_some_and(|it| it.reason == Reason::ModeChanged);
-                let help = if mode_changed { ". If Belay's taints remain, run belay cleanup" } else { "" };
+                let withdrawal_message = self
+                    .withdrawal
+                    .as_ref()
+                    .map_or("", |withdrawal| &withdrawal.message);
+                let mode_changed = self
+                    .withdrawal
+                    .as_ref()
+                    .is_some_and(|it| it.reason == Reason::ModeChanged);
+                let help = if mode_changed {
+                    ". If Belay's taints remain, run belay cleanup"
+                } else {
+                    ""
+                };
                 format!("Canceling the removal of {nodes}: {withdrawal_message}{help}")
             }
         }
     }
 
     pub(super) fn with_step(&self, step: Step, now: Timestamp) -> Self {
-        let mut next = Self { step, since: now, ..self.clone() };
+        let mut next = Self {
+            step,
+            since: now,
+            ..self.clone()
+        };
         // The requirements are only needed in the first step.
         for replacement in &mut next.replacements {
             replacement.requirements = None;

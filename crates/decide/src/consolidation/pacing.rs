@@ -49,32 +49,61 @@ impl Pacing {
     /// Records the size of a pool in which no command is running. A higher cost also counts as a change of
     /// the load, because pods can come and go while their number remains the same.
     pub fn record_load(&mut self, pool: &str, pods: usize, cost_per_hour: f64, now: Timestamp) {
-        let current = Load { pods, cost_per_hour, changed_at: now };
+        let current = Load {
+            pods,
+            cost_per_hour,
+            changed_at: now,
+        };
         let load = self.loads.entry(pool.to_owned()).or_insert(current);
-        let has_changed = pods.abs_diff(load.pods) * ONE_IN > load.pods || cost_per_hour > load.cost_per_hour + 1e-6;
-        *load = if has_changed { current } else { Load { cost_per_hour, ..*load } };
+        let has_changed = pods.abs_diff(load.pods) * ONE_IN > load.pods
+            || cost_per_hour > load.cost_per_hour + 1e-6;
+        *load = if has_changed {
+            current
+        } else {
+            Load {
+                cost_per_hour,
+                ..*load
+            }
+        };
     }
 
     /// Returns whether a settling pool must be searched without waiting any longer.
     pub fn has_waited_enough(&self, pool: &str, now: Timestamp) -> bool {
-        self.settling_since.get(pool).is_some_and(|since| now.duration_since(*since) >= MAX_WAIT)
+        self.settling_since
+            .get(pool)
+            .is_some_and(|since| now.duration_since(*since) >= MAX_WAIT)
     }
 
     /// Returns whether any pool is waiting.
     pub fn is_waiting(&self, now: Timestamp) -> bool {
-        self.settling_since.keys().any(|pool| !self.has_waited_enough(pool, now))
+        self.settling_since
+            .keys()
+            .any(|pool| !self.has_waited_enough(pool, now))
     }
 
     /// Records a completed or withdrawn command. Its pods are split evenly among its pools.
-    pub fn record_finished(&mut self, execution: &Execution, has_unplanned_nodes: bool, now: Timestamp) {
-        self.evictions.retain(|(_, _, at)| now.duration_since(*at) < RECENT);
-        self.settling_since.retain(|pool, _| !execution.node_pools.contains(pool));
+    pub fn record_finished(
+        &mut self,
+        execution: &Execution,
+        has_unplanned_nodes: bool,
+        now: Timestamp,
+    ) {
+        self.evictions
+            .retain(|(_, _, at)| now.duration_since(*at) < RECENT);
+        self.settling_since
+            .retain(|pool, _| !execution.node_pools.contains(pool));
         if execution.step == Step::Deleting || execution.evicting_since.is_some() {
             let share = execution.moves.len() / execution.node_pools.len().max(1);
-            self.evictions.extend(execution.node_pools.iter().map(|pool| (pool.clone(), share, now)));
+            self.evictions.extend(
+                execution
+                    .node_pools
+                    .iter()
+                    .map(|pool| (pool.clone(), share, now)),
+            );
             // The command may have saved nothing. Without a known load, all evictions so far count.
             if has_unplanned_nodes || execution.withdrawal.is_some() {
-                self.loads.retain(|pool, _| !execution.node_pools.contains(pool));
+                self.loads
+                    .retain(|pool, _| !execution.node_pools.contains(pool));
             }
         }
     }
@@ -84,7 +113,12 @@ impl Pacing {
     pub fn recent_evictions(&self, now: Timestamp) -> BTreeMap<String, usize> {
         let mut totals = BTreeMap::new();
         for (pool, count, at) in &self.evictions {
-            if now.duration_since(*at) < RECENT && self.loads.get(pool).is_none_or(|load| *at <= load.changed_at) {
+            if now.duration_since(*at) < RECENT
+                && self
+                    .loads
+                    .get(pool)
+                    .is_none_or(|load| *at <= load.changed_at)
+            {
                 *totals.entry(pool.clone()).or_default() += count;
             }
         }

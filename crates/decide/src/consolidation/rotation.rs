@@ -34,9 +34,12 @@ struct Backoffs(BTreeMap<String, (u32, Timestamp)>);
 
 impl Backoffs {
     fn record_failure(&mut self, name: &str, now: Timestamp) {
-        self.0.retain(|_, (_, until)| now.duration_since(*until) < RESET_AFTER);
+        self.0
+            .retain(|_, (_, until)| now.duration_since(*until) < RESET_AFTER);
         let (failures, until) = self.0.entry(name.to_owned()).or_insert((0, now));
-        *until = now.saturating_add(FIRST_BACKOFF * (1 << (*failures).min(MAX_DOUBLINGS))).unwrap_or(now);
+        *until = now
+            .saturating_add(FIRST_BACKOFF * (1 << (*failures).min(MAX_DOUBLINGS)))
+            .unwrap_or(now);
         *failures += 1;
     }
 
@@ -45,7 +48,11 @@ impl Backoffs {
     }
 
     fn active_at(&self, now: Timestamp) -> Vec<String> {
-        self.0.iter().filter(|(_, (_, until))| now < *until).map(|(name, _)| name.clone()).collect()
+        self.0
+            .iter()
+            .filter(|(_, (_, until))| now < *until)
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 }
 
@@ -60,16 +67,32 @@ impl PoolRotation {
         }
         // An unplanned node may host the very pods that were moved, so it inherits the sources' failure count. If this
         // repeats, the backoff grows each time.
-        let prior_failures = execution.sources.iter().map(|source| self.nodes.failure_count(&source.node_claim)).max();
+        let prior_failures = execution
+            .sources
+            .iter()
+            .map(|source| self.nodes.failure_count(&source.node_claim))
+            .max();
         for claim in unplanned {
-            self.nodes.0.insert(claim.clone(), (prior_failures.unwrap_or_default(), now));
+            self.nodes
+                .0
+                .insert(claim.clone(), (prior_failures.unwrap_or_default(), now));
             self.nodes.record_failure(claim, now);
         }
-        self.launched.retain(|(new, _)| execution.sources.iter().all(|source| source.node_claim != new.node_claim));
+        self.launched.retain(|(new, _)| {
+            execution
+                .sources
+                .iter()
+                .all(|source| source.node_claim != new.node_claim)
+        });
         let Some(withdrawal) = &execution.withdrawal else {
-            return self.launched.extend(execution.replacements.iter().map(|new| (new.clone(), now)));
+            return self
+                .launched
+                .extend(execution.replacements.iter().map(|new| (new.clone(), now)));
         };
-        execution.sources.iter().for_each(|source| self.nodes.record_failure(&source.node_claim, now));
+        execution
+            .sources
+            .iter()
+            .for_each(|source| self.nodes.record_failure(&source.node_claim, now));
         // These failures would recur when replacing other nodes, so back off from all replacements in the NodePool.
         if matches!(
             withdrawal.reason,
@@ -86,11 +109,20 @@ impl PoolRotation {
     /// Returns the NodeClaims of withdrawn commands whose backoff has recently expired.
     pub fn claims_to_retry(&self, now: Timestamp) -> Vec<String> {
         let is_due = |until: Timestamp| until <= now && now.duration_since(until) < RESET_AFTER;
-        self.nodes.0.iter().filter(|(_, (_, until))| is_due(*until)).map(|(name, _)| name.clone()).collect()
+        self.nodes
+            .0
+            .iter()
+            .filter(|(_, (_, until))| is_due(*until))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     fn back_off_from_replacements(&mut self, execution: &Execution, now: Timestamp) {
-        let pools: BTreeSet<&String> = execution.replacements.iter().map(|one| &one.node_pool).collect();
+        let pools: BTreeSet<&String> = execution
+            .replacements
+            .iter()
+            .map(|one| &one.node_pool)
+            .collect();
         for pool in pools {
             self.replacements.record_failure(pool, now);
         }
@@ -109,10 +141,18 @@ impl PoolRotation {
         is_undone: impl Fn(&Replacement) -> bool,
         now: Timestamp,
     ) -> Vec<Replacement> {
-        self.launched.retain(|(_, since)| now.duration_since(*since) < RESET_AFTER);
-        let undone: Vec<Replacement> =
-            self.launched.extract_if(.., |(new, _)| is_undone(new)).map(|(new, _)| new).collect();
-        for pool in undone.iter().map(|one| &one.node_pool).collect::<BTreeSet<_>>() {
+        self.launched
+            .retain(|(_, since)| now.duration_since(*since) < RESET_AFTER);
+        let undone: Vec<Replacement> = self
+            .launched
+            .extract_if(.., |(new, _)| is_undone(new))
+            .map(|(new, _)| new)
+            .collect();
+        for pool in undone
+            .iter()
+            .map(|one| &one.node_pool)
+            .collect::<BTreeSet<_>>()
+        {
             self.replacements.record_failure(pool, now);
         }
         undone
@@ -121,9 +161,21 @@ impl PoolRotation {
     /// Returns the sets of pools to plan for, in order, until one yields a command: the pools that have not had a turn,
     /// then each other pool, longest wait first, then all pools together, to find commands that span pools.
     pub fn order(&self, pools: &[String]) -> Vec<Vec<String>> {
-        let waiting: Vec<String> = pools.iter().filter(|pool| !self.served.contains(pool)).cloned().collect();
-        let served = self.served.iter().filter(|pool| pools.contains(pool)).map(|pool| vec![pool.clone()]);
-        let mut order: Vec<Vec<String>> = [waiting].into_iter().filter(|set| !set.is_empty()).chain(served).collect();
+        let waiting: Vec<String> = pools
+            .iter()
+            .filter(|pool| !self.served.contains(pool))
+            .cloned()
+            .collect();
+        let served = self
+            .served
+            .iter()
+            .filter(|pool| pools.contains(pool))
+            .map(|pool| vec![pool.clone()]);
+        let mut order: Vec<Vec<String>> = [waiting]
+            .into_iter()
+            .filter(|set| !set.is_empty())
+            .chain(served)
+            .collect();
         if order.len() > 1 {
             order.push(pools.to_vec());
         }

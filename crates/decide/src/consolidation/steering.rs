@@ -41,7 +41,10 @@ impl Execution {
             Step::Deleting => STEERING_WHILE_DELETING,
             Step::Tainting | Step::Validating | Step::Launching | Step::Withdrawing => return None,
         };
-        self.since.checked_add(period).ok().filter(|_| self.evicting_since.is_some())
+        self.since
+            .checked_add(period)
+            .ok()
+            .filter(|_| self.evicting_since.is_some())
     }
 
     /// Returns whether new pods of the command's workloads are steered.
@@ -51,19 +54,26 @@ impl Execution {
 
     /// Returns whether the pod was created for one of the command's workloads after the evictions started.
     pub(super) fn is_replacement_pod(&self, pod: &PodView) -> bool {
-        self.evicting_since.is_some_and(|since| pod.created >= since)
+        self.evicting_since
+            .is_some_and(|since| pod.created >= since)
             && !pod.is_terminating
             && self.moves.iter().any(|one| one.is_of(pod))
     }
 
     /// Returns the replacement pods that have no node.
     pub(super) fn unplaced<'a>(&'a self, pods: &'a [PodView]) -> impl Iterator<Item = &'a PodView> {
-        pods.iter().filter(|pod| pod.node.is_empty() && self.is_replacement_pod(pod))
+        pods.iter()
+            .filter(|pod| pod.node.is_empty() && self.is_replacement_pod(pod))
     }
 
     /// Returns the replacement pods that are waiting for their planned node.
-    pub(super) fn steered<'a>(&'a self, pods: &'a [PodView], now: Timestamp) -> impl Iterator<Item = &'a PodView> {
-        self.unplaced(pods).filter(move |pod| pod.is_steerable && pod.is_younger_than(NOMINATION_WINDOW, now))
+    pub(super) fn steered<'a>(
+        &'a self,
+        pods: &'a [PodView],
+        now: Timestamp,
+    ) -> impl Iterator<Item = &'a PodView> {
+        self.unplaced(pods)
+            .filter(move |pod| pod.is_steerable && pod.is_younger_than(NOMINATION_WINDOW, now))
     }
 }
 
@@ -78,9 +88,18 @@ impl SteeredWorkloads {
     pub fn new(executions: &[Execution]) -> Self {
         let mut steered = Self::default();
         for execution in executions {
-            let Some(until) = execution.steered_until() else { continue };
-            for one in execution.moves.iter().filter(|one| !one.workload.is_empty()) {
-                let workloads = steered.until.entry(one.namespace_and_name().0.to_owned()).or_default();
+            let Some(until) = execution.steered_until() else {
+                continue;
+            };
+            for one in execution
+                .moves
+                .iter()
+                .filter(|one| !one.workload.is_empty())
+            {
+                let workloads = steered
+                    .until
+                    .entry(one.namespace_and_name().0.to_owned())
+                    .or_default();
                 let end = workloads.entry(one.workload.clone()).or_insert(until);
                 *end = until.max(*end);
             }
@@ -100,27 +119,42 @@ impl SteeredWorkloads {
     /// Returns the message with which to deny the pod's binding to `node`, or `None` to allow the binding.
     pub fn denial(&self, pod: &PodView, node: &str, now: Timestamp) -> Option<String> {
         let until = self.until.get(&pod.object.namespace)?.get(&pod.workload)?;
-        let is_denied = pod.is_steerable && pod.nominated_node != node && pod.is_younger_than(DENIAL_WINDOW, now);
+        let is_denied = pod.is_steerable
+            && pod.nominated_node != node
+            && pod.is_younger_than(DENIAL_WINDOW, now);
         (now < *until && is_denied).then(|| denial_message(&pod.workload))
     }
 
     /// Like [`Self::denial`], for a pod that could not be read. Its name shows its workload, and its age is counted from
     /// its first binding. Allowing the binding could take the capacity that was planned for another pod.
-    pub fn denial_if_unread(&self, namespace: &str, name: &str, waited: Duration, now: Timestamp) -> Option<String> {
+    pub fn denial_if_unread(
+        &self,
+        namespace: &str,
+        name: &str,
+        waited: Duration,
+        now: Timestamp,
+    ) -> Option<String> {
         let is_of = |workload: &str| is_named_like(workload, name);
-        let (workload, _) =
-            self.until.get(namespace)?.iter().find(|(workload, until)| now < **until && is_of(workload))?;
+        let (workload, _) = self
+            .until
+            .get(namespace)?
+            .iter()
+            .find(|(workload, until)| now < **until && is_of(workload))?;
         (waited < DENIAL_WINDOW.unsigned_abs()).then(|| denial_message(workload))
     }
 }
 
 /// Returns whether a workload, as `KIND/NAME`, gives its pods names like this one.
 fn is_named_like(workload: &str, pod: &str) -> bool {
-    let Some((kind, name)) = workload.split_once('/') else { return false };
+    let Some((kind, name)) = workload.split_once('/') else {
+        return false;
+    };
     let suffix: Vec<&str> = pod.strip_prefix(name).unwrap_or(pod).split('-').collect();
     match (kind, &suffix[..]) {
         ("StatefulSet", ["", ordinal]) => ordinal.parse::<u32>().is_ok(),
-        ("Deployment" | "Rollout", ["", _, random]) | ("ReplicaSet" | "Job", ["", random]) => random.len() == 5,
+        ("Deployment" | "Rollout", ["", _, random]) | ("ReplicaSet" | "Job", ["", random]) => {
+            random.len() == 5
+        }
         _ => false,
     }
 }

@@ -39,7 +39,10 @@ fn command_removes_nodes_and_keeps_replacement() {
     for (replaces, remaining_nodes) in [(false, vec![]), (true, vec!["new"])] {
         let world = World::run(replaces, Fault::None, NEVER, NEVER);
         assert_eq!(world.nodes(), remaining_nodes);
-        assert_eq!(world.events, ["ConsolidationStarted", "ConsolidationCompleted"]);
+        assert_eq!(
+            world.events,
+            ["ConsolidationStarted", "ConsolidationCompleted"]
+        );
     }
 }
 
@@ -49,31 +52,55 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
     for (new_nodes, steers) in [(0, false), (1, false), (0, true), (2, true)] {
         let (shape, replaces) = (Shape { new_nodes, steers }, new_nodes > 0);
         let writes = World::run(shape, Fault::None, NEVER, NEVER).writes;
-        for (fault, fault_after) in FAULTS.into_iter().flat_map(|fault| (1..=writes).map(move |after| (fault, after))) {
+        for (fault, fault_after) in FAULTS
+            .into_iter()
+            .flat_map(|fault| (1..=writes).map(move |after| (fault, after)))
+        {
             for crash_after in 1..=World::run(shape, fault, fault_after, NEVER).writes {
                 let world = World::run(shape, fault, fault_after, crash_after);
-                let (api, case) =
-                    (&world.api, format!("{shape:?}: {fault:?} after write {fault_after}, crash after {crash_after}"));
-                assert_eq!((world.next(None), &api.execution), (Next::Idle, &None), "{case}");
+                let (api, case) = (
+                    &world.api,
+                    format!(
+                        "{shape:?}: {fault:?} after write {fault_after}, crash after {crash_after}"
+                    ),
+                );
+                assert_eq!(
+                    (world.next(None), &api.execution),
+                    (Next::Idle, &None),
+                    "{case}"
+                );
                 assert!(
-                    api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement && !node.is_excluded),
+                    api.nodes
+                        .iter()
+                        .all(|node| !node.is_tainted && !node.is_replacement && !node.is_excluded),
                     "{case}: {api:?}"
                 );
                 assert!(
-                    api.claims.iter().all(|claim| !claim.is_replacement && claim.is_initialized),
+                    api.claims
+                        .iter()
+                        .all(|claim| !claim.is_replacement && claim.is_initialized),
                     "{case}: {api:?}"
                 );
-                assert!(world.created <= new_nodes && world.withdrawn.len() <= 1, "{case}");
+                assert!(
+                    world.created <= new_nodes && world.withdrawn.len() <= 1,
+                    "{case}"
+                );
                 // Without the record, nothing shows which nominations are Belay's.
                 let is_nominated = api.pods.iter().any(|pod| !pod.nominated_node.is_empty());
-                assert!(!is_nominated || fault == Fault::PlanDeleted, "{case}: {api:?}");
+                assert!(
+                    !is_nominated || fault == Fault::PlanDeleted,
+                    "{case}: {api:?}"
+                );
                 let nodes = world.nodes();
                 let any_source_removed = SOURCES.iter().any(|source| !nodes.contains(source));
                 assert!(
                     !(replaces && any_source_removed) || nodes.contains(&"new"),
                     "{case}: the replacement is missing"
                 );
-                assert!(fault != Fault::SourceRecreated || fault_after > 4 || nodes.contains(&"n2"), "{case}");
+                assert!(
+                    fault != Fault::SourceRecreated || fault_after > 4 || nodes.contains(&"n2"),
+                    "{case}"
+                );
             }
         }
     }
@@ -83,9 +110,15 @@ fn command_leaves_nothing_behind_after_any_crash_or_fault() {
 fn next_leader_resumes_unless_replacement_was_never_created() {
     for (replaces, undoing_crash_points) in [(false, vec![]), (true, vec![4])] {
         let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
-        let is_undone =
-            |crash_after: &usize| World::run(replaces, Fault::None, NEVER, *crash_after).nodes().contains(&"n2");
-        assert_eq!((1..=writes).filter(is_undone).collect::<Vec<_>>(), undoing_crash_points);
+        let is_undone = |crash_after: &usize| {
+            World::run(replaces, Fault::None, NEVER, *crash_after)
+                .nodes()
+                .contains(&"n2")
+        };
+        assert_eq!(
+            (1..=writes).filter(is_undone).collect::<Vec<_>>(),
+            undoing_crash_points
+        );
     }
 }
 
@@ -108,44 +141,110 @@ fn fault_during_launch_keeps_nodes_and_is_reported_once() {
     ];
     for (fault, reason) in table {
         let world = World::run(true, fault, CREATED, NEVER);
-        assert_eq!((world.nodes(), &*world.withdrawn), (SOURCES.to_vec(), &[reason][..]), "{fault:?}");
-        assert_eq!(world.events, ["ConsolidationStarted", "ConsolidationWithdrawn"], "{fault:?}");
+        assert_eq!(
+            (world.nodes(), &*world.withdrawn),
+            (SOURCES.to_vec(), &[reason][..]),
+            "{fault:?}"
+        );
+        assert_eq!(
+            world.events,
+            ["ConsolidationStarted", "ConsolidationWithdrawn"],
+            "{fault:?}"
+        );
     }
-    let used = World::run(true, Fault::PodLandsOnReplacementAndBudgetCloses, CREATED, NEVER);
-    assert_eq!(used.nodes(), ["n1", "n2", "new"], "a replacement that has a pod is kept");
+    let used = World::run(
+        true,
+        Fault::PodLandsOnReplacementAndBudgetCloses,
+        CREATED,
+        NEVER,
+    );
+    assert_eq!(
+        used.nodes(),
+        ["n1", "n2", "new"],
+        "a replacement that has a pod is kept"
+    );
 }
 
 #[test]
 fn steered_command_with_several_new_nodes_completes_or_is_undone() {
     let table = [
         (Fault::None, &[][..], &NEW_NODES[..], NEW_NODES),
-        (Fault::NoCapacityForLastNode, &[Reason::ReplacementFailed], &SOURCES, SOURCES),
-        (Fault::ReplacementPodUnschedulable, &[Reason::NoPlace], &SOURCES, ["elsewhere"; 2]),
+        (
+            Fault::NoCapacityForLastNode,
+            &[Reason::ReplacementFailed],
+            &SOURCES,
+            SOURCES,
+        ),
+        (
+            Fault::ReplacementPodUnschedulable,
+            &[Reason::NoPlace],
+            &SOURCES,
+            ["elsewhere"; 2],
+        ),
         (Fault::ReplacementPodIsLate, &[], &NEW_NODES, NEW_NODES),
         // Karpenter drains the nodes after the timeout. The simulated Karpenter does not move pods.
         (Fault::EvictionsDenied, &[], &NEW_NODES, SOURCES),
     ];
     for (fault, withdrawn, nodes, pod_nodes) in table {
-        let world = World::run(Shape { new_nodes: 2, steers: true }, fault, NEVER, NEVER);
-        assert_eq!((&*world.withdrawn, &*world.nodes()), (withdrawn, nodes), "{fault:?}");
-        assert_eq!(world.api.pods.iter().map(|pod| &*pod.node).collect::<Vec<_>>(), pod_nodes, "{fault:?}");
+        let world = World::run(
+            Shape {
+                new_nodes: 2,
+                steers: true,
+            },
+            fault,
+            NEVER,
+            NEVER,
+        );
+        assert_eq!(
+            (&*world.withdrawn, &*world.nodes()),
+            (withdrawn, nodes),
+            "{fault:?}"
+        );
+        assert_eq!(
+            world
+                .api
+                .pods
+                .iter()
+                .map(|pod| &*pod.node)
+                .collect::<Vec<_>>(),
+            pod_nodes,
+            "{fault:?}"
+        );
     }
 }
 
 #[test]
 fn cleanup_does_not_modify_objects_of_other_commands() {
-    let tainted =
-        |name: &str| NodeView { name: name.into(), provider_id: name.into(), is_tainted: true, ..NodeView::default() };
-    let launched = NodeView { is_tainted: false, is_replacement: true, ..tainted("new") };
-    let other = Execution { step: Step::Launching, ..finished_execution("a", None) };
-    let mut own = Execution { step: Step::Withdrawing, replacements: Vec::new(), ..finished_execution("b", None) };
+    let tainted = |name: &str| NodeView {
+        name: name.into(),
+        provider_id: name.into(),
+        is_tainted: true,
+        ..NodeView::default()
+    };
+    let launched = NodeView {
+        is_tainted: false,
+        is_replacement: true,
+        ..tainted("new")
+    };
+    let other = Execution {
+        step: Step::Launching,
+        ..finished_execution("a", None)
+    };
+    let mut own = Execution {
+        step: Step::Withdrawing,
+        replacements: Vec::new(),
+        ..finished_execution("b", None)
+    };
     own.sources[0].node = "n2".into();
     let mut state = ObservedState {
         plan: Some(world::object("cluster")),
         execution: Some(own),
         others: vec![other.clone()],
         nodes: vec![tainted("n1"), tainted("n2"), launched],
-        claims: vec![NodeClaimView { is_replacement: true, ..world::claim("new", "new") }],
+        claims: vec![NodeClaimView {
+            is_replacement: true,
+            ..world::claim("new", "new")
+        }],
         ..ObservedState::default()
     };
     let decide = |observed: &ObservedState| {
@@ -158,9 +257,16 @@ fn cleanup_does_not_modify_objects_of_other_commands() {
             now: Timestamp::UNIX_EPOCH,
         })
     };
-    let record = Action::Record { plan: world::object("cluster"), execution: None, others: vec![other.clone()] };
+    let record = Action::Record {
+        plan: world::object("cluster"),
+        execution: None,
+        others: vec![other.clone()],
+    };
     assert_eq!(record.recorded(), Some(vec![other]));
-    assert_eq!(decide(&state), Next::Write(vec![Action::Untaint { node: "n2".into() }, record]));
+    assert_eq!(
+        decide(&state),
+        Next::Write(vec![Action::Untaint { node: "n2".into() }, record])
+    );
     (state.execution, state.nodes[1].is_tainted) = (None, false);
     assert_eq!(decide(&state), Next::Idle);
 }
@@ -169,19 +275,41 @@ fn cleanup_does_not_modify_objects_of_other_commands() {
 fn new_leader_revalidates_partly_deleted_command() {
     // The sixth write deletes the first of two NodeClaims, after the record, two taints and the record twice more.
     const HALF: usize = 6;
-    assert_eq!(World::run(false, Fault::BudgetCloses, HALF, HALF).nodes(), ["n2"]);
-    assert_eq!(World::run(false, Fault::ApiServerUnavailable, HALF, NEVER).withdrawn, [Reason::TimedOut]);
+    assert_eq!(
+        World::run(false, Fault::BudgetCloses, HALF, HALF).nodes(),
+        ["n2"]
+    );
+    assert_eq!(
+        World::run(false, Fault::ApiServerUnavailable, HALF, NEVER).withdrawn,
+        [Reason::TimedOut]
+    );
 }
 
 #[test]
 fn concurrent_undo_keeps_replacement_once_deletion_starts() {
-    let node = |name: &str| NodeView { name: name.into(), provider_id: name.into(), ..NodeView::default() };
-    let old = NodeClaimView { object: world::object("c1"), ..world::claim("n1", "n1") };
-    let new = NodeClaimView { is_replacement: true, ..world::claim("new", "new") };
+    let node = |name: &str| NodeView {
+        name: name.into(),
+        provider_id: name.into(),
+        ..NodeView::default()
+    };
+    let old = NodeClaimView {
+        object: world::object("c1"),
+        ..world::claim("n1", "n1")
+    };
+    let new = NodeClaimView {
+        is_replacement: true,
+        ..world::claim("new", "new")
+    };
     let undo_actions = |step| {
-        let mut execution = Execution { step, ..finished_execution("a", None) };
+        let mut execution = Execution {
+            step,
+            ..finished_execution("a", None)
+        };
         execution.sources[0].uid.clone_from(&old.object.uid);
-        let (nodes, claims) = (vec![node("n1"), node("new")], vec![old.clone(), new.clone()]);
+        let (nodes, claims) = (
+            vec![node("n1"), node("new")],
+            vec![old.clone(), new.clone()],
+        );
         let state = ObservedState {
             plan: Some(world::object("cluster")),
             execution: Some(execution),
@@ -197,23 +325,43 @@ fn concurrent_undo_keeps_replacement_once_deletion_starts() {
             verdict: None,
             now: Timestamp::UNIX_EPOCH,
         };
-        let Next::Write(actions) = next(&input) else { panic!("expected writes that undo the command") };
+        let Next::Write(actions) = next(&input) else {
+            panic!("expected writes that undo the command")
+        };
         actions
     };
     // Before `Deleting`, the undo starts by writing the record. That changes the plan's resource version, so a leader
     // that is still running the command fails on its next write of the record.
     assert!(matches!(
         &undo_actions(Step::Launching)[..],
-        [Action::Record { execution: Some(_), .. }, Action::Event(_)]
+        [
+            Action::Record {
+                execution: Some(_),
+                ..
+            },
+            Action::Event(_)
+        ]
     ));
     let cleanup = undo_actions(Step::Deleting);
-    assert!(cleanup.contains(&Action::UnlabelNodeClaim("new".into())), "{cleanup:?}");
-    assert!(!cleanup.iter().any(|action| matches!(action, Action::DeleteReplacement(_))), "{cleanup:?}");
+    assert!(
+        cleanup.contains(&Action::UnlabelNodeClaim("new".into())),
+        "{cleanup:?}"
+    );
+    assert!(
+        !cleanup
+            .iter()
+            .any(|action| matches!(action, Action::DeleteReplacement(_))),
+        "{cleanup:?}"
+    );
 }
 
 fn finished_execution(pool: &str, withdrawal: Option<Reason>) -> Execution {
     Execution {
-        sources: vec![Source { node: "n1".into(), node_claim: "c1".into(), uid: "u1".into() }],
+        sources: vec![Source {
+            node: "n1".into(),
+            node_claim: "c1".into(),
+            uid: "u1".into(),
+        }],
         node_pools: vec![pool.to_owned()],
         replacements: vec![world::replacement(pool, "new")],
         withdrawal: withdrawal.map(|reason| reason.because("")),
@@ -224,29 +372,65 @@ fn finished_execution(pool: &str, withdrawal: Option<Reason>) -> Execution {
 #[test]
 fn pools_take_turns() {
     let (mut rotation, pools) = (PoolRotation::default(), ["a", "b", "c"].map(str::to_owned));
-    let order =
-        |rotation: &PoolRotation| rotation.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
+    let order = |rotation: &PoolRotation| {
+        rotation
+            .order(&pools)
+            .iter()
+            .map(|set| set.concat())
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
     assert_eq!(order(&rotation), "abc");
-    for (pool, expected) in [("b", "ac b abc"), ("a", "c b a abc"), ("c", "b a c abc"), ("b", "a c b abc")] {
+    for (pool, expected) in [
+        ("b", "ac b abc"),
+        ("a", "c b a abc"),
+        ("c", "b a c abc"),
+        ("b", "a c b abc"),
+    ] {
         rotation.record_finished(&finished_execution(pool, None), &[], Timestamp::UNIX_EPOCH);
         assert_eq!(order(&rotation), expected);
     }
     rotation.record_turn(&["a".into(), "c".into()]);
-    assert_eq!(order(&rotation), "b a c abc", "the pool that a search did not reach goes first");
+    assert_eq!(
+        order(&rotation),
+        "b a c abc",
+        "the pool that a search did not reach goes first"
+    );
 }
 
 #[test]
 fn pool_waits_for_a_limited_time_and_remembers_recent_evictions() {
-    let (mut pacing, at) = (Pacing::default(), |seconds| Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds));
+    let (mut pacing, at) = (Pacing::default(), |seconds| {
+        Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds)
+    });
     pacing.record_settling(&["a".into()], at(0));
     pacing.record_settling(&["a".into()], at(60));
-    assert_eq!([89, 90].map(|second| pacing.has_waited_enough("a", at(second))), [false, true]);
-    assert_eq!([89, 90].map(|second| pacing.is_waiting(at(second))), [true, false]);
-    let completed = Execution { moves: vec![world::pod_move("p", "n"); 3], ..finished_execution("a", None) };
+    assert_eq!(
+        [89, 90].map(|second| pacing.has_waited_enough("a", at(second))),
+        [false, true]
+    );
+    assert_eq!(
+        [89, 90].map(|second| pacing.is_waiting(at(second))),
+        [true, false]
+    );
+    let completed = Execution {
+        moves: vec![world::pod_move("p", "n"); 3],
+        ..finished_execution("a", None)
+    };
     pacing.record_finished(&completed, false, at(100));
-    pacing.record_finished(&Execution { step: Step::Withdrawing, ..completed.clone() }, false, at(200));
+    pacing.record_finished(
+        &Execution {
+            step: Step::Withdrawing,
+            ..completed.clone()
+        },
+        false,
+        at(200),
+    );
     pacing.record_finished(&completed, false, at(300));
-    assert!(!pacing.has_waited_enough("a", at(300)), "the next command waits again");
+    assert!(
+        !pacing.has_waited_enough("a", at(300)),
+        "the next command waits again"
+    );
     assert_eq!(
         [300, 1900, 2100].map(|second| pacing.recent_evictions(at(second)).remove("a")),
         [Some(6), Some(3), None]
@@ -256,14 +440,21 @@ fn pool_waits_for_a_limited_time_and_remembers_recent_evictions() {
 #[test]
 fn evictions_count_only_after_the_load_has_changed() {
     let at = |seconds| Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds);
-    let completed = Execution { moves: vec![world::pod_move("p", "n"); 3], ..finished_execution("a", None) };
+    let completed = Execution {
+        moves: vec![world::pod_move("p", "n"); 3],
+        ..finished_execution("a", None)
+    };
     // The pods and costs after the first command. Before it, 100 pods cost 10.
     let table = [
         ("steady", [(100, 9.0), (110, 9.0)], None),
         ("an empty node is removed", [(100, 9.0), (100, 8.0)], None),
         ("slow scale-down", [(94, 9.0), (88, 9.0)], Some(3)),
         ("brief scale-up", [(111, 9.0), (100, 9.0)], Some(3)),
-        ("Karpenter launches a node", [(100, 9.0), (100, 9.5)], Some(3)),
+        (
+            "Karpenter launches a node",
+            [(100, 9.0), (100, 9.5)],
+            Some(3),
+        ),
     ];
     for (name, loads, expected) in table {
         let mut pacing = Pacing::default();
@@ -273,64 +464,115 @@ fn evictions_count_only_after_the_load_has_changed() {
             pacing.record_load("a", pods, cost, at(20));
         }
         pacing.record_finished(&completed, false, at(30));
-        assert_eq!(pacing.recent_evictions(at(30)).remove("a"), expected, "{name}");
+        assert_eq!(
+            pacing.recent_evictions(at(30)).remove("a"),
+            expected,
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn evictions_of_a_failed_command_count_although_the_load_is_steady() {
     let at = |seconds| Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds);
-    for (withdrawal, has_unplanned_nodes, expected) in
-        [(None, false, None), (None, true, Some(1)), (Some(Reason::NoPlace), false, Some(1))]
-    {
-        let execution = Execution { moves: vec![world::pod_move("p", "n")], ..finished_execution("a", withdrawal) };
+    for (withdrawal, has_unplanned_nodes, expected) in [
+        (None, false, None),
+        (None, true, Some(1)),
+        (Some(Reason::NoPlace), false, Some(1)),
+    ] {
+        let execution = Execution {
+            moves: vec![world::pod_move("p", "n")],
+            ..finished_execution("a", withdrawal)
+        };
         let mut pacing = Pacing::default();
         pacing.record_load("a", 100, 10.0, at(0));
         pacing.record_finished(&execution, has_unplanned_nodes, at(10));
         pacing.record_load("a", 100, 10.0, at(20));
-        assert_eq!(pacing.recent_evictions(at(20)).remove("a"), expected, "{withdrawal:?}");
+        assert_eq!(
+            pacing.recent_evictions(at(20)).remove("a"),
+            expected,
+            "{withdrawal:?}"
+        );
     }
 }
 
 #[test]
 fn withdrawn_command_backs_off_exponentially() {
-    let (mut rotation, at_minute) =
-        (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
-    rotation.record_finished(&finished_execution("a", Some(Reason::NoBudget)), &[], at_minute(0));
-    assert_eq!([1, 2].map(|minute| rotation.claims_in_backoff(at_minute(minute)).len()), [1, 0]);
+    let (mut rotation, at_minute) = (PoolRotation::default(), |minutes| {
+        Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes)
+    });
+    rotation.record_finished(
+        &finished_execution("a", Some(Reason::NoBudget)),
+        &[],
+        at_minute(0),
+    );
+    assert_eq!(
+        [1, 2].map(|minute| rotation.claims_in_backoff(at_minute(minute)).len()),
+        [1, 0]
+    );
     assert!(rotation.replacements_in_backoff(at_minute(1)).is_empty());
-    rotation.record_finished(&finished_execution("a", Some(Reason::ReplacementFailed)), &[], at_minute(2));
-    assert_eq!([5, 6].map(|minute| rotation.claims_in_backoff(at_minute(minute)).len()), [1, 0]);
+    rotation.record_finished(
+        &finished_execution("a", Some(Reason::ReplacementFailed)),
+        &[],
+        at_minute(2),
+    );
+    assert_eq!(
+        [5, 6].map(|minute| rotation.claims_in_backoff(at_minute(minute)).len()),
+        [1, 0]
+    );
     assert_eq!(rotation.replacements_in_backoff(at_minute(3)), ["a"]);
 }
 
 #[test]
 fn node_created_during_drain_gets_doubled_backoff() {
-    let (mut rotation, at_minute) =
-        (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+    let (mut rotation, at_minute) = (PoolRotation::default(), |minutes| {
+        Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes)
+    });
     let mut command = finished_execution("a", None);
     for (now, until, unplanned_claim) in [(0, 2, "c2"), (2, 6, "c3"), (6, 14, "c4")] {
         rotation.record_finished(&command, &[unplanned_claim.to_owned()], at_minute(now));
-        assert_eq!(rotation.claims_in_backoff(at_minute(until - 1)), [unplanned_claim]);
+        assert_eq!(
+            rotation.claims_in_backoff(at_minute(until - 1)),
+            [unplanned_claim]
+        );
         assert!(rotation.claims_in_backoff(at_minute(until)).is_empty());
-        assert_eq!(rotation.replacements_in_backoff(at_minute(until - 1)), ["a"]);
+        assert_eq!(
+            rotation.replacements_in_backoff(at_minute(until - 1)),
+            ["a"]
+        );
         command.sources[0].node_claim = unplanned_claim.to_owned();
     }
 }
 
 #[test]
 fn pool_backs_off_when_karpenter_removes_its_replacement() {
-    let (mut rotation, at_minute) =
-        (PoolRotation::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+    let (mut rotation, at_minute) = (PoolRotation::default(), |minutes| {
+        Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes)
+    });
     for (now, until) in [(0, 2), (2, 6), (6, 14)] {
         rotation.record_finished(&finished_execution("a", None), &[], at_minute(now));
-        assert!(rotation.back_off_from_undone(|_| false, at_minute(now)).is_empty());
-        assert_eq!([1, 0], [0; 2].map(|_| rotation.back_off_from_undone(|_| true, at_minute(now)).len()));
-        assert_eq!([until - 1, until].map(|minute| rotation.replacements_in_backoff(at_minute(minute)).len()), [1, 0]);
+        assert!(
+            rotation
+                .back_off_from_undone(|_| false, at_minute(now))
+                .is_empty()
+        );
+        assert_eq!(
+            [1, 0],
+            [0; 2].map(|_| rotation
+                .back_off_from_undone(|_| true, at_minute(now))
+                .len())
+        );
+        assert_eq!(
+            [until - 1, until]
+                .map(|minute| rotation.replacements_in_backoff(at_minute(minute)).len()),
+            [1, 0]
+        );
     }
     rotation.record_finished(&finished_execution("a", None), &[], at_minute(20));
     assert!(
-        rotation.back_off_from_undone(|_| true, at_minute(80)).is_empty(),
+        rotation
+            .back_off_from_undone(|_| true, at_minute(80))
+            .is_empty(),
         "a removal after an hour causes no backoff"
     );
 }
@@ -338,10 +580,20 @@ fn pool_backs_off_when_karpenter_removes_its_replacement() {
 #[test]
 fn replacement_name_fits_in_label_value() {
     let now: Timestamp = "2026-12-24T12:00:00Z".parse().unwrap();
-    for (pool, length) in [("a".to_owned(), 13), ("a".repeat(63), 63), (format!("{}.b", "a".repeat(50)), 62)] {
+    for (pool, length) in [
+        ("a".to_owned(), 13),
+        ("a".repeat(63), 63),
+        (format!("{}.b", "a".repeat(50)), 62),
+    ] {
         let replacements = NEW_NODES.map(|name| world::replacement(&pool, name)).into();
-        let command = NewCommand { replacements, moves: vec![world::pod_move("p", "new-2")], ..NewCommand::default() };
-        let execution = &begin(&world::object("cluster"), &[], command, now)[0].recorded().unwrap()[0];
+        let command = NewCommand {
+            replacements,
+            moves: vec![world::pod_move("p", "new-2")],
+            ..NewCommand::default()
+        };
+        let execution = &begin(&world::object("cluster"), &[], command, now)[0]
+            .recorded()
+            .unwrap()[0];
         let [first, second] = [0, 1].map(|index| &execution.replacements[index].node_claim);
         assert_eq!((first.len(), &execution.moves[0].to), (length, second));
         assert_ne!(first, second);
@@ -350,7 +602,8 @@ fn replacement_name_fits_in_label_value() {
 
 #[test]
 fn replacement_uses_pool_template_and_do_not_disrupt() {
-    let hashes = json!({"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3"});
+    let hashes =
+        json!({"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3"});
     let mut pool = json!({
         "metadata": {"name": "a", "uid": "u", "annotations": hashes},
         "spec": {"template": {"metadata": {"labels": {"team": "x"}}, "spec": {
@@ -378,16 +631,25 @@ fn replacement_uses_pool_template_and_do_not_disrupt() {
     });
     assert_eq!((&claim["metadata"], &claim["spec"]), (&meta, &spec));
 
-    pool["spec"]["template"]["metadata"]["annotations"] = json!({"karpenter.sh/do-not-disrupt": "true"});
+    pool["spec"]["template"]["metadata"]["annotations"] =
+        json!({"karpenter.sh/do-not-disrupt": "true"});
     let claim = node_claim(&pool, &json!(null), "a-1", &needs).unwrap();
-    assert!(!added_do_not_disrupt(claim["metadata"]["labels"][REPLACEMENT].as_str().unwrap()));
+    assert!(!added_do_not_disrupt(
+        claim["metadata"]["labels"][REPLACEMENT].as_str().unwrap()
+    ));
     pool["metadata"]["annotations"] = json!({});
-    assert!(node_claim(&pool, &json!(null), "a-1", &needs).unwrap_err().message.contains("nodepool-hash"));
+    assert!(
+        node_claim(&pool, &json!(null), "a-1", &needs)
+            .unwrap_err()
+            .message
+            .contains("nodepool-hash")
+    );
 }
 
 #[test]
 fn replacement_gets_the_providers_default_termination_grace_period() {
-    let hashes = json!({"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3"});
+    let hashes =
+        json!({"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3"});
     // The NodeClass group, the source's NodePool, the template's value, and the expected value.
     let table = [
         ("g", "a", None, json!("12h")),
@@ -402,8 +664,12 @@ fn replacement_gets_the_providers_default_termination_grace_period() {
         }
         let pool = json!({"metadata": {"name": "a", "annotations": hashes}, "spec": {"template": {"spec": spec}}});
         let labels = json!({"karpenter.sh/nodepool": source_pool});
-        let source = json!({"metadata": {"labels": labels}, "spec": {"terminationGracePeriod": "12h"}});
+        let source =
+            json!({"metadata": {"labels": labels}, "spec": {"terminationGracePeriod": "12h"}});
         let claim = node_claim(&pool, &source, "a-1", &NodeClaimRequirements::default()).unwrap();
-        assert_eq!(claim["spec"]["terminationGracePeriod"], expected, "{group} {source_pool} {in_template:?}");
+        assert_eq!(
+            claim["spec"]["terminationGracePeriod"], expected,
+            "{group} {source_pool} {in_template:?}"
+        );
     }
 }

@@ -16,23 +16,48 @@ use crate::action::Reference;
 pub(super) fn leftovers(observed: &ObservedState) -> Vec<Action> {
     let observed = &observed.without_others();
     let is_being_removed = |node: &NodeView| {
-        observed.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id)
+        observed
+            .claims
+            .iter()
+            .any(|claim| claim.is_deleting && claim.provider_id == node.provider_id)
     };
-    let mut actions = undo(observed, &[], observed.nodes.iter().any(|node| node.is_tainted && is_being_removed(node)));
+    let mut actions = undo(
+        observed,
+        &[],
+        observed
+            .nodes
+            .iter()
+            .any(|node| node.is_tainted && is_being_removed(node)),
+    );
     let node_reference = observed
         .nodes
         .iter()
         .find(|node| node.is_tainted || node.is_replacement || node.is_excluded)
         .map(|node| Reference::node(&node.name));
-    let claim = observed.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
-        let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
-        Reference { api_version: KARPENTER_V1, kind: "NodeClaim", name, uid, field: None }
-    });
+    let claim = observed
+        .claims
+        .iter()
+        .find(|claim| claim.is_replacement)
+        .map(|claim| {
+            let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
+            Reference {
+                api_version: KARPENTER_V1,
+                kind: "NodeClaim",
+                name,
+                uid,
+                field: None,
+            }
+        });
     if let Some(regarding) = node_reference.or(claim).filter(|_| !actions.is_empty()) {
         let note = "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \
                      the ConsolidationPlan. No action is needed"
             .to_owned();
-        actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", note));
+        actions.push(Action::event(
+            regarding,
+            true,
+            "ConsolidationWithdrawn",
+            note,
+        ));
     }
     actions
 }
@@ -53,13 +78,27 @@ pub(super) fn undo(observed: &ObservedState, sources: &[String], pods_move: bool
             actions.push(Action::DeleteReplacement(claim.object.clone()));
         }
     }
-    let has_no_labeled_claim =
-        |node: &&NodeView| node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id);
-    actions
-        .extend(observed.nodes.iter().filter(has_no_labeled_claim).map(|node| Action::UnlabelNode(node.name.clone())));
-    let tainted = observed.nodes.iter().filter(|node| node.is_tainted || node.is_excluded).map(|node| &node.name);
+    let has_no_labeled_claim = |node: &&NodeView| {
+        node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id)
+    };
+    actions.extend(
+        observed
+            .nodes
+            .iter()
+            .filter(has_no_labeled_claim)
+            .map(|node| Action::UnlabelNode(node.name.clone())),
+    );
+    let tainted = observed
+        .nodes
+        .iter()
+        .filter(|node| node.is_tainted || node.is_excluded)
+        .map(|node| &node.name);
     let nodes: BTreeSet<&String> = tainted.chain(sources).collect();
-    actions.extend(nodes.into_iter().map(|node| Action::Untaint { node: node.clone() }));
+    actions.extend(
+        nodes
+            .into_iter()
+            .map(|node| Action::Untaint { node: node.clone() }),
+    );
     actions
 }
 
@@ -69,7 +108,12 @@ pub(super) fn clear_nominations(observed: &ObservedState, execution: &Execution)
     let nominated = observed.pods.iter().filter(|pod| {
         pod.is_steerable
             && execution.is_replacement_pod(pod)
-            && execution.moves.iter().any(|one| one.is_of(pod) && one.to == pod.nominated_node)
+            && execution
+                .moves
+                .iter()
+                .any(|one| one.is_of(pod) && one.to == pod.nominated_node)
     });
-    nominated.map(|pod| Action::ClearNomination(pod.object.clone())).collect()
+    nominated
+        .map(|pod| Action::ClearNomination(pod.object.clone()))
+        .collect()
 }

@@ -107,34 +107,52 @@ impl ObservedState {
     pub fn is_draining(&self, now: Timestamp) -> bool {
         self.execution.as_ref().is_some_and(|execution| {
             now.duration_since(execution.since) <= super::step::DRAIN_TIMEOUT
-                && execution.sources.iter().any(|source| self.claim_of(source).is_some())
+                && execution
+                    .sources
+                    .iter()
+                    .any(|source| self.claim_of(source).is_some())
         })
     }
 
     /// Returns this state without the nodes and NodeClaims of the other commands.
     pub(super) fn without_others(&self) -> Self {
-        let is_of_other = |claim: &&NodeClaimView| self.others.iter().any(|other| other.launches(&claim.object.name));
+        let is_of_other = |claim: &&NodeClaimView| {
+            self.others
+                .iter()
+                .any(|other| other.launches(&claim.object.name))
+        };
         let launched: Vec<&NodeClaimView> = self.claims.iter().filter(is_of_other).collect();
         let mut own = self.clone();
         own.claims.retain(|claim| !launched.contains(&claim));
         own.nodes.retain(|node| {
-            launched.iter().all(|claim| claim.provider_id != node.provider_id)
-                && self.others.iter().flat_map(|other| &other.sources).all(|source| source.node != node.name)
+            launched
+                .iter()
+                .all(|claim| claim.provider_id != node.provider_id)
+                && self
+                    .others
+                    .iter()
+                    .flat_map(|other| &other.sources)
+                    .all(|source| source.node != node.name)
         });
         own
     }
 
     /// Returns the source's NodeClaim, if it exists. Matches by UID, because names can be reused.
     pub(super) fn claim_of(&self, source: &Source) -> Option<&NodeClaimView> {
-        self.claims.iter().find(|claim| claim.object.uid == source.uid)
+        self.claims
+            .iter()
+            .find(|claim| claim.object.uid == source.uid)
     }
 
     pub(super) fn node_of(&self, claim: &NodeClaimView) -> Option<&NodeView> {
-        self.nodes.iter().find(|node| !claim.provider_id.is_empty() && node.provider_id == claim.provider_id)
+        self.nodes
+            .iter()
+            .find(|node| !claim.provider_id.is_empty() && node.provider_id == claim.provider_id)
     }
 
     /// Returns whether the source's NodeClaim exists and is not being deleted.
     pub fn is_live(&self, source: &Source) -> bool {
-        self.claim_of(source).is_some_and(|claim| !claim.is_deleting)
+        self.claim_of(source)
+            .is_some_and(|claim| !claim.is_deleting)
     }
 }

@@ -167,7 +167,10 @@ impl Cluster {
     /// Restricts the cluster to computing ranks and values at bind time.
     #[must_use]
     pub fn only_ranks(self) -> Self {
-        Self { only_ranks: true, ..self }
+        Self {
+            only_ranks: true,
+            ..self
+        }
     }
 
     /// Recomputes a node's facts from the Node, its NodeClaims, its NodePool, the plan and pauses. If they changed, marks
@@ -175,17 +178,26 @@ impl Cluster {
     fn rebuild_node(&mut self, name: &str) {
         let facts = self.observed_nodes.get(name).map(|observed| {
             let claim_names = self.claims_by_node.get(name).into_iter().flatten();
-            let claims: Vec<&Claim> = claim_names.filter_map(|claim| self.claims.get(claim)).collect();
+            let claims: Vec<&Claim> = claim_names
+                .filter_map(|claim| self.claims.get(claim))
+                .collect();
             // If a user lists a NodePool by its exact name although its consolidation is disabled, another tool presumably
             // removes its nodes, so they are still ranked.
-            let is_listed_by_name = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
-            let is_consolidation_off = observed
-                .pool
-                .as_ref()
-                .is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_listed_by_name(pool));
+            let is_listed_by_name = |pool: &str| {
+                self.options
+                    .pools
+                    .iter()
+                    .flatten()
+                    .any(|entry| **entry == *pool)
+            };
+            let is_consolidation_off = observed.pool.as_ref().is_some_and(|pool| {
+                self.pools.get(pool) == Some(&true) && !is_listed_by_name(pool)
+            });
             // A new node has Karpenter's NodePool label before its NodeClaim references the node.
-            let is_karpenter_node = !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
-            let is_in_fixed_group = self.has_karpenter && !is_karpenter_node && self.options.pools.is_none();
+            let is_karpenter_node =
+                !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
+            let is_in_fixed_group =
+                self.has_karpenter && !is_karpenter_node && self.options.pools.is_none();
             NodeFacts {
                 leaving: observed.leaving || claims.iter().any(|claim| claim.leaving),
                 drifted: observed.drifted || claims.iter().any(|claim| claim.drifted),
@@ -210,7 +222,11 @@ impl Cluster {
             None => drop(self.nodes.remove(name)),
         }
         self.dirty.nodes.insert(name.into());
-        self.dirty.sets.extend(self.pods.pods_on_node(name).filter_map(|pod_entry| pod_entry.known.pod.set.clone()));
+        self.dirty.sets.extend(
+            self.pods
+                .pods_on_node(name)
+                .filter_map(|pod_entry| pod_entry.known.pod.set.clone()),
+        );
     }
 
     /// Rebuilds all nodes when Karpenter appears or disappears, because that affects the nodes it does not manage.
@@ -228,7 +244,9 @@ impl Cluster {
         let settle = self.settle_seconds();
         let next = now.as_second() - now.as_second().rem_euclid(settle) + settle;
         let next = Timestamp::from_second(next).unwrap_or(Timestamp::MAX);
-        self.other_writers.next_expiry().map_or(next, |pause_expiry| pause_expiry.min(next))
+        self.other_writers
+            .next_expiry()
+            .map_or(next, |pause_expiry| pause_expiry.min(next))
     }
 
     fn settle_seconds(&self) -> i64 {
@@ -236,7 +254,12 @@ impl Cluster {
     }
 
     fn context(&self, now: Timestamp) -> ValueContext<'_> {
-        ValueContext { nodes: &self.nodes, ranking: &self.ranking, options: &self.options, now }
+        ValueContext {
+            nodes: &self.nodes,
+            ranking: &self.ranking,
+            options: &self.options,
+            now,
+        }
     }
 }
 

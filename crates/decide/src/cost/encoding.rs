@@ -31,7 +31,11 @@ impl Encoding {
     /// Selects the encoding for tiers up to `highest`. A tall ReplicaSet stays tall until it needs only half of
     /// [`TIERS`], because each switch rewrites all of its pods.
     pub(super) fn select(highest: u32, was_tall: bool) -> Self {
-        if highest <= if was_tall { TIERS / 2 } else { TIERS } { Self::Ranked } else { Self::Tall }
+        if highest <= if was_tall { TIERS / 2 } else { TIERS } {
+            Self::Ranked
+        } else {
+            Self::Tall
+        }
     }
 
     /// Returns the highest tier. No ReplicaSet has enough pods in one domain to exceed the tall limit.
@@ -67,7 +71,9 @@ impl Encoding {
             Self::Tall if is_tall(value) => -TALL - value,
             _ => 0,
         };
-        u32::try_from(tier).ok().filter(|tier| (1..=self.highest()).contains(tier))
+        u32::try_from(tier)
+            .ok()
+            .filter(|tier| (1..=self.highest()).contains(tier))
     }
 }
 

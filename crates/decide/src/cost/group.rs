@@ -76,13 +76,26 @@ impl Occupancy {
             occupancy.pods += u32::from(pod.movable);
             let name = || format!("{}/{}", pod.namespace, pod.name).into_boxed_str();
             if let Some(hold) = pod.hold {
-                occupancy.hold = occupancy.hold.take().into_iter().chain([(name(), hold)]).min();
+                occupancy.hold = occupancy
+                    .hold
+                    .take()
+                    .into_iter()
+                    .chain([(name(), hold)])
+                    .min();
             }
             if let Some(since) = pod.blocked_since {
-                occupancy.blocked = occupancy.blocked.take().into_iter().chain([(since, name())]).min();
+                occupancy.blocked = occupancy
+                    .blocked
+                    .take()
+                    .into_iter()
+                    .chain([(since, name())])
+                    .min();
             }
             if let Some(rank) = pod.cost_owner.written().and_then(encoding::rank_of) {
-                match occupancy.rank_votes.binary_search_by_key(&rank, |vote| vote.0) {
+                match occupancy
+                    .rank_votes
+                    .binary_search_by_key(&rank, |vote| vote.0)
+                {
                     Ok(index) => occupancy.rank_votes[index].1 += 1,
                     Err(index) => occupancy.rank_votes.insert(index, (rank, 1)),
                 }
@@ -104,7 +117,10 @@ impl Occupancy {
     /// Returns the node's rank and the number of pods that encode it. While values are being rewritten, the most common
     /// rank wins, and the highest rank breaks ties.
     pub(super) fn current_rank(&self) -> Option<(i32, u32)> {
-        self.rank_votes.iter().copied().max_by_key(|(_, count)| *count)
+        self.rank_votes
+            .iter()
+            .copied()
+            .max_by_key(|(_, count)| *count)
     }
 }
 
@@ -150,11 +166,18 @@ pub(super) fn group(
         Some(keep) => return Err(Protection::Node(keep)),
     }
     if let Some((pod, hold)) = &occupancy.hold {
-        return Err(Protection::Pod { pod: pod.clone(), hold: *hold });
+        return Err(Protection::Pod {
+            pod: pod.clone(),
+            hold: *hold,
+        });
     }
     // Scale-downs ignore PodDisruptionBudgets, so a scale-down can unblock a drain that is waiting for one.
     if group != Group::Normal {
-        return Ok(if facts.planned.is_some() { group.min(Group::Planned) } else { group });
+        return Ok(if facts.planned.is_some() {
+            group.min(Group::Planned)
+        } else {
+            group
+        });
     }
     if freed.is_some_and(|freed| is_recently_freed(freed, options, now)) {
         return Err(Protection::JustFreed);
@@ -165,5 +188,9 @@ pub(super) fn group(
         return Err(Protection::Budget { pod: pod.clone() });
     }
     // A planned node is not certain to be removed, so all of the protections above apply to it.
-    Ok(if facts.planned.is_some() { Group::Planned } else { group })
+    Ok(if facts.planned.is_some() {
+        Group::Planned
+    } else {
+        group
+    })
 }

@@ -60,7 +60,9 @@ impl Nodes {
 
     /// Iterates over the nodes in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &NodeFacts)> {
-        self.sorted.iter().filter_map(|(name, id)| Some((name, self.all.get(*id)?)))
+        self.sorted
+            .iter()
+            .filter_map(|(name, id)| Some((name, self.all.get(*id)?)))
     }
 
     /// Iterates over the node names in ascending order.

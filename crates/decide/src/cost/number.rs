@@ -16,11 +16,20 @@ pub(super) fn assign_ranks(ranks: &[Option<i32>]) -> (Vec<i32>, usize) {
     // Half of the range is reserved for the ends.
     let step = STEP.min(RANKS / 2 / (ranks.len() as i32 + 1)).max(1);
     while let Some(start) = ranks.iter().position(Option::is_none) {
-        let mut window = start..start + ranks[start..].iter().take_while(|rank| rank.is_none()).count();
+        let mut window = start
+            ..start
+                + ranks[start..]
+                    .iter()
+                    .take_while(|rank| rank.is_none())
+                    .count();
         // Renumber with gaps of at least half a step, or the next added node would force another renumbering.
         let mut min_gap = 1;
         loop {
-            let low = ranks[..window.start].last().copied().flatten().unwrap_or(-RANKS);
+            let low = ranks[..window.start]
+                .last()
+                .copied()
+                .flatten()
+                .unwrap_or(-RANKS);
             let high = ranks.get(window.end).copied().flatten().unwrap_or(0);
             let covers_all = window.len() == ranks.len();
             if covers_all || high - low > window.len() as i32 * min_gap {
@@ -32,8 +41,11 @@ pub(super) fn assign_ranks(ranks: &[Option<i32>]) -> (Vec<i32>, usize) {
                 (Some(start), end) if end < ranks.len() => start..end + 1,
                 _ => 0..ranks.len(),
             };
-            renumbered +=
-                ranks[wider.start..window.start].iter().chain(&ranks[window.end..wider.end]).flatten().count();
+            renumbered += ranks[wider.start..window.start]
+                .iter()
+                .chain(&ranks[window.end..wider.end])
+                .flatten()
+                .count();
             window = wider;
         }
     }

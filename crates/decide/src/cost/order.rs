@@ -56,16 +56,35 @@ impl Candidate {
     }
 
     fn key(&self) -> Key {
-        (self.urgency(), self.young, if self.young { 0 } else { self.pods }, self.name)
+        (
+            self.urgency(),
+            self.young,
+            if self.young { 0 } else { self.pods },
+            self.name,
+        )
     }
 
     /// Returns the urgency and the pod count minus its tolerance. Both bounds are monotonic in the pod count.
     fn lower_bound(&self) -> (Urgency, u32) {
-        (self.urgency(), if self.young { 0 } else { self.pods.saturating_sub(tolerance(self.pods)) })
+        (
+            self.urgency(),
+            if self.young {
+                0
+            } else {
+                self.pods.saturating_sub(tolerance(self.pods))
+            },
+        )
     }
 
     fn upper_bound(&self) -> (Urgency, u32) {
-        (self.urgency(), if self.young { u32::MAX } else { self.pods.saturating_add(tolerance(self.pods)) })
+        (
+            self.urgency(),
+            if self.young {
+                u32::MAX
+            } else {
+                self.pods.saturating_add(tolerance(self.pods))
+            },
+        )
     }
 
     /// Returns whether this node should be emptied before `other`, even allowing for the tolerances.
@@ -128,13 +147,20 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
         if stays.get(index) == Some(&true) {
             kept.push(*node);
         } else {
-            moving.push(Candidate { rank: None, ..*node });
+            moving.push(Candidate {
+                rank: None,
+                ..*node
+            });
         }
     }
     moving.sort_unstable_by_key(Candidate::key);
     // Insert each node after as many nodes as have a smaller key. In a roughly sorted list that position is not clearly
     // wrong, so the next reconcile keeps it. New nodes are not counted.
-    let mut settled: Vec<Key> = kept.iter().filter(|node| !node.young).map(Candidate::key).collect();
+    let mut settled: Vec<Key> = kept
+        .iter()
+        .filter(|node| !node.young)
+        .map(Candidate::key)
+        .collect();
     settled.sort_unstable();
     let mut arranged = Vec::with_capacity(chosen.len());
     let mut kept = kept.into_iter().peekable();
@@ -142,7 +168,8 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     for node in moving {
         let smaller = settled.partition_point(|key| *key < node.key());
         let comes_first = |next: &Candidate, passed: usize| {
-            next.urgency() < node.urgency() || next.urgency() == node.urgency() && (node.young || passed < smaller)
+            next.urgency() < node.urgency()
+                || next.urgency() == node.urgency() && (node.young || passed < smaller)
         };
         while let Some(next) = kept.next_if(|next| comes_first(next, passed)) {
             passed += usize::from(!next.young);

@@ -54,13 +54,22 @@ pub fn pass_with_history(input: &Input<'_>, history: RankingHistory<'_>) -> Pass
             indexes_by_set.entry(set).or_default().push(index);
         }
     }
-    let occupancies: Occupancies =
-        pods_by_node.into_iter().map(|(node, pods)| (node.into(), Occupancy::from_pods(pods))).collect();
+    let occupancies: Occupancies = pods_by_node
+        .into_iter()
+        .map(|(node, pods)| (node.into(), Occupancy::from_pods(pods)))
+        .collect();
     let ranking = rank(input.nodes, &occupancies, history, input.options, input.now);
-    let context = ValueContext { nodes: input.nodes, ranking: &ranking, options: input.options, now: input.now };
+    let context = ValueContext {
+        nodes: input.nodes,
+        ranking: &ranking,
+        options: input.options,
+        now: input.now,
+    };
     let mut desired_values = vec![None; input.pods.len()];
     for set in input.sets {
-        let Some(indexes) = indexes_by_set.get(&*set.uid) else { continue };
+        let Some(indexes) = indexes_by_set.get(&*set.uid) else {
+            continue;
+        };
         let pods: Vec<&CostPod> = indexes.iter().map(|&index| &input.pods[index]).collect();
         for (&index, value) in indexes.iter().zip(desired(set, &pods, &context)) {
             desired_values[index] = value;
@@ -71,5 +80,9 @@ pub fn pass_with_history(input: &Input<'_>, history: RankingHistory<'_>) -> Pass
         pod.is_active() && pod.cost_owner.needs_write(desired_values[*index])
     };
     let writes = (0..input.pods.len()).filter(needs_write).collect();
-    Pass { ranking, desired: desired_values, writes }
+    Pass {
+        ranking,
+        desired: desired_values,
+        writes,
+    }
 }

@@ -10,7 +10,10 @@ use super::view::NodeFacts;
 /// Returns whether `entry` matches the node.
 pub(super) fn selects(entry: &str, node: &NodeFacts) -> bool {
     entry.split(',').all(|term| match term.split_once('=') {
-        Some((key, pattern)) => node.topology.get(key).is_some_and(|value| matches(pattern, value)),
+        Some((key, pattern)) => node
+            .topology
+            .get(key)
+            .is_some_and(|value| matches(pattern, value)),
         None => matches(term, node.pool.as_deref().unwrap_or_default()),
     })
 }
@@ -18,16 +21,28 @@ pub(super) fn selects(entry: &str, node: &NodeFacts) -> bool {
 /// Returns whether `entry` could match any node.
 pub fn is_valid(entry: &str) -> bool {
     let is_pattern = |pattern: &str| names::is_label_value(&pattern.replace('*', "x"));
-    let is_label =
-        |term: &str| term.split_once('=').is_some_and(|(key, value)| names::is_label_key(key) && is_pattern(value));
+    let is_label = |term: &str| {
+        term.split_once('=')
+            .is_some_and(|(key, value)| names::is_label_key(key) && is_pattern(value))
+    };
     !entry.is_empty() && (is_pattern(entry) || entry.split(',').all(is_label))
 }
 
 fn matches(pattern: &str, text: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
+    let Some((first, rest)) = pattern.split_once('*') else {
+        return pattern == text;
+    };
     let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
-    between.and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))).is_some()
+    let between = text
+        .strip_prefix(first)
+        .and_then(|text| text.strip_suffix(last));
+    between
+        .and_then(|text| {
+            middle
+                .split('*')
+                .try_fold(text, |text, part| Some(text.split_once(part)?.1))
+        })
+        .is_some()
 }
 
 #[cfg(test)]

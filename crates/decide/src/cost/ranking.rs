@@ -31,7 +31,10 @@ impl Names {
     fn from_nodes(nodes: &Nodes) -> Self {
         let sorted: Vec<_> = nodes.keys().cloned().collect();
         let index_by_name = sorted.iter().cloned().zip(0..).collect();
-        Self { sorted, indexes: index_by_name }
+        Self {
+            sorted,
+            indexes: index_by_name,
+        }
     }
 
     /// Returns whether these are exactly the names of `nodes`, compared by pointer.
@@ -128,7 +131,11 @@ impl Ranking {
 
     /// Returns all verdicts in name order.
     pub fn verdicts(&self) -> impl Iterator<Item = (&str, &Verdict)> {
-        self.names.sorted.iter().map(|name| &**name).zip(&self.verdicts)
+        self.names
+            .sorted
+            .iter()
+            .map(|name| &**name)
+            .zip(&self.verdicts)
     }
 
     fn name(&self, index: u32) -> Option<&str> {
@@ -143,7 +150,11 @@ impl Ranking {
     /// Returns the nodes ranked immediately before and after `node`.
     pub fn neighbors(&self, node: &str) -> (Option<&str>, Option<&str>) {
         let name_index = self.names.indexes.get(node);
-        let Some(position) = self.order.iter().position(|other| Some(other) == name_index) else {
+        let Some(position) = self
+            .order
+            .iter()
+            .position(|other| Some(other) == name_index)
+        else {
             return (None, None);
         };
         let name = |position: usize| self.name(*self.order.get(position)?);
@@ -161,7 +172,11 @@ impl Ranking {
         let same_nodes = Arc::ptr_eq(&self.names, &previous.names);
         let changed = self.verdicts.iter().zip(0..).filter(|&(verdict, index)| {
             let by_name = || previous.verdict(self.name(index)?);
-            let previous_verdict = if same_nodes { previous.verdicts.get(index as usize) } else { by_name() };
+            let previous_verdict = if same_nodes {
+                previous.verdicts.get(index as usize)
+            } else {
+                by_name()
+            };
             rank_and_pause(verdict) != previous_verdict.map(rank_and_pause).unwrap_or_default()
         });
         changed.filter_map(|(_, index)| self.name(index)).collect()

@@ -6,8 +6,17 @@ use jiff::Timestamp;
 use super::view::CostPod;
 
 /// Like [`scale_down::order`]. `cost` returns the deletion cost for an index into `pods`.
-pub fn order(pods: &[&CostPod], related: &[&CostPod], cost: impl Fn(usize) -> i32, now: Timestamp) -> Vec<Vec<usize>> {
-    let pods: Vec<_> = pods.iter().enumerate().map(|(index, pod)| with_cost(pod, cost(index))).collect();
+pub fn order(
+    pods: &[&CostPod],
+    related: &[&CostPod],
+    cost: impl Fn(usize) -> i32,
+    now: Timestamp,
+) -> Vec<Vec<usize>> {
+    let pods: Vec<_> = pods
+        .iter()
+        .enumerate()
+        .map(|(index, pod)| with_cost(pod, cost(index)))
+        .collect();
     let related: Vec<_> = related.iter().map(|pod| with_cost(pod, 0)).collect();
     scale_down::order(&pods, &related, now)
 }

@@ -98,11 +98,14 @@ impl Problem {
         let mut constraints = Vec::new();
         let mut domains = vec![Vec::with_capacity(max_skews.len()); members.len()];
         for (constraint, max_skew) in max_skews.iter().enumerate() {
-            let names = members.iter().filter_map(|member| member.domains[constraint]);
+            let names = members
+                .iter()
+                .filter_map(|member| member.domains[constraint]);
             let indexes: BTreeMap<&str, usize> = names.map(|name| (name, 0)).collect();
             let indexes: BTreeMap<&str, usize> = indexes.into_keys().zip(0..).collect();
             for (domains, member) in domains.iter_mut().zip(members) {
-                domains.push(member.domains[constraint].map_or(indexes.len(), |name| indexes[name]));
+                domains
+                    .push(member.domains[constraint].map_or(indexes.len(), |name| indexes[name]));
             }
             constraints.push(((*max_skew).max(1) as usize, indexes.len()));
         }
@@ -117,11 +120,22 @@ impl Problem {
         let tie_breakers = members.iter().map(|member| member.low).collect();
         let young = members.iter().map(|member| member.young).collect();
         let last = members.iter().map(|member| member.last).collect();
-        Self { constraints, domains, cells, cell_count, positions, tie_breakers, young, last }
+        Self {
+            constraints,
+            domains,
+            cells,
+            cell_count,
+            positions,
+            tie_breakers,
+            young,
+            last,
+        }
     }
 
     fn turn(&self, pod: usize, tier: Option<u32>) -> Turn {
-        tier.map_or(Turn::Last, |tier| Turn::Tier(Reverse(tier), self.tie_breakers[pod]))
+        tier.map_or(Turn::Last, |tier| {
+            Turn::Tier(Reverse(tier), self.tie_breakers[pod])
+        })
     }
 
     /// Returns whether deleting pods in the order of `turns` satisfies every constraint, however ties are broken.
@@ -130,20 +144,24 @@ impl Problem {
     ///
     /// Pods without a turn are ignored, and nothing is required of [`Turn::Last`] pods.
     fn is_sound(&self, turns: &[Option<Turn>]) -> bool {
-        self.constraints.iter().enumerate().all(|(constraint, (max_skew, count))| {
-            // Each domain's turns by height, starting with the pod that is deleted last.
-            let mut columns: Vec<Vec<Turn>> = vec![Vec::new(); *count];
-            for (domains, turn) in self.domains.iter().zip(turns) {
-                if let (Some(column), Some(turn)) = (columns.get_mut(domains[constraint]), turn) {
-                    column.push(*turn);
+        self.constraints
+            .iter()
+            .enumerate()
+            .all(|(constraint, (max_skew, count))| {
+                // Each domain's turns by height, starting with the pod that is deleted last.
+                let mut columns: Vec<Vec<Turn>> = vec![Vec::new(); *count];
+                for (domains, turn) in self.domains.iter().zip(turns) {
+                    if let (Some(column), Some(turn)) = (columns.get_mut(domains[constraint]), turn)
+                    {
+                        column.push(*turn);
+                    }
                 }
-            }
-            for column in &mut columns {
-                column.sort_unstable_by(|one, other| other.cmp(one));
-            }
-            columns.sort_by_key(|column| Reverse(column.len()));
-            is_balanced(&columns, *max_skew)
-        })
+                for column in &mut columns {
+                    column.sort_unstable_by(|one, other| other.cmp(one));
+                }
+                columns.sort_by_key(|column| Reverse(column.len()));
+                is_balanced(&columns, *max_skew)
+            })
     }
 }
 
@@ -157,18 +175,27 @@ fn is_balanced(columns: &[Vec<Turn>], max_skew: usize) -> bool {
         let mut latest: Option<(usize, Turn)> = None;
         let mut second: Option<Turn> = None;
         for (index, column) in columns.iter().enumerate() {
-            let Some(turn) = column.get(height + max_skew).copied() else { break };
+            let Some(turn) = column.get(height + max_skew).copied() else {
+                break;
+            };
             match latest {
                 Some((_, latest_turn)) if turn <= latest_turn => second = second.max(Some(turn)),
                 _ => second = latest.replace((index, turn)).map(|found| found.1),
             }
         }
-        columns.iter().enumerate().take_while(|(_, column)| column.len() > height).all(|(index, column)| {
-            let own_turn = column[height];
-            let latest_elsewhere =
-                if latest.is_some_and(|(found, _)| found == index) { second } else { latest.map(|found| found.1) };
-            own_turn == Turn::Last || latest_elsewhere.is_none_or(|turn| turn < own_turn)
-        })
+        columns
+            .iter()
+            .enumerate()
+            .take_while(|(_, column)| column.len() > height)
+            .all(|(index, column)| {
+                let own_turn = column[height];
+                let latest_elsewhere = if latest.is_some_and(|(found, _)| found == index) {
+                    second
+                } else {
+                    latest.map(|found| found.1)
+                };
+                own_turn == Turn::Last || latest_elsewhere.is_none_or(|turn| turn < own_turn)
+            })
     })
 }
 
@@ -181,6 +208,13 @@ pub(super) fn tiers(members: &[Member<'_>], max_skews: &[i32], highest: u32) -> 
     let problem = Problem::new(members, max_skews);
     let current_tiers: Vec<Option<u32>> = members.iter().map(|member| member.tier).collect();
     // Pods that cannot have a value limit which other pods get one, and only a full renumbering computes that limit.
-    let repaired = if problem.last.contains(&true) { None } else { fit::repair(&problem, &current_tiers, highest) };
-    repaired.map_or_else(|| plan::renumber(&problem), |tiers| tiers.into_iter().map(Some).collect())
+    let repaired = if problem.last.contains(&true) {
+        None
+    } else {
+        fit::repair(&problem, &current_tiers, highest)
+    };
+    repaired.map_or_else(
+        || plan::renumber(&problem),
+        |tiers| tiers.into_iter().map(Some).collect(),
+    )
 }

@@ -17,7 +17,10 @@ pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
     let label = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
     NodeFacts {
-        node: NodeView { name: name.into(), ..NodeView::default() },
+        node: NodeView {
+            name: name.into(),
+            ..NodeView::default()
+        },
         created: START - SignedDuration::from_hours(24),
         pool: None,
         topology: Arc::new(BTreeMap::from([
@@ -48,7 +51,11 @@ pub(super) fn set(name: &str, replicas: i32) -> SetView {
 }
 
 pub(super) fn spread_constraint(key: &str, max_skew: i32) -> Constraint {
-    Constraint { key: key.into(), max_skew, hard: true }
+    Constraint {
+        key: key.into(),
+        max_skew,
+        hard: true,
+    }
 }
 
 /// Creates a pod that has been ready for an hour.
@@ -88,9 +95,13 @@ pub(super) struct World {
 impl World {
     /// Creates nodes `a1`, `a2`… in zone `a`, and so on.
     pub(super) fn with_zones(zones: &[(&str, usize)]) -> Self {
-        let names = zones.iter().flat_map(|(zone, count)| (1..=*count).map(move |at| (format!("{zone}{at}"), *zone)));
+        let names = zones
+            .iter()
+            .flat_map(|(zone, count)| (1..=*count).map(move |at| (format!("{zone}{at}"), *zone)));
         Self {
-            nodes: names.map(|(name, zone)| (name.clone().into(), node(&name, zone))).collect(),
+            nodes: names
+                .map(|(name, zone)| (name.clone().into(), node(&name, zone)))
+                .collect(),
             pods: Vec::new(),
             sets: Vec::new(),
             options: Options::default(),
@@ -107,7 +118,8 @@ impl World {
     /// Adds a pod without a value to the ReplicaSet, on `node`.
     pub(super) fn run(&mut self, set: &str, node: &str) -> usize {
         self.serial += 1;
-        self.pods.push(pod(&format!("{set}-{:03}", self.serial), set, node));
+        self.pods
+            .push(pod(&format!("{set}-{:03}", self.serial), set, node));
         self.pods.len() - 1
     }
 
@@ -123,8 +135,21 @@ impl World {
     }
 
     pub(super) fn dry_run(&self) -> Pass {
-        let Self { nodes, pods, sets, options, now, .. } = self;
-        pass(&Input { nodes, pods, sets, options, now: *now })
+        let Self {
+            nodes,
+            pods,
+            sets,
+            options,
+            now,
+            ..
+        } = self;
+        pass(&Input {
+            nodes,
+            pods,
+            sets,
+            options,
+            now: *now,
+        })
     }
 
     /// Runs one pass and performs its writes. Returns the names of the written pods.
@@ -135,7 +160,10 @@ impl World {
             let pod = &mut self.pods[index];
             written.insert(pod.name.to_string());
             pod.cost_owner = match (pod.cost_owner, result.desired[index]) {
-                (CostOwner::Theirs { value, .. }, _) => CostOwner::Theirs { value, replaced: false },
+                (CostOwner::Theirs { value, .. }, _) => CostOwner::Theirs {
+                    value,
+                    replaced: false,
+                },
                 (_, Some(value)) => CostOwner::Ours(value),
                 (_, None) => CostOwner::Absent,
             };
@@ -152,7 +180,10 @@ impl World {
     /// Runs passes until nothing is left to write. This can take several, because stale values affect ranks until
     /// they are removed.
     pub(super) fn converged(mut self) -> Self {
-        let writes: Vec<_> = (0..8).map(|_| self.pass()).take_while(|written| !written.is_empty()).collect();
+        let writes: Vec<_> = (0..8)
+            .map(|_| self.pass())
+            .take_while(|written| !written.is_empty())
+            .collect();
         assert!(writes.len() < 8, "writes did not converge: {writes:?}");
         self
     }
@@ -161,8 +192,17 @@ impl World {
     pub(super) fn bind(&mut self, set: &str, node: &str) -> usize {
         let ranking = self.dry_run().ranking;
         let index = self.run(set, node);
-        let set = self.sets.iter().find(|known| &*known.name == set).expect("the ReplicaSet exists");
-        let context = ValueContext { nodes: &self.nodes, ranking: &ranking, options: &self.options, now: self.now };
+        let set = self
+            .sets
+            .iter()
+            .find(|known| &*known.name == set)
+            .expect("the ReplicaSet exists");
+        let context = ValueContext {
+            nodes: &self.nodes,
+            ranking: &ranking,
+            options: &self.options,
+            now: self.now,
+        };
         let unbound = CostPod {
             node: None,
             phase: PodPhase::Pending,
@@ -170,10 +210,19 @@ impl World {
             created: self.now,
             ..self.pods[index].clone()
         };
-        let siblings: Vec<&CostPod> = self.pods[..index].iter().filter(|pod| pod.set == unbound.set).collect();
+        let siblings: Vec<&CostPod> = self.pods[..index]
+            .iter()
+            .filter(|pod| pod.set == unbound.set)
+            .collect();
         let value = at_bind(set, &siblings, &unbound, node, &context);
-        let bound = CostPod { node: Some(node.into()), ..unbound };
-        self.pods[index] = CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..bound };
+        let bound = CostPod {
+            node: Some(node.into()),
+            ..unbound
+        };
+        self.pods[index] = CostPod {
+            cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours),
+            ..bound
+        };
         index
     }
 
@@ -187,7 +236,9 @@ impl World {
 
     pub(super) fn members(&self, set: &str) -> Vec<usize> {
         let uid = format!("{set}-set");
-        (0..self.pods.len()).filter(|&at| self.pods[at].set.as_deref() == Some(&*uid)).collect()
+        (0..self.pods.len())
+            .filter(|&at| self.pods[at].set.as_deref() == Some(&*uid))
+            .collect()
     }
 
     /// Returns the indexes of the ReplicaSet's pods in the order in which a scale-down would delete them.
@@ -212,7 +263,9 @@ impl World {
     pub(super) fn placement(&self, set: &str) -> BTreeMap<&str, usize> {
         let mut placement = BTreeMap::new();
         for index in self.members(set) {
-            *placement.entry(self.pods[index].node.as_deref().unwrap_or("")).or_default() += 1;
+            *placement
+                .entry(self.pods[index].node.as_deref().unwrap_or(""))
+                .or_default() += 1;
         }
         placement
     }
@@ -220,14 +273,20 @@ impl World {
     /// Returns the values of the ReplicaSet's pods on a node, in ascending order.
     pub(super) fn values(&self, set: &str, node: &str) -> Vec<i32> {
         let indexes = self.members(set);
-        let on_node = indexes.iter().map(|&at| &self.pods[at]).filter(|pod| pod.node.as_deref() == Some(node));
+        let on_node = indexes
+            .iter()
+            .map(|&at| &self.pods[at])
+            .filter(|pod| pod.node.as_deref() == Some(node));
         let mut values: Vec<i32> = on_node.filter_map(|pod| pod.cost_owner.written()).collect();
         values.sort_unstable();
         values
     }
 
     pub(super) fn order(&self) -> Vec<&str> {
-        self.last.as_ref().map(|last| last.order().collect()).unwrap_or_default()
+        self.last
+            .as_ref()
+            .map(|last| last.order().collect())
+            .unwrap_or_default()
     }
 
     /// Returns the ReplicaSet's skew initially and after each deletion, over the domains in which it initially had pods.
@@ -242,8 +301,9 @@ impl World {
                 *counts.entry(domain).or_default() += 1;
             }
         }
-        let skew =
-            |counts: &BTreeMap<&str, usize>| counts.values().max().unwrap_or(&0) - counts.values().min().unwrap_or(&0);
+        let skew = |counts: &BTreeMap<&str, usize>| {
+            counts.values().max().unwrap_or(&0) - counts.values().min().unwrap_or(&0)
+        };
         let mut skews = vec![skew(&counts)];
         for index in order {
             if let Some(count) = domain(*index).and_then(|domain| counts.get_mut(domain)) {

@@ -55,10 +55,16 @@ pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
     }
     // The held pod of a Scale handover is deleted first regardless of the other pods' values.
     let is_held_pod = |pod: &CostPod| pod.cost_owner == CostOwner::Handover(HELD_POD_COST);
-    let has_foreign_negative_cost =
-        |pod: &CostPod| !pod.cost_owner.is_writable() && pod.cost_owner.effective() < 0 && !is_held_pod(pod);
-    let marked_pods = pods.iter().filter(|pod| pod.is_active() && has_foreign_negative_cost(pod));
-    let steered = marked_pods.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() });
+    let has_foreign_negative_cost = |pod: &CostPod| {
+        !pod.cost_owner.is_writable() && pod.cost_owner.effective() < 0 && !is_held_pod(pod)
+    };
+    let marked_pods = pods
+        .iter()
+        .filter(|pod| pod.is_active() && has_foreign_negative_cost(pod));
+    let steered = marked_pods
+        .map(|pod| &*pod.name)
+        .min()
+        .map(|pod| Withheld::Steered { pod: pod.into() });
     steered.or(set.skip_reason.map(|_| Withheld::WasSteered))
 }
 
@@ -85,7 +91,9 @@ pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> 
         .iter()
         .map(|placed| match placed.position {
             _ if !placed.pod.is_active() => placed.pod.cost_owner.written(),
-            Some(NodePosition::Ranked(rank)) if placed.can_set_cost && !gets_no_values => Some(rank),
+            Some(NodePosition::Ranked(rank)) if placed.can_set_cost && !gets_no_values => {
+                Some(rank)
+            }
             _ => None,
         })
         .collect();
@@ -102,12 +110,22 @@ pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> 
 
 /// Returns the value to write with a pod's binding to `node`. `pods` are the ReplicaSet's pods, with or without `pod`.
 /// Returns `None` if nothing should be written, including if the pod has a foreign value.
-pub fn at_bind(set: &SetView, pods: &[&CostPod], pod: &CostPod, node: &str, context: &ValueContext<'_>) -> Option<i32> {
+pub fn at_bind(
+    set: &SetView,
+    pods: &[&CostPod],
+    pod: &CostPod,
+    node: &str,
+    context: &ValueContext<'_>,
+) -> Option<i32> {
     if !matches!(pod.cost_owner, CostOwner::Absent) {
         return None;
     }
     let bound = pod.bound_to(node, context.now);
-    let mut pods: Vec<&CostPod> = pods.iter().copied().filter(|other| other.uid != pod.uid).collect();
+    let mut pods: Vec<&CostPod> = pods
+        .iter()
+        .copied()
+        .filter(|other| other.uid != pod.uid)
+        .collect();
     pods.push(&bound);
     desired(set, &pods, context).pop()?
 }
@@ -126,20 +144,36 @@ struct PlacedPod<'a> {
 impl<'a> PlacedPod<'a> {
     fn new(pod: &'a CostPod, may_be_spread: bool, context: &ValueContext<'a>) -> Self {
         let name = pod.node.as_deref();
-        let position =
-            name.map(|name| context.ranking.rank_of(name).map_or(NodePosition::Unranked, NodePosition::Ranked));
+        let position = name.map(|name| {
+            context
+                .ranking
+                .rank_of(name)
+                .map_or(NodePosition::Unranked, NodePosition::Ranked)
+        });
         let may_have_value = may_be_spread || matches!(position, Some(NodePosition::Ranked(_)));
-        let node = name.filter(|_| may_have_value).and_then(|name| context.nodes.get(name));
+        let node = name
+            .filter(|_| may_have_value)
+            .and_then(|name| context.nodes.get(name));
         let is_paused = node.is_some_and(|node| node.paused);
-        let is_settable = pod.cost_owner.is_writable() && pod.priority >= LOWEST_PRIORITY && !is_paused;
-        Self { pod, node, position, can_set_cost: is_settable }
+        let is_settable =
+            pod.cost_owner.is_writable() && pod.priority >= LOWEST_PRIORITY && !is_paused;
+        Self {
+            pod,
+            node,
+            position,
+            can_set_cost: is_settable,
+        }
     }
 
     /// Returns Belay's current value on the pod, if it is safe to keep for now.
     fn retainable_value(&self) -> Option<i32> {
-        let is_safe = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-MAX_COST_MAGNITUDE..0).contains(value);
+        let is_safe = |value: &i32| {
+            self.pod.priority >= LOWEST_PRIORITY && (-MAX_COST_MAGNITUDE..0).contains(value)
+        };
         match self.pod.cost_owner {
-            CostOwner::Ours(value) if self.pod.is_active() && self.position.is_some() => Some(value).filter(is_safe),
+            CostOwner::Ours(value) if self.pod.is_active() && self.position.is_some() => {
+                Some(value).filter(is_safe)
+            }
             _ => None,
         }
     }
@@ -156,8 +190,15 @@ fn place_pods<'a, 's>(
     context: &ValueContext<'a>,
 ) -> (Vec<PlacedPod<'a>>, Vec<(&'s str, i32)>) {
     let mut constraints = effective_constraints(set, context.options);
-    let placed_pods: Vec<_> = pods.iter().map(|pod| PlacedPod::new(pod, !constraints.is_empty(), context)).collect();
-    constraints.retain(|(key, _)| placed_pods.iter().any(|placed| placed.domain(key).is_some()));
+    let placed_pods: Vec<_> = pods
+        .iter()
+        .map(|pod| PlacedPod::new(pod, !constraints.is_empty(), context))
+        .collect();
+    constraints.retain(|(key, _)| {
+        placed_pods
+            .iter()
+            .any(|placed| placed.domain(key).is_some())
+    });
     (placed_pods, constraints)
 }
 
@@ -168,7 +209,9 @@ fn place_pods<'a, 's>(
 fn effective_constraints<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
     let usable = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
     let honored = set.constraints.iter().filter(usable);
-    let mut effective: Vec<(&str, i32)> = honored.map(|constraint| (&*constraint.key, constraint.max_skew)).collect();
+    let mut effective: Vec<(&str, i32)> = honored
+        .map(|constraint| (&*constraint.key, constraint.max_skew))
+        .collect();
     if effective.is_empty() && options.span_zones {
         effective.push((ZONE, 1));
     }
@@ -178,7 +221,11 @@ fn effective_constraints<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a st
 
 /// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, in priority order, each with its maximum
 /// skew. `pods` are the ReplicaSet's pods, in any order.
-pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<(&'a str, i32)> {
+pub fn spread_over<'a>(
+    set: &'a SetView,
+    pods: &[&CostPod],
+    context: &ValueContext<'_>,
+) -> Vec<(&'a str, i32)> {
     place_pods(set, pods, context).1
 }
 
@@ -190,21 +237,38 @@ fn apply_tiers(
     values: &mut [Option<i32>],
 ) {
     let (options, now) = (context.options, context.now);
-    let active = placed_pods.iter().enumerate().filter(|(_, placed)| placed.pod.is_active());
+    let active = placed_pods
+        .iter()
+        .enumerate()
+        .filter(|(_, placed)| placed.pod.is_active());
     // Unbound pods are deleted first regardless of their value.
-    let bound = active.filter_map(|(index, placed)| placed.position.map(|position| (index, placed, position)));
+    let bound = active
+        .filter_map(|(index, placed)| placed.position.map(|position| (index, placed, position)));
     let (long_unready, mut to_tier): (Vec<_>, Vec<_>) =
         bound.partition(|(_, placed, _)| placed.pod.is_down(options, now));
     // Break ties as Kubernetes does, youngest first, and then by UID for determinism.
     to_tier.sort_by_key(|(_, placed, _)| (Reverse(placed.pod.created), &placed.pod.uid));
-    let domains: Vec<Vec<Option<&str>>> =
-        to_tier.iter().map(|(_, placed, _)| constraints.iter().map(|(key, _)| placed.domain(key)).collect()).collect();
+    let domains: Vec<Vec<Option<&str>>> = to_tier
+        .iter()
+        .map(|(_, placed, _)| {
+            constraints
+                .iter()
+                .map(|(key, _)| placed.domain(key))
+                .collect()
+        })
+        .collect();
 
     let current_value = |placed: &PlacedPod<'_>| placed.pod.cost_owner.written();
-    let tall_count =
-        to_tier.iter().filter(|(_, placed, _)| current_value(placed).is_some_and(encoding::is_tall)).count();
-    let set_encoding = Encoding::select(largest_domain_size(&domains), tall_count * 2 > to_tier.len());
-    let current_tier = |placed: &PlacedPod<'_>| current_value(placed).and_then(|value| set_encoding.tier(value));
+    let tall_count = to_tier
+        .iter()
+        .filter(|(_, placed, _)| current_value(placed).is_some_and(encoding::is_tall))
+        .count();
+    let set_encoding = Encoding::select(
+        largest_domain_size(&domains),
+        tall_count * 2 > to_tier.len(),
+    );
+    let current_tier =
+        |placed: &PlacedPod<'_>| current_value(placed).and_then(|value| set_encoding.tier(value));
     let members: Vec<Member<'_>> = to_tier
         .iter()
         .zip(domains)
@@ -221,20 +285,38 @@ fn apply_tiers(
     let tiers = spread::tiers(&members, &max_skews, set_encoding.highest());
 
     // An unready pod keeps its tier for when it recovers, and its value still encodes the node's rank.
-    let unready_tiers: Vec<_> = long_unready.iter().map(|(_, placed, _)| current_tier(placed)).collect();
+    let unready_tiers: Vec<_> = long_unready
+        .iter()
+        .map(|(_, placed, _)| current_tier(placed))
+        .collect();
     // If tiers follow the deletion order instead of heights, there can be more of them.
     let top = tiers.iter().flatten().copied().max().unwrap_or(0);
-    let set_encoding = if top > set_encoding.highest() { Encoding::Tall } else { set_encoding };
-    for ((index, placed, position), tier) in
-        to_tier.into_iter().zip(tiers).chain(long_unready.into_iter().zip(unready_tiers))
+    let set_encoding = if top > set_encoding.highest() {
+        Encoding::Tall
+    } else {
+        set_encoding
+    };
+    for ((index, placed, position), tier) in to_tier
+        .into_iter()
+        .zip(tiers)
+        .chain(long_unready.into_iter().zip(unready_tiers))
     {
-        values[index] = tier.filter(|_| placed.can_set_cost).map(|tier| set_encoding.encode(tier, position.rank()));
+        values[index] = tier
+            .filter(|_| placed.can_set_cost)
+            .map(|tier| set_encoding.encode(tier, position.rank()));
     }
 }
 
 /// Returns the number of pods in the fullest domain of the first constraint.
 fn largest_domain_size(domains: &[Vec<Option<&str>>]) -> u32 {
-    let mut first: Vec<Option<&str>> = domains.iter().map(|domains| domains.first().copied().flatten()).collect();
+    let mut first: Vec<Option<&str>> = domains
+        .iter()
+        .map(|domains| domains.first().copied().flatten())
+        .collect();
     first.sort_unstable();
-    first.chunk_by(PartialEq::eq).map(|domain| domain.len() as u32).max().unwrap_or(0)
+    first
+        .chunk_by(PartialEq::eq)
+        .map(|domain| domain.len() as u32)
+        .max()
+        .unwrap_or(0)
 }

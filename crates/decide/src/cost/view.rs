@@ -35,7 +35,12 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { max_nodes: 50, pools: None, span_zones: false, settle: SignedDuration::from_mins(5) }
+        Self {
+            max_nodes: 50,
+            pools: None,
+            span_zones: false,
+            settle: SignedDuration::from_mins(5),
+        }
     }
 }
 
@@ -215,7 +220,11 @@ impl CostPod {
 
     /// Returns the pod as it will be after binding. Its startup time counts from now, however long it was pending.
     pub(super) fn bound_to(&self, node: &str, now: Timestamp) -> Self {
-        Self { node: Some(node.into()), readiness: Readiness::NotReady(Some(now)), ..self.clone() }
+        Self {
+            node: Some(node.into()),
+            readiness: Readiness::NotReady(Some(now)),
+            ..self.clone()
+        }
     }
 
     /// Returns whether the pod was created recently.

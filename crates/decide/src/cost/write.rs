@@ -28,11 +28,20 @@ pub struct Write {
 }
 
 /// Returns the write that gives the pod its `desired` value, or `None` if no write is needed.
-pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, now: Timestamp) -> Option<Write> {
+pub fn write(
+    known: &KnownPod,
+    desired: Option<i32>,
+    removals: &mut Removals,
+    now: Timestamp,
+) -> Option<Write> {
     let pod = &known.pod;
     let key = Key::annotation(COST_ANNOTATION);
     let record = Record::parse(known.managed.as_deref());
-    let present = known.present.iter().map(|value| (key.clone(), value.to_string())).collect();
+    let present = known
+        .present
+        .iter()
+        .map(|value| (key.clone(), value.to_string()))
+        .collect();
     let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
     removals.observe(&known.resource_version);
     let outcome = ownership::reconcile(&record, &present, &desired, removals, now);
@@ -47,7 +56,10 @@ pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, no
         resource_version: known.resource_version.to_string(),
     };
     let yielded = !outcome.yielded.is_empty();
-    let mut sequence = vec![Action::PatchPod { pod: object, changes }];
+    let mut sequence = vec![Action::PatchPod {
+        pod: object,
+        changes,
+    }];
     if yielded {
         sequence.push(Action::Event(conflict(known, &key)));
     }
@@ -67,15 +79,23 @@ fn conflict(known: &KnownPod, key: &Key) -> Event {
         warning: true,
         reason: "DeletionCostConflict",
         action: "Yield",
-        note: format!("Another controller or a user {change}. Belay no longer manages this annotation on this pod"),
+        note: format!(
+            "Another controller or a user {change}. Belay no longer manages this annotation on this pod"
+        ),
     }
 }
 
 /// Returns the annotations that set `value` in a pod's binding. `managed` is the pod's current ownership record.
 pub fn bind_annotations(value: i32, managed: Option<&str>) -> BTreeMap<&'static str, String> {
-    let mut outcome = Outcome { record: Record::parse(managed), ..Outcome::default() };
+    let mut outcome = Outcome {
+        record: Record::parse(managed),
+        ..Outcome::default()
+    };
     outcome.write(&Key::annotation(COST_ANNOTATION), &value.to_string());
     let mut write = outcome.to_patch(&Record::default());
     let value = |name| Some((name, write.remove(&Key::annotation(name))??));
-    [COST_ANNOTATION, MANAGED_ANNOTATION].into_iter().filter_map(value).collect()
+    [COST_ANNOTATION, MANAGED_ANNOTATION]
+        .into_iter()
+        .filter_map(value)
+        .collect()
 }

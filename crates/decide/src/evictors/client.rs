@@ -21,12 +21,20 @@ impl EvictionClient {
     }
 
     fn listed() -> impl Iterator<Item = Self> {
-        KNOWN.iter().filter_map(|evictor| Some(Self { evictor, rollout: evictor.forecast.as_ref()? }))
+        KNOWN.iter().filter_map(|evictor| {
+            Some(Self {
+                evictor,
+                rollout: evictor.forecast.as_ref()?,
+            })
+        })
     }
 
     /// Returns `belay drain`.
     pub fn standalone() -> Self {
-        Self { evictor: &BELAY_DRAIN, rollout: &BELAY_ROLLOUT }
+        Self {
+            evictor: &BELAY_DRAIN,
+            rollout: &BELAY_ROLLOUT,
+        }
     }
 
     /// Returns the client for a value of `--evictor`.
@@ -42,8 +50,16 @@ impl EvictionClient {
 
     /// Returns the label selector of the nodes that identify this client, if `all` are the clients of the cluster.
     pub fn node_selector(self, all: &[Self]) -> String {
-        let others = all.iter().take_while(|other| **other != self).filter_map(|other| other.rollout.node_label);
-        let terms = self.rollout.node_label.map(str::to_owned).into_iter().chain(others.map(|key| format!("!{key}")));
+        let others = all
+            .iter()
+            .take_while(|other| **other != self)
+            .filter_map(|other| other.rollout.node_label);
+        let terms = self
+            .rollout
+            .node_label
+            .map(str::to_owned)
+            .into_iter()
+            .chain(others.map(|key| format!("!{key}")));
         terms.collect::<Vec<_>>().join(",")
     }
 
@@ -55,7 +71,10 @@ impl EvictionClient {
 
 impl Default for EvictionClient {
     fn default() -> Self {
-        Self { evictor: &KUBECTL, rollout: &KUBECTL_ROLLOUT }
+        Self {
+            evictor: &KUBECTL,
+            rollout: &KUBECTL_ROLLOUT,
+        }
     }
 }
 

@@ -131,7 +131,10 @@ pub enum User {
     /// A service account with this name in any namespace, optionally prefixed with a Helm release name and a hyphen.
     ServiceAccount(&'static str),
     /// A service account in one specific namespace, for names that are ambiguous on their own.
-    ServiceAccountIn { namespace: &'static str, name: &'static str },
+    ServiceAccountIn {
+        namespace: &'static str,
+        name: &'static str,
+    },
 }
 
 /// How long an eviction client retries for one pod.
@@ -174,13 +177,24 @@ impl Evictor {
     /// Describes how long the client waits, for example `waits up to 2 min (--max-pod-eviction-time)`.
     pub fn describe_timeout(&self) -> String {
         match self.limit {
-            RetryLimit::Fixed { limit, setting: Some(setting) } => {
-                format!("waits up to {} ({setting})", format_duration(limit.as_secs()))
+            RetryLimit::Fixed {
+                limit,
+                setting: Some(setting),
+            } => {
+                format!(
+                    "waits up to {} ({setting})",
+                    format_duration(limit.as_secs())
+                )
             }
-            RetryLimit::Fixed { limit, setting: None } => format!("waits up to {}", format_duration(limit.as_secs())),
+            RetryLimit::Fixed {
+                limit,
+                setting: None,
+            } => format!("waits up to {}", format_duration(limit.as_secs())),
             RetryLimit::Once => "tries once per cycle and does not wait".to_owned(),
             RetryLimit::Unlimited => "waits indefinitely".to_owned(),
-            RetryLimit::Configurable(setting) => format!("waits indefinitely unless a timeout is set ({setting})"),
+            RetryLimit::Configurable(setting) => {
+                format!("waits indefinitely unless a timeout is set ({setting})")
+            }
             RetryLimit::Unknown => "has no documented timeout".to_owned(),
         }
     }

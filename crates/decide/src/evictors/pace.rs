@@ -35,15 +35,21 @@ impl Pace {
     pub fn after(previous: Option<Self>, now: Duration) -> Self {
         let rapid_count = previous.map_or(0, |before| match now.saturating_sub(before.last) {
             interval if interval < RAPID_RETRY_INTERVAL => before.rapid_retries.saturating_add(1),
-            interval if interval < RESET_AFTER && before.rapid_retries >= RAPID_RETRY_THRESHOLD => before.rapid_retries,
+            interval if interval < RESET_AFTER && before.rapid_retries >= RAPID_RETRY_THRESHOLD => {
+                before.rapid_retries
+            }
             _ => 0,
         });
-        Self { last: now, rapid_retries: rapid_count }
+        Self {
+            last: now,
+            rapid_retries: rapid_count,
+        }
     }
 
     /// Returns the `retryAfterSeconds` to include in a denial for this user.
     pub fn retry_after_seconds(self, user: &str) -> Option<i32> {
-        (self.rapid_retries >= RAPID_RETRY_THRESHOLD || recognize(user) == Some(&KURED)).then_some(RETRY_AFTER_SECONDS)
+        (self.rapid_retries >= RAPID_RETRY_THRESHOLD || recognize(user) == Some(&KURED))
+            .then_some(RETRY_AFTER_SECONDS)
     }
 }
 

@@ -5,11 +5,15 @@ use super::table::KNOWN;
 
 /// Returns the known eviction client for a user name (`userInfo.username` of the AdmissionReview).
 pub fn recognize(username: &str) -> Option<&'static Evictor> {
-    let account = username.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+    let account = username
+        .strip_prefix("system:serviceaccount:")
+        .and_then(|rest| rest.split_once(':'));
     KNOWN.iter().find(|evictor| {
         evictor.users.iter().any(|user| match *user {
             User::Exact(name) => username == name,
-            User::ServiceAccount(name) => account.is_some_and(|(_, account)| is_or_ends_with(account, name)),
+            User::ServiceAccount(name) => {
+                account.is_some_and(|(_, account)| is_or_ends_with(account, name))
+            }
             User::ServiceAccountIn { namespace, name } => account == Some((namespace, name)),
         })
     })

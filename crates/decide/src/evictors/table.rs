@@ -7,11 +7,16 @@ use std::time::Duration;
 use belay_core::eviction::{ClientRules, Marker};
 use belay_core::{labels, node_pool};
 
-use super::evictor::{Cordons, Evictor, Predictor, RetryLimit, Rollout, ScaleUpExemption, StuckPods, Upgrade, User};
+use super::evictor::{
+    Cordons, Evictor, Predictor, RetryLimit, Rollout, ScaleUpExemption, StuckPods, Upgrade, User,
+};
 use crate::client_order::ClientOrder;
 
 const fn minutes(minutes: u64, setting: Option<&'static str>) -> RetryLimit {
-    RetryLimit::Fixed { limit: Duration::from_mins(minutes), setting }
+    RetryLimit::Fixed {
+        limit: Duration::from_mins(minutes),
+        setting,
+    }
 }
 
 /// The defaults of an entry: a client that drains like kubectl, and that no command lists.
@@ -53,10 +58,16 @@ const fn in_place(flag: &'static str) -> Rollout {
 
 /// A client that adds one new node before it drains an old one.
 const fn replacing(flag: &'static str) -> Rollout {
-    Rollout { surge: 1, ..in_place(flag) }
+    Rollout {
+        surge: 1,
+        ..in_place(flag)
+    }
 }
 
-pub(super) const KUBECTL_ROLLOUT: Rollout = Rollout { cordons: Cordons::NamedFirst, ..in_place("kubectl") };
+pub(super) const KUBECTL_ROLLOUT: Rollout = Rollout {
+    cordons: Cordons::NamedFirst,
+    ..in_place("kubectl")
+};
 
 /// Cluster Autoscaler. On GCE and GKE it runs alongside the API server, without a service account.
 pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
@@ -76,7 +87,10 @@ pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
     source: "kubernetes-sigs/cluster-autoscaler pkg/config/flags/flags.go, pkg/core/scaledown/actuation/drain.go; \
              users: cloudprovider/*/examples, charts/cluster-autoscaler, kubernetes/kubernetes \
              cluster/addons/rbac/cluster-autoscaler, aws-ia/terraform-aws-eks-blueprints-addons main.tf",
-    rules: ClientRules { markers: &[Marker::SafeToEvict], ..ClientRules::DRAIN },
+    rules: ClientRules {
+        markers: &[Marker::SafeToEvict],
+        ..ClientRules::DRAIN
+    },
     // `--daemonset-eviction-for-occupied-nodes` is enabled by default.
     order: ClientOrder::WithDaemons,
     explain: Some(Predictor::ClusterAutoscaler),
@@ -94,7 +108,10 @@ pub(crate) const CLUSTER_AUTOSCALER: Evictor = Evictor {
 /// Self-hosted Karpenter. The user of managed Karpenter (EKS Auto Mode, AKS node auto-provisioning) is not documented.
 pub(crate) const KARPENTER: Evictor = Evictor {
     name: "Karpenter",
-    users: &[User::ServiceAccount("karpenter"), User::ServiceAccount("karpenter-sa")],
+    users: &[
+        User::ServiceAccount("karpenter"),
+        User::ServiceAccount("karpenter-sa"),
+    ],
     limit: RetryLimit::Configurable("terminationGracePeriod of the NodeClaim, none by default"),
     // pkg/utils/pdb/pdb.go, `IsCurrentlyReschedulable`
     scale_up_exemption: Some(ScaleUpExemption::DoNotDisrupt),
@@ -128,10 +145,16 @@ pub(super) const KUBECTL: Evictor = Evictor {
 };
 
 /// `belay drain`. It is not in [`KNOWN`], because the webhook cannot recognize it.
-pub(super) const BELAY_DRAIN: Evictor =
-    Evictor { name: "belay drain", limit: minutes(30, Some("--timeout")), ..DEFAULT };
-pub(super) const BELAY_ROLLOUT: Rollout =
-    Rollout { is_standalone: true, cordons: Cordons::NamedFirst, ..in_place("belay") };
+pub(super) const BELAY_DRAIN: Evictor = Evictor {
+    name: "belay drain",
+    limit: minutes(30, Some("--timeout")),
+    ..DEFAULT
+};
+pub(super) const BELAY_ROLLOUT: Rollout = Rollout {
+    is_standalone: true,
+    cordons: Cordons::NamedFirst,
+    ..in_place("belay")
+};
 
 /// An update of an EKS managed node group. EKS also drains interrupted Spot nodes, but nothing distinguishes that drain
 /// from an update, so it has no `node_terminates_after`.
@@ -177,7 +200,11 @@ pub(super) const GKE_UPGRADE: Evictor = Evictor {
     when_denied: "retries, then forcibly removes the pod",
     source: "googleforgames/agones site, controlling-disruption; strimzi/drain-cleaner#58",
     explain: Some(Predictor::Drain),
-    forecast: Some(Rollout { forces: true, node_label: Some(labels::GKE_NODE_POOL), ..replacing("gke") }),
+    forecast: Some(Rollout {
+        forces: true,
+        node_label: Some(labels::GKE_NODE_POOL),
+        ..replacing("gke")
+    }),
     ..DEFAULT
 };
 
@@ -200,7 +227,10 @@ pub(crate) const AWS_NODE_TERMINATION_HANDLER: Evictor = Evictor {
 
 pub(super) const DESCHEDULER: Evictor = Evictor {
     name: "descheduler",
-    users: &[User::ServiceAccount("descheduler"), User::ServiceAccount("descheduler-sa")],
+    users: &[
+        User::ServiceAccount("descheduler"),
+        User::ServiceAccount("descheduler-sa"),
+    ],
     limit: RetryLimit::Once,
     when_denied: "counts the eviction as failed and checks the pod again in its next cycle",
     source: "kubernetes-sigs/descheduler pkg/descheduler/evictions/evictions.go; users: kubernetes/base/rbac.yaml, \
@@ -229,7 +259,10 @@ pub(super) const CLUSTER_API: Evictor = Evictor {
     when_denied: "reports the denial in the Machine's conditions and retries; after its timeout, it deletes the \
                    machine with the pod still on it",
     source: "kubernetes-sigs/cluster-api core/reconcilers/machine/drain; util/kubeconfig/kubeconfig.go",
-    rules: ClientRules { markers: &[Marker::DrainLabel], ..ClientRules::DRAIN },
+    rules: ClientRules {
+        markers: &[Marker::DrainLabel],
+        ..ClientRules::DRAIN
+    },
     explain: Some(Predictor::Drain),
     forecast: Some(Rollout {
         forces: true,
@@ -295,7 +328,9 @@ pub(super) const KNOWN: &[Evictor] = &[
     },
     Evictor {
         name: "medik8s Node Maintenance Operator",
-        users: &[User::ServiceAccount("node-maintenance-operator-controller-manager")],
+        users: &[User::ServiceAccount(
+            "node-maintenance-operator-controller-manager",
+        )],
         limit: RetryLimit::Unlimited,
         when_denied: "retries in attempts of 30 s each",
         source: "medik8s/node-maintenance-operator internal/controller/nodemaintenance_controller.go; user: \
@@ -304,7 +339,10 @@ pub(super) const KNOWN: &[Evictor] = &[
     },
     Evictor {
         name: "Rancher System Upgrade Controller",
-        users: &[User::ServiceAccountIn { namespace: "system-upgrade", name: "system-upgrade" }],
+        users: &[User::ServiceAccountIn {
+            namespace: "system-upgrade",
+            name: "system-upgrade",
+        }],
         limit: RetryLimit::Configurable("drain.timeout of the Plan, and the deadline of its Jobs"),
         when_denied: "runs kubectl drain in a Job, which retries every 5 s",
         source: "rancher/system-upgrade-controller pkg/upgrade/job/job.go; user: \
@@ -313,7 +351,10 @@ pub(super) const KNOWN: &[Evictor] = &[
     },
     Evictor {
         name: "Vertical Pod Autoscaler updater",
-        users: &[User::ServiceAccount("vpa-updater"), User::ServiceAccount("vertical-pod-autoscaler-updater")],
+        users: &[
+            User::ServiceAccount("vpa-updater"),
+            User::ServiceAccount("vertical-pod-autoscaler-updater"),
+        ],
         restarts: true,
         limit: RetryLimit::Once,
         when_denied: "logs the denial and checks the pod again in its next loop",

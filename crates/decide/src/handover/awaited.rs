@@ -57,26 +57,43 @@ pub(super) fn check_rolled_out<'a>(
     now: Timestamp,
 ) -> Result<(), Awaited<'a>> {
     let deployment = workload.deployment;
-    let Some(newest) = workload.newest() else { return Err(Awaited::Unobserved) };
+    let Some(newest) = workload.newest() else {
+        return Err(Awaited::Unobserved);
+    };
     let is_newest = |pod: &PodView| pod.replica_set.as_deref() == Some(&*newest.uid);
     if !is_newest(victim) {
         let min_ready = deployment.min_ready_seconds;
-        let newest =
-            workload.pods.iter().copied().filter(|pod| is_newest(pod) && !pod.terminating && !pod.is_finished());
-        let (available, starting): (Vec<_>, Vec<_>) = newest.partition(|pod| pod.is_available(min_ready, now));
+        let newest = workload
+            .pods
+            .iter()
+            .copied()
+            .filter(|pod| is_newest(pod) && !pod.terminating && !pod.is_finished());
+        let (available, starting): (Vec<_>, Vec<_>) =
+            newest.partition(|pod| pod.is_available(min_ready, now));
         if starting.is_empty() && !available.is_empty() {
             return Err(Awaited::Rollout);
         }
-        let replacement_states = starting
-            .iter()
-            .map(|pod| situation::replacement_state(pod, workload.is_stable_node(pod.node.as_deref()), min_ready));
-        return Err(Awaited::Rolling(situation::most_advanced(workload, replacement_states)));
+        let replacement_states = starting.iter().map(|pod| {
+            situation::replacement_state(
+                pod,
+                workload.is_stable_node(pod.node.as_deref()),
+                min_ready,
+            )
+        });
+        return Err(Awaited::Rolling(situation::most_advanced(
+            workload,
+            replacement_states,
+        )));
     }
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
         return Err(Awaited::Unobserved);
     }
-    if deployment.status.replicas > deployment.status.updated { Err(Awaited::Rollout) } else { Ok(()) }
+    if deployment.status.replicas > deployment.status.updated {
+        Err(Awaited::Rollout)
+    } else {
+        Ok(())
+    }
 }
 
 impl<'a> From<Situation<'a>> for Awaited<'a> {
@@ -104,7 +121,11 @@ impl<'a> Awaited<'a> {
     pub(super) fn is_refused(&self) -> bool {
         matches!(
             self,
-            Self::Rolling(Replacement::Refused(_)) | Self::SurgePod { replacement: Replacement::Refused(_), .. }
+            Self::Rolling(Replacement::Refused(_))
+                | Self::SurgePod {
+                    replacement: Replacement::Refused(_),
+                    ..
+                }
         )
     }
 
@@ -125,7 +146,10 @@ impl<'a> Awaited<'a> {
     pub fn available_at(&self) -> Option<Timestamp> {
         match self {
             Self::Rolling(Replacement::AvailableAt(_, at))
-            | Self::SurgePod { replacement: Replacement::AvailableAt(_, at), .. } => Some(*at),
+            | Self::SurgePod {
+                replacement: Replacement::AvailableAt(_, at),
+                ..
+            } => Some(*at),
             _ => None,
         }
     }
@@ -139,19 +163,33 @@ impl<'a> Awaited<'a> {
             Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
             Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
             Self::Restart if deployment.strategy == Strategy::Recreate => {
-                format!("waiting for Belay to restart {name}; strategy Recreate stops this pod first")
+                format!(
+                    "waiting for Belay to restart {name}; strategy Recreate stops this pod first"
+                )
             }
             Self::Restart => format!("waiting for Belay to restart {name} to replace this pod"),
             Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
-            Self::Detach => format!("waiting for Belay to detach this pod, so that {name} starts a replacement"),
-            Self::SurgePod { replacement, serving, floor } => {
-                let pods = if *floor == 1 { "other pod is" } else { "other pods are" };
+            Self::Detach => {
+                format!("waiting for Belay to detach this pod, so that {name} starts a replacement")
+            }
+            Self::SurgePod {
+                replacement,
+                serving,
+                floor,
+            } => {
+                let pods = if *floor == 1 {
+                    "other pod is"
+                } else {
+                    "other pods are"
+                };
                 format!(
                     "{}; this pod keeps serving until {floor} {pods} available (now {serving})",
                     replacement.describe(deployment.min_ready_seconds)
                 )
             }
-            Self::Turn => "enough other pods are available; waiting for Belay to release this pod".to_owned(),
+            Self::Turn => {
+                "enough other pods are available; waiting for Belay to release this pod".to_owned()
+            }
         }
     }
 }

@@ -22,12 +22,17 @@ pub(super) const TURN_OVERHEAD_SECONDS: u32 = 5;
 /// Returns when the last pod ahead of this hold was handed over or deleted, unless that was before the hold started.
 pub(super) fn turn_started_at(input: &Input<'_>, hold: &HoldView) -> Option<Timestamp> {
     let ahead = input.holds.iter().map(|(other, _)| *other).filter(|other| {
-        matches!(other.status.outcome, Some(Outcome::HandedOver | Outcome::VictimGone))
-            && other.spec.requested_at <= hold.spec.requested_at
+        matches!(
+            other.status.outcome,
+            Some(Outcome::HandedOver | Outcome::VictimGone)
+        ) && other.spec.requested_at <= hold.spec.requested_at
     });
     // An expired hold must not be extended, because the webhook may already have released its pod.
     let duration = hold.spec.requested_at..hold.spec.deadline;
-    ahead.filter_map(|other| other.status.released_at).filter(|at| duration.contains(at)).max()
+    ahead
+        .filter_map(|other| other.status.released_at)
+        .filter(|at| duration.contains(at))
+        .max()
 }
 
 /// Returns the holds with their current deadlines.
@@ -38,16 +43,25 @@ pub(super) fn adjusted<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<
     let turn_deadline = |hold: &HoldView| {
         let settings = &input.protection?.settings;
         let waits_in_line = settings.mode != Mode::Restart && !hold.status.phase.is_released();
-        let seconds = settings.readiness_deadline_seconds.saturating_add(TURN_OVERHEAD_SECONDS);
-        Some(deadline(waits_in_line.then(|| turn_started_at(input, hold))??, seconds))
+        let seconds = settings
+            .readiness_deadline_seconds
+            .saturating_add(TURN_OVERHEAD_SECONDS);
+        Some(deadline(
+            waits_in_line.then(|| turn_started_at(input, hold))??,
+            seconds,
+        ))
     };
     let node_deadline = |hold: &HoldView| input.workload?.final_deadline(&hold.spec);
     let adjust = |hold: &'a HoldView| {
         let terminates_at = node_deadline(hold);
         // Keep a stored cap. After a controller restart, the node's notice period appears to start later.
-        let is_capped = |turn: &Timestamp| hold.status.deadline.is_some() && terminates_at.is_some_and(|at| at < *turn);
-        let extended =
-            turn_deadline(hold).filter(|turn| !is_capped(turn)).into_iter().fold(hold.spec.deadline, Timestamp::max);
+        let is_capped = |turn: &Timestamp| {
+            hold.status.deadline.is_some() && terminates_at.is_some_and(|at| at < *turn)
+        };
+        let extended = turn_deadline(hold)
+            .filter(|turn| !is_capped(turn))
+            .into_iter()
+            .fold(hold.spec.deadline, Timestamp::max);
         let capped = terminates_at.into_iter().fold(extended, Timestamp::min);
         let mut hold = Cow::Borrowed(hold);
         if capped != hold.spec.deadline {
@@ -56,26 +70,44 @@ pub(super) fn adjusted<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<
         }
         hold
     };
-    input.holds.iter().map(|(hold, victim)| (adjust(hold), *victim)).collect()
+    input
+        .holds
+        .iter()
+        .map(|(hold, victim)| (adjust(hold), *victim))
+        .collect()
 }
 
 /// Persists changed deadlines for holds that the plan does not otherwise write. Every other status update
 /// already includes the deadline.
 pub(super) fn persist(input: &Input<'_>, original_input: &Input<'_>, plan: &mut Plan) {
     let has_new_deadline = |hold: &HoldView| {
-        let original = original_input.holds.iter().find(|(other, _)| other.uid == hold.uid);
+        let original = original_input
+            .holds
+            .iter()
+            .find(|(other, _)| other.uid == hold.uid);
         !hold.status.phase.is_released()
-            && original.is_some_and(|(original_hold, _)| original_hold.status.deadline != hold.status.deadline)
+            && original.is_some_and(|(original_hold, _)| {
+                original_hold.status.deadline != hold.status.deadline
+            })
     };
     let is_written = |plan: &Plan, hold: &HoldView| {
         plan.sequences.iter().flatten().any(|action| match action {
-            Action::UpdateHold { hold: target, .. } | Action::DeleteHold { hold: target } => target.uid == hold.uid,
+            Action::UpdateHold { hold: target, .. } | Action::DeleteHold { hold: target } => {
+                target.uid == hold.uid
+            }
             _ => false,
         })
     };
-    for (hold, _) in input.holds.iter().filter(|(hold, _)| has_new_deadline(hold)) {
+    for (hold, _) in input
+        .holds
+        .iter()
+        .filter(|(hold, _)| has_new_deadline(hold))
+    {
         if !is_written(plan, hold) {
-            plan.add(vec![Action::UpdateHold { hold: hold.object(), status: hold.status.clone() }]);
+            plan.add(vec![Action::UpdateHold {
+                hold: hold.object(),
+                status: hold.status.clone(),
+            }]);
         }
     }
 }

@@ -31,12 +31,22 @@ const RENEW_SECONDS: i64 = 30;
 /// Sets, renews or removes the annotation of each held pod.
 pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
     for (hold, victim) in input.holds.iter().copied() {
-        let Some(victim) = victim.filter(|victim| victim.is_active() && !is_drained(victim)) else { continue };
-        let Some(mark) = victim.do_not_disrupt else { continue };
-        let set = |seconds| vec![Action::SetDoNotDisrupt { pod: victim.object(), seconds }];
+        let Some(victim) = victim.filter(|victim| victim.is_active() && !is_drained(victim)) else {
+            continue;
+        };
+        let Some(mark) = victim.do_not_disrupt else {
+            continue;
+        };
+        let set = |seconds| {
+            vec![Action::SetDoNotDisrupt {
+                pod: victim.object(),
+                seconds,
+            }]
+        };
         match plan.status_of(hold).outcome {
             // Belay evicts this pod now. Without the annotation, Karpenter could still launch a node for it.
-            Some(Outcome::HandedOver) if expiry(mark).is_some_and(|end| input.now.as_second() < end) => {}
+            Some(Outcome::HandedOver)
+                if expiry(mark).is_some_and(|end| input.now.as_second() < end) => {}
             // The webhook allows the eviction of a pod that is not ready, so Karpenter must request it again.
             None if is_silenced_when_detached(hold)
                 && victim.ready_since.is_some()
@@ -55,8 +65,7 @@ pub(super) fn reconcile(input: &Input<'_>, plan: &mut Plan) {
 
 /// Returns whether the pod is detached after this plan.
 fn has_replacement(victim: &PodView, plan: &Plan) -> bool {
-    let detaches =
-        |action: &Action| matches!(action, Action::MarkPod { pod, detach: Some(_) } if *pod.uid == *victim.uid);
+    let detaches = |action: &Action| matches!(action, Action::MarkPod { pod, detach: Some(_) } if *pod.uid == *victim.uid);
     victim.is_detached() || plan.sequences.iter().flatten().any(detaches)
 }
 
@@ -66,9 +75,19 @@ fn expiry(mark: DoNotDisruptMark) -> Option<i64> {
 }
 
 /// Returns the new duration if the lease is missing, expires soon, or outlasts the deadline. Schedules the next renewal.
-fn renew(mark: DoNotDisruptMark, deadline: Timestamp, now: Timestamp, plan: &mut Plan) -> Option<u32> {
-    let (start, deadline, now) = (i64::from(mark.start_second), deadline.as_second(), now.as_second());
-    let kept = expiry(mark).filter(|end| *end == deadline || (now + RENEW_SECONDS + 1..deadline).contains(end));
+fn renew(
+    mark: DoNotDisruptMark,
+    deadline: Timestamp,
+    now: Timestamp,
+    plan: &mut Plan,
+) -> Option<u32> {
+    let (start, deadline, now) = (
+        i64::from(mark.start_second),
+        deadline.as_second(),
+        now.as_second(),
+    );
+    let kept = expiry(mark)
+        .filter(|end| *end == deadline || (now + RENEW_SECONDS + 1..deadline).contains(end));
     let end = kept.unwrap_or(deadline.min(now + LEASE_SECONDS));
     if end < deadline {
         plan.wake(Timestamp::from_second(end - RENEW_SECONDS).unwrap_or(Timestamp::MAX));

@@ -19,7 +19,14 @@ impl Held {
         let (reason, description) = (awaited.reason(), awaited.describe(workload));
         Self {
             is_write_rejected: awaited.is_refused(),
-            ..Self::with_message(victim, reason, description, awaited.available_at(), deadline, now)
+            ..Self::with_message(
+                victim,
+                reason,
+                description,
+                awaited.available_at(),
+                deadline,
+                now,
+            )
         }
     }
 }

@@ -31,16 +31,29 @@ const RECOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 pub(super) const POD_GONE: &str = "the pod was removed before a replacement was available";
 
 /// Updates an open hold's status if it changed. Emits a Warning Event when the handover becomes blocked.
-pub(super) fn update_waiting_status(deployment: &DeploymentView, hold: &HoldView, status: HoldStatus) -> Vec<Action> {
+pub(super) fn update_waiting_status(
+    deployment: &DeploymentView,
+    hold: &HoldView,
+    status: HoldStatus,
+) -> Vec<Action> {
     if status == hold.status {
         return Vec::new();
     }
     let blocked = (status.is_blocked() && !hold.status.is_blocked()).then(|| {
-        let note = format!("Handover of pod {} is blocked: {}", hold.spec.victim_name, status.message);
+        let note = format!(
+            "Handover of pod {} is blocked: {}",
+            hold.spec.victim_name, status.message
+        );
         event(hold, deployment, true, "HandoverBlocked", "Hold", note)
     });
-    let update = Action::UpdateHold { hold: hold.object(), status };
-    std::iter::once(update).chain(held_event(deployment, hold)).chain(blocked).collect()
+    let update = Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    };
+    std::iter::once(update)
+        .chain(held_event(deployment, hold))
+        .chain(blocked)
+        .collect()
 }
 
 /// Returns the `EvictionHeld` Events when a hold is first reconciled. Proactive holds are skipped, because they have
@@ -49,7 +62,11 @@ pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Ac
     if hold.status.phase != Phase::Pending || hold.spec.trigger == HoldTrigger::NodeRemoval {
         return Vec::new();
     }
-    let evictor = if hold.spec.evictor.is_empty() { "an unknown user" } else { &hold.spec.evictor };
+    let evictor = if hold.spec.evictor.is_empty() {
+        "an unknown user"
+    } else {
+        &hold.spec.evictor
+    };
     let note = format!(
         "Holding eviction of pod {} from node {}, requested by {evictor}, while its {} replaces it; the hold ends by \
          {} at the latest",
@@ -73,8 +90,8 @@ pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Ac
 
 /// Returns whether an open hold is abandoned: its drain is over, and no ongoing node removal triggered it.
 pub(super) fn is_abandoned(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
-    let is_node_removal_ongoing =
-        hold.spec.trigger == HoldTrigger::NodeRemoval && proactive::is_triggered_by_node(input, &hold.spec.victim_node);
+    let is_node_removal_ongoing = hold.spec.trigger == HoldTrigger::NodeRemoval
+        && proactive::is_triggered_by_node(input, &hold.spec.victim_node);
     !is_node_removal_ongoing && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
 }
 
@@ -89,24 +106,51 @@ pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan)
 
 /// Releases a hold whose eviction is no longer being requested.
 pub(super) fn abandon(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    release(hold, Outcome::Abandoned, hold.status.ending_message("the eviction is no longer being requested"), now)
+    release(
+        hold,
+        Outcome::Abandoned,
+        hold.status
+            .ending_message("the eviction is no longer being requested"),
+        now,
+    )
 }
 
 /// Releases the hold for the rest of its drain.
-pub(super) fn release(hold: &HoldView, outcome: Outcome, message: String, now: Timestamp) -> Vec<Action> {
-    let note = format!("Released the eviction hold on pod {}: {message}", hold.spec.victim_name);
+pub(super) fn release(
+    hold: &HoldView,
+    outcome: Outcome,
+    message: String,
+    now: Timestamp,
+) -> Vec<Action> {
+    let note = format!(
+        "Released the eviction hold on pod {}: {message}",
+        hold.spec.victim_name
+    );
     let status = hold.status.released(outcome, message, now);
-    let (reason, warning) = if outcome.is_failure() { ("HandoverFailed", true) } else { ("EvictionReleased", false) };
+    let (reason, warning) = if outcome.is_failure() {
+        ("HandoverFailed", true)
+    } else {
+        ("EvictionReleased", false)
+    };
     let released = Event {
         namespace: hold.namespace.clone(),
         regarding: Reference::workload_of(&hold.spec),
-        related: Some(Reference::pod(&hold.spec.victim_name, &hold.spec.victim_uid)),
+        related: Some(Reference::pod(
+            &hold.spec.victim_name,
+            &hold.spec.victim_uid,
+        )),
         warning,
         reason,
         action: "Release",
         note,
     };
-    vec![Action::UpdateHold { hold: hold.object(), status }, Action::Event(released)]
+    vec![
+        Action::UpdateHold {
+            hold: hold.object(),
+            status,
+        },
+        Action::Event(released),
+    ]
 }
 
 /// Completes a released hold whose pod was not evicted, once its drain is over. While the node is still being removed,
@@ -122,43 +166,82 @@ pub(super) fn complete_if_not_evicted(
     }
     let is_removal_canceled = !proactive::is_triggered_by_node(input, &hold.spec.victim_node)
         || hold.status.node_removal_canceled_at.is_some();
-    let starts_on_node_removal =
-        input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
+    let starts_on_node_removal = input
+        .protection
+        .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let mut status = hold.status.clone();
     if is_drain_over(input, hold, plan) {
-        status = with_remark(&status, "the pod was not evicted, so its next eviction starts a new hold");
+        status = with_remark(
+            &status,
+            "the pod was not evicted, so its next eviction starts a new hold",
+        );
         if is_removal_canceled {
             (status.phase, status.completed_at) = (Phase::Completed, Some(input.now));
         }
-    } else if is_removal_canceled && starts_on_node_removal && status.outcome.is_some_and(Outcome::is_failure) {
+    } else if is_removal_canceled
+        && starts_on_node_removal
+        && status.outcome.is_some_and(Outcome::is_failure)
+    {
         // Record this now, because the node may be marked for removal again before the drain ends.
         status = with_node_removal_canceled(&status, input.now);
     }
-    if status == hold.status { Vec::new() } else { vec![Action::UpdateHold { hold: hold.object(), status }] }
+    if status == hold.status {
+        Vec::new()
+    } else {
+        vec![Action::UpdateHold {
+            hold: hold.object(),
+            status,
+        }]
+    }
 }
 
 /// Records that the hold's node is no longer being removed. Keeps the time of an earlier record.
 pub(super) fn with_node_removal_canceled(status: &HoldStatus, now: Timestamp) -> HoldStatus {
-    HoldStatus { node_removal_canceled_at: status.node_removal_canceled_at.or(Some(now)), ..status.clone() }
+    HoldStatus {
+        node_removal_canceled_at: status.node_removal_canceled_at.or(Some(now)),
+        ..status.clone()
+    }
 }
 
 /// Appends `remark` to the message, at most once. A message that grew on each retry would trigger endless reconciles.
 pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
     let message = &status.message;
-    let message = if message.contains(remark) { message.clone() } else { format!("{message}; {remark}") };
-    HoldStatus { message, ..status.clone() }
+    let message = if message.contains(remark) {
+        message.clone()
+    } else {
+        format!("{message}; {remark}")
+    };
+    HoldStatus {
+        message,
+        ..status.clone()
+    }
 }
 
 /// Completes a hold whose pod is gone, once the workload is fully available or `RECOVERY_TIMEOUT` has passed.
-pub(super) fn complete(hold: &HoldView, is_fully_available: bool, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
+pub(super) fn complete(
+    hold: &HoldView,
+    is_fully_available: bool,
+    plan: &mut Plan,
+    now: Timestamp,
+) -> Vec<Action> {
     let released_at = hold.status.released_at;
-    let give_up_at = released_at.map_or(now, |at| at.saturating_add(RECOVERY_TIMEOUT).unwrap_or(Timestamp::MAX));
+    let give_up_at = released_at.map_or(now, |at| {
+        at.saturating_add(RECOVERY_TIMEOUT)
+            .unwrap_or(Timestamp::MAX)
+    });
     if !is_fully_available && now < give_up_at {
         plan.wake(give_up_at);
         return Vec::new();
     }
-    let status = HoldStatus { phase: Phase::Completed, completed_at: Some(now), ..hold.status.clone() };
-    vec![Action::UpdateHold { hold: hold.object(), status }]
+    let status = HoldStatus {
+        phase: Phase::Completed,
+        completed_at: Some(now),
+        ..hold.status.clone()
+    };
+    vec![Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    }]
 }
 
 /// Deletes a completed hold after the history TTL. The hold is kept while its pod's drain continues, because it records
@@ -170,7 +253,9 @@ pub(super) fn delete_after_ttl(
     plan: &mut Plan,
 ) -> Vec<Action> {
     let completed_at = hold.status.completed_at.unwrap_or(hold.spec.deadline);
-    let delete_at = completed_at.saturating_add(input.rules.history_ttl).unwrap_or(Timestamp::MAX);
+    let delete_at = completed_at
+        .saturating_add(input.rules.history_ttl)
+        .unwrap_or(Timestamp::MAX);
     if victim.is_some() && !is_drain_over(input, hold, plan) {
         return Vec::new();
     }
@@ -178,7 +263,9 @@ pub(super) fn delete_after_ttl(
         plan.wake(delete_at);
         return Vec::new();
     }
-    vec![Action::DeleteHold { hold: hold.object() }]
+    vec![Action::DeleteHold {
+        hold: hold.object(),
+    }]
 }
 
 pub(super) fn event(
@@ -192,7 +279,10 @@ pub(super) fn event(
     Action::Event(Event {
         namespace: deployment.namespace.clone(),
         regarding: Reference::workload(deployment),
-        related: Some(Reference::pod(&hold.spec.victim_name, &hold.spec.victim_uid)),
+        related: Some(Reference::pod(
+            &hold.spec.victim_name,
+            &hold.spec.victim_uid,
+        )),
         warning,
         reason,
         action,

@@ -26,8 +26,11 @@ pub const PROPAGATION_SECONDS: i32 = 3;
 
 /// Returns how long a replacement pod must be ready before the old pod is removed.
 pub(super) fn required_seconds(deployment: &DeploymentView) -> i32 {
-    let needs_delay = deployment.template.lacks_pre_stop_hook && deployment.strategy != Strategy::Recreate;
-    deployment.min_ready_seconds.max(if needs_delay { PROPAGATION_SECONDS } else { 0 })
+    let needs_delay =
+        deployment.template.lacks_pre_stop_hook && deployment.strategy != Strategy::Recreate;
+    deployment
+        .min_ready_seconds
+        .max(if needs_delay { PROPAGATION_SECONDS } else { 0 })
 }
 
 /// Returns whether the hold's deadline leaves time for the delay, and schedules a reconcile for when it no longer does.
@@ -43,8 +46,13 @@ pub(super) fn has_time_to_wait(hold: &HoldView, now: Timestamp, plan: &mut Plan)
 
 /// Schedules a reconcile for when the next pod passes `minReadySeconds` or the delay, which causes no watch event.
 pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now: Timestamp) {
-    let delays = [workload.deployment.min_ready_seconds, required_seconds(workload.deployment)];
-    let times = workload.active_pods().flat_map(|pod| delays.map(|delay| pod.available_at(delay)));
+    let delays = [
+        workload.deployment.min_ready_seconds,
+        required_seconds(workload.deployment),
+    ];
+    let times = workload
+        .active_pods()
+        .flat_map(|pod| delays.map(|delay| pod.available_at(delay)));
     if let Some(at) = times.flatten().filter(|at| *at > now).min() {
         plan.wake(at);
     }
@@ -53,21 +61,34 @@ pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now:
 /// Returns the original `minReadySeconds` if a restart must raise it.
 pub(crate) fn to_raise(deployment: &DeploymentView) -> Option<i32> {
     // The API server would reject the whole restart if the new value were not below the progress deadline.
-    let is_valid = deployment.progress_deadline_seconds.is_none_or(|seconds| seconds > PROPAGATION_SECONDS);
-    Some(deployment.min_ready_seconds).filter(|current| is_valid && *current < required_seconds(deployment))
+    let is_valid = deployment
+        .progress_deadline_seconds
+        .is_none_or(|seconds| seconds > PROPAGATION_SECONDS);
+    Some(deployment.min_ready_seconds)
+        .filter(|current| is_valid && *current < required_seconds(deployment))
 }
 
 /// Returns the value to restore, given the label. If another client has changed the field since, returns `current`.
 pub fn restored(current: i32, label: &str) -> i32 {
-    let original = label.parse().ok().filter(|original| (0..PROPAGATION_SECONDS).contains(original));
-    original.filter(|_| current == PROPAGATION_SECONDS).unwrap_or(current)
+    let original = label
+        .parse()
+        .ok()
+        .filter(|original| (0..PROPAGATION_SECONDS).contains(original));
+    original
+        .filter(|_| current == PROPAGATION_SECONDS)
+        .unwrap_or(current)
 }
 
 /// Restores `minReadySeconds` and removes the label when no open hold needs the delay.
 pub(super) fn restore(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     let deployment = workload.deployment;
-    let Some(label) = deployment.labels.get(MIN_READY_LABEL) else { return };
-    let mut open = input.holds.iter().filter(|(hold, _)| !hold.status.phase.is_released());
+    let Some(label) = deployment.labels.get(MIN_READY_LABEL) else {
+        return;
+    };
+    let mut open = input
+        .holds
+        .iter()
+        .filter(|(hold, _)| !hold.status.phase.is_released());
     if !open.any(|(hold, _)| has_time_to_wait(hold, input.now, plan)) && !plan.writes_workload() {
         plan.add(vec![Action::RestoreMinReady {
             deployment: workload_object_ref(deployment),

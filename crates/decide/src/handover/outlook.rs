@@ -13,13 +13,23 @@ use crate::view::{PodPhase, PodView};
 const INTERVAL: SignedDuration = SignedDuration::from_secs(15);
 
 /// Requests [`Input::outlook`] for a hold unless it is known or requested, and schedules the next read.
-pub(super) fn request(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) {
+pub(super) fn request(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: &PodView,
+    plan: &mut Plan,
+) {
     plan.wake(later(input.now, INTERVAL));
     if input.outlook.is_some() || plan.needs_outlook.is_some() {
         return;
     }
     let uids = |is_listed: fn(&PodView) -> bool| {
-        workload.active_pods().filter(|pod| is_listed(pod)).map(|pod| pod.uid.to_string()).collect()
+        workload
+            .active_pods()
+            .filter(|pod| is_listed(pod))
+            .map(|pod| pod.uid.to_string())
+            .collect()
     };
     let unschedulable = workload.active_pods().filter(|pod| pod.unschedulable);
     plan.needs_outlook = Some(OutlookQuery {
@@ -28,7 +38,9 @@ pub(super) fn request(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldVie
         node: hold.spec.victim_node.clone(),
         requested_at: hold.spec.requested_at,
         unschedulable: uids(|pod| pod.node.is_none() && pod.unschedulable),
-        needs_node_since: unschedulable.map(|pod| pod.created_at).fold(hold.spec.requested_at, Timestamp::max),
+        needs_node_since: unschedulable
+            .map(|pod| pod.created_at)
+            .fold(hold.spec.requested_at, Timestamp::max),
         creating: uids(|pod| pod.node.is_some() && pod.phase == PodPhase::Pending),
         surge_replicas: scale::surge_replicas(workload),
     });

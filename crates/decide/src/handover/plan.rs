@@ -34,7 +34,10 @@ pub struct Input<'a> {
 impl<'a> Input<'a> {
     /// Returns the holds that are not released.
     pub(super) fn open_holds(&self) -> impl Iterator<Item = &'a HoldView> + Clone {
-        self.holds.iter().map(|(hold, _)| *hold).filter(|hold| !hold.status.phase.is_released())
+        self.holds
+            .iter()
+            .map(|(hold, _)| *hold)
+            .filter(|hold| !hold.status.phase.is_released())
     }
 }
 
@@ -116,7 +119,8 @@ pub struct Outlook {
 impl Outlook {
     /// Returns whether the hold harms a pod that may need its node back.
     pub(super) fn is_neighbor_stranded(self, now: Timestamp) -> bool {
-        self.stranded_since.is_some_and(|since| now.duration_since(since) >= STALL_WAIT)
+        self.stranded_since
+            .is_some_and(|since| now.duration_since(since) >= STALL_WAIT)
     }
 }
 
@@ -127,20 +131,31 @@ impl Plan {
 
     /// Returns whether the plan changes the workload's spec or its autoscaler's. Another write would then conflict.
     pub(super) fn writes_workload(&self) -> bool {
-        self.sequences
-            .iter()
-            .flatten()
-            .any(|action| matches!(action, Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }))
+        self.sequences.iter().flatten().any(|action| {
+            matches!(
+                action,
+                Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }
+            )
+        })
     }
 
     /// Returns the status that the hold has after this plan.
     pub(super) fn status_of<'a>(&'a self, hold: &'a HoldView) -> &'a HoldStatus {
-        self.sequences.iter().flatten().rev().find_map(|action| status_update(action, hold)).unwrap_or(&hold.status)
+        self.sequences
+            .iter()
+            .flatten()
+            .rev()
+            .find_map(|action| status_update(action, hold))
+            .unwrap_or(&hold.status)
     }
 
     /// Replaces the sequences that update the hold.
     pub(super) fn replace(&mut self, hold: &HoldView, sequence: Vec<Action>) {
-        self.sequences.retain(|other| other.iter().all(|action| status_update(action, hold).is_none()));
+        self.sequences.retain(|other| {
+            other
+                .iter()
+                .all(|action| status_update(action, hold).is_none())
+        });
         self.add(sequence);
     }
 
@@ -148,15 +163,24 @@ impl Plan {
     pub(super) fn set_wait(&mut self, hold: &HoldView, wait: Wait) {
         let mut is_updated = false;
         for action in self.sequences.iter_mut().flatten() {
-            if let Action::UpdateHold { hold: target, status } = action
+            if let Action::UpdateHold {
+                hold: target,
+                status,
+            } = action
                 && target.uid == hold.uid
             {
                 (status.wait, is_updated) = (Some(wait), true);
             }
         }
         if !is_updated && hold.status.phase == Phase::Active && hold.status.wait != Some(wait) {
-            let status = HoldStatus { wait: Some(wait), ..hold.status.clone() };
-            self.add(vec![Action::UpdateHold { hold: hold.object(), status }]);
+            let status = HoldStatus {
+                wait: Some(wait),
+                ..hold.status.clone()
+            };
+            self.add(vec![Action::UpdateHold {
+                hold: hold.object(),
+                status,
+            }]);
         }
     }
 
@@ -170,7 +194,10 @@ impl Plan {
 
 fn status_update<'a>(action: &'a Action, hold: &HoldView) -> Option<&'a HoldStatus> {
     match action {
-        Action::UpdateHold { hold: target, status } if target.uid == hold.uid => Some(status),
+        Action::UpdateHold {
+            hold: target,
+            status,
+        } if target.uid == hold.uid => Some(status),
         _ => None,
     }
 }

@@ -30,9 +30,15 @@ use crate::view::{PodView, Strategy};
 /// Plans proactive handovers and the next reconcile. Returns `Break` if holds must be deleted first, in which case the
 /// rest of the workload is reconciled after the deletion.
 pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> ControlFlow<()> {
-    let Some(workload) = input.workload else { return ControlFlow::Continue(()) };
-    let withdrawn = input.holds.iter().filter(|(hold, victim)| should_withdraw(input, workload, hold, *victim));
-    let sequences = withdrawn.filter_map(|(hold, _)| Some(withdraw(input, workload, input.protection?, hold)));
+    let Some(workload) = input.workload else {
+        return ControlFlow::Continue(());
+    };
+    let withdrawn = input
+        .holds
+        .iter()
+        .filter(|(hold, victim)| should_withdraw(input, workload, hold, *victim));
+    let sequences =
+        withdrawn.filter_map(|(hold, _)| Some(withdraw(input, workload, input.protection?, hold)));
     plan.sequences.extend(sequences);
     if !plan.sequences.is_empty() {
         return ControlFlow::Break(());
@@ -45,7 +51,9 @@ pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> C
 
 /// Returns the protection if it enables proactive handovers and the workload supports a handover.
 fn proactive_protection<'a>(input: &Input<'a>, workload: &Workload<'_>) -> Option<&'a Protection> {
-    let protection = input.protection.filter(|protection| protection.settings.trigger == Trigger::OnNodeRemoval)?;
+    let protection = input
+        .protection
+        .filter(|protection| protection.settings.trigger == Trigger::OnNodeRemoval)?;
     workload.supported(&protection.settings).ok()?;
     Some(protection)
 }
@@ -62,7 +70,9 @@ fn effective_removal<'a>(
     node: &str,
 ) -> Option<&'a NodeRemoval> {
     let removal = workload.node_removals.get(node)?;
-    if removal.is_own_command() || removal.only_cordoned && workload.deployment.strategy == Strategy::Recreate {
+    if removal.is_own_command()
+        || removal.only_cordoned && workload.deployment.strategy == Strategy::Recreate
+    {
         return None;
     }
     (!removal.soft || mode == Mode::Scale && input.rules.soft_signals).then_some(removal)
@@ -70,40 +80,83 @@ fn effective_removal<'a>(
 
 /// Returns whether this node's removal signals trigger a proactive handover of the workload.
 pub(super) fn is_triggered_by_node(input: &Input<'_>, node: &str) -> bool {
-    input.workload.zip(input.protection).is_some_and(|(workload, Protection { settings, .. })| {
-        settings.trigger == Trigger::OnNodeRemoval && effective_removal(input, workload, settings.mode, node).is_some()
-    })
+    input
+        .workload
+        .zip(input.protection)
+        .is_some_and(|(workload, Protection { settings, .. })| {
+            settings.trigger == Trigger::OnNodeRemoval
+                && effective_removal(input, workload, settings.mode, node).is_some()
+        })
 }
 
-fn plan_proactive_holds(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, plan: &mut Plan) {
-    if input.holds.iter().any(|(hold, victim)| is_failed_proactive_hold(hold) && !outlived_drain(hold, *victim)) {
+fn plan_proactive_holds(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    protection: &Protection,
+    plan: &mut Plan,
+) {
+    if input
+        .holds
+        .iter()
+        .any(|(hold, victim)| is_failed_proactive_hold(hold) && !outlived_drain(hold, *victim))
+    {
         return;
     }
     let mode = protection.settings.mode;
-    let mut pods: Vec<_> = workload.pods.iter().filter(|pod| needs_handover(input, workload, pod, mode)).collect();
+    let mut pods: Vec<_> = workload
+        .pods
+        .iter()
+        .filter(|pod| needs_handover(input, workload, pod, mode))
+        .collect();
     pods.sort_by_key(|pod| &pod.name);
     for pod in pods {
-        let Some(node) = pod.node.as_deref() else { continue };
-        let Some(removal) = effective_removal(input, workload, mode, node) else { continue };
+        let Some(node) = pod.node.as_deref() else {
+            continue;
+        };
+        let Some(removal) = effective_removal(input, workload, mode, node) else {
+            continue;
+        };
         let is_for_other_pod_on_node =
             |hold: &HoldView| hold.spec.victim_node == node && hold.spec.victim_uid != *pod.uid;
-        if input.holds.iter().any(|(hold, _)| is_for_other_pod_on_node(hold) && landed_on_victim_node(input, hold)) {
+        if input
+            .holds
+            .iter()
+            .any(|(hold, _)| is_for_other_pod_on_node(hold) && landed_on_victim_node(input, hold))
+        {
             continue;
         }
         // With a notice period, there is no time to wait for the signal to stabilize.
-        let wait = if removal.until().is_some() { None } else { Some(input.rules.signal_stability) };
-        let start_at =
-            wait.map_or(Ok(removal.since), |wait| removal.since.saturating_add(wait)).unwrap_or(removal.since);
+        let wait = if removal.until().is_some() {
+            None
+        } else {
+            Some(input.rules.signal_stability)
+        };
+        let start_at = wait
+            .map_or(Ok(removal.since), |wait| removal.since.saturating_add(wait))
+            .unwrap_or(removal.since);
         if input.now < start_at {
             plan.wake(start_at);
             continue;
         }
         let deadline = deadline(input.now, protection.settings.readiness_deadline_seconds);
-        let deadline = workload.node_deadline(node).map_or(deadline, |until| until.min(deadline));
+        let deadline = workload
+            .node_deadline(node)
+            .map_or(deadline, |until| until.min(deadline));
         if input.now < deadline {
-            let earlier = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
-            let earlier = earlier.map(|(hold, _)| Action::DeleteHold { hold: hold.object() });
-            plan.add(earlier.chain(create_proactive_hold(input, workload, pod, node, removal, deadline)).collect());
+            let earlier = input
+                .holds
+                .iter()
+                .filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
+            let earlier = earlier.map(|(hold, _)| Action::DeleteHold {
+                hold: hold.object(),
+            });
+            plan.add(
+                earlier
+                    .chain(create_proactive_hold(
+                        input, workload, pod, node, removal, deadline,
+                    ))
+                    .collect(),
+            );
         }
     }
 }
@@ -130,27 +183,38 @@ fn outlived_drain(hold: &HoldView, victim: Option<&PodView>) -> bool {
 /// No other node fits the pod, so every proactive restart would end up there again. The hold is the only record of
 /// this, so it is not deleted in the meantime.
 pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool {
-    let is_replacement_on_same_node =
-        |pod: &PodView| pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid;
+    let is_replacement_on_same_node = |pod: &PodView| {
+        pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid
+    };
     hold.status.outcome == Some(Outcome::HandedOver)
         && hold.status.node_removal_canceled_at.is_none()
         && input.protection.is_some_and(|protection| {
-            (protection.settings.mode, protection.settings.trigger) == (Mode::Restart, Trigger::OnNodeRemoval)
+            (protection.settings.mode, protection.settings.trigger)
+                == (Mode::Restart, Trigger::OnNodeRemoval)
         })
-        && input.workload.is_some_and(|workload| workload.active_pods().any(is_replacement_on_same_node))
+        && input
+            .workload
+            .is_some_and(|workload| workload.active_pods().any(is_replacement_on_same_node))
 }
 
 /// Returns whether the pod is serving and has neither a handover nor a replacement yet.
 fn needs_handover(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mode: Mode) -> bool {
     // A busy pod is evicted when its busy rule allows it.
-    let serves = pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.has_busy_hints;
-    let has_hold =
-        input.holds.iter().any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim));
+    let serves =
+        pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.has_busy_hints;
+    let has_hold = input
+        .holds
+        .iter()
+        .any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !outlived_drain(hold, *victim));
     // If a replacement is on the held pod's node, no other node fits it. Its own replacement would be there too.
-    let is_replacement =
-        |hold: &HoldView| pod.node.as_deref() == Some(&hold.spec.victim_node) && pod.created_at >= hold.created_at;
+    let is_replacement = |hold: &HoldView| {
+        pod.node.as_deref() == Some(&hold.spec.victim_node) && pod.created_at >= hold.created_at
+    };
     let is_settled = || match mode {
-        Mode::Restart => matches!(situation(workload, pod, input.now), Situation::Served { .. }),
+        Mode::Restart => matches!(
+            situation(workload, pod, input.now),
+            Situation::Served { .. }
+        ),
         Mode::Scale => false,
         Mode::Detach => input.open_holds().any(is_replacement),
     };
@@ -188,19 +252,31 @@ fn create_proactive_hold(
         format_time(deadline, input.now)
     );
     let started_event = event(workload, &spec, "NodeAboutToGo", "Hold", message);
-    vec![Action::CreateHold { namespace: deployment.namespace.clone(), spec }, started_event]
+    vec![
+        Action::CreateHold {
+            namespace: deployment.namespace.clone(),
+            spec,
+        },
+        started_event,
+    ]
 }
 
 /// Returns whether a proactive hold should be deleted. This requires that no eviction was requested, and that either
 /// the signal disappeared before the handover started or a Scale handover timed out.
-fn should_withdraw(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: Option<&PodView>) -> bool {
+fn should_withdraw(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    victim: Option<&PodView>,
+) -> bool {
     let spec = &hold.spec;
     let is_ours = spec.workload.uid == workload.deployment.uid;
     // Also true if the protection was removed. The last condition below excludes that case, so the hold is released.
     let is_signal_gone = !is_triggered_by_node(input, &spec.victim_node);
     let serves = victim.is_some_and(|victim| !victim.terminating);
     let is_withdrawable = |protection: &Protection| {
-        is_scale_hold_expired(input, protection, hold) || !has_begun(hold, Some(workload)) && is_signal_gone
+        is_scale_hold_expired(input, protection, hold)
+            || !has_begun(hold, Some(workload)) && is_signal_gone
     };
     is_ours
         && serves
@@ -220,17 +296,34 @@ fn is_scale_hold_expired(input: &Input<'_>, protection: &Protection, hold: &Hold
 /// Returns whether the handover has made changes that deleting the hold would not undo.
 pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
     let uid = &hold.spec.victim_uid;
-    let is_recorded_on_hold = hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
+    let is_recorded_on_hold =
+        hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
     let is_recorded_on_workload = workload.is_some_and(|workload| {
-        let surges = [workload.deployment.surge.as_ref(), workload.autoscaler.and_then(|scaler| scaler.surge.as_ref())];
-        let mut victims = surges.iter().flatten().flat_map(|surge| surge.awaited.iter().chain(&surge.released));
-        let is_detached = workload.pods.iter().any(|pod| *pod.uid == **uid && pod.is_detached());
-        is_detached || workload.deployment.record_for(hold).is_some() || victims.any(|victim| victim == uid)
+        let surges = [
+            workload.deployment.surge.as_ref(),
+            workload.autoscaler.and_then(|scaler| scaler.surge.as_ref()),
+        ];
+        let mut victims = surges
+            .iter()
+            .flatten()
+            .flat_map(|surge| surge.awaited.iter().chain(&surge.released));
+        let is_detached = workload
+            .pods
+            .iter()
+            .any(|pod| *pod.uid == **uid && pod.is_detached());
+        is_detached
+            || workload.deployment.record_for(hold).is_some()
+            || victims.any(|victim| victim == uid)
     });
     is_recorded_on_hold || is_recorded_on_workload
 }
 
-fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, hold: &HoldView) -> Vec<Action> {
+fn withdraw(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    protection: &Protection,
+    hold: &HoldView,
+) -> Vec<Action> {
     if !is_scale_hold_expired(input, protection, hold) {
         return cancel_handover(workload, hold);
     }
@@ -241,7 +334,12 @@ fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection,
         format_time(hold.spec.deadline, input.now)
     );
     let postponed_event = event(workload, &hold.spec, "HandoverPutOff", "Withdraw", note);
-    vec![Action::DeleteHold { hold: hold.object() }, postponed_event]
+    vec![
+        Action::DeleteHold {
+            hold: hold.object(),
+        },
+        postponed_event,
+    ]
 }
 
 /// Deletes the hold of a pod whose node is no longer being removed.
@@ -251,10 +349,21 @@ pub(super) fn cancel_handover(workload: &Workload<'_>, hold: &HoldView) -> Vec<A
         hold.spec.victim_node, hold.spec.victim_name
     );
     let canceled_event = event(workload, &hold.spec, "NodeStays", "Withdraw", note);
-    vec![Action::DeleteHold { hold: hold.object() }, canceled_event]
+    vec![
+        Action::DeleteHold {
+            hold: hold.object(),
+        },
+        canceled_event,
+    ]
 }
 
-fn event(workload: &Workload<'_>, spec: &HoldSpec, reason: &'static str, action: &'static str, note: String) -> Action {
+fn event(
+    workload: &Workload<'_>,
+    spec: &HoldSpec,
+    reason: &'static str,
+    action: &'static str,
+    note: String,
+) -> Action {
     Action::Event(Event {
         namespace: workload.deployment.namespace.clone(),
         regarding: Reference::workload(workload.deployment),

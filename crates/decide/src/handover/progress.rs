@@ -21,7 +21,11 @@ const AUTOSCALER_WAIT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns how long a handover can stand still.
 pub fn stall_wait(is_unschedulable: bool, is_last_pod: bool) -> SignedDuration {
-    if is_unschedulable && !is_last_pod { AUTOSCALER_WAIT } else { STALL_WAIT }
+    if is_unschedulable && !is_last_pod {
+        AUTOSCALER_WAIT
+    } else {
+        STALL_WAIT
+    }
 }
 
 /// The state of one held pod's handover.
@@ -46,18 +50,28 @@ impl Handover<'_> {
     /// Returns until when the handover makes progress if nothing changes.
     pub(super) fn progresses_until(&self, outlook: Outlook, now: Timestamp) -> Timestamp {
         // All pods count, because a hold can wait for a rollout, or for the handover of another pod.
-        let pods = self.workload.active_pods().filter(|pod| pod.uid != self.victim.uid);
-        let evidence = pods.map(|pod| self.pod_progresses_until(pod, outlook, now)).chain(self.step_progresses_until());
+        let pods = self
+            .workload
+            .active_pods()
+            .filter(|pod| pod.uid != self.victim.uid);
+        let evidence = pods
+            .map(|pod| self.pod_progresses_until(pod, outlook, now))
+            .chain(self.step_progresses_until());
         evidence.fold(later(self.requested_at, self.stall_wait()), Timestamp::max)
     }
 
     fn stall_wait(&self) -> SignedDuration {
-        stall_wait(self.awaited.pod().is_some_and(|pod| pod.unschedulable), self.is_last_pod)
+        stall_wait(
+            self.awaited.pod().is_some_and(|pod| pod.unschedulable),
+            self.is_last_pod,
+        )
     }
 
     /// Returns whether the scheduler has rejected the replacement pod, or a scheduling gate holds it.
     pub(super) fn is_replacement_unschedulable(&self) -> bool {
-        self.awaited.pod().is_some_and(|pod| pod.unschedulable || starting(pod).gate == Some(Gate::Scheduling))
+        self.awaited
+            .pod()
+            .is_some_and(|pod| pod.unschedulable || starting(pod).gate == Some(Gate::Scheduling))
     }
 
     /// Returns whether the containers of the replacement pod have run.
@@ -65,8 +79,14 @@ impl Handover<'_> {
         match self.awaited {
             Awaited::Turn => true,
             // A pod that was already broken is not the surge pod.
-            Awaited::SurgePod { replacement: Replacement::NotReady(pod), .. } => pod.created_at >= self.requested_at,
-            _ => self.awaited.pod().is_some_and(|pod| pod.phase == PodPhase::Running),
+            Awaited::SurgePod {
+                replacement: Replacement::NotReady(pod),
+                ..
+            } => pod.created_at >= self.requested_at,
+            _ => self
+                .awaited
+                .pod()
+                .is_some_and(|pod| pod.phase == PodPhase::Running),
         }
     }
 
@@ -76,15 +96,29 @@ impl Handover<'_> {
             return None;
         }
         // The next pod can need the quota of a terminating pod, or wait for it because the strategy is Recreate.
-        let is_terminating = self.workload.pods.iter().any(|pod| pod.terminating && !pod.is_finished());
+        let is_terminating = self
+            .workload
+            .pods
+            .iter()
+            .any(|pod| pod.terminating && !pod.is_finished());
         // Once that pod is gone, the ReplicaSet needs time to retry. `REJECTED_WAIT` limits that.
         let is_refused = self.awaited.is_refused();
-        let shutdown = self.workload.deployment.template.grace_period_seconds.filter(|_| is_terminating || is_refused);
-        Some(later(later(self.step_since, STALL_WAIT), SignedDuration::from_secs(shutdown.unwrap_or(0))))
+        let shutdown = self
+            .workload
+            .deployment
+            .template
+            .grace_period_seconds
+            .filter(|_| is_terminating || is_refused);
+        Some(later(
+            later(self.step_since, STALL_WAIT),
+            SignedDuration::from_secs(shutdown.unwrap_or(0)),
+        ))
     }
 
     fn pod_progresses_until(&self, pod: &PodView, outlook: Outlook, now: Timestamp) -> Timestamp {
-        if let Some(available_at) = pod.available_at(min_ready::required_seconds(self.workload.deployment)) {
+        if let Some(available_at) =
+            pod.available_at(min_ready::required_seconds(self.workload.deployment))
+        {
             // A pod that becomes available is followed by the next pod of a rollout, or by the next pod's turn.
             return later(available_at, self.stall_wait());
         }
@@ -106,22 +140,40 @@ impl Handover<'_> {
         }
         let timeout = self.settings.readiness_deadline_seconds;
         // A load balancer opens a readiness gate, so the held pod's startup does not show how long that takes.
-        let allowance = self.workload.startup_allowance(self.victim).filter(|_| starting.gate != Some(Gate::Readiness));
+        let allowance = self
+            .workload
+            .startup_allowance(self.victim)
+            .filter(|_| starting.gate != Some(Gate::Readiness));
         match allowance.filter(|_| timeout <= DEFAULT_READINESS_DEADLINE_SECONDS) {
             Some(allowance) => later(starting.since, allowance),
-            None if self.awaited.pod().is_some_and(|replacement| replacement.uid == pod.uid) => Timestamp::MAX,
+            None if self
+                .awaited
+                .pod()
+                .is_some_and(|replacement| replacement.uid == pod.uid) =>
+            {
+                Timestamp::MAX
+            }
             None => later(starting.since, SignedDuration::from_secs(timeout.into())),
         }
     }
 
     /// The eviction of an earlier pod creates another unschedulable pod, which must not restart the wait.
     fn unscheduled_since(&self, pod: &PodView) -> Timestamp {
-        let others = self.workload.active_pods().filter(|other| pod.unschedulable && other.unschedulable);
-        others.map(|other| other.created_at).fold(pod.created_at, Timestamp::min)
+        let others = self
+            .workload
+            .active_pods()
+            .filter(|other| pod.unschedulable && other.unschedulable);
+        others
+            .map(|other| other.created_at)
+            .fold(pod.created_at, Timestamp::min)
     }
 }
 
 fn starting(pod: &PodView) -> Starting {
-    let assumed = || Starting { since: pod.created_at, is_failing: pod.problem.is_some(), ..Starting::default() };
+    let assumed = || Starting {
+        since: pod.created_at,
+        is_failing: pod.problem.is_some(),
+        ..Starting::default()
+    };
     pod.startup.underway().cloned().unwrap_or_else(assumed)
 }

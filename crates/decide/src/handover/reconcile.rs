@@ -5,7 +5,10 @@
 //! The next reconcile observes the result.
 
 use super::plan::{Input, Plan};
-use super::{deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive, restart, revisions, scale, wait};
+use super::{
+    deadlines, detach, do_not_disrupt, marks, method, min_ready, proactive, restart, revisions,
+    scale, wait,
+};
 use crate::action::Action;
 use crate::policy::Mode;
 use crate::view::hold::HoldView;
@@ -13,16 +16,30 @@ use crate::view::hold::HoldView;
 /// Decides what to write for one workload.
 pub fn reconcile(input: &Input<'_>) -> Plan {
     let current = input.workload.zip(input.protection);
-    let current = current.map(|(workload, protection)| method::current(workload, protection, input.open_holds()));
+    let current = current
+        .map(|(workload, protection)| method::current(workload, protection, input.open_holds()));
     // Pods that are already detached are still handed over after a switch to another method.
-    let may_detach = input.protection.is_some_and(|it| it.settings.is_auto || it.settings.mode == Mode::Detach);
-    let input = &Input { protection: current.as_deref().or(input.protection), ..input.clone() };
+    let may_detach = input
+        .protection
+        .is_some_and(|it| it.settings.is_auto || it.settings.mode == Mode::Detach);
+    let input = &Input {
+        protection: current.as_deref().or(input.protection),
+        ..input.clone()
+    };
     let mut plan = Plan::default();
     let adjusted = deadlines::adjusted(input);
-    let mut holds: Vec<_> = adjusted.iter().map(|(hold, victim)| (&**hold, *victim)).collect();
-    holds.sort_by(|(a, _), (b, _)| (a.spec.requested_at, &a.name).cmp(&(b.spec.requested_at, &b.name)));
+    let mut holds: Vec<_> = adjusted
+        .iter()
+        .map(|(hold, victim)| (&**hold, *victim))
+        .collect();
+    holds.sort_by(|(a, _), (b, _)| {
+        (a.spec.requested_at, &a.name).cmp(&(b.spec.requested_at, &b.name))
+    });
     let original_input = input;
-    let input = &Input { holds, ..input.clone() };
+    let input = &Input {
+        holds,
+        ..input.clone()
+    };
     if proactive::start_proactive_handovers(input, &mut plan).is_break() {
         return plan;
     }
@@ -34,10 +51,20 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         // Clean up any leftover surge first, so that the holds no longer refer to it.
         _ if scale::end_leftover_surges(input, &holds, &mut plan) => {}
         (Some(workload), Some(protection)) if protection.settings.mode == Mode::Detach => {
-            let is_open =
-                |hold: &HoldView| !hold.status.phase.is_released() && hold.spec.workload.uid == workload.deployment.uid;
-            let (open, others): (Vec<_>, _) = holds.into_iter().partition(|(hold, _)| is_open(hold));
-            detach::reconcile(input, workload, &protection.settings, may_detach, &open, &mut plan);
+            let is_open = |hold: &HoldView| {
+                !hold.status.phase.is_released()
+                    && hold.spec.workload.uid == workload.deployment.uid
+            };
+            let (open, others): (Vec<_>, _) =
+                holds.into_iter().partition(|(hold, _)| is_open(hold));
+            detach::reconcile(
+                input,
+                workload,
+                &protection.settings,
+                may_detach,
+                &open,
+                &mut plan,
+            );
             restart::reconcile(input, others, &mut plan);
         }
         _ => restart::reconcile(input, holds, &mut plan),
@@ -57,8 +84,14 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
     }
     deadlines::persist(input, original_input, &mut plan);
     method::record(input, &mut plan);
-    if let Some(manager) = input.protection.and_then(|protection| protection.settings.field_manager.as_ref()) {
-        plan.sequences.iter_mut().flatten().for_each(|action| set_field_manager(action, manager));
+    if let Some(manager) = input
+        .protection
+        .and_then(|protection| protection.settings.field_manager.as_ref())
+    {
+        plan.sequences
+            .iter_mut()
+            .flatten()
+            .for_each(|action| set_field_manager(action, manager));
     }
     plan
 }

@@ -24,8 +24,8 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::hold_status::{
-    POD_GONE, abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event, is_abandoned, release,
-    update_waiting_status, with_node_removal_canceled,
+    POD_GONE, abandon, complete, complete_if_not_evicted, delete_after_ttl, event, held_event,
+    is_abandoned, release, update_waiting_status, with_node_removal_canceled,
 };
 use super::plan::{Input, Plan};
 use super::scale::workload_object_ref;
@@ -42,7 +42,11 @@ use crate::view::{DeploymentView, PodView, Strategy};
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
 
 /// Reconciles the holds of a workload that uses Restart handovers or is not protected.
-pub(super) fn reconcile(input: &Input<'_>, holds: Vec<(&HoldView, Option<&PodView>)>, plan: &mut Plan) {
+pub(super) fn reconcile(
+    input: &Input<'_>,
+    holds: Vec<(&HoldView, Option<&PodView>)>,
+    plan: &mut Plan,
+) {
     // Pods of the same revision need only one restart. The first hold triggers it, and the others wait for the rollout.
     let mut template_changed = false;
     for (hold, victim) in holds {
@@ -52,7 +56,9 @@ pub(super) fn reconcile(input: &Input<'_>, holds: Vec<(&HoldView, Option<&PodVie
         } else {
             reconcile_open(input, hold, victim, template_changed, plan)
         };
-        template_changed |= sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. }));
+        template_changed |= sequence
+            .iter()
+            .any(|action| matches!(action, Action::PatchTemplate { .. }));
         plan.add(sequence);
     }
 }
@@ -66,8 +72,16 @@ fn reconcile_open(
 ) -> Vec<Action> {
     let now = input.now;
     // A Deployment with the same name but a different UID is a different workload.
-    let Some(workload) = input.workload.filter(|workload| workload.deployment.uid == hold.spec.workload.uid) else {
-        return release(hold, Outcome::VictimGone, format!("the pod's {} was deleted", hold.spec.workload.kind), now);
+    let Some(workload) = input
+        .workload
+        .filter(|workload| workload.deployment.uid == hold.spec.workload.uid)
+    else {
+        return release(
+            hold,
+            Outcome::VictimGone,
+            format!("the pod's {} was deleted", hold.spec.workload.kind),
+            now,
+        );
     };
     let deployment = workload.deployment;
     let Some(victim) = victim.filter(|victim| !victim.terminating) else {
@@ -83,13 +97,22 @@ fn reconcile_open(
     }
     let situation = situation(workload, victim, now);
     if let Situation::Served { by } = situation {
-        return release(hold, Outcome::HandedOver, format!("replacement pod {} is available", by.name), now);
+        return release(
+            hold,
+            Outcome::HandedOver,
+            format!("replacement pod {} is available", by.name),
+            now,
+        );
     }
     if now >= hold.spec.deadline || hold.status.reason == "RollingBack" {
-        let why = format!("timed out at {} waiting for a replacement", hold.spec.deadline.strftime("%H:%M:%SZ"));
+        let why = format!(
+            "timed out at {} waiting for a replacement",
+            hold.spec.deadline.strftime("%H:%M:%SZ")
+        );
         return expired(input, workload, hold, &why);
     }
-    let is_blocked = matches!(&situation, Situation::Rolling(replacement) if replacement.obstacle().is_some());
+    let is_blocked =
+        matches!(&situation, Situation::Rolling(replacement) if replacement.obstacle().is_some());
     if (is_blocked || situation.is_newest_revision()) && is_abandoned(input, hold, plan) {
         return abandon(hold, now);
     }
@@ -98,19 +121,24 @@ fn reconcile_open(
         plan.wake(at);
     }
     // Ignore the first attempt's record during the second attempt, and any record that Belay itself rolled back.
-    let record = deployment
-        .record_for(hold)
-        .filter(|record| !record.rolled_back && (record.second_try || hold.status.reverted_at.is_none()));
+    let record = deployment.record_for(hold).filter(|record| {
+        !record.rolled_back && (record.second_try || hold.status.reverted_at.is_none())
+    });
     let reverted = situation.is_newest_revision() && was_reverted(deployment, hold, record);
-    if reverted && (hold.status.reverted_at.is_some() || record.is_some_and(|record| record.second_try)) {
+    if reverted
+        && (hold.status.reverted_at.is_some() || record.is_some_and(|record| record.second_try))
+    {
         let why = "the pod template was reverted twice; check whether a GitOps tool removes belay.dev/restart";
         return release(hold, Outcome::Reverted, why.to_owned(), now);
     }
     // A revision older than the one in the hold means that the cached Deployment is stale.
-    let is_due = (reverted || hold.status.restarted_at.is_none()) && deployment.revision >= hold.status.from_revision;
+    let is_due = (reverted || hold.status.restarted_at.is_none())
+        && deployment.revision >= hold.status.from_revision;
     if situation == Situation::Steady && is_due && unsupported.is_none() && !template_changed {
         // With Recreate, the restart stops the pod without an eviction, so no budget could deny it.
-        if deployment.strategy != Strategy::Recreate || input.outlook.is_some_and(|outlook| !outlook.budget_denies) {
+        if deployment.strategy != Strategy::Recreate
+            || input.outlook.is_some_and(|outlook| !outlook.budget_denies)
+        {
             return restart(input, deployment, protection, hold, reverted);
         }
         outlook::request(input, workload, hold, victim, plan);
@@ -120,8 +148,13 @@ fn reconcile_open(
     let denial = Held::awaiting(workload, victim, &situation.into(), hold.spec.deadline, now);
     let denial = denial.with_blocker(victim, unsupported, None, now);
     let status = HoldStatus {
-        restarted_at: hold.status.restarted_at.or(record.map(|record| record.restarted_at)),
-        ..hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
+        restarted_at: hold
+            .status
+            .restarted_at
+            .or(record.map(|record| record.restarted_at)),
+        ..hold
+            .status
+            .waiting(denial.reason, denial.awaited, denial.is_write_rejected, now)
     };
     update_waiting_status(deployment, hold, status)
 }
@@ -130,8 +163,16 @@ fn reconcile_open(
 ///
 /// The evidence must come from the Deployment: its record, or its revision, which only increases. The hold's status
 /// alone is not enough, because this controller may see an older Deployment than the one that wrote the hold.
-fn was_reverted(deployment: &DeploymentView, hold: &HoldView, record: Option<&HandoverRecord>) -> bool {
-    record.is_some() || hold.status.from_revision.is_some_and(|from| deployment.revision > Some(from))
+fn was_reverted(
+    deployment: &DeploymentView,
+    hold: &HoldView,
+    record: Option<&HandoverRecord>,
+) -> bool {
+    record.is_some()
+        || hold
+            .status
+            .from_revision
+            .is_some_and(|from| deployment.revision > Some(from))
 }
 
 /// Ends a hold whose pod is terminating or gone. The outcome is `HandedOver` only if a rollout could have removed it.
@@ -141,18 +182,32 @@ fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> V
     let now_with_skew = now.saturating_add(CLOCK_SKEW).unwrap_or(now);
     // Pods of the held pod's own revision are not replacements: the ReplicaSet created them after it was deleted.
     let has_replacement = workload.active_pods().any(|pod| {
-        pod.template_hash.as_deref() != victim_hash && pod.is_available(deployment.min_ready_seconds, now_with_skew)
+        pod.template_hash.as_deref() != victim_hash
+            && pod.is_available(deployment.min_ready_seconds, now_with_skew)
     });
     // With Recreate, the deletion can be observed before the restart. The hold shows that a restart was imminent.
     let was_restarted = hold.status.from_revision.is_some() && !hold.status.is_blocked();
-    let is_rolling_out =
-        was_restarted || workload.newest().and_then(|newest| newest.template_hash.as_deref()) != victim_hash;
+    let is_rolling_out = was_restarted
+        || workload
+            .newest()
+            .and_then(|newest| newest.template_hash.as_deref())
+            != victim_hash;
     let is_late = now >= hold.spec.deadline;
     if has_replacement || deployment.strategy == Strategy::Recreate && is_rolling_out && !is_late {
-        release(hold, Outcome::HandedOver, "a rollout of the Deployment is replacing the pod".to_owned(), now)
+        release(
+            hold,
+            Outcome::HandedOver,
+            "a rollout of the Deployment is replacing the pod".to_owned(),
+            now,
+        )
     } else if is_late {
         // The webhook allows the eviction at the deadline, without the controller.
-        expired(input, workload, hold, "the hold timed out and the pod was removed before a replacement was available")
+        expired(
+            input,
+            workload,
+            hold,
+            "the hold timed out and the pod was removed before a replacement was available",
+        )
     } else {
         let why = POD_GONE;
         release(hold, Outcome::VictimGone, why.to_owned(), now)
@@ -168,18 +223,24 @@ fn restart(
 ) -> Vec<Action> {
     let (name, victim, now) = (&deployment.name, &hold.spec.victim_name, input.now);
     let (reason, message) = match input.refused {
-        Some(why) => {
-            ("RestartRefused", format!("cannot restart Deployment {name} to replace the pod (retrying): {why}"))
-        }
+        Some(why) => (
+            "RestartRefused",
+            format!("cannot restart Deployment {name} to replace the pod (retrying): {why}"),
+        ),
         // A new leader has not seen the rejection yet. Keep reporting it until a restart succeeds.
         None if hold.status.is_refused() => ("RestartRefused", hold.status.message.clone()),
-        None => ("Restarting", format!("restarting Deployment {name} to replace pod {victim}")),
+        None => (
+            "Restarting",
+            format!("restarting Deployment {name} to replace pod {victim}"),
+        ),
     };
     let status = HoldStatus {
         from_revision: deployment.revision,
         restarted_at: None,
         reverted_at: hold.status.reverted_at.or(reverted.then_some(now)),
-        ..hold.status.waiting(reason, message, reason == "RestartRefused", now)
+        ..hold
+            .status
+            .waiting(reason, message, reason == "RestartRefused", now)
     };
     let record = HandoverRecord {
         victim: hold.spec.victim_uid.clone(),
@@ -207,7 +268,10 @@ fn restart(
     };
     // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a second restart by a
     // controller that sees a stale hold and a newer Deployment.
-    let mut steps = vec![Action::UpdateHold { hold: hold.object(), status }];
+    let mut steps = vec![Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    }];
     steps.extend(held_event(deployment, hold));
     steps.push(Action::PatchTemplate {
         deployment: workload_object_ref(deployment),
@@ -224,7 +288,9 @@ fn restart(
 /// the held pod is still serving.
 fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &str) -> Vec<Action> {
     let why = hold.status.ending_message(why);
-    let rolls_back = input.protection.is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
+    let rolls_back = input
+        .protection
+        .is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
     // Update the hold first, so that its resourceVersion precondition prevents a rollback for a hold that has already
     // ended. The next reconcile sees the record or the API error, and releases the hold.
     let status = HoldStatus {
@@ -233,20 +299,34 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
         message: why.clone(),
         ..hold.status.clone()
     };
-    let rollback =
-        revisions::roll_back(input, workload, hold, status, &why).filter(|_| rolls_back && input.refused.is_none());
+    let rollback = revisions::roll_back(input, workload, hold, status, &why)
+        .filter(|_| rolls_back && input.refused.is_none());
     rollback.unwrap_or_else(|| {
-        let is_rolled_back = workload.deployment.record_for(hold).is_some_and(|record| record.rolled_back);
-        let why = if is_rolled_back { format!("{why}; the restart was rolled back") } else { why };
+        let is_rolled_back = workload
+            .deployment
+            .record_for(hold)
+            .is_some_and(|record| record.rolled_back);
+        let why = if is_rolled_back {
+            format!("{why}; the restart was rolled back")
+        } else {
+            why
+        };
         release(hold, Outcome::Expired, why, input.now)
     })
 }
 
 /// Completes a released hold when its pod is gone and the workload is fully available, or when its drain is over.
-fn reconcile_released(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
+fn reconcile_released(
+    input: &Input<'_>,
+    hold: &HoldView,
+    victim: Option<&PodView>,
+    plan: &mut Plan,
+) -> Vec<Action> {
     let landed_on_same_node = proactive::landed_on_victim_node(input, hold);
     match (hold.status.phase, victim) {
-        _ if landed_on_same_node && !proactive::is_triggered_by_node(input, &hold.spec.victim_node) => {
+        _ if landed_on_same_node
+            && !proactive::is_triggered_by_node(input, &hold.spec.victim_node) =>
+        {
             vec![Action::UpdateHold {
                 hold: hold.object(),
                 status: with_node_removal_canceled(&hold.status, input.now),
@@ -256,7 +336,9 @@ fn reconcile_released(input: &Input<'_>, hold: &HoldView, victim: Option<&PodVie
         (Phase::Completed, _) => delete_after_ttl(input, hold, victim, plan),
         (_, Some(victim)) => complete_if_not_evicted(input, hold, victim, plan),
         (_, None) => {
-            let has_recovered = input.workload.is_none_or(|workload| is_fully_available(workload, input.now, plan));
+            let has_recovered = input
+                .workload
+                .is_none_or(|workload| is_fully_available(workload, input.now, plan));
             complete(hold, has_recovered, plan, input.now)
         }
     }
@@ -267,7 +349,11 @@ fn is_fully_available(workload: &Workload<'_>, now: Timestamp, plan: &mut Plan) 
     if policy::supported(deployment, &Settings::default(), None, None).is_err() {
         return true;
     }
-    match workload.newest_pods().filter_map(|pod| pod.available_at(deployment.min_ready_seconds)).min() {
+    match workload
+        .newest_pods()
+        .filter_map(|pod| pod.available_at(deployment.min_ready_seconds))
+        .min()
+    {
         Some(at) if at <= now => return true,
         Some(at) => plan.wake(at),
         None => {}

@@ -19,7 +19,8 @@ use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, HoldView, Mode, Outcome, Phase};
 use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
-const OVERTAKEN: &str = "a new pod of the previous template is available, and the replacement pod is still not ready";
+const OVERTAKEN: &str =
+    "a new pod of the previous template is available, and the replacement pod is still not ready";
 const GIVEN_UP: &str = "the hold has ended, and the replacement pod is still not ready";
 
 /// Returns the actions that roll back Belay's restart: a status update, a template patch and an Event. Returns `None`
@@ -32,12 +33,19 @@ pub(super) fn roll_back(
     why: &str,
 ) -> Option<Vec<Action>> {
     let deployment = workload.deployment;
-    let record = deployment.record_of(&hold.spec.victim_uid).filter(|record| !record.rolled_back)?;
+    let record = deployment
+        .record_of(&hold.spec.victim_uid)
+        .filter(|record| !record.rolled_back)?;
     // A revision newer than the restart's is a user's rollout, which must never be reverted.
-    let restart_revision = record.revision.or(hold.status.from_revision).map(|from| from.saturating_add(1));
+    let restart_revision = record
+        .revision
+        .or(hold.status.from_revision)
+        .map(|from| from.saturating_add(1));
     let is_revision_current = deployment.is_observed() || deployment.failure.is_some();
-    let newest_is_ours =
-        is_revision_current && deployment.revision.is_some_and(|revision| Some(revision) <= restart_revision);
+    let newest_is_ours = is_revision_current
+        && deployment
+            .revision
+            .is_some_and(|revision| Some(revision) <= restart_revision);
     if !newest_is_ours || deployment.slot.as_deref() != Some(record.to.as_str()) {
         return None;
     }
@@ -49,17 +57,32 @@ pub(super) fn roll_back(
             ..other.clone()
         })
         .collect();
-    let note = format!("Restoring the pod template that Belay changed to replace pod {}: {why}", hold.spec.victim_name);
+    let note = format!(
+        "Restoring the pod template that Belay changed to replace pod {}: {why}",
+        hold.spec.victim_name
+    );
     Some(vec![
-        Action::UpdateHold { hold: hold.object(), status },
+        Action::UpdateHold {
+            hold: hold.object(),
+            status,
+        },
         Action::PatchTemplate {
             deployment: workload_object_ref(deployment),
             slot: record.from.clone(),
             records,
             raise_min_ready_from: None,
-            field_manager: input.protection.and_then(|protection| protection.settings.field_manager.clone()),
+            field_manager: input
+                .protection
+                .and_then(|protection| protection.settings.field_manager.clone()),
         },
-        event(hold, deployment, true, "HandoverRolledBack", "RollBack", note),
+        event(
+            hold,
+            deployment,
+            true,
+            "HandoverRolledBack",
+            "RollBack",
+            note,
+        ),
     ])
 }
 
@@ -71,34 +94,57 @@ pub(super) fn roll_back_if_stuck(
     victim: Option<&PodView>,
     plan: &mut Plan,
 ) -> Option<Vec<Action>> {
-    let workload = input.workload.filter(|workload| workload.deployment.uid == hold.spec.workload.uid)?;
+    let workload = input
+        .workload
+        .filter(|workload| workload.deployment.uid == hold.spec.workload.uid)?;
     if hold.status.phase == Phase::Completed && victim.is_none() {
         return None;
     }
     let roll_back_with_reason = |why: &str| {
-        roll_back(input, workload, hold, with_remark(&hold.status, &format!("rolling back the restart: {why}")), why)
+        roll_back(
+            input,
+            workload,
+            hold,
+            with_remark(&hold.status, &format!("rolling back the restart: {why}")),
+            why,
+        )
     };
     // With Recreate, this failure appears only after the old pod has terminated. No pod runs until the rollback.
-    if let Some(why) = workload.deployment.failure.as_ref().filter(|_| workload.newest().is_none()) {
+    if let Some(why) = workload
+        .deployment
+        .failure
+        .as_ref()
+        .filter(|_| workload.newest().is_none())
+    {
         return roll_back_with_reason(why);
     }
-    if workload.deployment.strategy == Strategy::Recreate || hold.status.outcome == Some(Outcome::HandedOver) {
+    if workload.deployment.strategy == Strategy::Recreate
+        || hold.status.outcome == Some(Outcome::HandedOver)
+    {
         return None;
     }
     // The old pod is about to terminate with its node, and a new node may be launching for the replacement.
-    if workload.final_deadline(&hold.spec).is_some_and(|until| until <= hold.spec.deadline) {
+    if workload
+        .final_deadline(&hold.spec)
+        .is_some_and(|until| until <= hold.spec.deadline)
+    {
         return None;
     }
     let replacement = situation::most_advanced(
         workload,
-        workload.newest_pods().map(|pod| situation::replacement_state(pod, true, 0)),
+        workload
+            .newest_pods()
+            .map(|pod| situation::replacement_state(pod, true, 0)),
     );
     let why = replacement
         .obstacle()
         .or_else(|| is_overtaken(input, workload, victim, plan).then_some(OVERTAKEN))
         .or_else(|| is_given_up(input, workload, hold, victim, plan).then_some(GIVEN_UP))?;
     // The replacement is scheduled, and gets the volume as soon as the held pod is evicted.
-    if matches!(replacement, Replacement::AwaitsVolume(..)) && victim.is_some() && !is_drain_over(input, hold, plan) {
+    if matches!(replacement, Replacement::AwaitsVolume(..))
+        && victim.is_some()
+        && !is_drain_over(input, hold, plan)
+    {
         return None;
     }
     roll_back_with_reason(why)
@@ -112,7 +158,10 @@ fn is_given_up(
     victim: Option<&PodView>,
     plan: &mut Plan,
 ) -> bool {
-    let is_restarted = workload.deployment.record_for(hold).is_some_and(|record| !record.rolled_back);
+    let is_restarted = workload
+        .deployment
+        .record_for(hold)
+        .is_some_and(|record| !record.rolled_back);
     is_restarted
         && workload.newest_pods().all(|pod| pod.ready_since.is_none())
         && victim.is_some_and(PodView::is_active)
@@ -121,13 +170,27 @@ fn is_given_up(
 
 /// Returns whether the old ReplicaSet has replaced the evicted pod while the restart's pod is still not ready. The
 /// restart's pod may then never become ready, for example if only the holder of a Lease is ready.
-fn is_overtaken(input: &Input<'_>, workload: &Workload<'_>, victim: Option<&PodView>, plan: &mut Plan) -> bool {
+fn is_overtaken(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    victim: Option<&PodView>,
+    plan: &mut Plan,
+) -> bool {
     let is_evicted = victim.is_none_or(|victim| victim.terminating);
-    if !is_evicted || workload.newest().is_none() || workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
+    if !is_evicted
+        || workload.newest().is_none()
+        || workload.newest_pods().any(|pod| pod.ready_since.is_some())
+    {
         return false;
     }
     let min_ready = workload.deployment.min_ready_seconds;
-    let Some(at) = workload.active_pods().filter_map(|pod| pod.available_at(min_ready)).min() else { return false };
+    let Some(at) = workload
+        .active_pods()
+        .filter_map(|pod| pod.available_at(min_ready))
+        .min()
+    else {
+        return false;
+    };
     if at > input.now {
         plan.wake(at);
     }
@@ -138,9 +201,18 @@ fn is_overtaken(input: &Input<'_>, workload: &Workload<'_>, victim: Option<&PodV
 /// changes to restart a Deployment). This leaves one revision per application version, as if there were no restarts.
 pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     let deployment = workload.deployment;
-    let is_handing_over = input.holds.iter().any(|(hold, _)| !hold.status.phase.is_released());
-    let is_disabled = input.protection.is_some_and(|protection| protection.settings.disabled.contains(&Mode::Restart));
-    if is_handing_over || is_disabled || deployment.kind != WorkloadKind::Deployment || workload.newest().is_none() {
+    let is_handing_over = input
+        .holds
+        .iter()
+        .any(|(hold, _)| !hold.status.phase.is_released());
+    let is_disabled = input
+        .protection
+        .is_some_and(|protection| protection.settings.disabled.contains(&Mode::Restart));
+    if is_handing_over
+        || is_disabled
+        || deployment.kind != WorkloadKind::Deployment
+        || workload.newest().is_none()
+    {
         return;
     }
     // A terminating pod needs its ReplicaSet. Recreate finds the pod through it, and a PodDisruptionBudget with
@@ -149,16 +221,22 @@ pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan)
     let needs_replica_set = |pod: &PodView| !pod.is_finished();
     let is_empty = |set: &ReplicaSetView| {
         set.replicas == 0
-            && !workload.pods.iter().any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && needs_replica_set(pod))
+            && !workload
+                .pods
+                .iter()
+                .any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && needs_replica_set(pod))
     };
     let is_superseded = |set: &ReplicaSetView| {
-        let mut twins = workload
-            .replica_sets
-            .iter()
-            .filter(|other| other.template_fingerprint == set.template_fingerprint && other.slot != set.slot);
+        let mut twins = workload.replica_sets.iter().filter(|other| {
+            other.template_fingerprint == set.template_fingerprint && other.slot != set.slot
+        });
         set.revision < deployment.revision && twins.any(|twin| twin.revision > set.revision)
     };
-    let mut sets: Vec<_> = workload.replica_sets.iter().filter(|set| is_superseded(set) && is_empty(set)).collect();
+    let mut sets: Vec<_> = workload
+        .replica_sets
+        .iter()
+        .filter(|set| is_superseded(set) && is_empty(set))
+        .collect();
     sets.sort_by_key(|set| &set.name);
     for set in sets {
         let set = ObjectRef {

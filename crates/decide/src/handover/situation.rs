@@ -30,7 +30,8 @@ use crate::node_removal::{self, NodeRemoval};
 use crate::policy::{self, Settings, Unsupported};
 use crate::view::hold::HoldSpec;
 use crate::view::{
-    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Startup, Strategy, WorkloadKind,
+    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, STALL_WAIT, Startup,
+    Strategy, WorkloadKind,
 };
 
 /// A Deployment and its related objects.
@@ -118,14 +119,20 @@ impl<'a> Workload<'a> {
         self.replica_sets
             .iter()
             .find(|set| {
-                set.revision == Some(revision) && (is_rollout || set.slot.as_deref() == deployment.slot.as_deref())
+                set.revision == Some(revision)
+                    && (is_rollout || set.slot.as_deref() == deployment.slot.as_deref())
             })
             .copied()
     }
 
     /// Checks whether the workload can be handed over with these settings.
     pub fn supported(&self, settings: &Settings) -> Result<(), Unsupported> {
-        policy::supported(self.deployment, settings, self.autoscaler, self.exclusive_claim)
+        policy::supported(
+            self.deployment,
+            settings,
+            self.autoscaler,
+            self.exclusive_claim,
+        )
     }
 
     /// Returns the pods that are neither terminating nor finished.
@@ -135,15 +142,29 @@ impl<'a> Workload<'a> {
 
     /// Returns until when the workload's pods can be held on a node, or `None` if its removal waits for them.
     pub fn node_deadline(&self, node: &str) -> Option<Timestamp> {
-        let group = self.pods.first().map(|pod| pod.shutdown.group).unwrap_or_default();
-        self.node_removals.get(node)?.until_for(self.deployment.template.grace_period_seconds, group)
+        let group = self
+            .pods
+            .first()
+            .map(|pod| pod.shutdown.group)
+            .unwrap_or_default();
+        self.node_removals
+            .get(node)?
+            .until_for(self.deployment.template.grace_period_seconds, group)
     }
 
     /// Like [`Self::node_deadline`] for a hold's node, but also limited by the client that started the hold.
     pub fn final_deadline(&self, hold: &HoldSpec) -> Option<Timestamp> {
         let grace_period = self.deployment.template.grace_period_seconds;
-        let of_client = node_removal::client_deadline(&hold.evictor, hold.tainted_by, hold.requested_at, grace_period);
-        self.node_deadline(&hold.victim_node).into_iter().chain(of_client).min()
+        let of_client = node_removal::client_deadline(
+            &hold.evictor,
+            hold.tainted_by,
+            hold.requested_at,
+            grace_period,
+        );
+        self.node_deadline(&hold.victim_node)
+            .into_iter()
+            .chain(of_client)
+            .min()
     }
 
     /// Returns whether `node` is set, and is not being removed.
@@ -153,13 +174,20 @@ impl<'a> Workload<'a> {
 
     /// Returns the ReplicaSet that controls the pod, or that the pod was detached from.
     pub(super) fn replica_set_of(&self, pod: &PodView) -> Option<&'a ReplicaSetView> {
-        self.replica_sets.iter().find(|set| pod.replica_set.as_ref() == Some(&set.uid)).copied()
+        self.replica_sets
+            .iter()
+            .find(|set| pod.replica_set.as_ref() == Some(&set.uid))
+            .copied()
     }
 
     /// Returns how long a new pod can take to start, judging by the held pod, or `None` if that is unknown.
     pub(super) fn startup_allowance(&self, victim: &PodView) -> Option<SignedDuration> {
-        let Startup::Took(seconds) = victim.startup else { return None };
-        let seconds = seconds.saturating_mul(2).max(self.deployment.template.declared_startup_seconds);
+        let Startup::Took(seconds) = victim.startup else {
+            return None;
+        };
+        let seconds = seconds
+            .saturating_mul(2)
+            .max(self.deployment.template.declared_startup_seconds);
         Some(SignedDuration::from_secs(seconds.into()).max(STALL_WAIT))
     }
 
@@ -171,19 +199,27 @@ impl<'a> Workload<'a> {
         let deployment = self.deployment;
         let is_overdue = |pod: &PodView| {
             let age = now.duration_since(pod.created_at).as_secs();
-            let still_for = now.duration_since(pod.startup.underway().map_or(pod.created_at, |it| it.since));
-            deployment.progress_deadline_seconds.is_some_and(|seconds| age > i64::from(seconds))
-                || self.startup_allowance(victim).is_some_and(|allowance| still_for >= allowance)
+            let still_for =
+                now.duration_since(pod.startup.underway().map_or(pod.created_at, |it| it.since));
+            deployment
+                .progress_deadline_seconds
+                .is_some_and(|seconds| age > i64::from(seconds))
+                || self
+                    .startup_allowance(victim)
+                    .is_some_and(|allowance| still_for >= allowance)
         };
-        let is_stuck = |pod: &PodView| pod.ready_since.is_none() && (pod.problem.is_some() || is_overdue(pod));
+        let is_stuck =
+            |pod: &PodView| pod.ready_since.is_none() && (pod.problem.is_some() || is_overdue(pod));
         deployment.has_failed_rollout
-            || deployment.status.replicas > deployment.status.updated && self.newest_pods().any(is_stuck)
+            || deployment.status.replicas > deployment.status.updated
+                && self.newest_pods().any(is_stuck)
     }
 
     /// Returns the active pods of the newest revision.
     pub fn newest_pods(&self) -> impl Iterator<Item = &'a PodView> {
         let newest = self.newest().map(|newest| &*newest.uid);
-        self.active_pods().filter(move |pod| newest.is_some() && pod.replica_set.as_deref() == newest)
+        self.active_pods()
+            .filter(move |pod| newest.is_some() && pod.replica_set.as_deref() == newest)
     }
 }
 
@@ -191,15 +227,19 @@ impl<'a> Workload<'a> {
 pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Situation<'a> {
     let deployment = workload.deployment;
     let min_ready = deployment.min_ready_seconds;
-    let others: Vec<&'a PodView> = workload.newest_pods().filter(|pod| pod.uid != victim.uid).collect();
+    let others: Vec<&'a PodView> = workload
+        .newest_pods()
+        .filter(|pod| pod.uid != victim.uid)
+        .collect();
     let is_on_other_stable_node = |pod: &PodView| {
-        pod.node
-            .as_deref()
-            .is_some_and(|node| !workload.leaving_nodes.contains(node) && victim.node.as_deref() != Some(node))
+        pod.node.as_deref().is_some_and(|node| {
+            !workload.leaving_nodes.contains(node) && victim.node.as_deref() != Some(node)
+        })
     };
     // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
-    let is_added_by_scale_up =
-        |pod: &&PodView| deployment.replicas > 1 && pod.replica_set == victim.replica_set && pod.uid != victim.uid;
+    let is_added_by_scale_up = |pod: &&PodView| {
+        deployment.replicas > 1 && pod.replica_set == victim.replica_set && pod.uid != victim.uid
+    };
     // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
     let serving = others
         .iter()
@@ -213,12 +253,17 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
         return deployment
             .failure
             .as_deref()
-            .map_or(Situation::Unobserved, |why| Situation::Rolling(Replacement::Refused(why)));
+            .map_or(Situation::Unobserved, |why| {
+                Situation::Rolling(Replacement::Refused(why))
+            });
     };
     if victim.replica_set.as_deref() != Some(&*newest.uid) {
-        let replacement_states =
-            others.iter().map(|pod| replacement_state(pod, is_on_other_stable_node(pod), min_ready));
-        return Situation::Rolling(most_advanced(workload, replacement_states).unless_quota_is_freed(workload));
+        let replacement_states = others
+            .iter()
+            .map(|pod| replacement_state(pod, is_on_other_stable_node(pod), min_ready));
+        return Situation::Rolling(
+            most_advanced(workload, replacement_states).unless_quota_is_freed(workload),
+        );
     }
     // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
@@ -226,7 +271,11 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
     }
     // With Recreate, there is no older pod to wait for, and this pod may never become available.
     let is_alone = deployment.strategy == Strategy::Recreate && deployment.status.replicas == 1;
-    if deployment.is_rolled_out() || is_alone { Situation::Steady } else { Situation::Settling }
+    if deployment.is_rolled_out() || is_alone {
+        Situation::Steady
+    } else {
+        Situation::Settling
+    }
 }
 
 /// Returns the candidate that is closest to being available, refined with any known blocker.
@@ -243,21 +292,35 @@ pub(super) fn most_advanced_of<'a>(
     set: Option<&'a ReplicaSetView>,
     candidates: impl Iterator<Item = Replacement<'a>>,
 ) -> Replacement<'a> {
-    let runs_elsewhere =
-        |pod: &PodView| workload.active_pods().any(|other| other.phase == PodPhase::Running && other.node != pod.node);
+    let runs_elsewhere = |pod: &PodView| {
+        workload
+            .active_pods()
+            .any(|other| other.phase == PodPhase::Running && other.node != pod.node)
+    };
     let failure = set.and_then(|set| set.failure.as_deref());
-    match (candidates.min_by_key(Replacement::distance), workload.exclusive_claim) {
-        (Some(Replacement::Starting(pod)), Some(claim)) if pod.node.is_some() && runs_elsewhere(pod) => {
+    match (
+        candidates.min_by_key(Replacement::distance),
+        workload.exclusive_claim,
+    ) {
+        (Some(Replacement::Starting(pod)), Some(claim))
+            if pod.node.is_some() && runs_elsewhere(pod) =>
+        {
             Replacement::AwaitsVolume(pod, claim)
         }
         (Some(nearest), _) => nearest,
-        (None, _) if workload.deployment.strategy == Strategy::Recreate => Replacement::AfterTermination,
+        (None, _) if workload.deployment.strategy == Strategy::Recreate => {
+            Replacement::AfterTermination
+        }
         (None, _) => failure.map_or(Replacement::NotCreated, Replacement::Refused),
     }
 }
 
 /// Returns the state of a pod that cannot yet release a hold.
-pub(super) fn replacement_state(pod: &PodView, is_on_stable_node: bool, min_ready: i32) -> Replacement<'_> {
+pub(super) fn replacement_state(
+    pod: &PodView,
+    is_on_stable_node: bool,
+    min_ready: i32,
+) -> Replacement<'_> {
     match pod.available_at(min_ready) {
         Some(at) if is_on_stable_node => Replacement::AvailableAt(pod, at),
         Some(_) => Replacement::OnLeavingNode(pod),
@@ -269,7 +332,11 @@ pub(super) fn replacement_state(pod: &PodView, is_on_stable_node: bool, min_read
 
 /// Describes a replacement pod's state, followed by the reason from the scheduler or the kubelet.
 fn describe_pod(pod: &PodView, state: &str) -> String {
-    let problem = pod.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
+    let problem = pod
+        .problem
+        .as_ref()
+        .map(|problem| format!(" ({problem})"))
+        .unwrap_or_default();
     format!("replacement pod {} {state}{problem}", pod.name)
 }
 
@@ -289,8 +356,17 @@ impl<'a> Replacement<'a> {
 
     /// Ignores a rejection while a pod of the workload is terminating, because that pod still uses its quota.
     pub(super) fn unless_quota_is_freed(self, workload: &Workload<'_>) -> Self {
-        let is_freed = || workload.pods.iter().any(|pod| pod.terminating && !pod.is_finished());
-        if matches!(self, Self::Refused(_)) && is_freed() { Self::NotCreated } else { self }
+        let is_freed = || {
+            workload
+                .pods
+                .iter()
+                .any(|pod| pod.terminating && !pod.is_finished())
+        };
+        if matches!(self, Self::Refused(_)) && is_freed() {
+            Self::NotCreated
+        } else {
+            self
+        }
     }
 
     /// Returns the pod, if it exists.
@@ -324,17 +400,27 @@ impl<'a> Replacement<'a> {
     pub fn describe(&self, min_ready_seconds: i32) -> String {
         match self {
             Self::NotCreated => "the replacement pod has not been created yet".to_owned(),
-            Self::AfterTermination => "the pod must terminate before it is replaced (strategy Recreate)".to_owned(),
+            Self::AfterTermination => {
+                "the pod must terminate before it is replaced (strategy Recreate)".to_owned()
+            }
             Self::Unschedulable(pod) => describe_pod(pod, "is unschedulable"),
-            Self::Refused(why) => format!("the replacement pod cannot be created (retrying): {why}"),
+            Self::Refused(why) => {
+                format!("the replacement pod cannot be created (retrying): {why}")
+            }
             Self::AwaitsVolume(pod, claim) => format!(
                 "replacement pod {} is waiting for ReadWriteOnce PersistentVolumeClaim {claim}, which is in use on \
                  another node; set strategy Recreate",
                 pod.name
             ),
             Self::Starting(pod) if pod.problem.is_some() => describe_pod(pod, "cannot start"),
-            Self::Starting(pod) => match pod.startup.underway().and_then(|it| it.init_container.as_ref()) {
-                Some(container) => describe_pod(pod, &format!("is running init container {container}")),
+            Self::Starting(pod) => match pod
+                .startup
+                .underway()
+                .and_then(|it| it.init_container.as_ref())
+            {
+                Some(container) => {
+                    describe_pod(pod, &format!("is running init container {container}"))
+                }
                 None => describe_pod(pod, "is starting"),
             },
             Self::NotReady(pod) if pod.problem.is_some() => describe_pod(pod, "is not ready"),

@@ -9,7 +9,8 @@ use super::situation::Workload;
 use super::{detach, marks, method, wait};
 use crate::policy::{self, Mode, Protection, Settings, Source, Unsupported};
 use crate::view::hold::{
-    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, WaitReason, WorkloadRef, hold_name,
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, WaitReason, WorkloadRef,
+    hold_name,
 };
 use crate::view::{DeploymentView, PodView, Spread, Strategy};
 
@@ -27,15 +28,22 @@ impl fmt::Display for Skip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OptedOut => write!(f, "its annotation {} is Off", policy::HANDOVER_ANNOTATION),
-            Self::NoSurge => f.write_str("its strategy, Recreate or maxSurge: 0, allows no additional pod"),
-            Self::RequiredSpread => f.write_str("its required topology spread would count the old pod"),
+            Self::NoSurge => {
+                f.write_str("its strategy, Recreate or maxSurge: 0, allows no additional pod")
+            }
+            Self::RequiredSpread => {
+                f.write_str("its required topology spread would count the old pod")
+            }
             Self::Unsupported(why) => f.write_str(&why.advice()),
         }
     }
 }
 
 pub fn settings() -> Settings {
-    Settings { mode: Mode::Detach, ..Settings::default() }
+    Settings {
+        mode: Mode::Detach,
+        ..Settings::default()
+    }
 }
 
 /// Checks whether the workload's pods can be handed over.
@@ -98,8 +106,17 @@ pub fn reconcile(
     for hold in &mut *holds {
         hold.status.last_requested_at = Some(now);
     }
-    let victim = |hold: &HoldView| workload.pods.iter().copied().find(|pod| *pod.uid == hold.spec.victim_uid);
-    let protection = Protection { source: Source::Default, settings: settings() };
+    let victim = |hold: &HoldView| {
+        workload
+            .pods
+            .iter()
+            .copied()
+            .find(|pod| *pod.uid == hold.spec.victim_uid)
+    };
+    let protection = Protection {
+        source: Source::Default,
+        settings: settings(),
+    };
     let input = Input {
         workload: Some(workload),
         protection: Some(&protection),
@@ -110,9 +127,21 @@ pub fn reconcile(
         rules: &HandoverRules::default(),
         now,
     };
-    let open: Vec<_> = input.holds.iter().copied().filter(|(hold, _)| !hold.status.phase.is_released()).collect();
+    let open: Vec<_> = input
+        .holds
+        .iter()
+        .copied()
+        .filter(|(hold, _)| !hold.status.phase.is_released())
+        .collect();
     let mut plan = Plan::default();
-    detach::reconcile(&input, workload, &protection.settings, true, &open, &mut plan);
+    detach::reconcile(
+        &input,
+        workload,
+        &protection.settings,
+        true,
+        &open,
+        &mut plan,
+    );
     wait::reconcile(&input, workload, &protection.settings, &mut plan);
     marks::finish_released(&input, &mut plan);
     method::record(&input, &mut plan);
@@ -123,8 +152,13 @@ pub fn reconcile(
 /// pod, or allow its eviction, but here a user can decide.
 pub fn is_on_track(status: &HoldStatus) -> bool {
     match status.outcome {
-        Some(outcome) => matches!(outcome, Outcome::HandedOver | Outcome::VictimGone | Outcome::NotNeeded),
-        None => status.wait.is_none_or(|wait| wait.reason == WaitReason::Progress),
+        Some(outcome) => matches!(
+            outcome,
+            Outcome::HandedOver | Outcome::VictimGone | Outcome::NotNeeded
+        ),
+        None => status
+            .wait
+            .is_none_or(|wait| wait.reason == WaitReason::Progress),
     }
 }
 

@@ -57,15 +57,19 @@ pub fn reason(evidence: &Evidence) -> Option<WaitReason> {
     let can_start = !evidence.is_unschedulable
         || evidence.expects_capacity
         || evidence.deadline_seconds > DEFAULT_READINESS_DEADLINE_SECONDS;
-    let protects_last_pod =
-        evidence.is_last_pod && can_start && !evidence.has_replacement_started && !evidence.is_neighbor_stranded;
+    let protects_last_pod = evidence.is_last_pod
+        && can_start
+        && !evidence.has_replacement_started
+        && !evidence.is_neighbor_stranded;
     let reasons = [
         (WaitReason::Progress, can_help && evidence.makes_progress),
         (WaitReason::Policy, evidence.policy_waits),
         (WaitReason::Budget, can_help && evidence.budget_denies),
         (WaitReason::LastPod, can_help && protects_last_pod),
     ];
-    reasons.into_iter().find_map(|(reason, applies)| applies.then_some(reason))
+    reasons
+        .into_iter()
+        .find_map(|(reason, applies)| applies.then_some(reason))
 }
 
 fn is_last_pod(
@@ -74,7 +78,9 @@ fn is_last_pod(
     is_released: impl Fn(&PodView) -> bool,
     now: Timestamp,
 ) -> bool {
-    let mut others = workload.active_pods().filter(|pod| pod.uid != victim.uid && !is_released(pod));
+    let mut others = workload
+        .active_pods()
+        .filter(|pod| pod.uid != victim.uid && !is_released(pod));
     !others.any(|pod| pod.is_available(workload.deployment.min_ready_seconds, now))
 }
 
@@ -96,7 +102,8 @@ impl Handover<'_> {
     }
 
     fn awaits_recreate(&self) -> bool {
-        self.awaited == Awaited::Restart && self.workload.deployment.strategy == crate::view::Strategy::Recreate
+        self.awaited == Awaited::Restart
+            && self.workload.deployment.strategy == crate::view::Strategy::Recreate
     }
 }
 
@@ -116,40 +123,79 @@ pub fn is_overdue(
         return false;
     }
     let awaited = step::awaited(workload, victim, settings.mode, true, now);
-    let step_since = stored.map(|wait| wait.since).or(hold.map(|hold| hold.created_at)).unwrap_or(requested_at);
+    let step_since = stored
+        .map(|wait| wait.since)
+        .or(hold.map(|hold| hold.created_at))
+        .unwrap_or(requested_at);
     // Concurrent requests would each count the other pod as available, so the last pod by name is the one that remains.
-    let leaves_first = |pod: &PodView| pod.name < victim.name && !workload.is_stable_node(pod.node.as_deref());
+    let leaves_first =
+        |pod: &PodView| pod.name < victim.name && !workload.is_stable_node(pod.node.as_deref());
     let is_last_pod = is_last_pod(workload, victim, leaves_first, now);
-    let handover = Handover { workload, settings, victim, awaited, requested_at, step_since, is_last_pod };
-    let outlook = Outlook { is_node_being_added: true, is_pulling_image: true, ..Outlook::default() };
+    let handover = Handover {
+        workload,
+        settings,
+        victim,
+        awaited,
+        requested_at,
+        step_since,
+        is_last_pod,
+    };
+    let outlook = Outlook {
+        is_node_being_added: true,
+        is_pulling_image: true,
+        ..Outlook::default()
+    };
     let makes_progress = now < later(handover.progresses_until(outlook, now), CONTROLLER_GRACE);
 
-    reason(&Evidence { makes_progress, ..handover.evidence(outlook, now) }).is_none()
+    reason(&Evidence {
+        makes_progress,
+        ..handover.evidence(outlook, now)
+    })
+    .is_none()
 }
 
 /// Records in the plan why each open hold continues, or replaces its update with its release.
-pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, settings: &Settings, plan: &mut Plan) {
+pub(super) fn reconcile(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    settings: &Settings,
+    plan: &mut Plan,
+) {
     let (now, mut outlook) = (input.now, input.outlook);
     for (hold, victim) in input.holds.iter().copied() {
         let status = plan.status_of(hold).clone();
         // A hold without an eviction request delays no drain.
-        let is_waiting = !status.phase.is_released() && !is_unrequested(hold) && now < hold.spec.deadline;
-        let Some(victim) = victim.filter(|victim| is_waiting && victim.is_active()) else { continue };
-        let since = hold.status.wait.filter(|_| status.reason == hold.status.reason).map_or(now, |wait| wait.since);
+        let is_waiting =
+            !status.phase.is_released() && !is_unrequested(hold) && now < hold.spec.deadline;
+        let Some(victim) = victim.filter(|victim| is_waiting && victim.is_active()) else {
+            continue;
+        };
+        let since = hold
+            .status
+            .wait
+            .filter(|_| status.reason == hold.status.reason)
+            .map_or(now, |wait| wait.since);
         let handover = Handover {
             workload,
             settings,
             victim,
             awaited: step::awaited(workload, victim, settings.mode, true, now),
             requested_at: hold.spec.requested_at,
-            step_since: deadlines::turn_started_at(input, hold).into_iter().fold(since, Timestamp::max),
+            step_since: deadlines::turn_started_at(input, hold)
+                .into_iter()
+                .fold(since, Timestamp::max),
             is_last_pod: is_last_pod(workload, victim, |pod| is_released(input, plan, pod), now),
         };
         let rejection = rejection(input, &handover, hold, &status, plan);
-        let evidence =
-            |outlook: Outlook| Evidence { is_rejected: rejection.is_some(), ..handover.evidence(outlook, now) };
+        let evidence = |outlook: Outlook| Evidence {
+            is_rejected: rejection.is_some(),
+            ..handover.evidence(outlook, now)
+        };
         // An outlook is expensive, so it is read only if the worst one would end the hold.
-        let worst = Outlook { stranded_since: Some(Timestamp::MIN), ..Outlook::default() };
+        let worst = Outlook {
+            stranded_since: Some(Timestamp::MIN),
+            ..Outlook::default()
+        };
         let needs_outlook = rejection.is_none() && reason(&evidence(worst)).is_none();
         if needs_outlook {
             outlook::request(input, workload, hold, victim, plan);
@@ -157,20 +203,39 @@ pub(super) fn reconcile(input: &Input<'_>, workload: &Workload<'_>, settings: &S
         let known = outlook.or((!needs_outlook).then_some(worst));
         let reason = match known {
             Some(known) => reason(&evidence(known)),
-            None => Some(hold.status.wait.map_or(WaitReason::Progress, |wait| wait.reason)),
+            None => Some(
+                hold.status
+                    .wait
+                    .map_or(WaitReason::Progress, |wait| wait.reason),
+            ),
         };
         let Some(reason) = reason else {
             let evidence = evidence(known.unwrap_or_default());
-            let message = rejection.unwrap_or_else(|| status.ending_message(describe_stall(evidence)));
-            let hold = &HoldView { status, ..hold.clone() };
-            plan.replace(hold, hold_status::release(hold, Outcome::Failed, message, now));
+            let message =
+                rejection.unwrap_or_else(|| status.ending_message(describe_stall(evidence)));
+            let hold = &HoldView {
+                status,
+                ..hold.clone()
+            };
+            plan.replace(
+                hold,
+                hold_status::release(hold, Outcome::Failed, message, now),
+            );
             // The budgets were read for one eviction, so the next hold needs another reconcile.
             outlook = None;
             continue;
         };
-        let stranded_at = outlook.and_then(|outlook| outlook.stranded_since).map(|since| later(since, STALL_WAIT));
-        let progress_ends = [Some(worst), outlook].map(|known| Some(handover.progresses_until(known?, now)));
-        for at in progress_ends.into_iter().chain([stranded_at]).flatten().filter(|at| *at > now) {
+        let stranded_at = outlook
+            .and_then(|outlook| outlook.stranded_since)
+            .map(|since| later(since, STALL_WAIT));
+        let progress_ends =
+            [Some(worst), outlook].map(|known| Some(handover.progresses_until(known?, now)));
+        for at in progress_ends
+            .into_iter()
+            .chain([stranded_at])
+            .flatten()
+            .filter(|at| *at > now)
+        {
             plan.wake(at.min(hold.spec.deadline));
         }
         plan.set_wait(hold, Wait { reason, since });
@@ -185,9 +250,12 @@ fn rejection(
     status: &HoldStatus,
     plan: &mut Plan,
 ) -> Option<String> {
-    let Handover { workload, settings, .. } = handover;
+    let Handover {
+        workload, settings, ..
+    } = handover;
     // Belay's own restart may only be slower than a short `progressDeadlineSeconds`.
-    if workload.supported(settings) == Err(Unsupported::RolloutFailed) && workload.deployment.record_for(hold).is_none()
+    if workload.supported(settings) == Err(Unsupported::RolloutFailed)
+        && workload.deployment.record_for(hold).is_none()
     {
         return Some(Unsupported::RolloutFailed.advice());
     }
@@ -199,8 +267,13 @@ fn rejection(
 }
 
 fn is_released(input: &Input<'_>, plan: &Plan, pod: &PodView) -> bool {
-    let mut holds = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
-    holds.any(|(hold, _)| hold.status.completed_at.is_none() && plan.status_of(hold).phase.is_released())
+    let mut holds = input
+        .holds
+        .iter()
+        .filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
+    holds.any(|(hold, _)| {
+        hold.status.completed_at.is_none() && plan.status_of(hold).phase.is_released()
+    })
 }
 
 /// Explains why a hold has no reason. What the hold was waiting for follows this text.

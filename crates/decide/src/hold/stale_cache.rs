@@ -38,7 +38,9 @@ pub struct PodProtection {
 
 /// Returns whether this response could be caused by a stale cache. `victim` is the cached pod.
 pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -> bool {
-    let Answer::Allow(allowed) = answer else { return false };
+    let Answer::Allow(allowed) = answer else {
+        return false;
+    };
     match allowed {
         Allowed::UnknownPod
         | Allowed::UidMismatch
@@ -58,11 +60,20 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
 
 /// Returns whether the cache shows a running pod that no handover protects, which a newer policy or spec could change.
 pub fn needs_policy(request: &Request<'_>, facts: &Facts<'_>) -> bool {
-    let is_supported =
-        |(workload, protection): (&Workload<'_>, &Protection)| workload.supported(&protection.settings).is_ok();
+    let is_supported = |(workload, protection): (&Workload<'_>, &Protection)| {
+        workload.supported(&protection.settings).is_ok()
+    };
     facts.hold.is_none()
-        && facts.victim.is_some_and(|pod| matches!(needs_no_protection(request, pod), None | Some(Allowed::NotReady)))
-        && !facts.workload.zip(facts.protection).is_some_and(is_supported)
+        && facts.victim.is_some_and(|pod| {
+            matches!(
+                needs_no_protection(request, pod),
+                None | Some(Allowed::NotReady)
+            )
+        })
+        && !facts
+            .workload
+            .zip(facts.protection)
+            .is_some_and(is_supported)
 }
 
 /// Returns what a pod that could not be read may have become: ready. Returns `None` unless a handover would then protect it.
@@ -73,12 +84,25 @@ pub fn assume_ready(
     is_policy_unseen: bool,
     now: Timestamp,
 ) -> Option<PodView> {
-    let is_protected = facts.workload.zip(facts.protection).is_some_and(|(workload, protection)| {
-        workload.supported(&protection.settings).is_ok()
-            && !policy::evictor_matches(&protection.settings.ignore_evictors, request.evictor)
-    });
-    let pod = facts.victim.filter(|pod| (is_protected || is_policy_unseen) && pod.is_active())?;
-    Some(PodView { phase: PodPhase::Running, ready_since: Some(now), ..pod.clone() })
+    let is_protected =
+        facts
+            .workload
+            .zip(facts.protection)
+            .is_some_and(|(workload, protection)| {
+                workload.supported(&protection.settings).is_ok()
+                    && !policy::evictor_matches(
+                        &protection.settings.ignore_evictors,
+                        request.evictor,
+                    )
+            });
+    let pod = facts
+        .victim
+        .filter(|pod| (is_protected || is_policy_unseen) && pod.is_active())?;
+    Some(PodView {
+        phase: PodPhase::Running,
+        ready_since: Some(now),
+        ..pod.clone()
+    })
 }
 
 /// Returns a hold if the live pod needs protection that the cache does not show yet. `first` is the time of the first
@@ -94,10 +118,15 @@ pub fn hold(
     let allow_reason = needs_no_protection(request, live);
     // A pod can be busy without being ready.
     let may_be_busy = matches!(allow_reason, None | Some(Allowed::NotReady)) && protection.rule;
-    let is_eligible = allow_reason.is_none() || allow_reason == Some(Allowed::NotReady) && protection.unready;
-    let is_protected = is_eligible && protection.policy && !rules.ignores_restarter(request.evictor);
+    let is_eligible =
+        allow_reason.is_none() || allow_reason == Some(Allowed::NotReady) && protection.unready;
+    let is_protected =
+        is_eligible && protection.policy && !rules.ignores_restarter(request.evictor);
     let is_ignored = policy::evictor_matches(&rules.ignore_evictors, request.evictor);
-    if !(may_be_busy || is_protected) || is_ignored || now.uptime.saturating_sub(first.uptime) >= STALE_CACHE_GRACE {
+    if !(may_be_busy || is_protected)
+        || is_ignored
+        || now.uptime.saturating_sub(first.uptime) >= STALE_CACHE_GRACE
+    {
         return None;
     }
     let grace = SignedDuration::try_from(STALE_CACHE_GRACE).unwrap_or_default();

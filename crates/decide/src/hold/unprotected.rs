@@ -60,13 +60,19 @@ pub enum Verdict {
 /// Checks a removal against the current facts about the pod's workload and hold.
 pub fn check(removal: &Removal, facts: &Facts<'_>, rules: &Rules, now: Timestamp) -> Verdict {
     let (pod, age) = (&removal.pod, now.duration_since(removal.at));
-    let is_current =
-        |hold: &&HoldView| hold.status.completed_at.is_none_or(|at| at.as_second() >= removal.at.as_second());
+    let is_current = |hold: &&HoldView| {
+        hold.status
+            .completed_at
+            .is_none_or(|at| at.as_second() >= removal.at.as_second())
+    };
     let hold = facts.hold.filter(is_current);
-    if age < SETTLE || hold.is_some_and(|hold| hold.status.outcome.is_none()) && age < OUTCOME_WAIT {
+    if age < SETTLE || hold.is_some_and(|hold| hold.status.outcome.is_none()) && age < OUTCOME_WAIT
+    {
         return Verdict::Undecided;
     }
-    let Some(workload) = facts.workload.filter(|_| !is_drained(pod)) else { return Verdict::NotReported };
+    let Some(workload) = facts.workload.filter(|_| !is_drained(pod)) else {
+        return Verdict::NotReported;
+    };
     let (outcome, cause) = match hold.and_then(|hold| Some((hold.status.outcome?, &hold.status.message))) {
         Some((Outcome::HandedOver | Outcome::NotNeeded, _)) => return Verdict::NotReported,
         // Any other deletion, as by a rollout after a canceled drain, is not the result of the failure.
@@ -94,22 +100,46 @@ pub fn check(removal: &Removal, facts: &Facts<'_>, rules: &Rules, now: Timestamp
         action: "Evict",
         note: format!("Pod {name} left node {node} without its handover, because {cause}"),
     };
-    Verdict::Unprotected { outcome, event: Box::new(event) }
+    Verdict::Unprotected {
+        outcome,
+        event: Box::new(event),
+    }
 }
 
 /// Returns whether the webhook can have allowed the eviction because of its client, which is not known here. The tools
 /// that restart pods drain no nodes.
 fn may_be_exempt(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
     !rules.ignore_evictors.is_empty()
-        || facts.protection.is_some_and(|protection| !protection.settings.ignore_evictors.is_empty())
+        || facts
+            .protection
+            .is_some_and(|protection| !protection.settings.ignore_evictors.is_empty())
         || rules.ignore_restarters && !removal.is_node_drained
 }
 
 /// Returns whether the webhook would have held a pod that has no hold.
 fn needed_hold(removal: &Removal, facts: &Facts<'_>, rules: &Rules) -> bool {
-    let PodView { namespace, name, .. } = &removal.pod;
-    let request = Request { namespace, name, uid: None, dry_run: true, evictor: "", grace_period_seconds: None };
-    let facts = Facts { victim: Some(&removal.pod), hold: None, ..facts.clone() };
-    let then = Moment { wall: removal.at, uptime: Duration::ZERO };
-    matches!(decide(&request, rules, &facts, None, then).answer, Answer::Hold(_))
+    let PodView {
+        namespace, name, ..
+    } = &removal.pod;
+    let request = Request {
+        namespace,
+        name,
+        uid: None,
+        dry_run: true,
+        evictor: "",
+        grace_period_seconds: None,
+    };
+    let facts = Facts {
+        victim: Some(&removal.pod),
+        hold: None,
+        ..facts.clone()
+    };
+    let then = Moment {
+        wall: removal.at,
+        uptime: Duration::ZERO,
+    };
+    matches!(
+        decide(&request, rules, &facts, None, then).answer,
+        Answer::Hold(_)
+    )
 }

@@ -25,11 +25,16 @@ pub fn entry(responders: Option<&Value>, scheduling_group: Option<&Value>) -> Op
     let path = PointerBuf::from_tokens(["spec", "evictionResponders"]);
     let belay_entry = json!({ "name": RESPONDER, "priority": PRIORITY });
     match responders {
-        None | Some(Value::Null) => Some(AddOperation { path, value: json!([belay_entry]) }),
+        None | Some(Value::Null) => Some(AddOperation {
+            path,
+            value: json!([belay_entry]),
+        }),
         Some(Value::Array(others)) => {
             let is_listed = others.iter().any(|other| other["name"] == *RESPONDER);
-            (!is_listed && others.len() < MAX_RESPONDERS)
-                .then(|| AddOperation { path: path.with_trailing_token("-"), value: belay_entry })
+            (!is_listed && others.len() < MAX_RESPONDERS).then(|| AddOperation {
+                path: path.with_trailing_token("-"),
+                value: belay_entry,
+            })
         }
         // The API server rejects such a pod anyway.
         Some(_) => None,

@@ -32,8 +32,7 @@ const UNKNOWN_POD_GRACE: SignedDuration = SignedDuration::from_secs(10);
 const RECORDED: &str = "created an EvictionHold; waiting for the Belay controller to process it";
 
 /// The completion message if the hold could not be created.
-const NOT_RECORDED: &str =
-    "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
+const NOT_RECORDED: &str = "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
 
 /// Delay before an unknown pod is checked again.
 const REQUEUE_AFTER: SignedDuration = SignedDuration::from_secs(1);
@@ -91,13 +90,21 @@ impl Plan {
 pub fn respond(input: &Input<'_>) -> Plan {
     let mut plan = Plan::default();
     let eviction = input.eviction;
-    let pod_holds = || input.holds.iter().copied().filter(|hold| hold.spec.victim_uid == eviction.pod_uid);
+    let pod_holds = || {
+        input
+            .holds
+            .iter()
+            .copied()
+            .filter(|hold| hold.spec.victim_uid == eviction.pod_uid)
+    };
     refresh_last_request(input, pod_holds(), &mut plan);
     if !eviction.is_active() {
         return plan;
     }
     // The controller releases a handover hold when the pod can be evicted. A busy hold must be evaluated each time.
-    let open = |hold: &&HoldView| hold.spec.reason == HoldReason::Handover && !hold.status.phase.is_released();
+    let open = |hold: &&HoldView| {
+        hold.spec.reason == HoldReason::Handover && !hold.status.phase.is_released()
+    };
     if let Some(hold) = pod_holds().find(open) {
         let message = match hold.status.message.as_str() {
             // The hold has no message yet, so keep the last reported one.
@@ -116,11 +123,22 @@ pub fn respond(input: &Input<'_>) -> Plan {
         Answer::Hold(held) => match &decision.record {
             Some(spec) => {
                 let namespace = eviction.object.namespace.clone();
-                let spec = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..spec.clone() };
-                let earlier = pod_holds()
-                    .find(|hold| hold.spec.reason == HoldReason::Handover && spec.reason == HoldReason::Handover);
-                let earlier = earlier.map(|hold| Action::DeleteHold { hold: hold.object() });
-                plan.sequences.push(earlier.into_iter().chain([Action::CreateHold { namespace, spec }]).collect());
+                let spec = HoldSpec {
+                    trigger: HoldTrigger::EvictionRequest,
+                    ..spec.clone()
+                };
+                let earlier = pod_holds().find(|hold| {
+                    hold.spec.reason == HoldReason::Handover && spec.reason == HoldReason::Handover
+                });
+                let earlier = earlier.map(|hold| Action::DeleteHold {
+                    hold: hold.object(),
+                });
+                plan.sequences.push(
+                    earlier
+                        .into_iter()
+                        .chain([Action::CreateHold { namespace, spec }])
+                        .collect(),
+                );
                 if input.now >= create_hold_deadline(eviction, pod_holds()) {
                     plan.fallback = vec![completion(eviction, NOT_RECORDED, input.now)];
                 }
@@ -129,94 +147,168 @@ pub fn respond(input: &Input<'_>) -> Plan {
             }
             None => report(eviction, &held.awaited, held.deadline, input.now, &mut plan),
         },
-        Answer::Allow(Allowed::UnknownPod | Allowed::NotSynced) if is_within_unknown_pod_grace(eviction, input.now) => {
+        Answer::Allow(Allowed::UnknownPod | Allowed::NotSynced)
+            if is_within_unknown_pod_grace(eviction, input.now) =>
+        {
             plan.wake(REQUEUE_AFTER, input.now);
         }
         Answer::Allow(reason) => {
             let released = pod_holds().max_by_key(|hold| (hold.status.released_at, &hold.name));
-            complete(eviction, &final_message(released, reason), input.now, &mut plan);
+            complete(
+                eviction,
+                &final_message(released, reason),
+                input.now,
+                &mut plan,
+            );
         }
     }
     plan
 }
 
 fn is_within_unknown_pod_grace(eviction: &EvictionView, now: Timestamp) -> bool {
-    eviction.reported.started.is_some_and(|since| now.duration_since(since) < UNKNOWN_POD_GRACE)
+    eviction
+        .reported
+        .started
+        .is_some_and(|since| now.duration_since(since) < UNKNOWN_POD_GRACE)
 }
 
 /// Reports progress if it changed or a heartbeat is due.
-fn report(eviction: &EvictionView, message: &str, deadline: Timestamp, now: Timestamp, plan: &mut Plan) {
+fn report(
+    eviction: &EvictionView,
+    message: &str,
+    deadline: Timestamp,
+    now: Timestamp,
+    plan: &mut Plan,
+) {
     let reported = &eviction.reported;
     let message = truncate_message(message);
     // The API server rejects an expected completion time in the past.
-    let expected = Some(whole_seconds(deadline)).filter(|at| *at > now).or(reported.expected);
+    let expected = Some(whole_seconds(deadline))
+        .filter(|at| *at > now)
+        .or(reported.expected);
     let has_changed = message != reported.message || expected != reported.expected;
     let due = reported.heartbeat.map_or(now, |last| {
-        last.saturating_add(if has_changed { MIN_REPORT_INTERVAL } else { HEARTBEAT }).unwrap_or(Timestamp::MAX)
+        last.saturating_add(if has_changed {
+            MIN_REPORT_INTERVAL
+        } else {
+            HEARTBEAT
+        })
+        .unwrap_or(Timestamp::MAX)
     });
     if due > now {
         plan.wake(SignedDuration::ZERO, due);
         return;
     }
     let heartbeat = Some(not_before(now, [reported.started, reported.heartbeat]));
-    let report = Report { heartbeat, expected, completed: None, message };
-    plan.sequences.push(vec![Action::Respond { eviction: eviction.object.clone(), report }]);
+    let report = Report {
+        heartbeat,
+        expected,
+        completed: None,
+        message,
+    };
+    plan.sequences.push(vec![Action::Respond {
+        eviction: eviction.object.clone(),
+        report,
+    }]);
     plan.wake(HEARTBEAT, now);
 }
 
 fn complete(eviction: &EvictionView, message: &str, now: Timestamp, plan: &mut Plan) {
-    plan.sequences.push(vec![completion(eviction, message, now)]);
+    plan.sequences
+        .push(vec![completion(eviction, message, now)]);
 }
 
 fn completion(eviction: &EvictionView, message: &str, now: Timestamp) -> Action {
-    let completed = Some(not_before(now, [eviction.reported.started, eviction.reported.heartbeat]));
-    let report = Report { completed, message: truncate_message(message), ..Report::default() };
-    Action::Respond { eviction: eviction.object.clone(), report }
+    let completed = Some(not_before(
+        now,
+        [eviction.reported.started, eviction.reported.heartbeat],
+    ));
+    let report = Report {
+        completed,
+        message: truncate_message(message),
+        ..Report::default()
+    };
+    Action::Respond {
+        eviction: eviction.object.clone(),
+        report,
+    }
 }
 
 /// Returns when to stop trying to create a hold, counted from the last report or from the release of an earlier hold.
-fn create_hold_deadline<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a HoldView>) -> Timestamp {
+fn create_hold_deadline<'a>(
+    eviction: &EvictionView,
+    holds: impl Iterator<Item = &'a HoldView>,
+) -> Timestamp {
     let reported = &eviction.reported;
     let released = holds.filter_map(|hold| hold.status.released_at);
-    let last = [reported.started, reported.heartbeat].into_iter().flatten().chain(released).max();
+    let last = [reported.started, reported.heartbeat]
+        .into_iter()
+        .flatten()
+        .chain(released)
+        .max();
     // The API server never serves an active responder without a start time.
-    last.map_or(Timestamp::MAX, |last| last.saturating_add(CREATE_HOLD_TIMEOUT).unwrap_or(Timestamp::MAX))
+    last.map_or(Timestamp::MAX, |last| {
+        last.saturating_add(CREATE_HOLD_TIMEOUT)
+            .unwrap_or(Timestamp::MAX)
+    })
 }
 
 /// Returns the outcome of the last hold, or the reason why the pod is not held.
 fn final_message(released: Option<&HoldView>, reason: &Allowed) -> String {
-    if let (Allowed::Released | Allowed::ReleasedUnreplaced(_) | Allowed::Terminating, Some(hold)) = (reason, released)
+    if let (Allowed::Released | Allowed::ReleasedUnreplaced(_) | Allowed::Terminating, Some(hold)) =
+        (reason, released)
     {
-        let outcome = hold.status.outcome.map_or(Phase::Released.as_str(), Outcome::as_str);
+        let outcome = hold
+            .status
+            .outcome
+            .map_or(Phase::Released.as_str(), Outcome::as_str);
         return format!("{outcome}: {}", hold.status.message);
     }
-    let why = reason.explanation().unwrap_or_else(|| "Belay is not holding this pod".to_owned());
+    let why = reason
+        .explanation()
+        .unwrap_or_else(|| "Belay is not holding this pod".to_owned());
     format!("{}: {why}", reason.reason())
 }
 
 /// Refreshes `lastRequestedAt` while the Eviction is requested. Unlike an eviction client, an Eviction does not retry,
 /// so the handover would otherwise look abandoned.
-fn refresh_last_request<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a HoldView>, plan: &mut Plan) {
+fn refresh_last_request<'a>(
+    input: &Input<'_>,
+    holds: impl Iterator<Item = &'a HoldView>,
+    plan: &mut Plan,
+) {
     if !input.eviction.is_requested() || input.eviction.evicted || input.eviction.state.is_none() {
         return;
     }
     let needs_refresh = |hold: &&HoldView| {
         // A hold released before this activation belongs to an earlier drain, or the webhook refreshes it.
-        let is_current = hold
-            .status
-            .released_at
-            .is_none_or(|at| input.eviction.reported.started.is_some_and(|activated_at| activated_at <= at));
+        let is_current = hold.status.released_at.is_none_or(|at| {
+            input
+                .eviction
+                .reported
+                .started
+                .is_some_and(|activated_at| activated_at <= at)
+        });
         // The responder's own hold is not refreshed before the handover starts: `withdrawn` relies on the unset time.
         let can_refresh = input.begun || hold.spec.trigger == HoldTrigger::Eviction;
-        hold.spec.reason == HoldReason::Handover && hold.status.phase < Phase::Completed && is_current && can_refresh
+        hold.spec.reason == HoldReason::Handover
+            && hold.status.phase < Phase::Completed
+            && is_current
+            && can_refresh
     };
     for hold in holds.filter(needs_refresh) {
-        let last = hold.status.last_requested_at.unwrap_or(hold.spec.requested_at);
+        let last = hold
+            .status
+            .last_requested_at
+            .unwrap_or(hold.spec.requested_at);
         let elapsed = input.now.duration_since(last);
         if elapsed < HEARTBEAT {
             plan.wake(HEARTBEAT, last);
         } else {
-            plan.sequences.push(vec![Action::RecordRequest { hold: hold.object(), at: whole_seconds(input.now) }]);
+            plan.sequences.push(vec![Action::RecordRequest {
+                hold: hold.object(),
+                at: whole_seconds(input.now),
+            }]);
             plan.wake(HEARTBEAT, input.now);
         }
     }
@@ -233,7 +325,9 @@ pub fn withdrawn(
 ) -> Vec<Vec<Action>> {
     let is_still_requested = |hold: &HoldView| {
         let uid = &hold.spec.victim_uid;
-        evictions.iter().any(|eviction| eviction.pod_uid == *uid && eviction.is_requested())
+        evictions
+            .iter()
+            .any(|eviction| eviction.pod_uid == *uid && eviction.is_requested())
     };
     let responder_holds = holds.iter().filter(|hold| {
         hold.spec.trigger == HoldTrigger::EvictionRequest
@@ -241,15 +335,27 @@ pub fn withdrawn(
             && !hold.status.phase.is_released()
     });
     // Before a handover starts, only the webhook sets this time, so another client also requests the eviction.
-    let without_other_client = responder_holds.filter(|hold| hold.status.last_requested_at.is_none());
-    let withdrawn_holds = without_other_client.filter(|hold| !is_still_requested(hold) && !begun(hold));
-    withdrawn_holds.map(|hold| vec![Action::DeleteHold { hold: hold.object() }, withdrawn_event(hold)]).collect()
+    let without_other_client =
+        responder_holds.filter(|hold| hold.status.last_requested_at.is_none());
+    let withdrawn_holds =
+        without_other_client.filter(|hold| !is_still_requested(hold) && !begun(hold));
+    withdrawn_holds
+        .map(|hold| {
+            vec![
+                Action::DeleteHold {
+                    hold: hold.object(),
+                },
+                withdrawn_event(hold),
+            ]
+        })
+        .collect()
 }
 
 fn withdrawn_event(hold: &HoldView) -> Action {
     let (victim, requester) = (&hold.spec.victim_name, &hold.spec.evictor);
-    let note =
-        format!("Canceled the handover of pod {victim} before it started: {requester} withdrew its EvictionRequest");
+    let note = format!(
+        "Canceled the handover of pod {victim} before it started: {requester} withdrew its EvictionRequest"
+    );
     Action::Event(Event {
         namespace: hold.namespace.clone(),
         regarding: Reference::workload_of(&hold.spec),
@@ -264,7 +370,12 @@ fn withdrawn_event(hold: &HoldView) -> Action {
 /// Returns `now` in whole seconds, but no earlier than any of `earlier`. The API server tolerates 30 seconds of clock
 /// skew, but rejects a time before a previously reported one.
 fn not_before<const N: usize>(now: Timestamp, earlier: [Option<Timestamp>; N]) -> Timestamp {
-    earlier.into_iter().flatten().chain([whole_seconds(now)]).max().unwrap_or(now)
+    earlier
+        .into_iter()
+        .flatten()
+        .chain([whole_seconds(now)])
+        .max()
+        .unwrap_or(now)
 }
 
 /// Truncates a time to whole seconds, as the API stores it.

@@ -43,7 +43,9 @@ impl LastPod {
     /// Returns whether the pod waits for a neighbor. It never waits for one that can wait for it.
     pub fn waits_for(self, neighbor: Neighbor, client: ClientOrder) -> bool {
         let cause = match neighbor.activity {
-            Activity::Queued(_) if !client.evicts_alongside(self.group, neighbor.group) => return false,
+            Activity::Queued(_) if !client.evicts_alongside(self.group, neighbor.group) => {
+                return false;
+            }
             Activity::Queued(cause) => cause,
             Activity::Held(cause) => Some(cause),
             Activity::Terminating => None,

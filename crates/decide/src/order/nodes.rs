@@ -154,14 +154,23 @@ pub fn next_node<U: Upgrade>(
     if let Some(dependency) = upgrade.missing_dependency() {
         return Err(Delay::Dependency(dependency));
     }
-    let Err(delay) = check(upgrade, window, 0) else { return Ok(0) };
-    let considered = if can_reorder && window.limit > 1 { queued.min(LOOKAHEAD) } else { 1 };
-    (1..considered).find(|node| upgrade.stage(*node) == stage && check(upgrade, window, *node).is_ok()).ok_or(delay)
+    let Err(delay) = check(upgrade, window, 0) else {
+        return Ok(0);
+    };
+    let considered = if can_reorder && window.limit > 1 {
+        queued.min(LOOKAHEAD)
+    } else {
+        1
+    };
+    (1..considered)
+        .find(|node| upgrade.stage(*node) == stage && check(upgrade, window, *node).is_ok())
+        .ok_or(delay)
 }
 
 fn check<U: Upgrade>(upgrade: &mut U, window: Window, node: usize) -> Result<(), Delay<U::Group>> {
     let mut groups = upgrade.groups(node).into_iter();
-    if let Some((group, _)) = groups.find(|(group, pods)| !upgrade.replicas(*group).can_lose(*pods)) {
+    if let Some((group, _)) = groups.find(|(group, pods)| !upgrade.replicas(*group).can_lose(*pods))
+    {
         return Err(Delay::Unavailable(group));
     }
     if window.in_progress == 0 {

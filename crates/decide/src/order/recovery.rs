@@ -34,25 +34,40 @@ pub struct RecoveryWatch {
 
 impl RecoveryWatch {
     /// Records an observation. The workload is stalled if it has made no progress for `patience`.
-    pub fn observe(&mut self, seen: &Observation<'_>, patience: SignedDuration, now: Timestamp) -> Recovery {
-        let count =
-            |is_counted: &dyn Fn(&PodView) -> bool| seen.others.iter().filter(|pod| is_counted(pod)).count() as u32;
+    pub fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        patience: SignedDuration,
+        now: Timestamp,
+    ) -> Recovery {
+        let count = |is_counted: &dyn Fn(&PodView) -> bool| {
+            seen.others.iter().filter(|pod| is_counted(pod)).count() as u32
+        };
         let is_available = |pod: &PodView| pod.is_available(seen.min_ready_seconds, now);
-        let is_starting = |pod: &PodView| pod.node.is_some() && pod.problem.is_none() && !is_available(pod);
-        let is_new =
-            |pod: &PodView| pod.phase == PodPhase::Pending && now.duration_since(pod.created_at) <= MAX_PENDING;
+        let is_starting =
+            |pod: &PodView| pod.node.is_some() && pod.problem.is_none() && !is_available(pod);
+        let is_new = |pod: &PodView| {
+            pod.phase == PodPhase::Pending && now.duration_since(pod.created_at) <= MAX_PENDING
+        };
         let ready = count(&|pod| pod.ready_since.is_some());
         let available = count(&is_available);
         let total = ready + seen.serving;
         // The forecast assumes that a new pod becomes ready.
-        self.most_ready = self.most_ready.max(total + count(&|pod| is_starting(pod) && is_new(pod)));
+        self.most_ready = self
+            .most_ready
+            .max(total + count(&|pod| is_starting(pod) && is_new(pod)));
         let expected = self.most_ready.min(seen.replicas.unwrap_or(u32::MAX));
         let started_at = *self.started_at.get_or_insert(now);
-        let is_replacement = |pod: &PodView| started_at.duration_since(pod.created_at) <= MAX_PENDING;
-        let advances = |pod: &PodView| is_replacement(pod) && (is_starting(pod) || pod.unschedulable && seen.scale_up);
+        let is_replacement =
+            |pod: &PodView| started_at.duration_since(pod.created_at) <= MAX_PENDING;
+        let advances = |pod: &PodView| {
+            is_replacement(pod) && (is_starting(pod) || pod.unschedulable && seen.scale_up)
+        };
         let makes_progress = seen.is_terminating || ready > available || count(&advances) > 0;
-        let since =
-            self.latest.filter(|(before, _)| *before == total && !makes_progress).map_or(now, |(_, since)| since);
+        let since = self
+            .latest
+            .filter(|(before, _)| *before == total && !makes_progress)
+            .map_or(now, |(_, since)| since);
         self.latest = Some((total, since));
         Recovery {
             ready,

@@ -14,7 +14,10 @@ impl Pod {
     /// Returns whether the pod is ready, and is not about to stop.
     pub fn is_serving(&self) -> bool {
         self.readiness == Readiness::Ready
-            && matches!(self.state, State::Running | State::HandingOver { .. } | State::Held { .. })
+            && matches!(
+                self.state,
+                State::Running | State::HandingOver { .. } | State::Held { .. }
+            )
     }
 }
 

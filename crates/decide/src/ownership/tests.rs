@@ -33,7 +33,10 @@ fn recorded(entry: RecordEntry) -> Record {
 }
 
 fn present(value: Option<&str>) -> BTreeMap<Key, String> {
-    value.map(|value| (key(), value.to_owned())).into_iter().collect()
+    value
+        .map(|value| (key(), value.to_owned()))
+        .into_iter()
+        .collect()
 }
 
 fn wanted(value: Option<&str>) -> BTreeMap<Key, Option<String>> {
@@ -52,7 +55,10 @@ fn format_outcome(outcome: &Outcome) -> (String, String, &'static str) {
         Some(None) => "given up".to_owned(),
         Some(Some(value)) => value.clone(),
     };
-    let flag = match (outcome.yielded.contains(&key()), outcome.restored.contains(&key())) {
+    let flag = match (
+        outcome.yielded.contains(&key()),
+        outcome.restored.contains(&key()),
+    ) {
         (false, false) => "",
         (true, false) => "yielded",
         (false, true) => "restored",
@@ -88,8 +94,22 @@ fn every_combination_of_recorded_present_and_desired() {
         (NEW, Some("new"), Some("new"), "nothing", "new", ""),
         // Another client changed Belay's value.
         (OLD, Some("theirs"), None, "nothing", "none", "yielded"),
-        (OLD, Some("theirs"), Some("new"), "nothing", "none", "yielded"),
-        (NEW, Some("theirs"), Some("new"), "nothing", "none", "yielded"),
+        (
+            OLD,
+            Some("theirs"),
+            Some("new"),
+            "nothing",
+            "none",
+            "yielded",
+        ),
+        (
+            NEW,
+            Some("theirs"),
+            Some("new"),
+            "nothing",
+            "none",
+            "yielded",
+        ),
         // The key is yielded even if it was changed to the desired value.
         (OLD, Some("new"), Some("new"), "nothing", "none", "yielded"),
         // Another client removed Belay's value.
@@ -98,10 +118,19 @@ fn every_combination_of_recorded_present_and_desired() {
         (NEW, None, Some("new"), "write new", "new", "restored"),
     ];
     for (record, current, desired, change, new_entry, flag) in table {
-        let outcome =
-            reconcile(&recorded(record), &present(current), &wanted(desired), &mut Removals::default(), after(0));
+        let outcome = reconcile(
+            &recorded(record),
+            &present(current),
+            &wanted(desired),
+            &mut Removals::default(),
+            after(0),
+        );
         let expected = (change.to_owned(), new_entry.to_owned(), flag);
-        assert_eq!(format_outcome(&outcome), expected, "recorded {record:?}, present {current:?}, wanted {desired:?}");
+        assert_eq!(
+            format_outcome(&outcome),
+            expected,
+            "recorded {record:?}, present {current:?}, wanted {desired:?}"
+        );
     }
 }
 
@@ -110,25 +139,64 @@ fn keys_outside_desired_are_not_modified() {
     let mut record = recorded(RecordEntry::Value("old"));
     record.insert(other(), "ours".into());
     let current = BTreeMap::from([(key(), "old".to_owned()), (other(), "changed".to_owned())]);
-    let outcome = reconcile(&record, &current, &wanted(Some("new")), &mut Removals::default(), after(0));
-    assert_eq!(outcome.changes, BTreeMap::from([(key(), Some("new".to_owned()))]));
+    let outcome = reconcile(
+        &record,
+        &current,
+        &wanted(Some("new")),
+        &mut Removals::default(),
+        after(0),
+    );
+    assert_eq!(
+        outcome.changes,
+        BTreeMap::from([(key(), Some("new".to_owned()))])
+    );
     assert_eq!(outcome.record.written(&other()), Some("ours"));
-    assert_eq!((outcome.yielded, outcome.restored), (BTreeSet::new(), BTreeSet::new()));
+    assert_eq!(
+        (outcome.yielded, outcome.restored),
+        (BTreeSet::new(), BTreeSet::new())
+    );
 }
 
 #[test]
 fn label_and_annotation_with_same_name_are_distinct() {
-    let (label, annotation) = (Key::label("example.com/x"), Key::annotation("example.com/x"));
-    let desired = BTreeMap::from([(label.clone(), Some("l".to_owned())), (annotation.clone(), Some("a".to_owned()))]);
+    let (label, annotation) = (
+        Key::label("example.com/x"),
+        Key::annotation("example.com/x"),
+    );
+    let desired = BTreeMap::from([
+        (label.clone(), Some("l".to_owned())),
+        (annotation.clone(), Some("a".to_owned())),
+    ]);
     let foreign_label = BTreeMap::from([(label.clone(), "theirs".to_owned())]);
-    let outcome = reconcile(&Record::default(), &foreign_label, &desired, &mut Removals::default(), after(0));
-    assert_eq!(outcome.changes, BTreeMap::from([(annotation.clone(), Some("a".to_owned()))]));
+    let outcome = reconcile(
+        &Record::default(),
+        &foreign_label,
+        &desired,
+        &mut Removals::default(),
+        after(0),
+    );
+    assert_eq!(
+        outcome.changes,
+        BTreeMap::from([(annotation.clone(), Some("a".to_owned()))])
+    );
 
-    let outcome = reconcile(&Record::default(), &BTreeMap::new(), &desired, &mut Removals::default(), after(0));
+    let outcome = reconcile(
+        &Record::default(),
+        &BTreeMap::new(),
+        &desired,
+        &mut Removals::default(),
+        after(0),
+    );
     let rendered = outcome.record.render().unwrap();
-    assert_eq!(rendered, r#"{"example.com/x":"a","label:example.com/x":"l"}"#);
+    assert_eq!(
+        rendered,
+        r#"{"example.com/x":"a","label:example.com/x":"l"}"#
+    );
     let read = Record::parse(Some(&rendered));
-    assert_eq!((read.written(&label), read.written(&annotation)), (Some("l"), Some("a")));
+    assert_eq!(
+        (read.written(&label), read.written(&annotation)),
+        (Some("l"), Some("a"))
+    );
 }
 
 /// Observes the key as removed at each of `times`, with a new resource version, and returns the result of each.
@@ -136,7 +204,13 @@ fn removed_at(times: &[i64]) -> Vec<&'static str> {
     let (mut record, mut removals) = (recorded(RecordEntry::Value("v")), Removals::default());
     let results = times.iter().enumerate().map(|(version, seconds)| {
         removals.observe(&version.to_string());
-        let outcome = reconcile(&record, &BTreeMap::new(), &wanted(Some("v")), &mut removals, after(*seconds));
+        let outcome = reconcile(
+            &record,
+            &BTreeMap::new(),
+            &wanted(Some("v")),
+            &mut removals,
+            after(*seconds),
+        );
         record = outcome.record.clone();
         format_outcome(&outcome).2
     });
@@ -169,8 +243,14 @@ fn three_removals_within_an_hour_yield_key() {
 #[test]
 fn removals_are_counted_per_key() {
     let mut removals = Removals::default();
-    let record = Record(BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]));
-    let desired = BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]);
+    let record = Record(BTreeMap::from([
+        (key(), Some("v".to_owned())),
+        (other(), Some("w".to_owned())),
+    ]));
+    let desired = BTreeMap::from([
+        (key(), Some("v".to_owned())),
+        (other(), Some("w".to_owned())),
+    ]);
     let mut reconcile_version = |version: &str, current: &BTreeMap<Key, String>| {
         removals.observe(version);
         reconcile(&record, current, &desired, &mut removals, after(0))
@@ -178,9 +258,15 @@ fn removals_are_counted_per_key() {
     let both_removed = BTreeMap::new();
     let one_removed = BTreeMap::from([(other(), "w".to_owned())]);
     assert_eq!(reconcile_version("1", &both_removed).restored.len(), 2);
-    assert_eq!(reconcile_version("2", &one_removed).restored, BTreeSet::from([key()]));
+    assert_eq!(
+        reconcile_version("2", &one_removed).restored,
+        BTreeSet::from([key()])
+    );
     let third = reconcile_version("3", &both_removed);
-    assert_eq!((third.yielded, third.restored), (BTreeSet::from([key()]), BTreeSet::from([other()])));
+    assert_eq!(
+        (third.yielded, third.restored),
+        (BTreeSet::from([key()]), BTreeSet::from([other()]))
+    );
     assert!(third.record.is_given_up(&key()) && third.record.written(&other()) == Some("w"));
 }
 
@@ -200,14 +286,27 @@ fn removal_observed_repeatedly_counts_once() {
         format_outcome(&outcome).2
     };
     assert_eq!(
-        [reconcile_version("1"), reconcile_version("1"), reconcile_version("1"), reconcile_version("1")],
+        [
+            reconcile_version("1"),
+            reconcile_version("1"),
+            reconcile_version("1"),
+            reconcile_version("1")
+        ],
         ["restored"; 4]
     );
     assert_eq!(
-        [reconcile_version("2"), reconcile_version("2"), reconcile_version("3")],
+        [
+            reconcile_version("2"),
+            reconcile_version("2"),
+            reconcile_version("3")
+        ],
         ["restored", "restored", "yielded"]
     );
-    assert_eq!(reconcile_version("3"), "yielded", "the same version gives the same result");
+    assert_eq!(
+        reconcile_version("3"),
+        "yielded",
+        "the same version gives the same result"
+    );
 }
 
 #[test]
@@ -221,7 +320,11 @@ fn holder_identifies_key_owner() {
         (RecordEntry::GivenUp, None, Holder::Other),
         (RecordEntry::GivenUp, Some("x"), Holder::Other),
     ] {
-        assert_eq!(holder(&recorded(record), &key(), current), expected, "{record:?} {current:?}");
+        assert_eq!(
+            holder(&recorded(record), &key(), current),
+            expected,
+            "{record:?} {current:?}"
+        );
     }
 }
 
@@ -235,9 +338,20 @@ fn removes_only_unchanged_owned_keys() {
         (removed, Some("v".to_owned())),
         (given_up.clone(), None),
     ]));
-    let current = [(ours.clone(), "v"), (changed, "x"), (given_up, "v"), (theirs, "v")];
-    let current = current.into_iter().map(|(key, value)| (key, value.to_owned())).collect();
-    assert_eq!(remove_owned(&record, &current), BTreeMap::from([(ours, None)]));
+    let current = [
+        (ours.clone(), "v"),
+        (changed, "x"),
+        (given_up, "v"),
+        (theirs, "v"),
+    ];
+    let current = current
+        .into_iter()
+        .map(|(key, value)| (key, value.to_owned()))
+        .collect();
+    assert_eq!(
+        remove_owned(&record, &current),
+        BTreeMap::from([(ours, None)])
+    );
 }
 
 #[test]
@@ -259,26 +373,47 @@ fn invalid_record_is_treated_as_empty() {
         assert!(Record::parse(Some(junk)).is_empty(), "{junk}");
     }
     assert!(Record::parse(None).is_empty() && Record::parse(Some("{}")).is_empty());
-    assert_eq!(Record::default().render(), None, "an empty record has no annotation");
+    assert_eq!(
+        Record::default().render(),
+        None,
+        "an empty record has no annotation"
+    );
 }
 
 #[test]
 fn drop_given_up_removes_only_listed_keys() {
-    let mut record =
-        Record(BTreeMap::from([(key(), None), (other(), None), (Key::label("kept"), Some("v".to_owned()))]));
+    let mut record = Record(BTreeMap::from([
+        (key(), None),
+        (other(), None),
+        (Key::label("kept"), Some("v".to_owned())),
+    ]));
     record.drop_given_up(&BTreeMap::from([(key(), 0), (Key::label("kept"), 0)]));
-    let expected = Record(BTreeMap::from([(other(), None), (Key::label("kept"), Some("v".to_owned()))]));
+    let expected = Record(BTreeMap::from([
+        (other(), None),
+        (Key::label("kept"), Some("v".to_owned())),
+    ]));
     assert_eq!(record, expected);
 }
 
 fn keys() -> impl Strategy<Value = Key> {
     // Kubernetes keys cannot contain a colon.
     let name = "[a-z0-9./_-]{1,12}|label|[\"\\\\/\u{e4}]{1,3}";
-    (any::<bool>(), name).prop_map(|(is_label, name)| if is_label { Key::label(&name) } else { Key::annotation(&name) })
+    (any::<bool>(), name).prop_map(|(is_label, name)| {
+        if is_label {
+            Key::label(&name)
+        } else {
+            Key::annotation(&name)
+        }
+    })
 }
 
 fn values() -> impl Strategy<Value = Option<String>> {
-    prop_oneof![Just(None), "[ -~]{0,8}".prop_map(Some), "\\PC{0,8}".prop_map(Some), Just(Some("null".to_owned()))]
+    prop_oneof![
+        Just(None),
+        "[ -~]{0,8}".prop_map(Some),
+        "\\PC{0,8}".prop_map(Some),
+        Just(Some("null".to_owned()))
+    ]
 }
 
 proptest! {

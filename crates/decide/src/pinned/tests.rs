@@ -15,7 +15,10 @@ const REQUEST: Request<'static> = Request {
 };
 
 fn at(seconds: u32) -> Moment {
-    Moment { wall: after(seconds.into()), uptime: Duration::from_secs(seconds.into()) }
+    Moment {
+        wall: after(seconds.into()),
+        uptime: Duration::from_secs(seconds.into()),
+    }
 }
 
 fn candidate(scene: &Scene, request: &Request<'_>, by_rule: &BusyRuleResult) -> Option<LastPod> {
@@ -43,22 +46,55 @@ fn unprotected() -> Scene {
 
 #[test]
 fn only_a_ready_pod_that_would_stop_now_is_a_candidate() {
-    let recreate = |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
+    let recreate =
+        |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
     let table = [
         ("unprotected", unprotected(), true),
-        ("unsupported", Scene::quiet().with(|scene| scene.deployment.template.is_pinned_to_node = true), true),
+        (
+            "unsupported",
+            Scene::quiet().with(|scene| scene.deployment.template.is_pinned_to_node = true),
+            true,
+        ),
         ("before a Recreate restart", recreate(Scene::quiet()), true),
-        ("during a Recreate restart", recreate(Scene::requested()), false),
-        ("unready, with Recreate", recreate(Scene::quiet()).with(|scene| scene.victim().ready_since = None), false),
+        (
+            "during a Recreate restart",
+            recreate(Scene::requested()),
+            false,
+        ),
+        (
+            "unready, with Recreate",
+            recreate(Scene::quiet()).with(|scene| scene.victim().ready_since = None),
+            false,
+        ),
         ("before a handover", Scene::quiet(), false),
-        ("released", Scene::requested().with(|scene| scene.holds[0].status.phase = Phase::Released), false),
-        ("scaled to zero", Scene::quiet().with(|scene| scene.deployment.replicas = 0), false),
-        ("unready", unprotected().with(|scene| scene.victim().ready_since = None), false),
-        ("terminating", unprotected().with(|scene| scene.victim().terminating = true), false),
+        (
+            "released",
+            Scene::requested().with(|scene| scene.holds[0].status.phase = Phase::Released),
+            false,
+        ),
+        (
+            "scaled to zero",
+            Scene::quiet().with(|scene| scene.deployment.replicas = 0),
+            false,
+        ),
+        (
+            "unready",
+            unprotected().with(|scene| scene.victim().ready_since = None),
+            false,
+        ),
+        (
+            "terminating",
+            unprotected().with(|scene| scene.victim().terminating = true),
+            false,
+        ),
     ];
     for (name, scene, expected) in table {
         for dry_run in [false, true] {
-            let found = candidate(&scene, &Request { dry_run, ..REQUEST }, &BusyRuleResult::NoRule);
+            let found = candidate(
+                &scene,
+                &Request { dry_run, ..REQUEST },
+                &BusyRuleResult::NoRule,
+            );
             assert_eq!(found.is_some(), expected, "{name}, dry run: {dry_run}");
         }
     }
@@ -67,21 +103,47 @@ fn only_a_ready_pod_that_would_stop_now_is_a_candidate() {
 #[test]
 fn exempt_request_has_no_candidate() {
     let table = [
-        Request { namespace: "kube-system", ..REQUEST },
-        Request { evictor: "descheduler", ..REQUEST },
-        Request { evictor: "system:serviceaccount:kube-system:vpa-updater", ..REQUEST },
-        Request { uid: Some("another"), ..REQUEST },
+        Request {
+            namespace: "kube-system",
+            ..REQUEST
+        },
+        Request {
+            evictor: "descheduler",
+            ..REQUEST
+        },
+        Request {
+            evictor: "system:serviceaccount:kube-system:vpa-updater",
+            ..REQUEST
+        },
+        Request {
+            uid: Some("another"),
+            ..REQUEST
+        },
     ];
     for request in table {
-        assert_eq!(candidate(&unprotected(), &request, &BusyRuleResult::NoRule), None, "{request:?}");
+        assert_eq!(
+            candidate(&unprotected(), &request, &BusyRuleResult::NoRule),
+            None,
+            "{request:?}"
+        );
     }
 }
 
 #[test]
 fn pod_with_a_busy_rule_is_a_candidate_only_while_idle() {
     let with_step = |step| candidate(&unprotected(), &REQUEST, &BusyRuleResult::Evaluated(step));
-    assert_eq!(with_step(Step::Pass(PassReason::Idle)), Some(LastPod { can_become_busy: true, ..LastPod::default() }));
-    let timed_out = BusyDecision { answer: Answer::Allow(Allowed::DeadlinePassed), memory: None, record: None };
+    assert_eq!(
+        with_step(Step::Pass(PassReason::Idle)),
+        Some(LastPod {
+            can_become_busy: true,
+            ..LastPod::default()
+        })
+    );
+    let timed_out = BusyDecision {
+        answer: Answer::Allow(Allowed::DeadlinePassed),
+        memory: None,
+        record: None,
+    };
     assert_eq!(with_step(Step::Decided(Box::new(timed_out))), None);
 }
 
@@ -95,8 +157,12 @@ fn leaving_pod_is_awaited_within_its_grace_period_and_the_limit_of_the_holds() {
         (Some(10), 630, None),
         (Some(40), 10, None),
     ] {
-        let mut pod = PodView { terminating: deletion.is_some(), ..pod("web", OLD, "node-1") };
-        pod.shutdown.deletion_second = deletion.map_or(0, |second| after(second).as_second() as u32);
+        let mut pod = PodView {
+            terminating: deletion.is_some(),
+            ..pod("web", OLD, "node-1")
+        };
+        pod.shutdown.deletion_second =
+            deletion.map_or(0, |second| after(second).as_second() as u32);
         let awaited = Awaited::leaving(&pod, after(limit), after(10));
         assert_eq!(
             awaited.map(|it| (it.deadline, it.has_started())),
@@ -106,8 +172,16 @@ fn leaving_pod_is_awaited_within_its_grace_period_and_the_limit_of_the_holds() {
 }
 
 fn neighbor(name: &str, is_recorded: bool, deadline: i64) -> Awaited {
-    let activity = if is_recorded { Activity::Held(Cause::Handover) } else { Activity::Queued(Some(Cause::Handover)) };
-    Awaited { pod: pod(name, OLD, "node-1"), activity, deadline: after(deadline) }
+    let activity = if is_recorded {
+        Activity::Held(Cause::Handover)
+    } else {
+        Activity::Queued(Some(Cause::Handover))
+    };
+    Awaited {
+        pod: pod(name, OLD, "node-1"),
+        activity,
+        deadline: after(deadline),
+    }
 }
 
 /// Sends requests at these seconds, each with these neighbors, and returns the responses.
@@ -122,7 +196,14 @@ fn drain(
     let pinned = PinnedPod { pod: &pod, removal };
     let mut memory = None;
     let respond = |(second, neighbors): &(u32, &[Awaited])| {
-        let decision = decide(request, &Rules::default(), &pinned, neighbors, memory, at(*second));
+        let decision = decide(
+            request,
+            &Rules::default(),
+            &pinned,
+            neighbors,
+            memory,
+            at(*second),
+        );
         memory = Some(decision.memory);
         decision.held
     };
@@ -131,25 +212,53 @@ fn drain(
 
 #[test]
 fn hold_ends_with_the_other_holds() {
-    let (open, unrequested) = (&[neighbor("web", true, 600)][..], &[neighbor("web", false, 900)][..]);
+    let (open, unrequested) = (
+        &[neighbor("web", true, 600)][..],
+        &[neighbor("web", false, 900)][..],
+    );
     let table = [
-        ("the other hold ends", vec![(0, unrequested), (5, open), (300, open), (305, &[])], "held held held allowed"),
-        ("its deadline passes", vec![(0, open), (599, open), (600, open)], "held held allowed"),
+        (
+            "the other hold ends",
+            vec![(0, unrequested), (5, open), (300, open), (305, &[])],
+            "held held held allowed",
+        ),
+        (
+            "its deadline passes",
+            vec![(0, open), (599, open), (600, open)],
+            "held held allowed",
+        ),
         (
             "the other pod is never requested",
-            vec![(0, unrequested), (29, unrequested), (30, unrequested), (380, unrequested)],
+            vec![
+                (0, unrequested),
+                (29, unrequested),
+                (30, unrequested),
+                (380, unrequested),
+            ],
             "held held allowed allowed",
         ),
         (
             "a handover follows a job",
-            vec![(0, open), (200, open), (205, unrequested), (230, unrequested)],
+            vec![
+                (0, open),
+                (200, open),
+                (205, unrequested),
+                (230, unrequested),
+            ],
             "held held held allowed",
         ),
-        ("a later drain", vec![(0, unrequested), (30, unrequested), (390, unrequested)], "held allowed held"),
+        (
+            "a later drain",
+            vec![(0, unrequested), (30, unrequested), (390, unrequested)],
+            "held allowed held",
+        ),
     ];
     for (name, requests, expected) in table {
         let responses = drain(&REQUEST, &cordoned_long_ago(), None, &requests);
-        let words: Vec<_> = responses.iter().map(|held| if held.is_some() { "held" } else { "allowed" }).collect();
+        let words: Vec<_> = responses
+            .iter()
+            .map(|held| if held.is_some() { "held" } else { "allowed" })
+            .collect();
         assert_eq!(words.join(" "), expected, "{name}");
     }
 }
@@ -157,22 +266,49 @@ fn hold_ends_with_the_other_holds() {
 #[test]
 fn terminating_node_leaves_the_pod_its_grace_period() {
     let open = &[neighbor("web", true, 600)][..];
-    let spot = NodeRemoval { since: START, notice: Some(SignedDuration::from_secs(90)), ..cordoned_long_ago() };
-    let handler = Request { evictor: "system:serviceaccount:kube-system:aws-node-termination-handler", ..REQUEST };
+    let spot = NodeRemoval {
+        since: START,
+        notice: Some(SignedDuration::from_secs(90)),
+        ..cordoned_long_ago()
+    };
+    let handler = Request {
+        evictor: "system:serviceaccount:kube-system:aws-node-termination-handler",
+        ..REQUEST
+    };
     let cordon = cordoned_long_ago();
     let of_client = client_deadline(handler.evictor, None, START, Some(60)).unwrap();
-    for (request, removal, deadline) in [(REQUEST, &spot, after(60)), (handler, &cordon, of_client)] {
+    for (request, removal, deadline) in [(REQUEST, &spot, after(60)), (handler, &cordon, of_client)]
+    {
         let second = u32::try_from(deadline.duration_since(START).as_secs()).unwrap();
-        let responses = drain(&request, removal, Some(60), &[(0, open), (second - 1, open), (second, open)]);
-        let deadlines: Vec<_> = responses.into_iter().map(|held| held.map(|held| held.deadline)).collect();
-        assert_eq!(deadlines, [Some(deadline), Some(deadline), None], "{}", request.evictor);
+        let responses = drain(
+            &request,
+            removal,
+            Some(60),
+            &[(0, open), (second - 1, open), (second, open)],
+        );
+        let deadlines: Vec<_> = responses
+            .into_iter()
+            .map(|held| held.map(|held| held.deadline))
+            .collect();
+        assert_eq!(
+            deadlines,
+            [Some(deadline), Some(deadline), None],
+            "{}",
+            request.evictor
+        );
     }
 }
 
 #[test]
 fn denial_names_the_open_hold_that_can_last_longest() {
-    let neighbors = [neighbor("api", true, 60), neighbor("web", true, 120), neighbor("cart", false, 600)];
-    let held = drain(&REQUEST, &cordoned_long_ago(), None, &[(0, &neighbors)]).remove(0).unwrap();
+    let neighbors = [
+        neighbor("api", true, 60),
+        neighbor("web", true, 120),
+        neighbor("cart", false, 600),
+    ];
+    let held = drain(&REQUEST, &cordoned_long_ago(), None, &[(0, &neighbors)])
+        .remove(0)
+        .unwrap();
     assert_eq!(
         held.message,
         "belay: holding db-0: the pod can run only on this node, so it is evicted last; waiting for the handover of pod \

@@ -10,23 +10,47 @@ use crate::view::{AutoscalerView, DeploymentView, WorkloadKind};
 /// Returns the method that suits the workload's replica count, which `Auto` uses if it cannot detach a pod.
 pub fn default_mode(workload: &DeploymentView) -> Mode {
     // A surge record remains briefly after the replica count is restored, and only Scale can finish that surge.
-    let needs_scale = workload.replicas > 1 || workload.surge.is_some() || workload.kind == WorkloadKind::Rollout;
-    if needs_scale { Mode::Scale } else { Mode::Restart }
+    let needs_scale =
+        workload.replicas > 1 || workload.surge.is_some() || workload.kind == WorkloadKind::Rollout;
+    if needs_scale {
+        Mode::Scale
+    } else {
+        Mode::Restart
+    }
 }
 
 /// Sets the method: Detach if it can work, because it does not write to the workload. The method remains the
 /// [`default_mode`] if no other method can work either, and while a surge exists.
-pub(super) fn choose(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>, settings: Settings) -> Settings {
-    let usual = Settings { mode: default_mode(deployment), ..settings };
-    let is_surged = deployment.surge.is_some() || autoscaler.is_some_and(|autoscaler| autoscaler.surge.is_some());
-    let (reason, alternatives): (_, &[Mode]) = match supported(deployment, &usual, autoscaler, None) {
-        Err(why) if !is_surged || why.ends_holds() => (AutoReason::Unsupported(why), &[Mode::Detach, Mode::Scale]),
-        Ok(()) if !is_surged => {
-            (deployment.manager.map_or(AutoReason::Preferred, AutoReason::Managed), &[Mode::Detach])
+pub(super) fn choose(
+    deployment: &DeploymentView,
+    autoscaler: Option<&AutoscalerView>,
+    settings: Settings,
+) -> Settings {
+    let usual = Settings {
+        mode: default_mode(deployment),
+        ..settings
+    };
+    let is_surged = deployment.surge.is_some()
+        || autoscaler.is_some_and(|autoscaler| autoscaler.surge.is_some());
+    let (reason, alternatives): (_, &[Mode]) = match supported(deployment, &usual, autoscaler, None)
+    {
+        Err(why) if !is_surged || why.ends_holds() => {
+            (AutoReason::Unsupported(why), &[Mode::Detach, Mode::Scale])
         }
+        Ok(()) if !is_surged => (
+            deployment
+                .manager
+                .map_or(AutoReason::Preferred, AutoReason::Managed),
+            &[Mode::Detach],
+        ),
         _ => return usual,
     };
-    let mut candidates =
-        alternatives.iter().map(|mode| Settings { mode: *mode, auto_reason: Some(reason), ..usual.clone() });
-    candidates.find(|candidate| supported(deployment, candidate, autoscaler, None).is_ok()).unwrap_or(usual)
+    let mut candidates = alternatives.iter().map(|mode| Settings {
+        mode: *mode,
+        auto_reason: Some(reason),
+        ..usual.clone()
+    });
+    candidates
+        .find(|candidate| supported(deployment, candidate, autoscaler, None).is_ok())
+        .unwrap_or(usual)
 }

@@ -122,7 +122,10 @@ impl AutoReason {
         match self {
             Self::Preferred => "that method does not modify the Deployment".to_owned(),
             Self::Unsupported(unsupported) => {
-                format!("the method for its replica count cannot work: {}", unsupported.reason())
+                format!(
+                    "the method for its replica count cannot work: {}",
+                    unsupported.reason()
+                )
             }
             Self::Managed(manager) => format!("{manager} manages the Deployment"),
             Self::GracePeriod => "the eviction shortens the pod's grace period".to_owned(),

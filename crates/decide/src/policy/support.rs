@@ -23,7 +23,8 @@ pub fn supported(
     let is_disabled = settings.disabled.contains(&settings.mode);
     // The scheduler ignores such an affinity only if no pod matches it (`interpodaffinity/filtering.go`). Belay does not
     // see whether other workloads have matching pods, so a policy can ask for the attempt.
-    let must_join_old_pod = deployment.template.has_self_affinity && settings.on_blocked != OnBlocked::Wait;
+    let must_join_old_pod =
+        deployment.template.has_self_affinity && settings.on_blocked != OnBlocked::Wait;
     match settings.mode {
         Mode::Restart | Mode::Detach if is_rollout => Err(Unsupported::RolloutNeedsScale),
         Mode::Restart if is_disabled => Err(Unsupported::RestartDisabled),
@@ -31,7 +32,9 @@ pub fn supported(
         Mode::Detach if is_disabled => Err(Unsupported::DetachDisabled),
         Mode::Scale if is_rollout && deployment.paused => Err(Unsupported::RolloutInProgress),
         _ if runs_alongside && exclusive_claim.is_some() => Err(Unsupported::ReadWriteOnceVolume),
-        _ if runs_alongside && deployment.template.is_pinned_to_node => Err(Unsupported::PinnedToNode),
+        _ if runs_alongside && deployment.template.is_pinned_to_node => {
+            Err(Unsupported::PinnedToNode)
+        }
         _ if runs_alongside && must_join_old_pod => Err(Unsupported::SelfAffinity),
         Mode::Detach if runs_alongside => Ok(()),
         Mode::Detach => Err(Unsupported::Recreate),
@@ -41,30 +44,45 @@ pub fn supported(
     }
 }
 
-fn supports_scale(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>) -> Result<(), Unsupported> {
+fn supports_scale(
+    deployment: &DeploymentView,
+    autoscaler: Option<&AutoscalerView>,
+) -> Result<(), Unsupported> {
     if deployment.strategy == Strategy::Recreate {
         return Err(Unsupported::Recreate);
     }
-    let Some(autoscaler) = autoscaler else { return Ok(()) };
+    let Some(autoscaler) = autoscaler else {
+        return Ok(());
+    };
     if autoscaler.paused {
         return Err(Unsupported::AutoscalerPaused);
     }
     // During a surge, the surge pods can be what reaches the maximum. That lasts until the last held pod is deleted,
     // because the minimum is lowered before the replica count is.
-    let is_surged = autoscaler.surge.as_ref().is_some_and(|record| record.workload == deployment.uid);
+    let is_surged = autoscaler
+        .surge
+        .as_ref()
+        .is_some_and(|record| record.workload == deployment.uid);
     if !is_surged && deployment.replicas >= autoscaler.maximum {
         return Err(Unsupported::AutoscalerAtMaximum(autoscaler.maximum));
     }
     Ok(())
 }
 
-fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>) -> Result<(), Unsupported> {
+fn supports_restart(
+    deployment: &DeploymentView,
+    autoscaler: Option<&AutoscalerView>,
+) -> Result<(), Unsupported> {
     // If the mode changed during a surge, ignore the surge replicas, which are about to be removed.
-    let surges = [deployment.surge.as_ref(), autoscaler.and_then(|autoscaler| autoscaler.surge.as_ref())];
-    let active_surge = surges
-        .into_iter()
-        .flatten()
-        .find(|surge| surge.is_raised() && surge.workload == deployment.uid && surge.raised() == deployment.replicas);
+    let surges = [
+        deployment.surge.as_ref(),
+        autoscaler.and_then(|autoscaler| autoscaler.surge.as_ref()),
+    ];
+    let active_surge = surges.into_iter().flatten().find(|surge| {
+        surge.is_raised()
+            && surge.workload == deployment.uid
+            && surge.raised() == deployment.replicas
+    });
     let replicas = active_surge.map_or(deployment.replicas, |surge| surge.base);
     if replicas > 1 {
         return Err(Unsupported::MoreThanOneReplica(replicas));
@@ -72,7 +90,11 @@ fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerV
     if deployment.paused {
         return Err(Unsupported::Paused);
     }
-    if deployment.strategy.max_unavailable_pods(replicas).is_some_and(|unavailable| unavailable > 0) {
+    if deployment
+        .strategy
+        .max_unavailable_pods(replicas)
+        .is_some_and(|unavailable| unavailable > 0)
+    {
         return Err(Unsupported::LossyStrategy);
     }
     Ok(())

@@ -52,7 +52,10 @@ impl Unsupported {
     /// Returns whether this reason also ends existing holds, because a user no longer wants the handover. The other
     /// reasons only prevent new holds.
     pub fn ends_holds(self) -> bool {
-        matches!(self, Self::ZeroReplicas | Self::RestartDisabled | Self::ScaleDisabled | Self::DetachDisabled)
+        matches!(
+            self,
+            Self::ZeroReplicas | Self::RestartDisabled | Self::ScaleDisabled | Self::DetachDisabled
+        )
     }
 
     /// Returns the reason used in conditions, Events and metrics.

@@ -41,8 +41,14 @@ pub enum Writes {
 impl Writes {
     /// Combines the rejected methods, each with the API server's message, and the method that was accepted after them.
     pub fn from_attempts(rejections: &[(Mode, String)], accepted: Option<Mode>) -> Self {
-        let describe = |(mode, why): &(Mode, String)| format!("a dry run of {} was rejected: {why}", mode.as_str());
-        let rejection = rejections.iter().map(describe).collect::<Vec<_>>().join("; ");
+        let describe = |(mode, why): &(Mode, String)| {
+            format!("a dry run of {} was rejected: {why}", mode.as_str())
+        };
+        let rejection = rejections
+            .iter()
+            .map(describe)
+            .collect::<Vec<_>>()
+            .join("; ");
         match accepted {
             Some(_) if rejections.is_empty() => Self::Accepted,
             Some(mode) => Self::Fallback { mode, rejection },
@@ -63,23 +69,43 @@ pub enum Standby {
 
 impl Standby {
     /// Examines a workload's pods.
-    pub fn observe(deployment: &DeploymentView, pods: &[&PodView], settings: &Settings, now: Timestamp) -> Self {
+    pub fn observe(
+        deployment: &DeploymentView,
+        pods: &[&PodView],
+        settings: &Settings,
+        now: Timestamp,
+    ) -> Self {
         let active = || pods.iter().filter(|pod| pod.is_active());
         let mut ready = active().filter(|pod| pod.ready_since.is_some());
         let leader = ready.next();
         if deployment.replicas < 2 || ready.next().is_some() {
             return Self::Absent;
         }
-        let limit = i64::from(settings.readiness_deadline_seconds.max(DEFAULT_READINESS_DEADLINE_SECONDS))
-            .max(deployment.template.declared_startup_seconds.into())
-            .max(deployment.progress_deadline_seconds.filter(|seconds| *seconds < i32::MAX).map_or(0, i64::from));
+        let limit = i64::from(
+            settings
+                .readiness_deadline_seconds
+                .max(DEFAULT_READINESS_DEADLINE_SECONDS),
+        )
+        .max(deployment.template.declared_startup_seconds.into())
+        .max(
+            deployment
+                .progress_deadline_seconds
+                .filter(|seconds| *seconds < i32::MAX)
+                .map_or(0, i64::from),
+        );
         // A pod of another revision can be unready because that revision is broken.
         let is_standby = |pod: &&PodView| {
             leader.is_some_and(|leader| leader.replica_set == pod.replica_set)
                 && pod.problem.is_none()
-                && pod.unready_since.is_some_and(|since| now.duration_since(since).as_secs() > limit)
+                && pod
+                    .unready_since
+                    .is_some_and(|since| now.duration_since(since).as_secs() > limit)
         };
-        if active().any(is_standby) { Self::Seen } else { Self::Possible }
+        if active().any(is_standby) {
+            Self::Seen
+        } else {
+            Self::Possible
+        }
     }
 }
 
@@ -106,16 +132,23 @@ impl Evidence<'_> {
     pub fn finding(&self, stored: Option<Stored<'_>>) -> Option<(&'static str, String)> {
         let name = self.name;
         let stored_as = |reason| {
-            let is_about_workload = |message: &&str| message.split_once(": ").is_some_and(|(about, _)| about == name);
-            stored.filter(|stored| stored.reason == reason).map(|stored| stored.message).filter(is_about_workload)
+            let is_about_workload = |message: &&str| {
+                message
+                    .split_once(": ")
+                    .is_some_and(|(about, _)| about == name)
+            };
+            stored
+                .filter(|stored| stored.reason == reason)
+                .map(|stored| stored.message)
+                .filter(is_about_workload)
         };
         let rejection = match self.writes {
             Some(Writes::Rejected(why)) => Some(format!("{name}: {why}")),
             Some(_) => None,
             None => stored_as(REJECTED).map(str::to_owned),
         };
-        let has_standby =
-            self.standby == Standby::Seen || self.standby == Standby::Possible && stored_as(STANDBY).is_some();
+        let has_standby = self.standby == Standby::Seen
+            || self.standby == Standby::Possible && stored_as(STANDBY).is_some();
         rejection.map(|message| (REJECTED, message)).or_else(|| {
             let advice = "only one pod is ready, and another runs without becoming ready, so a replacement would not \
                  become ready either; if only the leader passes the readiness probe, make standby replicas pass it too";
@@ -135,24 +168,45 @@ pub fn apply(
     if protected.status != Some(true) {
         return;
     }
-    if let Some((reason, message)) = workloads.iter().find_map(|workload| workload.finding(stored)) {
-        *protected = Condition { status: Some(false), reason, message, ..*protected };
+    if let Some((reason, message)) = workloads
+        .iter()
+        .find_map(|workload| workload.finding(stored))
+    {
+        *protected = Condition {
+            status: Some(false),
+            reason,
+            message,
+            ..*protected
+        };
         return;
     }
-    let unchecked = workloads.iter().find_map(|Evidence { name, writes, .. }| match writes {
-        Some(Writes::Failing(error)) => Some(format!("{name}: the dry run of a handover's write fails: {error}")),
-        None if !stored.is_some_and(|stored| stored.is_true) => Some(format!("{name}: {no_result}")),
-        _ => None,
-    });
-    let fallback = workloads.iter().find_map(|Evidence { name, writes, .. }| match writes {
-        Some(Writes::Fallback { mode, rejection }) => {
-            Some(format!("Auto will switch to {} for {name}, because {rejection}", mode.as_str()))
-        }
-        _ => None,
-    });
+    let unchecked = workloads
+        .iter()
+        .find_map(|Evidence { name, writes, .. }| match writes {
+            Some(Writes::Failing(error)) => Some(format!(
+                "{name}: the dry run of a handover's write fails: {error}"
+            )),
+            None if !stored.is_some_and(|stored| stored.is_true) => {
+                Some(format!("{name}: {no_result}"))
+            }
+            _ => None,
+        });
+    let fallback = workloads
+        .iter()
+        .find_map(|Evidence { name, writes, .. }| match writes {
+            Some(Writes::Fallback { mode, rejection }) => Some(format!(
+                "Auto will switch to {} for {name}, because {rejection}",
+                mode.as_str()
+            )),
+            _ => None,
+        });
     if unchecked.is_some() {
         (protected.status, protected.reason) = (None, NOT_CHECKED);
     }
     let summary = std::mem::take(&mut protected.message);
-    protected.message = [unchecked, Some(summary), fallback].into_iter().flatten().collect::<Vec<_>>().join("; ");
+    protected.message = [unchecked, Some(summary), fallback]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join("; ");
 }

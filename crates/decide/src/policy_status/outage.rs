@@ -22,13 +22,20 @@ pub struct Outage {
 impl Outage {
     /// The API server does not send evictions to the webhook.
     pub fn webhook_not_reached(why: &NotReachedReason) -> Self {
-        Self { reason: WEBHOOK_NOT_REACHED, message: format!("the API server cannot reach Belay's webhook: {why}") }
+        Self {
+            reason: WEBHOOK_NOT_REACHED,
+            message: format!("the API server cannot reach Belay's webhook: {why}"),
+        }
     }
 
     /// No controller is running. `evidence` describes how that is known.
     pub fn no_controller(evidence: &str) -> Self {
-        let message = format!("Belay's controller is not running, so no handover can start: {evidence}");
-        Self { reason: "NoController", message }
+        let message =
+            format!("Belay's controller is not running, so no handover can start: {evidence}");
+        Self {
+            reason: "NoController",
+            message,
+        }
     }
 
     /// The controller's Deployment has no replicas.
@@ -38,14 +45,21 @@ impl Outage {
 
     /// Returns the webhook outage that a stored condition reports, if any.
     pub fn from_stored(reason: &str, message: &str) -> Option<Self> {
-        (reason == WEBHOOK_NOT_REACHED).then(|| Self { reason: WEBHOOK_NOT_REACHED, message: message.to_owned() })
+        (reason == WEBHOOK_NOT_REACHED).then(|| Self {
+            reason: WEBHOOK_NOT_REACHED,
+            message: message.to_owned(),
+        })
     }
 
     /// Sets `Protected` to false. If it is already false, it keeps its reason, which will outlast the outage.
     pub fn apply(&self, [_, _, protected]: &mut [Condition; 3]) {
         if protected.status == Some(true) {
-            *protected =
-                Condition { status: Some(false), reason: self.reason, message: self.message.clone(), ..*protected };
+            *protected = Condition {
+                status: Some(false),
+                reason: self.reason,
+                message: self.message.clone(),
+                ..*protected
+            };
         }
     }
 }
@@ -65,7 +79,9 @@ impl Reachability {
     /// Records a probe and the transition that it caused. Returns whether the result changed.
     pub fn observe(&mut self, verdict: &Verdict, transition: Option<Transition>) -> bool {
         let next = match (verdict, transition) {
-            (Verdict::NotReached(why), Some(Transition::Lost)) => Self::Lost(Outage::webhook_not_reached(why)),
+            (Verdict::NotReached(why), Some(Transition::Lost)) => {
+                Self::Lost(Outage::webhook_not_reached(why))
+            }
             (Verdict::Reached { .. }, _) | (_, Some(Transition::Unknown)) => Self::NoKnownOutage,
             _ => return false,
         };

@@ -5,20 +5,38 @@ use super::*;
 const NONCE: &str = "0123456789abcdef";
 
 fn reply(code: u16, warnings: &[&str]) -> Reply {
-    let missing = if code == 404 { "pods".to_owned() } else { String::new() };
+    let missing = if code == 404 {
+        "pods".to_owned()
+    } else {
+        String::new()
+    };
     let warnings = warnings.iter().map(|&text| text.to_owned()).collect();
-    Reply { code, warnings, message: "words".into(), missing_resource: missing }
+    Reply {
+        code,
+        warnings,
+        message: "words".into(),
+        missing_resource: missing,
+    }
 }
 
 fn entries() -> Entries {
     let entry = |path: &str| {
-        Some(EntryView { server: "belay-system/belay-webhook:443".into(), path: path.into(), ca_bundle: vec![1] })
+        Some(EntryView {
+            server: "belay-system/belay-webhook:443".into(),
+            path: path.into(),
+            ca_bundle: vec![1],
+        })
     };
-    Entries { eviction: entry(EVICTION_PATH), canary: entry(CANARY_PATH) }
+    Entries {
+        eviction: entry(EVICTION_PATH),
+        canary: entry(CANARY_PATH),
+    }
 }
 
 fn reached() -> Verdict {
-    Verdict::Reached { replica: "belay-webhook-1".into() }
+    Verdict::Reached {
+        replica: "belay-webhook-1".into(),
+    }
 }
 
 #[test]
@@ -32,37 +50,66 @@ fn echo_means_reached_regardless_of_status_code() {
 
 #[test]
 fn response_without_nonce_is_not_reached() {
-    let refused = |code| Verdict::Refused { message: format!("HTTP {code}: words") };
-    let unreachable = |code| Verdict::Unreachable { message: format!("HTTP {code}: words") };
+    let refused = |code| Verdict::Refused {
+        message: format!("HTTP {code}: words"),
+    };
+    let unreachable = |code| Verdict::Unreachable {
+        message: format!("HTTP {code}: words"),
+    };
     let silent = || Verdict::NotReached(NotReachedReason::Silent);
     let other = echo("fedcba9876543210", "belay-webhook-1").unwrap();
     let longer = echo("0123456789abcdef0", "belay-webhook-1").unwrap();
     let unserved = "belay: too many concurrent requests; request allowed without evaluation";
     let table = [
-        ("pod not found, webhook not called", reply(404, &[]), silent()),
+        (
+            "pod not found, webhook not called",
+            reply(404, &[]),
+            silent(),
+        ),
         ("the pod exists", reply(201, &[]), silent()),
-        ("an unrelated warning", reply(404, &["deprecated"]), silent()),
+        (
+            "an unrelated warning",
+            reply(404, &["deprecated"]),
+            silent(),
+        ),
         (
             "another probe's nonce",
             reply(404, &[&other]),
-            Verdict::NotReached(NotReachedReason::Unserved { warning: other.clone() }),
+            Verdict::NotReached(NotReachedReason::Unserved {
+                warning: other.clone(),
+            }),
         ),
         (
             "a nonce with the same prefix",
             reply(404, &[&longer]),
-            Verdict::NotReached(NotReachedReason::Unserved { warning: longer.clone() }),
+            Verdict::NotReached(NotReachedReason::Unserved {
+                warning: longer.clone(),
+            }),
         ),
         (
             "an overloaded replica",
             reply(404, &[unserved]),
-            Verdict::NotReached(NotReachedReason::Unserved { warning: unserved.into() }),
+            Verdict::NotReached(NotReachedReason::Unserved {
+                warning: unserved.into(),
+            }),
         ),
-        ("the namespace is gone", Reply { missing_resource: "namespaces".into(), ..reply(404, &[]) }, refused(404)),
+        (
+            "the namespace is gone",
+            Reply {
+                missing_resource: "namespaces".into(),
+                ..reply(404, &[])
+            },
+            refused(404),
+        ),
         ("a missing permission", reply(403, &[]), refused(403)),
         ("no credentials", reply(401, &[]), refused(401)),
         ("throttled", reply(429, &[]), unreachable(429)),
         ("an internal error", reply(500, &[]), unreachable(500)),
-        ("a proxy without its server", reply(503, &[]), unreachable(503)),
+        (
+            "a proxy without its server",
+            reply(503, &[]),
+            unreachable(503),
+        ),
     ];
     for (name, reply, expected) in table {
         assert_eq!(Verdict::from_reply(&reply, NONCE), expected, "{name}");
@@ -76,7 +123,15 @@ fn only_well_formed_nonces_are_echoed() {
     for nonce in [NONCE, "A", &longest] {
         assert!(echo(nonce, "r").is_some(), "{nonce:?}");
     }
-    for nonce in ["", "two words", "quoted\"", "line\nline", "naïve", "a-b", &too_long] {
+    for nonce in [
+        "",
+        "two words",
+        "quoted\"",
+        "line\nline",
+        "naïve",
+        "a-b",
+        &too_long,
+    ] {
         assert_eq!(echo(nonce, "r"), None, "{nonce:?}");
     }
     // The longest possible pod name would exceed the truncation limit, but the names of a Deployment's pods have at most
@@ -97,8 +152,16 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
     };
     let table = [
         ("the entries match the chart", entries(), None),
-        ("no eviction entry", entries_with(|all| all.eviction = None), Some(NotReachedReason::NoEvictionEntry)),
-        ("no canary entry", entries_with(|all| all.canary = None), Some(NotReachedReason::NoCanaryEntry)),
+        (
+            "no eviction entry",
+            entries_with(|all| all.eviction = None),
+            Some(NotReachedReason::NoEvictionEntry),
+        ),
+        (
+            "no canary entry",
+            entries_with(|all| all.canary = None),
+            Some(NotReachedReason::NoCanaryEntry),
+        ),
         (
             "another Service",
             entries_with(|all| all.eviction.as_mut().unwrap().server = "x/y:443".into()),
@@ -132,12 +195,17 @@ fn verdict_applies_to_evictions_only_if_entries_match() {
             Verdict::NotReached(reason.unwrap_or(NotReachedReason::Silent)),
             "{name}: the verdict explains why no replica responded"
         );
-        let unknown = Verdict::Refused { message: "no".into() };
+        let unknown = Verdict::Refused {
+            message: "no".into(),
+        };
         assert_eq!(unknown.clone().for_evictions(&entries), unknown, "{name}");
     }
     assert_eq!(Verdict::from_entries(&entries()), None);
     let no_canary = entries_with(|all| all.canary = None);
-    assert_eq!(Verdict::from_entries(&no_canary), Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry)));
+    assert_eq!(
+        Verdict::from_entries(&no_canary),
+        Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry))
+    );
 }
 
 /// Maps `+` to reached, `-` to not reached, and anything else to unknown.
@@ -145,7 +213,9 @@ fn verdict(letter: char) -> Verdict {
     match letter {
         '+' => reached(),
         '-' => Verdict::NotReached(NotReachedReason::Silent),
-        _ => Verdict::Unreachable { message: "refused".into() },
+        _ => Verdict::Unreachable {
+            message: "refused".into(),
+        },
     }
 }
 
@@ -157,18 +227,46 @@ fn lasting_changes_are_reported_once() {
     let table: &[History] = &[
         ("every probe succeeds", "+++", &[]),
         ("isolated failures", "+-+-+", &[]),
-        ("an outage", "+---++", &[(2, Transition::Lost), (4, Transition::Recovered)]),
-        ("an outage from the start", "--+", &[(1, Transition::Lost), (2, Transition::Recovered)]),
-        ("two outages", "--+--", &[(1, Transition::Lost), (2, Transition::Recovered), (4, Transition::Lost)]),
+        (
+            "an outage",
+            "+---++",
+            &[(2, Transition::Lost), (4, Transition::Recovered)],
+        ),
+        (
+            "an outage from the start",
+            "--+",
+            &[(1, Transition::Lost), (2, Transition::Recovered)],
+        ),
+        (
+            "two outages",
+            "--+--",
+            &[
+                (1, Transition::Lost),
+                (2, Transition::Recovered),
+                (4, Transition::Lost),
+            ],
+        ),
         ("the API server is briefly unavailable", "+?+?", &[]),
-        ("the API server stays unavailable", "+???+", &[(2, Transition::Unknown), (4, Transition::Recovered)]),
+        (
+            "the API server stays unavailable",
+            "+???+",
+            &[(2, Transition::Unknown), (4, Transition::Recovered)],
+        ),
         (
             "the API server is unavailable during an outage",
             "--??+",
             &[(1, Transition::Lost), (4, Transition::Recovered)],
         ),
-        ("two failures around an inconclusive probe", "-?-", &[(2, Transition::Lost)]),
-        ("inconclusive probes, then an outage", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
+        (
+            "two failures around an inconclusive probe",
+            "-?-",
+            &[(2, Transition::Lost)],
+        ),
+        (
+            "inconclusive probes, then an outage",
+            "??--",
+            &[(1, Transition::Unknown), (3, Transition::Lost)],
+        ),
     ];
     for (name, verdicts, expected) in table {
         let mut history = ProbeHistory::default();
@@ -186,13 +284,21 @@ fn every_not_reached_reason_suggests_a_next_step() {
         NotReachedReason::NoConfiguration,
         NotReachedReason::NoEvictionEntry,
         NotReachedReason::NoCanaryEntry,
-        NotReachedReason::LeadsElsewhere { to: "x".into(), expected: "y".into() },
+        NotReachedReason::LeadsElsewhere {
+            to: "x".into(),
+            expected: "y".into(),
+        },
         NotReachedReason::NoAuthority,
         NotReachedReason::OtherAuthority,
         NotReachedReason::Silent,
     ];
     for reason in reasons {
         let text = reason.to_string();
-        assert!(["upgrade", "log", "check that"].iter().any(|word| text.contains(word)), "{text}");
+        assert!(
+            ["upgrade", "log", "check that"]
+                .iter()
+                .any(|word| text.contains(word)),
+            "{text}"
+        );
     }
 }

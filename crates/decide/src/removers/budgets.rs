@@ -11,16 +11,32 @@ pub fn budget_denial(pod: &PodFacts<'_>) -> Option<String> {
 }
 
 pub(super) fn denial(pod: &PodFacts<'_>, check: BudgetCheck) -> Option<String> {
-    match pod.state.budget_denial(check, pod.budgets.iter().map(|budget| budget.status))? {
+    match pod
+        .state
+        .budget_denial(check, pod.budgets.iter().map(|budget| budget.status))?
+    {
         Blocked::Exhausted => pod.budgets.first().map(describe_exhausted),
         Blocked::SeveralBudgets => {
-            let names: Vec<_> = pod.budgets.iter().map(|budget| budget.name.as_str()).collect();
-            Some(format!("more than one PodDisruptionBudget selects the pod: {}", names.join(", ")))
+            let names: Vec<_> = pod
+                .budgets
+                .iter()
+                .map(|budget| budget.name.as_str())
+                .collect();
+            Some(format!(
+                "more than one PodDisruptionBudget selects the pod: {}",
+                names.join(", ")
+            ))
         }
     }
 }
 
 pub(super) fn describe_exhausted(budget: &PodBudget) -> String {
-    let manager = budget.operator.map(|operator| format!(" ({} manages it)", operator.profile().name));
-    format!("PodDisruptionBudget {} allows 0 disruptions{}", budget.name, manager.unwrap_or_default())
+    let manager = budget
+        .operator
+        .map(|operator| format!(" ({} manages it)", operator.profile().name));
+    format!(
+        "PodDisruptionBudget {} allows 0 disruptions{}",
+        budget.name,
+        manager.unwrap_or_default()
+    )
 }

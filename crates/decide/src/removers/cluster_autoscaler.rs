@@ -51,7 +51,10 @@ pub(super) fn draft(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Dr
         )),
         _ => draft,
     };
-    if pod.state.is_terminating && draft.verdict != Verdict::Ignored && !matches!(result, Expendable | Finished) {
+    if pod.state.is_terminating
+        && draft.verdict != Verdict::Ignored
+        && !matches!(result, Expendable | Finished)
+    {
         draft = draft.append_reason(
             "the pod is terminating, and is still considered until it exits, for at most twice its grace period plus 30s",
         );
@@ -81,9 +84,14 @@ fn facts<'a>(pod: &PodFacts<'a>, safe_to_evict: Option<SafeToEvict>) -> Facts<'a
 
 /// Returns the first volume that is treated as local storage.
 fn local_storage<'a>(pod: &PodFacts<'a>) -> Option<&'a str> {
-    let on_disk = pod.local_volumes.iter().filter(|volume| volume.kind != LocalVolumeKind::EmptyDirInMemory);
+    let on_disk = pod
+        .local_volumes
+        .iter()
+        .filter(|volume| volume.kind != LocalVolumeKind::EmptyDirInMemory);
     let safe = pod.annotation(SAFE_LOCAL_VOLUMES);
-    on_disk.map(|volume| volume.name).find(|name| !drainability::is_safe_volume(safe, name))
+    on_disk
+        .map(|volume| volume.name)
+        .find(|name| !drainability::is_safe_volume(safe, name))
 }
 
 fn describe(pod: &PodFacts<'_>, evictor: &Evictor, result: Drainability) -> Draft {

@@ -19,7 +19,10 @@ pub(super) fn drain(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Dr
         Treatment::Evicted => Draft::eviction(pod, evictor),
         Treatment::Protected(Protection { marker, .. }) => Draft::new(
             Verdict::Stays,
-            format!("{}, so the pod is not evicted and the drain waits for it to finish", describe(pod, marker)),
+            format!(
+                "{}, so the pod is not evicted and the drain waits for it to finish",
+                describe(pod, marker)
+            ),
         ),
         Treatment::RemovedWithNode(marker) => Draft::new(
             Verdict::Goes,
@@ -30,8 +33,13 @@ pub(super) fn drain(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Dr
         ),
         Treatment::Skipped => match pod.ignored_reason() {
             Some(why) => Draft::new(Verdict::Ignored, why),
-            None if pod.state.phase.is_finished() => Draft::new(Verdict::Goes, "the pod has finished"),
-            None => Draft::new(Verdict::Ignored, "drains skip DaemonSet pods, which are removed with their node"),
+            None if pod.state.phase.is_finished() => {
+                Draft::new(Verdict::Goes, "the pod has finished")
+            }
+            None => Draft::new(
+                Verdict::Ignored,
+                "drains skip DaemonSet pods, which are removed with their node",
+            ),
         },
     }
 }
@@ -40,7 +48,10 @@ fn describe(pod: &PodFacts<'_>, marker: Marker) -> String {
     let key = marker.key();
     match marker {
         Marker::DoNotDisrupt | Marker::SafeToEvict => {
-            format!("annotation {key} is {:?}", pod.annotation(key).unwrap_or_default())
+            format!(
+                "annotation {key} is {:?}",
+                pod.annotation(key).unwrap_or_default()
+            )
         }
         Marker::DrainLabel => format!("label {key} is {:?}", pod.label(key).unwrap_or_default()),
         Marker::DisruptionToleration => format!("the pod tolerates the taint {key}"),
@@ -54,7 +65,11 @@ pub(super) fn kubectl(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> 
         if pod.state.controller == Controller::DaemonSet {
             flags.push("--ignore-daemonsets");
         } else {
-            if pod.local_volumes.iter().any(|volume| volume.kind != LocalVolumeKind::HostPath) {
+            if pod
+                .local_volumes
+                .iter()
+                .any(|volume| volume.kind != LocalVolumeKind::HostPath)
+            {
                 flags.push("--delete-emptydir-data");
             }
             // kubectl looks up a DaemonSet of any API group in `apps`, and treats the pod as an orphan.
@@ -66,7 +81,10 @@ pub(super) fn kubectl(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> 
     if flags.is_empty() {
         return draft;
     }
-    draft.append_reason(format!("without {} the drain fails before evicting any pod", flags.join(" and ")))
+    draft.append_reason(format!(
+        "without {} the drain fails before evicting any pod",
+        flags.join(" and ")
+    ))
 }
 
 pub(super) fn kured(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Draft {

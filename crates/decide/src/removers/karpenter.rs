@@ -14,31 +14,41 @@ use super::facts::PodFacts;
 use super::prediction::{Draft, Verdict};
 use crate::evictors::Evictor;
 
-const TOLERATES: &str =
-    "the pod tolerates the taint karpenter.sh/disrupted, so it is removed with its node without an eviction or a wait";
+const TOLERATES: &str = "the pod tolerates the taint karpenter.sh/disrupted, so it is removed with its node without an eviction or a wait";
 
 pub(super) fn draft(pod: &PodFacts<'_>, evictor: &Evictor, now: Timestamp) -> Draft {
     if pod.state.phase.is_finished() {
-        return Draft::new(Verdict::Ignored, "the pod has finished, so it is neither evicted nor waited for");
+        return Draft::new(
+            Verdict::Ignored,
+            "the pod has finished, so it is neither evicted nor waited for",
+        );
     }
     if pod.state.is_terminating {
         return Draft::new(Verdict::Ignored, "the pod is already terminating");
     }
     let draft = match pod.state.treatment(evictor.rules, now) {
         Treatment::Protected(_) => {
-            let drain =
-                if pod.state.tolerates_disruption { TOLERATES } else { "a drain in progress waits for the pod" };
+            let drain = if pod.state.tolerates_disruption {
+                TOLERATES
+            } else {
+                "a drain in progress waits for the pod"
+            };
             let exceptions = format!(
                 "expiration (expireAfter) still starts a drain, as does drift if the NodeClaim has a \
                  terminationGracePeriod, after which the pod is deleted; {drain}"
             );
             Draft::new(Verdict::Stays, exceptions)
         }
-        Treatment::Skipped => Draft::new(Verdict::Ignored, pod.ignored_reason().unwrap_or_default()),
+        Treatment::Skipped => {
+            Draft::new(Verdict::Ignored, pod.ignored_reason().unwrap_or_default())
+        }
         Treatment::RemovedWithNode(_) => Draft::new(Verdict::Goes, TOLERATES),
         // If Karpenter's own check fails, no eviction is requested, so no handover starts.
         Treatment::Evicted => match budgets::denial(pod, evictor.rules.budget_check) {
-            Some(why) => Draft::new(Verdict::Stays, format!("{why}, so Karpenter does not consolidate the node")),
+            Some(why) => Draft::new(
+                Verdict::Stays,
+                format!("{why}, so Karpenter does not consolidate the node"),
+            ),
             None => Draft::eviction(pod, evictor),
         },
     };
@@ -53,12 +63,18 @@ fn describe_annotation(pod: &PodFacts<'_>, now: Timestamp) -> Option<String> {
     let effect = match pod.state.do_not_disrupt?.at(now) {
         DoNotDisrupt::Always if value == "true" => String::new(),
         DoNotDisrupt::Always => ", which effectively never expires".to_owned(),
-        DoNotDisrupt::Unreadable => ", which is neither \"true\" nor a positive duration, so Karpenter ignores it and \
+        DoNotDisrupt::Unreadable => {
+            ", which is neither \"true\" nor a positive duration, so Karpenter ignores it and \
                                      emits a warning (InvalidDoNotDisruptAnnotation)"
-            .to_owned(),
-        DoNotDisrupt::NotStarted => ", counted from a pod start time that is not known yet".to_owned(),
+                .to_owned()
+        }
+        DoNotDisrupt::NotStarted => {
+            ", counted from a pod start time that is not known yet".to_owned()
+        }
         DoNotDisrupt::Expired => " and has expired".to_owned(),
-        DoNotDisrupt::Until(until) => format!(" and protects the pod until {}", whole_seconds(until)),
+        DoNotDisrupt::Until(until) => {
+            format!(" and protects the pod until {}", whole_seconds(until))
+        }
     };
     Some(format!("do-not-disrupt is {value:?}{effect}"))
 }

@@ -8,7 +8,9 @@
 
 use super::facts::PodFacts;
 use super::prediction::{Draft, Prediction, Verdict};
-use crate::busy::hints::{DELETION_COST, PREFER_NO_EVICTION, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
+use crate::busy::hints::{
+    DELETION_COST, PREFER_NO_EVICTION, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN,
+};
 use crate::evictors::Evictor;
 
 /// This annotation, with any value, disables the descheduler's own protections for the pod.
@@ -44,13 +46,20 @@ pub(super) fn descheduler(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
 }
 
 pub(super) fn cast_ai(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
-    let disabled = pod.label(REMOVAL_DISABLED) == Some("true") || pod.annotation(REMOVAL_DISABLED) == Some("true");
+    let disabled = pod.label(REMOVAL_DISABLED) == Some("true")
+        || pod.annotation(REMOVAL_DISABLED) == Some("true");
     if let Some(why) = pod.ignored_reason() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.has_daemon_set_kind() {
-        Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
+        Draft::new(
+            Verdict::Ignored,
+            "DaemonSet pods are removed with their node",
+        )
     } else if disabled && pod.state.is_active() {
-        Draft::new(Verdict::Stays, "autoscaling.cast.ai/removal-disabled is \"true\"")
+        Draft::new(
+            Verdict::Stays,
+            "autoscaling.cast.ai/removal-disabled is \"true\"",
+        )
     } else {
         Draft::eviction(pod, evictor).append_reason(
             "the Evictor only considers workloads with multiple replicas, unless aggressive mode is enabled",
@@ -62,9 +71,15 @@ pub(super) fn spot_ocean(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
     if let Some(why) = pod.ignored_reason() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.has_daemon_set_kind() {
-        Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
+        Draft::new(
+            Verdict::Ignored,
+            "DaemonSet pods are removed with their node",
+        )
     } else if pod.label(RESTRICT_SCALE_DOWN) == Some("true") && pod.state.is_active() {
-        Draft::new(Verdict::Stays, "label spotinst.io/restrict-scale-down is \"true\"; a cluster roll overrides it")
+        Draft::new(
+            Verdict::Stays,
+            "label spotinst.io/restrict-scale-down is \"true\"; a cluster roll overrides it",
+        )
     } else {
         Draft::eviction(pod, evictor)
     }
@@ -72,14 +87,20 @@ pub(super) fn spot_ocean(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
 
 /// Predicts a ReplicaSet or ReplicationController scale-down. Other kinds select pods by ordinal or not at all.
 pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Prediction> {
-    if !matches!(pod.controller_kind, Some("ReplicaSet" | "ReplicationController")) || !pod.state.is_active() {
+    if !matches!(
+        pod.controller_kind,
+        Some("ReplicaSet" | "ReplicationController")
+    ) || !pod.state.is_active()
+    {
         return None;
     }
     let cost = match pod.annotation(DELETION_COST) {
         Some(value) => format!("this pod's pod-deletion-cost is {value}"),
         None => "this pod has no pod-deletion-cost, which is treated as 0".to_owned(),
     };
-    let why = format!("a scale-down deletes pods without an eviction, lowest deletion cost first; {cost}");
+    let why = format!(
+        "a scale-down deletes pods without an eviction, lowest deletion cost first; {cost}"
+    );
     Some(Draft::new(Verdict::Goes, why).into_prediction("ReplicaSet scale-down"))
 }
 

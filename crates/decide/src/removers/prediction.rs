@@ -37,23 +37,39 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn new(verdict: Verdict, reason: impl Into<String>) -> Self {
-        Self { verdict, reasons: vec![reason.into()] }
+        Self {
+            verdict,
+            reasons: vec![reason.into()],
+        }
     }
 
     /// Predicts the result of an eviction request, which Belay checks first and PodDisruptionBudgets second.
     pub(super) fn eviction(pod: &PodFacts<'_>, evictor: &Evictor) -> Self {
-        let when_denied = format!("{} {}: {}", evictor.name, evictor.describe_timeout(), evictor.when_denied);
-        let waits = || Self::new(Verdict::Waits, format!("Belay denies the eviction; {when_denied}"));
+        let when_denied = format!(
+            "{} {}: {}",
+            evictor.name,
+            evictor.describe_timeout(),
+            evictor.when_denied
+        );
+        let waits = || {
+            Self::new(
+                Verdict::Waits,
+                format!("Belay denies the eviction; {when_denied}"),
+            )
+        };
         match (pod.held, budget_denial(pod)) {
             (false, None) => Self::new(Verdict::Goes, "Belay allows the eviction"),
-            (false, Some(denial)) => Self::new(Verdict::Stays, format!("Kubernetes denies the eviction: {denial}")),
+            (false, Some(denial)) => Self::new(
+                Verdict::Stays,
+                format!("Kubernetes denies the eviction: {denial}"),
+            ),
             (true, None) => waits(),
             (true, Some(denial)) if pod.is_handed_over => {
                 waits().append_reason(format!("{denial}, which does not block the handover"))
             }
-            (true, Some(denial)) => {
-                waits().append_reason(format!("{denial}, which also blocks the eviction while the pod is running"))
-            }
+            (true, Some(denial)) => waits().append_reason(format!(
+                "{denial}, which also blocks the eviction while the pod is running"
+            )),
         }
     }
 
@@ -68,6 +84,10 @@ impl Draft {
     }
 
     pub(super) fn into_prediction(self, remover: &'static str) -> Prediction {
-        Prediction { remover, verdict: self.verdict, because: self.reasons.join("; ") }
+        Prediction {
+            remover,
+            verdict: self.verdict,
+            because: self.reasons.join("; "),
+        }
     }
 }

@@ -13,7 +13,10 @@ use super::*;
 
 const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
-const WORK: LocalVolume<'static> = LocalVolume { name: "work", kind: LocalVolumeKind::EmptyDir };
+const WORK: LocalVolume<'static> = LocalVolume {
+    name: "work",
+    kind: LocalVolumeKind::EmptyDir,
+};
 
 fn now() -> Timestamp {
     "2026-09-20T10:00:00Z".parse().unwrap()
@@ -104,7 +107,11 @@ impl Pod {
     }
 
     fn predictions(&self) -> Vec<Prediction> {
-        let owner = self.controller_kind.map(|kind| OwnerRef { api_version: "apps/v1", kind, is_controller: true });
+        let owner = self.controller_kind.map(|kind| OwnerRef {
+            api_version: "apps/v1",
+            kind,
+            is_controller: true,
+        });
         let state = PodState::new(PodFields {
             controller: Controller::new(&self.annotations, owner),
             labels: &self.labels,
@@ -114,7 +121,11 @@ impl Pod {
                 (_, Health::Pending) => PodPhase::Pending,
                 _ => PodPhase::Running,
             },
-            ready: Some(if self.health == Health::Ready { "True" } else { "False" }),
+            ready: Some(if self.health == Health::Ready {
+                "True"
+            } else {
+                "False"
+            }),
             is_terminating: self.stage == Stage::Terminating,
             tolerates_disruption: false,
             priority: 0,
@@ -150,25 +161,53 @@ impl Pod {
 fn check(remover: &str, table: &[(Pod, Verdict, &str)]) {
     for (line, (pod, verdict, expected_reason)) in table.iter().enumerate() {
         let prediction = pod.prediction(remover);
-        assert_eq!(prediction.verdict, *verdict, "{remover}, line {line}: {}", prediction.because);
-        assert!(prediction.because.contains(expected_reason), "{remover}, line {line}: {}", prediction.because);
+        assert_eq!(
+            prediction.verdict, *verdict,
+            "{remover}, line {line}: {}",
+            prediction.because
+        );
+        assert!(
+            prediction.because.contains(expected_reason),
+            "{remover}, line {line}: {}",
+            prediction.because
+        );
     }
 }
 
 #[test]
 fn cluster_autoscaler_applies_rules_in_order() {
-    let runner = || pod().owned_by(Some("EphemeralRunner")).with_volumes(&[WORK]);
+    let runner = || {
+        pod()
+            .owned_by(Some("EphemeralRunner"))
+            .with_volumes(&[WORK])
+    };
     check(
         "Cluster Autoscaler",
         &[
             (pod(), Goes, "Belay allows the eviction"),
-            (pod().held(), Waits, "waits up to 2 min (--max-pod-eviction-time)"),
+            (
+                pod().held(),
+                Waits,
+                "waits up to 2 min (--max-pod-eviction-time)",
+            ),
             // "true" overrides the controller kind, kube-system and volumes.
             (runner(), Stays, "EphemeralRunner"),
             (runner().annotated(SAFE, "true"), Goes, "\"true\""),
-            (runner().annotated(SAFE, "true").held(), Waits, "cancels the scale-down"),
-            (pod().owned_by(None).annotated(SAFE, "true"), Goes, "\"true\""),
-            (pod().in_namespace("kube-system").annotated(SAFE, "true"), Goes, "\"true\""),
+            (
+                runner().annotated(SAFE, "true").held(),
+                Waits,
+                "cancels the scale-down",
+            ),
+            (
+                pod().owned_by(None).annotated(SAFE, "true"),
+                Goes,
+                "\"true\"",
+            ),
+            (
+                pod().in_namespace("kube-system").annotated(SAFE, "true"),
+                Goes,
+                "\"true\"",
+            ),
             (pod().annotated(SAFE, "false"), Stays, "\"false\""),
             (
                 runner().annotated(SAFE, "false"),
@@ -176,26 +215,78 @@ fn cluster_autoscaler_applies_rules_in_order() {
                 "\"false\"; the pod's controller is of the custom kind EphemeralRunner",
             ),
             // Any other spelling is ignored.
-            (pod().annotated(SAFE, "False"), Goes, "\"False\", which is ignored"),
-            (runner().annotated(SAFE, "True"), Stays, "\"True\", which is ignored"),
-            (runner().annotated(SAFE, ""), Stays, "\"\", which is ignored"),
+            (
+                pod().annotated(SAFE, "False"),
+                Goes,
+                "\"False\", which is ignored",
+            ),
+            (
+                runner().annotated(SAFE, "True"),
+                Stays,
+                "\"True\", which is ignored",
+            ),
+            (
+                runner().annotated(SAFE, ""),
+                Stays,
+                "\"\", which is ignored",
+            ),
             (runner().annotated(SAFE, "true "), Stays, "which is ignored"),
-            (pod().annotated(SAFE, "on-completion"), Stays, "versions before 1.36 ignore this value"),
-            (runner().annotated(SAFE, "on-completion"), Stays, "EphemeralRunner"),
+            (
+                pod().annotated(SAFE, "on-completion"),
+                Stays,
+                "versions before 1.36 ignore this value",
+            ),
+            (
+                runner().annotated(SAFE, "on-completion"),
+                Stays,
+                "EphemeralRunner",
+            ),
             // Static, DaemonSet and finished pods never block scale-down. Terminating pods can.
             (pod().mirrored().annotated(SAFE, "false"), Ignored, "static"),
-            (pod().owned_by(Some("DaemonSet")).annotated(SAFE, "false"), Ignored, "DaemonSet"),
-            (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "true"), Ignored, "DaemonSet"),
-            (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "yes"), Goes, ""),
-            (runner().annotated(SAFE, "false").in_stage(Stage::Finished), Goes, "finished"),
-            (runner().annotated(SAFE, "on-completion").in_stage(Stage::Finished), Goes, "finished"),
-            (runner().annotated(SAFE, "false").in_stage(Stage::Terminating), Stays, "still considered until it exits"),
+            (
+                pod().owned_by(Some("DaemonSet")).annotated(SAFE, "false"),
+                Ignored,
+                "DaemonSet",
+            ),
+            (
+                pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "true"),
+                Ignored,
+                "DaemonSet",
+            ),
+            (
+                pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "yes"),
+                Goes,
+                "",
+            ),
+            (
+                runner().annotated(SAFE, "false").in_stage(Stage::Finished),
+                Goes,
+                "finished",
+            ),
+            (
+                runner()
+                    .annotated(SAFE, "on-completion")
+                    .in_stage(Stage::Finished),
+                Goes,
+                "finished",
+            ),
+            (
+                runner()
+                    .annotated(SAFE, "false")
+                    .in_stage(Stage::Terminating),
+                Stays,
+                "still considered until it exits",
+            ),
             // Owners.
             (pod().owned_by(None), Stays, "no controller"),
             (pod().owned_by(Some("Job")), Goes, ""),
             (pod().owned_by(Some("StatefulSet")), Goes, ""),
             (pod().owned_by(Some("ReplicationController")), Goes, ""),
-            (pod().owned_by(Some("GameServer")), Stays, "--skip-nodes-with-custom-controller-pods"),
+            (
+                pod().owned_by(Some("GameServer")),
+                Stays,
+                "--skip-nodes-with-custom-controller-pods",
+            ),
             (pod().in_namespace("kube-system"), Stays, "kube-system"),
         ],
     );
@@ -204,8 +295,14 @@ fn cluster_autoscaler_applies_rules_in_order() {
 #[test]
 fn cluster_autoscaler_ignores_memory_and_safe_volumes() {
     const KEY: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
-    let host = LocalVolume { name: "logs", kind: LocalVolumeKind::HostPath };
-    let memory = LocalVolume { name: "shm", kind: LocalVolumeKind::EmptyDirInMemory };
+    let host = LocalVolume {
+        name: "logs",
+        kind: LocalVolumeKind::HostPath,
+    };
+    let memory = LocalVolume {
+        name: "shm",
+        kind: LocalVolumeKind::EmptyDirInMemory,
+    };
     check(
         "Cluster Autoscaler",
         &[
@@ -213,14 +310,37 @@ fn cluster_autoscaler_ignores_memory_and_safe_volumes() {
             (pod().with_volumes(&[host]), Stays, "volume logs uses"),
             (pod().with_volumes(&[memory]), Goes, ""),
             (pod().with_volumes(&[WORK]).annotated(KEY, "work"), Goes, ""),
-            (pod().with_volumes(&[WORK, host]).annotated(KEY, "work"), Stays, "volume logs uses"),
-            (pod().with_volumes(&[WORK, host]).annotated(KEY, "logs,work"), Goes, ""),
+            (
+                pod().with_volumes(&[WORK, host]).annotated(KEY, "work"),
+                Stays,
+                "volume logs uses",
+            ),
+            (
+                pod()
+                    .with_volumes(&[WORK, host])
+                    .annotated(KEY, "logs,work"),
+                Goes,
+                "",
+            ),
             // Spaces are part of a name.
-            (pod().with_volumes(&[WORK, host]).annotated(KEY, "logs, work"), Stays, "volume work uses"),
-            (pod().with_volumes(&[WORK]).annotated(SAFE, "false"), Stays, "\"false\""),
+            (
+                pod()
+                    .with_volumes(&[WORK, host])
+                    .annotated(KEY, "logs, work"),
+                Stays,
+                "volume work uses",
+            ),
+            (
+                pod().with_volumes(&[WORK]).annotated(SAFE, "false"),
+                Stays,
+                "\"false\"",
+            ),
             // The annotation has no effect if the controller kind blocks scale-down.
             (
-                pod().owned_by(Some("EphemeralRunner")).with_volumes(&[WORK]).annotated(KEY, "work"),
+                pod()
+                    .owned_by(Some("EphemeralRunner"))
+                    .with_volumes(&[WORK])
+                    .annotated(KEY, "work"),
                 Stays,
                 "EphemeralRunner",
             ),
@@ -231,14 +351,21 @@ fn cluster_autoscaler_ignores_memory_and_safe_volumes() {
 #[test]
 fn karpenter_accepts_only_true_and_positive_durations() {
     let hint = |value: &str| pod().annotated(DO_NOT_DISRUPT, value);
-    let not_started = |value: &str| Pod { started: None, ..hint(value) };
+    let not_started = |value: &str| Pod {
+        started: None,
+        ..hint(value)
+    };
     check(
         "Karpenter",
         &[
             (pod(), Goes, "Belay allows the eviction"),
             (pod().held(), Waits, "terminationGracePeriod"),
             (hint("true"), Stays, "a drain in progress waits for the pod"),
-            (hint("true"), Stays, "expiration (expireAfter) still starts a drain"),
+            (
+                hint("true"),
+                Stays,
+                "expiration (expireAfter) still starts a drain",
+            ),
             (hint("true").held(), Stays, "\"true\""),
             // The pod started an hour ago.
             (hint("90m"), Stays, "until 2026-09-20T10:30:00Z"),
@@ -261,7 +388,11 @@ fn karpenter_accepts_only_true_and_positive_durations() {
             (pod().mirrored(), Ignored, "static"),
             (pod().owned_by(Some("DaemonSet")), Goes, ""),
             (hint("true").in_stage(Stage::Finished), Ignored, "finished"),
-            (hint("true").in_stage(Stage::Terminating), Ignored, "already terminating"),
+            (
+                hint("true").in_stage(Stage::Terminating),
+                Ignored,
+                "already terminating",
+            ),
         ],
     );
 }
@@ -270,24 +401,58 @@ fn karpenter_accepts_only_true_and_positive_durations() {
 fn descheduler_honors_evict_and_prefer_no_eviction() {
     const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";
     const PREFER_NOT: &str = "descheduler.alpha.kubernetes.io/prefer-no-eviction";
-    let memory = LocalVolume { name: "shm", kind: LocalVolumeKind::EmptyDirInMemory };
+    let memory = LocalVolume {
+        name: "shm",
+        kind: LocalVolumeKind::EmptyDirInMemory,
+    };
     check(
         "descheduler",
         &[
             (pod(), Goes, ""),
             (pod().held(), Waits, "tries once per cycle"),
-            (pod().annotated(PREFER_NOT, "true"), Goes, "noEvictionPolicy: Mandatory"),
-            (pod().annotated(PREFER_NOT, "false"), Goes, "prefer-no-eviction"),
-            (pod().annotated(PREFER_NOT, "true").held(), Waits, "prefer-no-eviction"),
+            (
+                pod().annotated(PREFER_NOT, "true"),
+                Goes,
+                "noEvictionPolicy: Mandatory",
+            ),
+            (
+                pod().annotated(PREFER_NOT, "false"),
+                Goes,
+                "prefer-no-eviction",
+            ),
+            (
+                pod().annotated(PREFER_NOT, "true").held(),
+                Waits,
+                "prefer-no-eviction",
+            ),
             (pod().owned_by(None), Stays, "no owner"),
             (pod().owned_by(Some("DaemonSet")), Stays, "DaemonSet"),
             (pod().with_volumes(&[WORK]), Stays, "volume"),
             (pod().with_volumes(&[memory]), Stays, "volume"),
-            (pod().with_volumes(&[WORK]).annotated(EVICT, ""), Goes, "overrides"),
-            (pod().owned_by(None).annotated(EVICT, "false").annotated(PREFER_NOT, "true"), Goes, "overrides"),
-            (pod().with_volumes(&[WORK]).annotated(EVICT, "").held(), Waits, "overrides"),
+            (
+                pod().with_volumes(&[WORK]).annotated(EVICT, ""),
+                Goes,
+                "overrides",
+            ),
+            (
+                pod()
+                    .owned_by(None)
+                    .annotated(EVICT, "false")
+                    .annotated(PREFER_NOT, "true"),
+                Goes,
+                "overrides",
+            ),
+            (
+                pod().with_volumes(&[WORK]).annotated(EVICT, "").held(),
+                Waits,
+                "overrides",
+            ),
             (pod().mirrored(), Ignored, "static"),
-            (pod().in_stage(Stage::Terminating), Ignored, "already terminating"),
+            (
+                pod().in_stage(Stage::Terminating),
+                Ignored,
+                "already terminating",
+            ),
         ],
     );
 }
@@ -310,9 +475,19 @@ fn drains_evict_all_but_static_and_daemon_set_pods() {
                 (pod(), Goes, ""),
                 (pod().held(), Waits, limit),
                 // These tools ignore both annotations.
-                (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true"), Goes, ""),
+                (
+                    pod()
+                        .annotated(SAFE, "false")
+                        .annotated(DO_NOT_DISRUPT, "true"),
+                    Goes,
+                    "",
+                ),
                 (pod().in_stage(Stage::Finished), Goes, "finished"),
-                (pod().in_stage(Stage::Terminating), Ignored, "already terminating"),
+                (
+                    pod().in_stage(Stage::Terminating),
+                    Ignored,
+                    "already terminating",
+                ),
                 (pod().owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
                 (pod().mirrored(), Ignored, "static"),
             ],
@@ -322,20 +497,45 @@ fn drains_evict_all_but_static_and_daemon_set_pods() {
 
 #[test]
 fn kubectl_drain_lists_required_flags() {
-    let host = LocalVolume { name: "logs", kind: LocalVolumeKind::HostPath };
+    let host = LocalVolume {
+        name: "logs",
+        kind: LocalVolumeKind::HostPath,
+    };
     check(
         "kubectl drain",
         &[
-            (pod().with_volumes(&[WORK]), Goes, "without --delete-emptydir-data the drain"),
-            (pod().owned_by(None).with_volumes(&[WORK]), Goes, "without --delete-emptydir-data and --force"),
+            (
+                pod().with_volumes(&[WORK]),
+                Goes,
+                "without --delete-emptydir-data the drain",
+            ),
+            (
+                pod().owned_by(None).with_volumes(&[WORK]),
+                Goes,
+                "without --delete-emptydir-data and --force",
+            ),
             (pod().owned_by(None).held(), Waits, "without --force"),
-            (pod().owned_by(Some("DaemonSet")).with_volumes(&[WORK]), Ignored, "without --ignore-daemonsets the drain"),
+            (
+                pod().owned_by(Some("DaemonSet")).with_volumes(&[WORK]),
+                Ignored,
+                "without --ignore-daemonsets the drain",
+            ),
         ],
     );
-    for needs_no_flags in
-        [pod(), pod().with_volumes(&[host]), pod().owned_by(None).with_volumes(&[WORK]).in_stage(Stage::Finished)]
-    {
-        assert!(!needs_no_flags.prediction("kubectl drain").because.contains("without"));
+    for needs_no_flags in [
+        pod(),
+        pod().with_volumes(&[host]),
+        pod()
+            .owned_by(None)
+            .with_volumes(&[WORK])
+            .in_stage(Stage::Finished),
+    ] {
+        assert!(
+            !needs_no_flags
+                .prediction("kubectl drain")
+                .because
+                .contains("without")
+        );
     }
 }
 
@@ -346,12 +546,34 @@ fn cluster_api_label_is_case_insensitive() {
         "Cluster API",
         &[
             (pod().labelled(KEY, "skip"), Goes, "without waiting for it"),
-            (pod().labelled(KEY, "Skip").held(), Goes, "without waiting for it"),
-            (pod().labelled(KEY, "wait-completed"), Stays, "waits for it to finish"),
-            (pod().labelled(KEY, "WaitCompleted").held(), Stays, "waits for it to finish"),
+            (
+                pod().labelled(KEY, "Skip").held(),
+                Goes,
+                "without waiting for it",
+            ),
+            (
+                pod().labelled(KEY, "wait-completed"),
+                Stays,
+                "waits for it to finish",
+            ),
+            (
+                pod().labelled(KEY, "WaitCompleted").held(),
+                Stays,
+                "waits for it to finish",
+            ),
             (pod().labelled(KEY, "other").held(), Waits, "Machine"),
-            (pod().labelled(KEY, "wait-completed").in_stage(Stage::Finished), Goes, "finished"),
-            (pod().labelled(KEY, "skip").owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
+            (
+                pod()
+                    .labelled(KEY, "wait-completed")
+                    .in_stage(Stage::Finished),
+                Goes,
+                "finished",
+            ),
+            (
+                pod().labelled(KEY, "skip").owned_by(Some("DaemonSet")),
+                Ignored,
+                "DaemonSet",
+            ),
         ],
     );
 }
@@ -362,11 +584,21 @@ fn kured_suggests_blocking_pod_selector() {
     check(
         "kured",
         &[
-            (busy().held(), Waits, "--blocking-pod-selector=belay.dev/busy=true"),
+            (
+                busy().held(),
+                Waits,
+                "--blocking-pod-selector=belay.dev/busy=true",
+            ),
             (busy(), Goes, "--blocking-pod-selector=belay.dev/busy=true"),
         ],
     );
-    assert!(!busy().in_stage(Stage::Finished).prediction("kured").because.contains("blocking"));
+    assert!(
+        !busy()
+            .in_stage(Stage::Finished)
+            .prediction("kured")
+            .because
+            .contains("blocking")
+    );
 }
 
 #[test]
@@ -380,8 +612,16 @@ fn cast_ai_and_spot_ocean_read_their_own_keys() {
             (pod().annotated(CAST, "true"), Stays, CAST),
             (pod().labelled(CAST, "false"), Goes, ""),
             (pod().held(), Waits, "has no documented timeout"),
-            (pod().labelled(CAST, "true").in_stage(Stage::Finished), Goes, ""),
-            (pod().labelled(CAST, "true").owned_by(Some("DaemonSet")), Ignored, "DaemonSet"),
+            (
+                pod().labelled(CAST, "true").in_stage(Stage::Finished),
+                Goes,
+                "",
+            ),
+            (
+                pod().labelled(CAST, "true").owned_by(Some("DaemonSet")),
+                Ignored,
+                "DaemonSet",
+            ),
         ],
     );
     check(
@@ -400,15 +640,34 @@ fn deletion_and_scale_down_are_never_blocked() {
     let cost = || pod().annotated("controller.kubernetes.io/pod-deletion-cost", "1048576");
     check(
         "ReplicaSet scale-down",
-        &[(cost().held(), Goes, "pod-deletion-cost is 1048576"), (pod(), Goes, "treated as 0")],
+        &[
+            (cost().held(), Goes, "pod-deletion-cost is 1048576"),
+            (pod(), Goes, "treated as 0"),
+        ],
     );
-    for other in [pod().owned_by(Some("StatefulSet")), pod().owned_by(None), pod().in_stage(Stage::Finished)] {
-        assert!(other.predictions().iter().all(|prediction| prediction.remover != "ReplicaSet scale-down"));
+    for other in [
+        pod().owned_by(Some("StatefulSet")),
+        pod().owned_by(None),
+        pod().in_stage(Stage::Finished),
+    ] {
+        assert!(
+            other
+                .predictions()
+                .iter()
+                .all(|prediction| prediction.remover != "ReplicaSet scale-down")
+        );
     }
     check(
         "deletion",
         &[
-            (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true").held(), Goes, "Belay cannot block"),
+            (
+                pod()
+                    .annotated(SAFE, "false")
+                    .annotated(DO_NOT_DISRUPT, "true")
+                    .held(),
+                Goes,
+                "Belay cannot block",
+            ),
             (pod().mirrored(), Ignored, "static"),
         ],
     );
@@ -416,7 +675,11 @@ fn deletion_and_scale_down_are_never_blocked() {
 
 #[test]
 fn predictions_have_fixed_order() {
-    let names: Vec<_> = pod().predictions().iter().map(|prediction| prediction.remover).collect();
+    let names: Vec<_> = pod()
+        .predictions()
+        .iter()
+        .map(|prediction| prediction.remover)
+        .collect();
     assert_eq!(
         names,
         [
@@ -458,28 +721,86 @@ fn hints_and_hold_protect_busy_pod_from_all_evictions() {
 
 #[test]
 fn every_eviction_client_is_subject_to_budgets() {
-    let budget = |name: &str, status| PodBudget { name: name.into(), status, operator: None };
+    let budget = |name: &str, status| PodBudget {
+        name: name.into(),
+        status,
+        operator: None,
+    };
     let exhausted = budget("db", BudgetStatus::new(0, ""));
     let healthy = budget("db", BudgetStatus::new(0, "").with_health(1, 1));
     let always = budget("db", BudgetStatus::new(0, "AlwaysAllow"));
     let open = budget("mesh", BudgetStatus::new(1, "AlwaysAllow"));
-    let with =
-        |health, budgets: &[&PodBudget]| Pod { health, budgets: budgets.iter().copied().cloned().collect(), ..pod() };
+    let with = |health, budgets: &[&PodBudget]| Pod {
+        health,
+        budgets: budgets.iter().copied().cloned().collect(),
+        ..pod()
+    };
     let blocked = || with(Health::Ready, &[&exhausted]);
     // The verdicts of Cluster Autoscaler, Karpenter and all other clients, and the other clients' reason.
     let table = [
-        (blocked(), [Stays, Stays, Stays], "PodDisruptionBudget db allows 0 disruptions"),
-        (blocked().annotated(SAFE, "true"), [Stays, Stays, Stays], "allows 0 disruptions"),
-        (with(Health::Ready, &[&open]), [Goes, Goes, Goes], "Belay allows"),
-        (with(Health::Ready, &[&always]), [Stays, Stays, Stays], "allows 0 disruptions"),
-        (with(Health::Unready, &[&open, &open]), [Stays, Stays, Stays], "more than one PodDisruptionBudget"),
-        (with(Health::Unready, &[&exhausted]), [Stays, Stays, Stays], "allows 0 disruptions"),
-        (with(Health::Unready, &[&healthy]), [Stays, Stays, Goes], "Belay allows"),
-        (with(Health::Unready, &[&always]), [Stays, Goes, Goes], "Belay allows"),
-        (with(Health::Pending, &[&exhausted, &open]), [Stays, Stays, Goes], "Belay allows"),
-        (blocked().in_stage(Stage::Finished), [Goes, Ignored, Goes], ""),
-        (blocked().held(), [Stays, Stays, Waits], "also blocks the eviction"),
-        (Pod { is_handed_over: true, ..blocked().held() }, [Stays, Stays, Waits], "does not block the handover"),
+        (
+            blocked(),
+            [Stays, Stays, Stays],
+            "PodDisruptionBudget db allows 0 disruptions",
+        ),
+        (
+            blocked().annotated(SAFE, "true"),
+            [Stays, Stays, Stays],
+            "allows 0 disruptions",
+        ),
+        (
+            with(Health::Ready, &[&open]),
+            [Goes, Goes, Goes],
+            "Belay allows",
+        ),
+        (
+            with(Health::Ready, &[&always]),
+            [Stays, Stays, Stays],
+            "allows 0 disruptions",
+        ),
+        (
+            with(Health::Unready, &[&open, &open]),
+            [Stays, Stays, Stays],
+            "more than one PodDisruptionBudget",
+        ),
+        (
+            with(Health::Unready, &[&exhausted]),
+            [Stays, Stays, Stays],
+            "allows 0 disruptions",
+        ),
+        (
+            with(Health::Unready, &[&healthy]),
+            [Stays, Stays, Goes],
+            "Belay allows",
+        ),
+        (
+            with(Health::Unready, &[&always]),
+            [Stays, Goes, Goes],
+            "Belay allows",
+        ),
+        (
+            with(Health::Pending, &[&exhausted, &open]),
+            [Stays, Stays, Goes],
+            "Belay allows",
+        ),
+        (
+            blocked().in_stage(Stage::Finished),
+            [Goes, Ignored, Goes],
+            "",
+        ),
+        (
+            blocked().held(),
+            [Stays, Stays, Waits],
+            "also blocks the eviction",
+        ),
+        (
+            Pod {
+                is_handed_over: true,
+                ..blocked().held()
+            },
+            [Stays, Stays, Waits],
+            "does not block the handover",
+        ),
     ];
     for (line, (pod, [autoscaler, karpenter, others], reason)) in table.into_iter().enumerate() {
         for prediction in pod.predictions() {
@@ -495,5 +816,12 @@ fn every_eviction_client_is_subject_to_budgets() {
             );
         }
     }
-    check("Cluster API", &[(blocked().labelled("cluster.x-k8s.io/drain", "skip"), Goes, "without waiting for it")]);
+    check(
+        "Cluster API",
+        &[(
+            blocked().labelled("cluster.x-k8s.io/drain", "skip"),
+            Goes,
+            "without waiting for it",
+        )],
+    );
 }

@@ -3,17 +3,30 @@ use super::*;
 /// Runs [`assign`]. Each word describes a replica: its revision, its group or `-`, and `!` if it is terminating.
 fn assigned(replicas: &str) -> String {
     let replica = |(index, word): (usize, &str)| Replica {
-        pod: ObjectRef { name: index.to_string(), ..crate::testing::hold("", "").object() },
+        pod: ObjectRef {
+            name: index.to_string(),
+            ..crate::testing::hold("", "").object()
+        },
         revision: word[..1].to_owned(),
         group: Some(word[1..2].to_owned()).filter(|group| group != "-"),
         active: !word.ends_with('!'),
     };
     let replicas: Vec<_> = replicas.split(' ').enumerate().map(replica).collect();
     let word = |action| {
-        let Action::PatchPod { pod, changes } = action else { panic!("{action:?}") };
-        format!("{}{}", pod.name, changes[&Key::label(STANDBY_LABEL)].as_ref().unwrap())
+        let Action::PatchPod { pod, changes } = action else {
+            panic!("{action:?}")
+        };
+        format!(
+            "{}{}",
+            pod.name,
+            changes[&Key::label(STANDBY_LABEL)].as_ref().unwrap()
+        )
     };
-    assign(replicas.iter().rev()).into_iter().map(word).collect::<Vec<_>>().join(" ")
+    assign(replicas.iter().rev())
+        .into_iter()
+        .map(word)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]

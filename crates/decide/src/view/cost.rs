@@ -51,10 +51,13 @@ impl CostOwner {
                 Self::Handover(if present.is_some() { HELD_POD_COST } else { 0 })
             }
             (Holder::Belay, Some(present)) => Self::Ours(parse_cost(present).unwrap_or_default()),
-            (Holder::Belay, None) => Self::Stripped(written.and_then(parse_cost).unwrap_or_default()),
-            (Holder::Other, Some(present)) => {
-                Self::Theirs { value: parse_cost(present).unwrap_or_default(), replaced: written.is_some() }
+            (Holder::Belay, None) => {
+                Self::Stripped(written.and_then(parse_cost).unwrap_or_default())
             }
+            (Holder::Other, Some(present)) => Self::Theirs {
+                value: parse_cost(present).unwrap_or_default(),
+                replaced: written.is_some(),
+            },
             (Holder::Other, None) => Self::GivenUp,
         }
     }
@@ -77,7 +80,10 @@ impl CostOwner {
 
     /// Returns whether Belay can write a value.
     pub fn is_writable(self) -> bool {
-        !matches!(self, Self::Theirs { .. } | Self::GivenUp | Self::Handover(_))
+        !matches!(
+            self,
+            Self::Theirs { .. } | Self::GivenUp | Self::Handover(_)
+        )
     }
 
     /// Returns whether the annotation or its ownership record needs an update for the `desired` value. This is true
@@ -110,11 +116,16 @@ pub enum ScaleDownMark {
 impl ScaleDownMark {
     /// Determines the mark from the annotation's value and the record of what Belay wrote.
     pub fn read(cost: Option<&str>, record: &Record) -> Self {
-        let is_held_pod = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(HELD_POD_COST);
+        let is_held_pod = record
+            .written(&Key::annotation(COST_ANNOTATION))
+            .and_then(parse_cost)
+            == Some(HELD_POD_COST);
         match (CostOwner::read(cost, record), is_held_pod) {
             (CostOwner::Handover(_), true) if cost.is_none() => Self::Stripped,
             (CostOwner::Handover(_), true) => Self::Lowest,
-            (CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_), _) => Self::Taken,
+            (CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_), _) => {
+                Self::Taken
+            }
             (CostOwner::Absent | CostOwner::Ours(_) | CostOwner::Stripped(_), _) => Self::Free,
         }
     }

@@ -48,7 +48,9 @@ pub struct HandoverRecord {
 /// Parses the annotation. An invalid value is treated as empty: the EvictionHold's status also prevents a second
 /// restart, and the next write repairs the annotation.
 pub fn parse(annotation: Option<&str>) -> Vec<HandoverRecord> {
-    annotation.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    annotation
+        .and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default()
 }
 
 /// Serializes the annotation's value.
@@ -59,7 +61,11 @@ pub fn render(records: &[HandoverRecord]) -> String {
 
 /// Appends a record, replacing any record for the same pod. Keeps the newest [`MAX_RECORDS`].
 pub fn with_record(records: &[HandoverRecord], new: HandoverRecord) -> Vec<HandoverRecord> {
-    let mut all: Vec<_> = records.iter().filter(|record| record.victim != new.victim).cloned().collect();
+    let mut all: Vec<_> = records
+        .iter()
+        .filter(|record| record.victim != new.victim)
+        .cloned()
+        .collect();
     all.push(new);
     let surplus = all.len().saturating_sub(MAX_RECORDS);
     all.split_off(surplus)

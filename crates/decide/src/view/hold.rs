@@ -112,12 +112,28 @@ pub struct WorkloadRef {
 
 impl WorkloadRef {
     pub fn from_view(workload: &DeploymentView) -> Self {
-        let group = workload.kind.api_version().split('/').next().unwrap_or_default().to_owned();
-        Self { group, kind: workload.kind.as_str().to_owned(), name: workload.name.clone(), uid: workload.uid.clone() }
+        let group = workload
+            .kind
+            .api_version()
+            .split('/')
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        Self {
+            group,
+            kind: workload.kind.as_str().to_owned(),
+            name: workload.name.clone(),
+            uid: workload.uid.clone(),
+        }
     }
 
     pub fn deployment(name: &str, uid: &str) -> Self {
-        Self { group: "apps".to_owned(), kind: "Deployment".to_owned(), name: name.to_owned(), uid: uid.to_owned() }
+        Self {
+            group: "apps".to_owned(),
+            kind: "Deployment".to_owned(),
+            name: name.to_owned(),
+            uid: uid.to_owned(),
+        }
     }
 }
 
@@ -323,8 +339,13 @@ impl HoldView {
     pub fn abandon_after(&self, configured: SignedDuration) -> SignedDuration {
         /// A request is recorded up to a minute late, and the client's next attempt does not start exactly on time.
         const MARGIN: SignedDuration = SignedDuration::from_mins(3);
-        let pause = self.spec.client().and_then(|evictor| evictor.pause?.try_into().ok());
-        pause.map_or(configured, |pause| configured.max(MARGIN.saturating_add(pause)))
+        let pause = self
+            .spec
+            .client()
+            .and_then(|evictor| evictor.pause?.try_into().ok());
+        pause.map_or(configured, |pause| {
+            configured.max(MARGIN.saturating_add(pause))
+        })
     }
 
     /// Explains why the pod's eviction is allowed after a failed handover.
@@ -355,7 +376,13 @@ impl HoldStatus {
     }
 
     /// Returns the status of an active hold that is waiting for what `message` describes.
-    pub(crate) fn waiting(&self, reason: &str, message: String, is_write_rejected: bool, now: Timestamp) -> Self {
+    pub(crate) fn waiting(
+        &self,
+        reason: &str,
+        message: String,
+        is_write_rejected: bool,
+        now: Timestamp,
+    ) -> Self {
         Self {
             phase: Phase::Active,
             reason: reason.to_owned(),
@@ -430,13 +457,19 @@ pub fn hold_name(reason: HoldReason, victim_name: &str, victim_uid: &str) -> Str
         let end = prefix.len().saturating_sub(1);
         prefix = prefix.get(..end).unwrap_or_default();
     }
-    let uid: String = victim_uid.chars().filter(char::is_ascii_alphanumeric).take(8).collect();
+    let uid: String = victim_uid
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .take(8)
+        .collect();
     format!("{prefix}-{}{}", uid.to_ascii_lowercase(), reason.suffix())
 }
 
 /// Returns the latest release time for an eviction that was first requested at `requested_at`.
 pub fn deadline(requested_at: Timestamp, seconds: u32) -> Timestamp {
-    requested_at.saturating_add(SignedDuration::from_secs(i64::from(seconds))).unwrap_or(Timestamp::MAX)
+    requested_at
+        .saturating_add(SignedDuration::from_secs(i64::from(seconds)))
+        .unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]

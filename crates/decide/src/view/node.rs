@@ -38,7 +38,13 @@ impl Preemption {
         if !message.is_empty() && !message.starts_with("Preempt") {
             return Self::Advisory;
         }
-        let time = message.split_once(':').and_then(|(_, rest)| rest.split_inclusive("GMT").next());
-        Self::Notice(time.and_then(|time| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(time.trim()).ok()))
+        let time = message
+            .split_once(':')
+            .and_then(|(_, rest)| rest.split_inclusive("GMT").next());
+        Self::Notice(time.and_then(|time| {
+            jiff::fmt::rfc2822::DateTimeParser::new()
+                .parse_timestamp(time.trim())
+                .ok()
+        }))
     }
 }

@@ -21,7 +21,9 @@ pub struct Shutdown {
 impl Shutdown {
     /// Returns when a grace period that starts at `start` ends.
     pub fn end_after(self, start: Timestamp) -> Timestamp {
-        start.saturating_add(SignedDuration::from_secs(self.grace_seconds.into())).unwrap_or(Timestamp::MAX)
+        start
+            .saturating_add(SignedDuration::from_secs(self.grace_seconds.into()))
+            .unwrap_or(Timestamp::MAX)
     }
 
     /// Returns the end of a terminating pod's grace period.

@@ -40,14 +40,28 @@ impl RaisedField {
 
     /// Formats the value of [`SURGE_LABEL`].
     pub fn label(self, record: &SurgeRecord) -> String {
-        format!("{}.{}.{}.{}.{}", self.as_str(), record.base, record.floor, record.surge, record.since.as_second())
+        format!(
+            "{}.{}.{}.{}.{}",
+            self.as_str(),
+            record.base,
+            record.floor,
+            record.surge,
+            record.since.as_second()
+        )
     }
 
     /// Parses the label of the workload with this UID and revision. The result is a surge of the workload's own
     /// replicas that lists no held pods yet.
-    pub fn parse_label(self, label: Option<&str>, workload: &str, revision: Option<u64>) -> Option<SurgeRecord> {
+    pub fn parse_label(
+        self,
+        label: Option<&str>,
+        workload: &str,
+        revision: Option<u64>,
+    ) -> Option<SurgeRecord> {
         let parts: Vec<&str> = label?.split('.').collect();
-        let [field, base, floor, surge, since] = parts.as_slice() else { return None };
+        let [field, base, floor, surge, since] = parts.as_slice() else {
+            return None;
+        };
         let base = base.parse().ok().filter(|_| *field == self.as_str())?;
         let record = SurgeRecord {
             workload: workload.to_owned(),
@@ -77,18 +91,29 @@ pub fn resolve(
         (Some(from_annotation), Some(from_label)) => {
             // The record is newer if it was written by a Belay version that does not maintain the copy. Otherwise the
             // copy wins if they differ, because `rollout undo` can restore an old record but keeps the label.
-            let is_newer = from_annotation.revision.is_none() && from_annotation.since >= from_label.since;
-            if is_newer || label(from_annotation) == label(from_label) { record } else { copy }
+            let is_newer =
+                from_annotation.revision.is_none() && from_annotation.since >= from_label.since;
+            if is_newer || label(from_annotation) == label(from_label) {
+                record
+            } else {
+                copy
+            }
         }
         // `rollout undo` restored this record. It has raised nothing and must be removed.
-        (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.cleared()),
+        (Some(old), None) if old.revision.is_some() && old.revision != revision => {
+            Some(old.cleared())
+        }
         _ => record.or(copy.map(|copy| from_copy_only(copy, now))),
     }
 }
 
 /// Interprets a copy that has no record. A copy that is too old has raised nothing and must be removed.
 pub fn from_copy_only(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
-    if now.duration_since(copy.since) > MAX_COPY_AGE { copy.cleared() } else { copy }
+    if now.duration_since(copy.since) > MAX_COPY_AGE {
+        copy.cleared()
+    } else {
+        copy
+    }
 }
 
 /// The state of one surge.
@@ -155,25 +180,45 @@ impl SurgeRecord {
     /// Returns the record with `surge` added replicas for the `awaited` pods.
     #[must_use]
     pub fn grown(&self, surge: i32, awaited: Vec<String>) -> Self {
-        Self { surge, awaited, ..self.clone() }
+        Self {
+            surge,
+            awaited,
+            ..self.clone()
+        }
     }
 
     /// Returns the record with the surge reduced by `reduction` replicas, and with updated pod lists.
     #[must_use]
     pub fn lowered(&self, reduction: i32, awaited: Vec<String>, released: Vec<String>) -> Self {
-        Self { surge: self.surge.saturating_sub(reduction), awaited, released, ..self.clone() }
+        Self {
+            surge: self.surge.saturating_sub(reduction),
+            awaited,
+            released,
+            ..self.clone()
+        }
     }
 
     /// Returns the record rebased on a count that another client set.
     #[must_use]
     pub fn renewed(&self, original: Option<i32>, base: i32, floor: i32) -> Self {
-        Self { original, base, floor, renewed: true, ..self.clone() }
+        Self {
+            original,
+            base,
+            floor,
+            renewed: true,
+            ..self.clone()
+        }
     }
 
     /// Returns a record that adds no replicas and is ready to be removed.
     #[must_use]
     pub fn cleared(&self) -> Self {
-        Self { surge: 0, awaited: Vec::new(), released: Vec::new(), ..self.clone() }
+        Self {
+            surge: 0,
+            awaited: Vec::new(),
+            released: Vec::new(),
+            ..self.clone()
+        }
     }
 
     /// Returns the Deployment's replica count including the surge.
@@ -183,7 +228,11 @@ impl SurgeRecord {
 
     /// Returns the value written to the scaled field.
     pub fn field_value(&self) -> Option<i32> {
-        if self.is_raised() { Some(self.raised()) } else { self.original }
+        if self.is_raised() {
+            Some(self.raised())
+        } else {
+            self.original
+        }
     }
 }
 
@@ -199,7 +248,9 @@ fn is_valid(record: &SurgeRecord) -> bool {
     record.base >= 1
         && (1..=record.base).contains(&record.floor)
         && record.surge >= 0
-        && record.original.is_none_or(|original| (0..=record.base).contains(&original))
+        && record
+            .original
+            .is_none_or(|original| (0..=record.base).contains(&original))
 }
 
 /// Serializes the annotation's value.

@@ -27,7 +27,11 @@ impl Budget {
     #[inline]
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), Failure> {
         self.0 = self.0.saturating_add(steps);
-        if self.is_spent() { Err(Failure::TooCostly) } else { Ok(()) }
+        if self.is_spent() {
+            Err(Failure::TooCostly)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn is_spent(&self) -> bool {
@@ -45,7 +49,12 @@ pub(super) struct Evaluation<'a> {
 
 impl<'a> Evaluation<'a> {
     pub(super) fn new(device: &'a Kind) -> Self {
-        Self { device, variables: Vec::new(), budget: Budget::default(), reads: Reads::default() }
+        Self {
+            device,
+            variables: Vec::new(),
+            budget: Budget::default(),
+            reads: Reads::default(),
+        }
     }
 
     pub(super) fn eval(&mut self, node: &Node) -> Outcome {
@@ -65,7 +74,10 @@ impl<'a> Evaluation<'a> {
                 Value::Bool(is_true) => self.eval(&parts[if is_true { 1 } else { 2 }]),
                 _ => Err(Failure::TypeMismatch("?:")),
             },
-            Node::NotFalse(condition) => Ok(Value::Bool(!matches!(self.eval(condition), Ok(Value::Bool(false))))),
+            Node::NotFalse(condition) => Ok(Value::Bool(!matches!(
+                self.eval(condition),
+                Ok(Value::Bool(false))
+            ))),
             Node::Call(function, arguments) => self.call(*function, arguments),
             Node::List(items) => self.list(items),
             Node::Map(entries) => self.map(entries),
@@ -75,7 +87,9 @@ impl<'a> Evaluation<'a> {
             }
             Node::MapOptional(is_flat, parts) => match optional(self.eval(&parts[0])?)? {
                 Some(value) if *is_flat => self.eval_with([Ok(value)], &parts[1]),
-                Some(value) => Ok(Value::optional(Some(self.eval_with([Ok(value)], &parts[1])?))),
+                Some(value) => Ok(Value::optional(Some(
+                    self.eval_with([Ok(value)], &parts[1])?,
+                ))),
                 None => Ok(Value::Optional(None)),
             },
             Node::Otherwise(unwraps, parts) => match optional(self.eval(&parts[0])?)? {
@@ -109,7 +123,10 @@ impl<'a> Evaluation<'a> {
                 (one, other) => self.apply(function, &mut [one, other]),
             },
             _ => {
-                let mut values = arguments.iter().map(|argument| self.eval(argument)).collect::<Result<Vec<_>, _>>()?;
+                let mut values = arguments
+                    .iter()
+                    .map(|argument| self.eval(argument))
+                    .collect::<Result<Vec<_>, _>>()?;
                 self.apply(function, &mut values)
             }
         }
@@ -151,13 +168,28 @@ impl<'a> Evaluation<'a> {
         // Optional chaining: every access after an optional access is also optional.
         let (access, found) = match container {
             Value::Optional(inner) => {
-                let found = inner.as_ref().map(|inner| self.find(inner, &key)).transpose()?.flatten();
-                (if access == Access::Test { access } else { Access::Optional }, found)
+                let found = inner
+                    .as_ref()
+                    .map(|inner| self.find(inner, &key))
+                    .transpose()?
+                    .flatten();
+                (
+                    if access == Access::Test {
+                        access
+                    } else {
+                        Access::Optional
+                    },
+                    found,
+                )
             }
-            Value::Device | Value::Domains(_) | Value::Domain(..) | Value::Map(_) | Value::List(_) => {
-                (access, self.find(container, &key)?)
+            Value::Device
+            | Value::Domains(_)
+            | Value::Domain(..)
+            | Value::Map(_)
+            | Value::List(_) => (access, self.find(container, &key)?),
+            _ if access == Access::Required => {
+                return Err(Failure::TypeMismatch("field or index access"));
             }
-            _ if access == Access::Required => return Err(Failure::TypeMismatch("field or index access")),
             _ => (access, None),
         };
         match access {
@@ -176,29 +208,45 @@ impl<'a> Evaluation<'a> {
                 "driver" => Some(Value::Text(Arc::clone(&self.device.driver))),
                 "attributes" => Some(Value::Domains(Table::Attributes)),
                 "capacity" => Some(Value::Domains(Table::Capacity)),
-                "allowMultipleAllocations" => Some(Value::Bool(self.device.allow_multiple_allocations)),
+                "allowMultipleAllocations" => {
+                    Some(Value::Bool(self.device.allow_multiple_allocations))
+                }
                 _ => None,
             },
             // Every domain exists. It is empty if the device has no fields in it.
-            (Value::Domains(table), Value::Text(domain)) => Some(Value::Domain(*table, Arc::clone(domain))),
+            (Value::Domains(table), Value::Text(domain)) => {
+                Some(Value::Domain(*table, Arc::clone(domain)))
+            }
             (Value::Domain(table, domain), Value::Text(id)) => {
                 if !self.reads.depends_on_all {
-                    let read = FieldRead { table: *table, domain: Arc::clone(domain), id: Arc::clone(id) };
+                    let read = FieldRead {
+                        table: *table,
+                        domain: Arc::clone(domain),
+                        id: Arc::clone(id),
+                    };
                     self.budget.spend(self.reads.fields.len())?;
                     if !self.reads.fields.contains(&read) {
                         self.reads.fields.push(read);
                     }
                 }
-                let value = self.device.field(*table, domain, id).map(|field| field.value.clone());
-                value.map(|value| value.ok_or(Failure::Other("attribute has no valid value"))).transpose()?
+                let value = self
+                    .device
+                    .field(*table, domain, id)
+                    .map(|field| field.value.clone());
+                value
+                    .map(|value| value.ok_or(Failure::Other("attribute has no valid value")))
+                    .transpose()?
             }
             (Value::Map(entries), key) => key
                 .position(entries.iter().map(|(key, _)| key), &mut self.budget)?
                 .map(|index| entries[index].1.clone()),
-            (Value::List(items), Value::Int(signed_index)) => {
-                usize::try_from(*signed_index).ok().and_then(|place| items.get(place)).cloned()
+            (Value::List(items), Value::Int(signed_index)) => usize::try_from(*signed_index)
+                .ok()
+                .and_then(|place| items.get(place))
+                .cloned(),
+            (Value::List(items), Value::Uint(unsigned_index)) => {
+                items.get(*unsigned_index as usize).cloned()
             }
-            (Value::List(items), Value::Uint(unsigned_index)) => items.get(*unsigned_index as usize).cloned(),
             _ => return Err(Failure::TypeMismatch("field or index access")),
         })
     }
@@ -206,11 +254,17 @@ impl<'a> Evaluation<'a> {
     /// Evaluates an entry of a list or map literal. Returns `None` for an optional entry without a value.
     fn entry(&mut self, node: &Node, is_optional: bool) -> Result<Option<Value>, Failure> {
         let value = self.eval(node)?;
-        if is_optional { optional(value) } else { Ok(Some(value)) }
+        if is_optional {
+            optional(value)
+        } else {
+            Ok(Some(value))
+        }
     }
 
     fn list(&mut self, items: &[(Node, bool)]) -> Outcome {
-        let items = items.iter().filter_map(|(item, is_optional)| self.entry(item, *is_optional).transpose());
+        let items = items
+            .iter()
+            .filter_map(|(item, is_optional)| self.entry(item, *is_optional).transpose());
         Ok(Value::List(items.collect::<Result<_, _>>()?))
     }
 
@@ -229,7 +283,10 @@ impl<'a> Evaluation<'a> {
         self.materialize(&mut range)?;
         self.budget.spend(range.weight())?;
         match range {
-            Value::List(items) => Ok(((0..).map(Value::Int).zip(items.iter().cloned()).collect(), true)),
+            Value::List(items) => Ok((
+                (0..).map(Value::Int).zip(items.iter().cloned()).collect(),
+                true,
+            )),
             Value::Map(entries) => Ok((entries.to_vec(), false)),
             _ => Err(Failure::TypeMismatch("iteration")),
         }
@@ -240,7 +297,10 @@ impl<'a> Evaluation<'a> {
         let mut result = self.eval(first);
         for (key, value) in entries {
             let variables = [result.clone(), Ok(if is_list { value } else { key })];
-            if matches!(self.eval_with(variables.clone(), condition)?, Value::Bool(false)) {
+            if matches!(
+                self.eval_with(variables.clone(), condition)?,
+                Value::Bool(false)
+            ) {
                 break;
             }
             result = self.eval_with(variables, step);
@@ -250,7 +310,9 @@ impl<'a> Evaluation<'a> {
 
     fn pairs(&mut self, pairs: Pairs, [range, body]: &[Node; 2]) -> Outcome {
         let (entries, _) = self.range(range)?;
-        let mut outcomes = entries.into_iter().map(|(key, value)| self.eval_with([Ok(key), Ok(value)], body));
+        let mut outcomes = entries
+            .into_iter()
+            .map(|(key, value)| self.eval_with([Ok(key), Ok(value)], body));
         match pairs {
             Pairs::TransformList => Ok(Value::List(outcomes.collect::<Result<_, _>>()?)),
             Pairs::ExistsOne => {

@@ -49,8 +49,12 @@ pub(crate) struct Kind {
 impl Kind {
     /// Looks up a field. A qualified name takes precedence over an unqualified one.
     pub(crate) fn field(&self, table: Table, domain: &str, id: &str) -> Option<&Field> {
-        let named = self.fields(table).filter(|(field_domain, field)| *field.id == *id && ***field_domain == *domain);
-        named.map(|(_, field)| field).max_by_key(|field| field.domain.is_some())
+        let named = self
+            .fields(table)
+            .filter(|(field_domain, field)| *field.id == *id && ***field_domain == *domain);
+        named
+            .map(|(_, field)| field)
+            .max_by_key(|field| field.domain.is_some())
     }
 
     /// Returns the fields of a table, each with its domain.
@@ -74,15 +78,38 @@ impl Member {
     fn all_of(attribute: &DeviceAttribute) -> (Arc<[Self]>, bool) {
         let list: Vec<_> = (attribute.ints.iter().copied().map(Self::Int))
             .chain(attribute.bools.iter().copied().map(Self::Bool))
-            .chain(attribute.strings.iter().map(|text| Self::String(text.as_str().into())))
-            .chain(attribute.versions.iter().map(|text| Self::Version(text.as_str().into())))
+            .chain(
+                attribute
+                    .strings
+                    .iter()
+                    .map(|text| Self::String(text.as_str().into())),
+            )
+            .chain(
+                attribute
+                    .versions
+                    .iter()
+                    .map(|text| Self::Version(text.as_str().into())),
+            )
             .collect();
         if !list.is_empty() {
             return (list.into(), true);
         }
-        let scalar = (attribute.int.map(Self::Int).or(attribute.bool.map(Self::Bool)))
-            .or_else(|| attribute.string.as_deref().map(|text| Self::String(text.into())))
-            .or_else(|| attribute.version.as_deref().map(|text| Self::Version(text.into())));
+        let scalar = (attribute
+            .int
+            .map(Self::Int)
+            .or(attribute.bool.map(Self::Bool)))
+        .or_else(|| {
+            attribute
+                .string
+                .as_deref()
+                .map(|text| Self::String(text.into()))
+        })
+        .or_else(|| {
+            attribute
+                .version
+                .as_deref()
+                .map(|text| Self::Version(text.into()))
+        });
         (scalar.into_iter().collect(), false)
     }
 
@@ -117,20 +144,37 @@ pub(crate) struct Kinds {
 impl Kinds {
     /// Adds a device's kind and returns its index. `similar` is a device that probably has the same fields, with its
     /// kind. Its fields are reused if they are equal, because comparing fields is cheaper than looking them up.
-    pub(crate) fn add(&mut self, driver: &Arc<str>, device: &Device, similar: Option<(&Device, u32)>) -> u32 {
+    pub(crate) fn add(
+        &mut self,
+        driver: &Arc<str>,
+        device: &Device,
+        similar: Option<(&Device, u32)>,
+    ) -> u32 {
         let mut fields = Vec::with_capacity(device.attributes.len() + device.capacity.len());
-        let mut others = similar
-            .iter()
-            .flat_map(|(like, kind)| like.attributes.iter().zip(0..).map(|(one, place)| (one, *kind as usize, place)));
+        let mut others = similar.iter().flat_map(|(like, kind)| {
+            like.attributes
+                .iter()
+                .zip(0..)
+                .map(|(one, place)| (one, *kind as usize, place))
+        });
         for entry @ (name, attribute) in &device.attributes {
             fields.push(match others.next() {
-                Some((other, kind, place)) if other == entry => Arc::clone(&self.all[kind].fields[place]),
+                Some((other, kind, place)) if other == entry => {
+                    Arc::clone(&self.all[kind].fields[place])
+                }
                 _ => self.attribute(name, attribute),
             });
         }
         match similar.filter(|(like, _)| like.capacity == device.capacity) {
-            Some((like, kind)) => fields.extend_from_slice(&self.all[kind as usize].fields[like.attributes.len()..]),
-            None => fields.extend(device.capacity.iter().map(|(name, capacity)| self.capacity(name, capacity.value))),
+            Some((like, kind)) => {
+                fields.extend_from_slice(&self.all[kind as usize].fields[like.attributes.len()..])
+            }
+            None => fields.extend(
+                device
+                    .capacity
+                    .iter()
+                    .map(|(name, capacity)| self.capacity(name, capacity.value)),
+            ),
         }
         let kind = Kind {
             driver: Arc::clone(driver),
@@ -138,41 +182,67 @@ impl Kinds {
             inferred_by: device.inferred_by.clone(),
             fields: fields.into(),
         };
-        similar.map(|(_, like)| like).filter(|like| self.all[*like as usize] == kind).unwrap_or_else(|| {
-            self.all.push(kind);
-            self.all.len() as u32 - 1
-        })
+        similar
+            .map(|(_, like)| like)
+            .filter(|like| self.all[*like as usize] == kind)
+            .unwrap_or_else(|| {
+                self.all.push(kind);
+                self.all.len() as u32 - 1
+            })
     }
 
     fn attribute(&mut self, name: &str, attribute: &DeviceAttribute) -> Arc<Field> {
         let index = self.name(name);
-        let FieldsByValue { domain, id, attributes, .. } = &mut self.named[index];
-        Arc::clone(attributes.entry(Member::all_of(attribute)).or_insert_with_key(|(members, is_list)| {
-            let value = if *is_list {
-                members.iter().map(Member::value).collect::<Option<_>>().map(Value::List)
-            } else {
-                members.first().and_then(Member::value)
-            };
-            self.fields += 1;
-            let (domain, id, members) = (domain.clone(), Arc::clone(id), Arc::clone(members));
-            Arc::new(Field {
-                number: self.fields,
-                table: Table::Attributes,
-                domain,
-                id,
-                value,
-                members,
-                is_list: *is_list,
-            })
-        }))
+        let FieldsByValue {
+            domain,
+            id,
+            attributes,
+            ..
+        } = &mut self.named[index];
+        Arc::clone(
+            attributes
+                .entry(Member::all_of(attribute))
+                .or_insert_with_key(|(members, is_list)| {
+                    let value = if *is_list {
+                        members
+                            .iter()
+                            .map(Member::value)
+                            .collect::<Option<_>>()
+                            .map(Value::List)
+                    } else {
+                        members.first().and_then(Member::value)
+                    };
+                    self.fields += 1;
+                    let (domain, id, members) =
+                        (domain.clone(), Arc::clone(id), Arc::clone(members));
+                    Arc::new(Field {
+                        number: self.fields,
+                        table: Table::Attributes,
+                        domain,
+                        id,
+                        value,
+                        members,
+                        is_list: *is_list,
+                    })
+                }),
+        )
     }
 
     fn capacity(&mut self, name: &str, amount: Quantity) -> Arc<Field> {
         let index = self.name(name);
-        let FieldsByValue { domain, id, capacities, .. } = &mut self.named[index];
+        let FieldsByValue {
+            domain,
+            id,
+            capacities,
+            ..
+        } = &mut self.named[index];
         Arc::clone(capacities.entry(amount).or_insert_with(|| {
             self.fields += 1;
-            let (domain, id, value) = (domain.clone(), Arc::clone(id), Some(Value::Quantity(amount)));
+            let (domain, id, value) = (
+                domain.clone(),
+                Arc::clone(id),
+                Some(Value::Quantity(amount)),
+            );
             Arc::new(Field {
                 number: self.fields,
                 table: Table::Capacity,
@@ -187,7 +257,9 @@ impl Kinds {
 
     fn name(&mut self, name: &str) -> usize {
         self.names.get(name).copied().unwrap_or_else(|| {
-            let (domain, id) = name.split_once('/').map_or((None, name), |(domain, id)| (Some(domain.into()), id));
+            let (domain, id) = name
+                .split_once('/')
+                .map_or((None, name), |(domain, id)| (Some(domain.into()), id));
             self.named.push(FieldsByValue {
                 domain,
                 id: id.into(),

@@ -35,28 +35,46 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("size", [Text(text)]) => Value::count(text.chars().count()),
         ("size", [List(items)]) => Value::count(items.len()),
         ("size", [Value::Map(entries)]) => Value::count(entries.len()),
-        ("includes", [List(items), needle]) => Bool(needle.position(items.iter(), budget)?.is_some()),
+        ("includes", [List(items), needle]) => {
+            Bool(needle.position(items.iter(), budget)?.is_some())
+        }
         // Lets a selector match whether a driver publishes a single value or a list.
         ("includes", [only, wanted]) => Bool(only.equals(wanted, budget)?),
-        ("indexOf" | "lastIndexOf", [Text(text), Text(part), rest @ ..]) => texts::index_of(name, text, part, rest)?,
-        ("indexOf", [List(items), target]) => index_or_minus_one(target.position(items.iter(), budget)?),
-        ("lastIndexOf", [List(items), sought]) => {
-            index_or_minus_one(sought.position(items.iter().rev(), budget)?.map(|from_end| items.len() - 1 - from_end))
+        ("indexOf" | "lastIndexOf", [Text(text), Text(part), rest @ ..]) => {
+            texts::index_of(name, text, part, rest)?
         }
+        ("indexOf", [List(items), target]) => {
+            index_or_minus_one(target.position(items.iter(), budget)?)
+        }
+        ("lastIndexOf", [List(items), sought]) => index_or_minus_one(
+            sought
+                .position(items.iter().rev(), budget)?
+                .map(|from_end| items.len() - 1 - from_end),
+        ),
         ("first", [List(items)]) => Value::optional(items.first().cloned()),
         ("last", [List(items)]) => Value::optional(items.last().cloned()),
         ("reverse", [List(items)]) => List(items.iter().rev().cloned().collect()),
         ("slice", [List(items), Int(from), Int(to)]) => {
-            let part =
-                usize::try_from(*from).ok().zip(usize::try_from(*to).ok()).and_then(|(from, to)| items.get(from..to));
-            List(part.ok_or(Failure::Other("slice bounds out of range"))?.into())
+            let part = usize::try_from(*from)
+                .ok()
+                .zip(usize::try_from(*to).ok())
+                .and_then(|(from, to)| items.get(from..to));
+            List(
+                part.ok_or(Failure::Other("slice bounds out of range"))?
+                    .into(),
+            )
         }
         ("lists.range", [Int(end)]) => {
-            budget.spend(usize::try_from(*end).map_err(|_| Failure::Other("lists.range size is negative"))?)?;
+            budget.spend(
+                usize::try_from(*end)
+                    .map_err(|_| Failure::Other("lists.range size is negative"))?,
+            )?;
             List((0..*end).map(Int).collect())
         }
         ("flatten", [List(items)]) => List(flatten(items, 1, budget)?.into()),
-        ("flatten", [List(items), Int(depth @ 0..)]) => List(flatten(items, *depth, budget)?.into()),
+        ("flatten", [List(items), Int(depth @ 0..)]) => {
+            List(flatten(items, *depth, budget)?.into())
+        }
         ("distinct", [List(items)]) => {
             let mut distinct = Vec::new();
             for item in items.iter() {
@@ -67,25 +85,34 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
             List(distinct.into())
         }
         ("sum", [List(items)]) => match items.split_first() {
-            Some((first @ (Int(_) | Value::Uint(_) | Value::Double(_)), rest)) => rest
-                .iter()
-                .try_fold(first.clone(), |sum, item| operators::arithmetic("+", &[sum, item.clone()], budget))?,
+            Some((first @ (Int(_) | Value::Uint(_) | Value::Double(_)), rest)) => {
+                rest.iter().try_fold(first.clone(), |sum, item| {
+                    operators::arithmetic("+", &[sum, item.clone()], budget)
+                })?
+            }
             Some(_) => return Err(Failure::TypeMismatch(name)),
             None => Int(0),
         },
         ("isSorted" | "max" | "min" | "sort", [List(items)]) => ordered(name, items)?,
-        ("sets.contains", [List(all), List(some)]) => Bool(count_common(all, some, budget)? == some.len()),
-        ("sets.intersects", [List(one), List(other)]) => Bool(count_common(one, other, budget)? > 0),
-        ("sets.equivalent", [List(one), List(other)]) => {
-            Bool(count_common(one, other, budget)? == other.len() && count_common(other, one, budget)? == one.len())
+        ("sets.contains", [List(all), List(some)]) => {
+            Bool(count_common(all, some, budget)? == some.len())
         }
+        ("sets.intersects", [List(one), List(other)]) => {
+            Bool(count_common(one, other, budget)? > 0)
+        }
+        ("sets.equivalent", [List(one), List(other)]) => Bool(
+            count_common(one, other, budget)? == other.len()
+                && count_common(other, one, budget)? == one.len(),
+        ),
         _ => return Err(Failure::TypeMismatch(name)),
     })
 }
 
 /// Counts the items of `some` that are in `all`.
 fn count_common(all: &[Value], some: &[Value], budget: &mut Budget) -> Result<usize, Failure> {
-    some.iter().map(|one| Ok(usize::from(one.position(all, budget)?.is_some()))).sum()
+    some.iter()
+        .map(|one| Ok(usize::from(one.position(all, budget)?.is_some())))
+        .sum()
 }
 
 fn flatten(items: &[Value], depth: i64, budget: &mut Budget) -> Result<Vec<Value>, Failure> {
@@ -102,12 +129,17 @@ fn flatten(items: &[Value], depth: i64, budget: &mut Budget) -> Result<Vec<Value
 
 fn ordered(name: &'static str, items: &[Value]) -> Outcome {
     // Sorting needs a total order, so all items must have the same type and none can be NaN.
-    if !items.iter().all(|item| item.type_name() == items[0].type_name() && item.order(item).is_some()) {
+    if !items
+        .iter()
+        .all(|item| item.type_name() == items[0].type_name() && item.order(item).is_some())
+    {
         return Err(Failure::TypeMismatch(name));
     }
     let order = |one: &Value, other: &Value| one.order(other).unwrap_or(Ordering::Equal);
     let value = match name {
-        "isSorted" => Some(Bool(items.is_sorted_by(|one, other| order(one, other).is_le()))),
+        "isSorted" => Some(Bool(
+            items.is_sorted_by(|one, other| order(one, other).is_le()),
+        )),
         "max" => items.iter().cloned().max_by(order),
         "min" => items.iter().cloned().min_by(order),
         _ => {

@@ -59,14 +59,20 @@ fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outc
 }
 
 fn order(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
-    let order = if let [one, other] = values { one.order(other) } else { None };
+    let order = if let [one, other] = values {
+        one.order(other)
+    } else {
+        None
+    };
     let predicate = match name {
         "<" => Ordering::is_lt,
         "<=" => Ordering::is_le,
         ">" => Ordering::is_gt,
         _ => Ordering::is_ge,
     };
-    order.map(|order| Value::Bool(predicate(order))).ok_or(Failure::TypeMismatch(name))
+    order
+        .map(|order| Value::Bool(predicate(order)))
+        .ok_or(Failure::TypeMismatch(name))
 }
 
 pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
@@ -81,20 +87,22 @@ pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -
         ("!", [Value::Bool(flag)]) => Some(Value::Bool(!flag)),
         ("-", [Value::Int(number)]) => number.checked_neg().map(Value::Int),
         ("-", [Value::Double(number)]) => Some(Value::Double(-number)),
-        (_, [Value::Int(one), Value::Int(other)]) => {
-            integer_op((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Int)
-        }
-        (_, [Value::Uint(one), Value::Uint(other)]) => {
-            integer_op((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Uint)
-        }
+        (_, [Value::Int(one), Value::Int(other)]) => integer_op((*one).into(), (*other).into())
+            .and_then(|number| number.try_into().ok())
+            .map(Value::Int),
+        (_, [Value::Uint(one), Value::Uint(other)]) => integer_op((*one).into(), (*other).into())
+            .and_then(|number| number.try_into().ok())
+            .map(Value::Uint),
         ("+", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one + other)),
         ("-", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one - other)),
         ("*", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one * other)),
         ("/", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one / other)),
-        ("+", [Value::Text(one), Value::Text(other)]) => Some(Value::text(&[&**one, other].concat())),
-        ("+", [Value::List(one), Value::List(other)]) => {
-            Some(Value::List(one.iter().chain(other.iter()).cloned().collect()))
+        ("+", [Value::Text(one), Value::Text(other)]) => {
+            Some(Value::text(&[&**one, other].concat()))
         }
+        ("+", [Value::List(one), Value::List(other)]) => Some(Value::List(
+            one.iter().chain(other.iter()).cloned().collect(),
+        )),
         _ => return Err(Failure::TypeMismatch(name)),
     };
     value.ok_or(Failure::Other("integer overflow or division by zero"))

@@ -40,13 +40,17 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("lowerAscii", [Text(text)]) => Value::text(&text.to_ascii_lowercase()),
         ("upperAscii", [Text(text)]) => Value::text(&text.to_ascii_uppercase()),
         ("trim", [Text(text)]) => Value::text(text.trim()),
-        ("charAt", [Text(text), Int(index)]) => {
-            Value::text(&text[byte_offset(text, *index)?..].chars().take(1).collect::<String>())
-        }
+        ("charAt", [Text(text), Int(index)]) => Value::text(
+            &text[byte_offset(text, *index)?..]
+                .chars()
+                .take(1)
+                .collect::<String>(),
+        ),
         ("substring", [Text(text), Int(from)]) => Value::text(&text[byte_offset(text, *from)?..]),
-        ("substring", [Text(text), Int(from), Int(to)]) => {
-            Value::text(text.get(byte_offset(text, *from)?..byte_offset(text, *to)?).ok_or(OUT_OF_RANGE)?)
-        }
+        ("substring", [Text(text), Int(from), Int(to)]) => Value::text(
+            text.get(byte_offset(text, *from)?..byte_offset(text, *to)?)
+                .ok_or(OUT_OF_RANGE)?,
+        ),
         ("replace", [Text(text), Text(old), Text(new), rest @ ..]) => {
             let times = text.matches(&**old).take(count_limit(name, rest)?).count();
             budget.spend(Budget::string_cost(times.saturating_mul(new.len() + 1)))?;
@@ -89,8 +93,14 @@ pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value
 
 /// Returns the byte offset of a character index. The index after the last character maps to the string's length.
 fn byte_offset(text: &str, index: i64) -> Result<usize, Failure> {
-    let mut offsets = text.char_indices().map(|(byte, _)| byte).chain([text.len()]);
-    usize::try_from(index).ok().and_then(|place| offsets.nth(place)).ok_or(OUT_OF_RANGE)
+    let mut offsets = text
+        .char_indices()
+        .map(|(byte, _)| byte)
+        .chain([text.len()]);
+    usize::try_from(index)
+        .ok()
+        .and_then(|place| offsets.nth(place))
+        .ok_or(OUT_OF_RANGE)
 }
 
 /// Parses an optional trailing count argument. A missing or negative count means no limit.
@@ -103,7 +113,10 @@ fn count_limit(name: &'static str, rest: &[Value]) -> Result<usize, Failure> {
 }
 
 fn list<'a>(parts: impl Iterator<Item = &'a str>, budget: &mut Budget) -> Outcome {
-    parts.map(|part| budget.spend(1).map(|()| Value::text(part))).collect::<Result<_, _>>().map(List)
+    parts
+        .map(|part| budget.spend(1).map(|()| Value::text(part)))
+        .collect::<Result<_, _>>()
+        .map(List)
 }
 
 fn split(text: &str, separator: &str, max_parts: usize, budget: &mut Budget) -> Outcome {
@@ -114,7 +127,11 @@ fn split(text: &str, separator: &str, max_parts: usize, budget: &mut Budget) -> 
     let parts = text.char_indices().take(max_parts).enumerate();
     list(
         parts.map(|(index, (from, character))| {
-            &text[from..if index + 1 == max_parts { text.len() } else { from + character.len_utf8() }]
+            &text[from..if index + 1 == max_parts {
+                text.len()
+            } else {
+                from + character.len_utf8()
+            }]
         }),
         budget,
     )
@@ -122,10 +139,14 @@ fn split(text: &str, separator: &str, max_parts: usize, budget: &mut Budget) -> 
 
 fn join(items: &[Value], separator: &str, budget: &mut Budget) -> Outcome {
     let parts = items.iter().map(|item| match item {
-        Text(part) => budget.spend(Budget::string_cost(part.len() + separator.len())).map(|()| &**part),
+        Text(part) => budget
+            .spend(Budget::string_cost(part.len() + separator.len()))
+            .map(|()| &**part),
         _ => Err(Failure::TypeMismatch("join")),
     });
-    Ok(Value::text(&parts.collect::<Result<Vec<_>, _>>()?.join(separator)))
+    Ok(Value::text(
+        &parts.collect::<Result<Vec<_>, _>>()?.join(separator),
+    ))
 }
 
 pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
@@ -138,13 +159,22 @@ pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) 
         _ => return Err(Failure::TypeMismatch(name)),
     };
     // In the worst case, every byte is compared with every part of the pattern.
-    budget.spend(text.len().saturating_mul(1 + Budget::string_cost(pattern.as_str().len()) / 16))?;
+    budget.spend(
+        text.len()
+            .saturating_mul(1 + Budget::string_cost(pattern.as_str().len()) / 16),
+    )?;
     match (name, rest) {
         ("matches", []) => Ok(Bool(pattern.is_match(text))),
-        ("find", []) => Ok(Value::text(pattern.find(text).map_or("", |found| found.as_str()))),
-        ("findAll", rest) => {
-            list(pattern.find_iter(text).take(count_limit(name, rest)?).map(|found| found.as_str()), budget)
-        }
+        ("find", []) => Ok(Value::text(
+            pattern.find(text).map_or("", |found| found.as_str()),
+        )),
+        ("findAll", rest) => list(
+            pattern
+                .find_iter(text)
+                .take(count_limit(name, rest)?)
+                .map(|found| found.as_str()),
+            budget,
+        ),
         _ => Err(Failure::TypeMismatch(name)),
     }
 }
@@ -164,9 +194,14 @@ pub(super) fn pattern(source: &str) -> Result<Regex, Failure> {
             escaped => pattern.extend([Some(symbol), escaped].into_iter().flatten()),
         }
     }
-    let compiled = RegexBuilder::new(&pattern).size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN).build();
+    let compiled = RegexBuilder::new(&pattern)
+        .size_limit(MAX_PATTERN)
+        .dfa_size_limit(MAX_PATTERN)
+        .build();
     compiled.map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => Failure::Other("compiled regular expression exceeds the limit of 256 KiB"),
+        regex::Error::CompiledTooBig(_) => {
+            Failure::Other("compiled regular expression exceeds the limit of 256 KiB")
+        }
         _ => Failure::Other("invalid regular expression"),
     })
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use cel::common::ast::{CallExpr, ComprehensionExpr, EntryExpr, Expr, IdedExpr, LiteralValue, operators as parsed};
+use cel::common::ast::{
+    CallExpr, ComprehensionExpr, EntryExpr, Expr, IdedExpr, LiteralValue, operators as parsed,
+};
 
 use super::functions::{self, Function};
 use super::{Value, operators, texts};
@@ -14,10 +16,25 @@ pub(super) const MAX_DEPTH: u16 = 64;
 /// The maximum number of precompiled regular expressions per selector. Each can use [`texts::MAX_PATTERN`] bytes.
 const MAX_PATTERNS: usize = 64;
 
-const TYPES: [&str; 10] =
-    ["bool", "double", "int", "list", "map", "null_type", "optional_type", "string", "type", "uint"];
+const TYPES: [&str; 10] = [
+    "bool",
+    "double",
+    "int",
+    "list",
+    "map",
+    "null_type",
+    "optional_type",
+    "string",
+    "type",
+    "uint",
+];
 
-const DEVICE_FIELDS: [&str; 4] = ["driver", "attributes", "capacity", "allowMultipleAllocations"];
+const DEVICE_FIELDS: [&str; 4] = [
+    "driver",
+    "attributes",
+    "capacity",
+    "allowMultipleAllocations",
+];
 
 #[derive(Debug)]
 pub(super) enum Node {
@@ -93,28 +110,41 @@ impl<'a> TreeBuilder<'a> {
             Expr::Ident(name) => self.name(name)?,
             Expr::Select(select) => {
                 let operand = self.node(&select.operand)?;
-                if matches!(operand, Node::Constant(Value::Device)) && !DEVICE_FIELDS.contains(&&*select.field) {
+                if matches!(operand, Node::Constant(Value::Device))
+                    && !DEVICE_FIELDS.contains(&&*select.field)
+                {
                     return Err(format!(
                         "unknown field device.{:.64}; expected one of {}",
                         select.field,
                         DEVICE_FIELDS.join(", ")
                     ));
                 }
-                let access = if select.test { Access::Test } else { Access::Required };
-                Node::Index(access, Box::new([operand, Node::Constant(Value::text(&select.field))]))
+                let access = if select.test {
+                    Access::Test
+                } else {
+                    Access::Required
+                };
+                Node::Index(
+                    access,
+                    Box::new([operand, Node::Constant(Value::text(&select.field))]),
+                )
             }
             Expr::Call(call) => self.call(call)?,
             Expr::Comprehension(fold) => self.fold(fold)?,
             Expr::List(list) => {
                 let items = list.elements.iter().enumerate();
-                let items = items.map(|(index, item)| Ok((self.node(item)?, list.optional_indices.contains(&index))));
+                let items = items.map(|(index, item)| {
+                    Ok((self.node(item)?, list.optional_indices.contains(&index)))
+                });
                 Node::List(items.collect::<Result<_, String>>()?)
             }
             Expr::Map(map) => {
                 let entries = map.entries.iter().map(|entry| match &entry.expr {
-                    EntryExpr::MapEntry(entry) => {
-                        Ok((self.node(&entry.key)?, self.node(&entry.value)?, entry.optional))
-                    }
+                    EntryExpr::MapEntry(entry) => Ok((
+                        self.node(&entry.key)?,
+                        self.node(&entry.value)?,
+                        entry.optional,
+                    )),
                     EntryExpr::StructField(_) => Err(unsupported("message literals")),
                 });
                 Node::Map(entries.collect::<Result<_, String>>()?)
@@ -140,7 +170,8 @@ impl<'a> TreeBuilder<'a> {
     fn within(&mut self, variables: &[&'a str], expression: &'a IdedExpr) -> Result<Node, String> {
         self.variables.extend(variables);
         let node = self.node(expression);
-        self.variables.truncate(self.variables.len() - variables.len());
+        self.variables
+            .truncate(self.variables.len() - variables.len());
         node
     }
 
@@ -174,22 +205,33 @@ impl<'a> TreeBuilder<'a> {
     fn call(&mut self, call: &'a CallExpr) -> Result<Node, String> {
         let target = call.target.as_deref();
         let library = target.and_then(identifier).filter(|name| {
-            ["cel", "lists", "optional", "sets", "strings"].contains(name) && !self.variables.contains(name)
+            ["cel", "lists", "optional", "sets", "strings"].contains(name)
+                && !self.variables.contains(name)
         });
         if let Some(library) = library {
             return match (library, &*call.func_name, &*call.args) {
-                ("cel", "bind", [name, value, body]) => Ok(Node::Bind(self.binding(value, &[name], body)?)),
-                (_, name, arguments) => self.function(&format!("{library}.{name}"), None, arguments),
+                ("cel", "bind", [name, value, body]) => {
+                    Ok(Node::Bind(self.binding(value, &[name], body)?))
+                }
+                (_, name, arguments) => {
+                    self.function(&format!("{library}.{name}"), None, arguments)
+                }
             };
         }
         Ok(match (&*call.func_name, target, &*call.args) {
             (parsed::LOGICAL_AND, _, [one, other]) => Node::Logical(false, self.pair(one, other)?),
             (parsed::LOGICAL_OR, _, [one, other]) => Node::Logical(true, self.pair(one, other)?),
             (parsed::CONDITIONAL, _, [condition, then, otherwise]) => {
-                Node::Conditional(Box::new([self.node(condition)?, self.node(then)?, self.node(otherwise)?]))
+                Node::Conditional(Box::new([
+                    self.node(condition)?,
+                    self.node(then)?,
+                    self.node(otherwise)?,
+                ]))
             }
             (parsed::NOT_STRICTLY_FALSE, _, [one]) => Node::NotFalse(Box::new(self.node(one)?)),
-            (parsed::INDEX, _, [container, key]) => Node::Index(Access::Required, self.pair(container, key)?),
+            (parsed::INDEX, _, [container, key]) => {
+                Node::Index(Access::Required, self.pair(container, key)?)
+            }
             (parsed::OPT_INDEX | parsed::OPT_SELECT, _, [optional_container, key]) => {
                 Node::Index(Access::Optional, self.pair(optional_container, key)?)
             }
@@ -197,7 +239,10 @@ impl<'a> TreeBuilder<'a> {
                 Node::Otherwise(name == "orValue", self.pair(optional, other)?)
             }
             (name @ ("optMap" | "optFlatMap"), Some(receiver), [variable, body]) => {
-                Node::MapOptional(name == "optFlatMap", self.binding(receiver, &[variable], body)?)
+                Node::MapOptional(
+                    name == "optFlatMap",
+                    self.binding(receiver, &[variable], body)?,
+                )
             }
             (name, Some(range), [key, value, body]) if let Some(pairs) = pairs(name) => {
                 Node::Pairs(pairs, self.binding(range, &[key, value], body)?)
@@ -214,16 +259,24 @@ impl<'a> TreeBuilder<'a> {
     ) -> Result<Node, String> {
         let function = operators::find(name).or_else(|| functions::find(name));
         let function = function.ok_or_else(|| unsupported(&format!("the function {name:.64}")))?;
-        let arguments = target.into_iter().chain(arguments).map(|argument| self.node(argument));
+        let arguments = target
+            .into_iter()
+            .chain(arguments)
+            .map(|argument| self.node(argument));
         let mut arguments = arguments.collect::<Result<Vec<_>, _>>()?;
-        if let ("matches" | "find" | "findAll", Some(Node::Constant(pattern))) = (name, arguments.get_mut(1))
+        if let ("matches" | "find" | "findAll", Some(Node::Constant(pattern))) =
+            (name, arguments.get_mut(1))
             && let Value::Text(text) = pattern
         {
             self.patterns += 1;
             if self.patterns > MAX_PATTERNS {
-                return Err(format!("expression exceeds the limit of {MAX_PATTERNS} regular expressions"));
+                return Err(format!(
+                    "expression exceeds the limit of {MAX_PATTERNS} regular expressions"
+                ));
             }
-            *pattern = Value::Pattern(Arc::new(texts::pattern(text).map_err(|failure| failure.to_string())?));
+            *pattern = Value::Pattern(Arc::new(
+                texts::pattern(text).map_err(|failure| failure.to_string())?,
+            ));
         }
         Ok(Node::Call(function, arguments))
     }
@@ -240,7 +293,11 @@ fn pairs(name: &str) -> Option<Pairs> {
 }
 
 fn identifier(expression: &IdedExpr) -> Option<&str> {
-    if let Expr::Ident(name) = &expression.expr { Some(name) } else { None }
+    if let Expr::Ident(name) = &expression.expr {
+        Some(name)
+    } else {
+        None
+    }
 }
 
 fn unsupported(what: &str) -> String {

@@ -100,7 +100,9 @@ impl Value {
         budget.spend(1)?;
         Ok(match (self, other) {
             (Self::Null, Self::Null) | (Self::Optional(None), Self::Optional(None)) => true,
-            (Self::Optional(Some(one)), Self::Optional(Some(other))) => one.equals(other, budget)?,
+            (Self::Optional(Some(one)), Self::Optional(Some(other))) => {
+                one.equals(other, budget)?
+            }
             (Self::Quantity(one), Self::Quantity(other)) => one == other,
             (Self::Version(one), Self::Version(other)) => one.cmp_precedence(other).is_eq(),
             (Self::Type(one), Self::Type(other)) => one == other,

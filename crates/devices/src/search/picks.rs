@@ -53,7 +53,13 @@ const REMAINDERS: usize = 128;
 
 impl<'a> Picks<'a> {
     pub(super) fn new(query: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
-        Self { query, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
+        Self {
+            query,
+            all: Vec::new(),
+            counters: BTreeMap::new(),
+            by_remainder: [0; REMAINDERS],
+            waived,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -62,11 +68,18 @@ impl<'a> Picks<'a> {
 
     /// Returns the picks of the claim that is being allocated. Returns none for a later claim.
     pub(super) fn of_claim(&self, claim: usize) -> impl Iterator<Item = &Pick<'a>> + Clone {
-        self.all.iter().rev().take_while(move |pick| pick.claim == claim)
+        self.all
+            .iter()
+            .rev()
+            .take_while(move |pick| pick.claim == claim)
     }
 
     pub(super) fn of_device(&self, device: DeviceId) -> impl Iterator<Item = &Pick<'a>> {
-        let among = if self.by_remainder[device.0 as usize % REMAINDERS] == 0 { &[] } else { &*self.all };
+        let among = if self.by_remainder[device.0 as usize % REMAINDERS] == 0 {
+            &[]
+        } else {
+            &*self.all
+        };
         among.iter().filter(move |pick| pick.device == device)
     }
 
@@ -74,14 +87,22 @@ impl<'a> Picks<'a> {
     pub(super) fn fit(&self, choice: &Choice<'a>, id: DeviceId) -> Fit {
         let (alternative, device) = (choice.alternative, self.query.inventory.get(id));
         // Admin access can reuse another claim's device, but later requests cannot reuse an admin access device.
-        if !device.is_shared && self.of_device(id).any(|pick| !alternative.admin_access || pick.claim == choice.claim) {
+        if !device.is_shared
+            && self
+                .of_device(id)
+                .any(|pick| !alternative.admin_access || pick.claim == choice.claim)
+        {
             return Fit::InUse;
         }
-        let is_short = |(counter, amount): (u32, Quantity)| to_milli_i128(amount) > self.counter_left(counter);
+        let is_short =
+            |(counter, amount): (u32, Quantity)| to_milli_i128(amount) > self.counter_left(counter);
         if self.must_consume_counters(alternative, id) && device.counters.iter().any(is_short) {
             return Fit::TooLittleLeft;
         }
-        if !self.constraints(choice).all(|constraint_index| self.satisfies_constraint(choice, constraint_index, id)) {
+        if !self
+            .constraints(choice)
+            .all(|constraint_index| self.satisfies_constraint(choice, constraint_index, id))
+        {
             return Fit::BreaksConstraint;
         }
         let is_shared_already = device.is_shared && self.of_device(id).next().is_some();
@@ -97,9 +118,14 @@ impl<'a> Picks<'a> {
     }
 
     pub(super) fn capacity_left(&self, id: DeviceId, capacity_index: usize) -> i128 {
-        let picked: i128 =
-            self.of_device(id).filter_map(|pick| Some(to_milli_i128(pick.share.as_ref()?[capacity_index]))).sum();
-        self.query.usage.capacity_left(self.query.inventory.get(id), capacity_index) - picked
+        let picked: i128 = self
+            .of_device(id)
+            .filter_map(|pick| Some(to_milli_i128(pick.share.as_ref()?[capacity_index])))
+            .sum();
+        self.query
+            .usage
+            .capacity_left(self.query.inventory.get(id), capacity_index)
+            - picked
     }
 
     pub(super) fn counter_left(&self, counter: u32) -> i128 {
@@ -117,7 +143,10 @@ impl<'a> Picks<'a> {
 
     /// Returns the indexes of the constraints that apply to a choice.
     pub(super) fn constraints(&self, choice: &Choice<'a>) -> impl Iterator<Item = usize> {
-        let waived = self.waived.as_ref().filter(|(claim, _)| *claim == choice.claim);
+        let waived = self
+            .waived
+            .as_ref()
+            .filter(|(claim, _)| *claim == choice.claim);
         choice
             .alternative
             .constraints
@@ -127,19 +156,34 @@ impl<'a> Picks<'a> {
     }
 
     pub(super) fn attribute(&self, constraint: &Constraint, id: DeviceId) -> Option<&'a Field> {
-        let kind = &self.query.catalog.selectors.kinds.all[self.query.inventory.get(id).kind as usize];
+        let kind =
+            &self.query.catalog.selectors.kinds.all[self.query.inventory.get(id).kind as usize];
         kind.field(Table::Attributes, &constraint.domain, &constraint.id)
     }
 
     /// Returns the values that a constraint compares. Lists have none if `DRAListTypeAttributes` is disabled.
     pub(super) fn members(&self, field: &'a Field) -> &'a [Member] {
-        if field.is_list && !self.query.catalog.features.list_type_attributes { &[] } else { &field.members }
+        if field.is_list && !self.query.catalog.features.list_type_attributes {
+            &[]
+        } else {
+            &field.members
+        }
     }
 
     /// Returns whether a constraint still holds with this device: all devices share a value, or no two devices do.
-    fn satisfies_constraint(&self, choice: &Choice<'a>, constraint_index: usize, id: DeviceId) -> bool {
+    fn satisfies_constraint(
+        &self,
+        choice: &Choice<'a>,
+        constraint_index: usize,
+        id: DeviceId,
+    ) -> bool {
         let constraint = &choice.constraints[constraint_index];
-        let Some(values) = self.attribute(constraint, id).map(|field| self.members(field)) else { return false };
+        let Some(values) = self
+            .attribute(constraint, id)
+            .map(|field| self.members(field))
+        else {
+            return false;
+        };
         let others = self
             .of_claim(choice.claim)
             .flat_map(|pick| &pick.attributes)
@@ -150,18 +194,26 @@ impl<'a> Picks<'a> {
         } else if constraint.is_distinct {
             !values.is_empty() && !others.flatten().any(|value| values.contains(value))
         } else {
-            values.iter().any(|value| others.clone().all(|other| other.contains(value)))
+            values
+                .iter()
+                .any(|value| others.clone().all(|other| other.contains(value)))
         }
     }
 
     pub(super) fn push(&mut self, choice: &Choice<'a>, choice_index: usize, id: DeviceId) {
         let (alternative, device) = (choice.alternative, self.query.inventory.get(id));
-        let share = device
-            .is_shared
-            .then(|| amounts(self.query.catalog, alternative, device).map(Option::unwrap_or_default).collect());
-        let attributes =
-            self.constraints(choice).filter_map(|index| Some((index, self.attribute(&choice.constraints[index], id)?)));
-        let (attributes, has_consumed_counters) = (attributes.collect(), self.must_consume_counters(alternative, id));
+        let share = device.is_shared.then(|| {
+            amounts(self.query.catalog, alternative, device)
+                .map(Option::unwrap_or_default)
+                .collect()
+        });
+        let attributes = self
+            .constraints(choice)
+            .filter_map(|index| Some((index, self.attribute(&choice.constraints[index], id)?)));
+        let (attributes, has_consumed_counters) = (
+            attributes.collect(),
+            self.must_consume_counters(alternative, id),
+        );
         if has_consumed_counters {
             self.adjust_counters(id, 1);
         }
@@ -197,9 +249,19 @@ impl<'a> Picks<'a> {
 
     /// Returns one allocation per claim.
     pub(super) fn allocations(self) -> Vec<Allocation> {
-        let empty = Allocation { entries: Vec::new(), node: Some(self.query.node) };
+        let empty = Allocation {
+            entries: Vec::new(),
+            node: Some(self.query.node),
+        };
         let mut allocations = vec![empty; self.query.claims.len()];
-        for Pick { device, claim, alternative, share, .. } in self.all {
+        for Pick {
+            device,
+            claim,
+            alternative,
+            share,
+            ..
+        } in self.all
+        {
             let entry = AllocationEntry {
                 request: Arc::clone(&alternative.name),
                 device,

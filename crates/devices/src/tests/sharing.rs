@@ -13,7 +13,8 @@ const GPUS: usize = 2;
 const PARTITIONS: [(usize, usize); 7] = [(1, 0), (2, 0), (4, 0), (1, 1), (1, 2), (2, 2), (1, 3)];
 
 fn counters(size: usize, first: usize) -> Value {
-    let memory = (first..first + size).map(|index| (format!("memory-{index}"), json!({"value": 1})));
+    let memory =
+        (first..first + size).map(|index| (format!("memory-{index}"), json!({"value": 1})));
     with(memory.collect(), json!({"cores": {"value": size}}))
 }
 
@@ -34,8 +35,11 @@ fn gpu_slice(node: &str, gpu: usize) -> Value {
 
 fn interned_slices(nodes: usize) -> Vec<ResourceSliceSpec> {
     let mut interner = DeviceInterner::default();
-    let slices = (0..nodes).flat_map(|node| (0..GPUS).map(move |gpu| gpu_slice(&format!("node-{node}"), gpu)));
-    slices.map(|slice| interner.intern(read::<ResourceSlice>(slice)).spec).collect()
+    let slices = (0..nodes)
+        .flat_map(|node| (0..GPUS).map(move |gpu| gpu_slice(&format!("node-{node}"), gpu)));
+    slices
+        .map(|slice| interner.intern(read::<ResourceSlice>(slice)).spec)
+        .collect()
 }
 
 fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> usize {
@@ -52,19 +56,51 @@ fn only_uuids_and_kinds_grow_with_the_number_of_gpus() {
         let inventory = World::new(nodes, &specs).inventory;
         let attributes = objects.iter().flat_map(|device| device.attributes.values());
         let capacities = objects.iter().flat_map(|device| device.capacity.values());
-        let consumed =
-            objects.iter().flat_map(|device| &device.consumes_counters).flat_map(|one| one.counters.values());
-        let offered = slices().flat_map(|slice| &slice.shared_counters).flat_map(|set| set.counters.values());
+        let consumed = objects
+            .iter()
+            .flat_map(|device| &device.consumes_counters)
+            .flat_map(|one| one.counters.values());
+        let offered = slices()
+            .flat_map(|slice| &slice.shared_counters)
+            .flat_map(|set| set.counters.values());
         let indexed = || inventory.devices.iter();
         let table = [
             ("devices", objects.len(), 7 * gpus),
-            ("attributes", distinct(attributes.map(ptr::from_ref)), 1 + 3 + gpus),
+            (
+                "attributes",
+                distinct(attributes.map(ptr::from_ref)),
+                1 + 3 + gpus,
+            ),
             ("capacities", distinct(capacities.map(ptr::from_ref)), 3),
-            ("counters", distinct(consumed.chain(offered).map(ptr::from_ref)), 3 + 4),
-            ("consumesCounters", distinct(objects.iter().map(|device| device.consumes_counters.as_ptr())), 7 * GPUS),
-            ("kinds", distinct(indexed().map(|device| device.kind)), 3 * gpus),
-            ("indexed capacities", distinct(indexed().map(|device| device.capacity.as_ptr())), 3),
-            ("indexed consumption", distinct(indexed().map(|device| device.counters.amounts.as_ptr())), 7),
+            (
+                "counters",
+                distinct(consumed.chain(offered).map(ptr::from_ref)),
+                3 + 4,
+            ),
+            (
+                "consumesCounters",
+                distinct(
+                    objects
+                        .iter()
+                        .map(|device| device.consumes_counters.as_ptr()),
+                ),
+                7 * GPUS,
+            ),
+            (
+                "kinds",
+                distinct(indexed().map(|device| device.kind)),
+                3 * gpus,
+            ),
+            (
+                "indexed capacities",
+                distinct(indexed().map(|device| device.capacity.as_ptr())),
+                3,
+            ),
+            (
+                "indexed consumption",
+                distinct(indexed().map(|device| device.counters.amounts.as_ptr())),
+                7,
+            ),
             ("capacities in each usage", inventory.shared_capacities, 0),
         ];
         for (what, actual, expected) in table {
@@ -79,18 +115,30 @@ fn repeated_counter_set_is_consumed_once_with_the_sum() {
     for (cores, fits) in [(1, false), (2, true)] {
         let mut pool = partitioned(1, 1, cores);
         pool["devices"][0]["consumesCounters"] = json!([once, once]);
-        assert_eq!(World::from_slice(pool).allocate(&[count(1)]).is_ok(), fits, "{cores} cores");
+        assert_eq!(
+            World::from_slice(pool).allocate(&[count(1)]).is_ok(),
+            fits,
+            "{cores} cores"
+        );
     }
 }
 
 #[test]
 fn share_counts_after_device_stops_allowing_multiple_allocations() {
-    let devices =
-        gpus(2, |index| json!({"allowMultipleAllocations": index == 0, "capacity": {"memory": {"value": 10}}}));
+    let devices = gpus(
+        2,
+        |index| json!({"allowMultipleAllocations": index == 0, "capacity": {"memory": {"value": 10}}}),
+    );
     let mut world = World::from_slice(slice(0, devices));
-    world.mark_allocated(&["gpu-0"], &json!({"shareID": "a", "consumedCapacity": {"memory": 9}}));
+    world.mark_allocated(
+        &["gpu-0"],
+        &json!({"shareID": "a", "consumedCapacity": {"memory": 9}}),
+    );
     let before = world.usage.clone();
-    let stale = world.mark_allocated(&["gpu-1"], &json!({"shareID": "b", "consumedCapacity": {"memory": 6}}));
+    let stale = world.mark_allocated(
+        &["gpu-1"],
+        &json!({"shareID": "b", "consumedCapacity": {"memory": 6}}),
+    );
     assert_eq!(world.describe_allocation(&[share(4)]), "gpu-1");
     assert!(world.allocate(&[share(5)]).is_err());
     world.usage.release(&world.inventory, &stale);

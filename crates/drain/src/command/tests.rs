@@ -25,9 +25,14 @@ async fn captured_command_reports_both_streams_and_does_not_wait_for_a_backgroun
     let lines = std::cell::RefCell::new(Vec::new());
     // The loop ends when its pipe is closed.
     let text = r#"echo "$BELAY_NODE"; echo error >&2; (while echo; do sleep 0.1; done) & exit 3"#;
-    let status = super::run_captured(text, "n1", &|line| lines.borrow_mut().push(line.to_owned())).await.unwrap();
+    let status = super::run_captured(text, "n1", &|line| lines.borrow_mut().push(line.to_owned()))
+        .await
+        .unwrap();
     let mut lines = lines.into_inner();
     lines.retain(|line| !line.is_empty());
     lines.sort();
-    assert_eq!((status.code(), lines), (Some(3), vec!["error".to_owned(), "n1".to_owned()]));
+    assert_eq!(
+        (status.code(), lines),
+        (Some(3), vec!["error".to_owned(), "n1".to_owned()])
+    );
 }

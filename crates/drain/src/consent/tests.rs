@@ -5,33 +5,87 @@ use crate::testing::finding;
 
 fn consent(accepted: &[&str]) -> Consent {
     Consent {
-        fail_on: if accepted.contains(&"blocked") { Severity::Blocked } else { Severity::DataLoss },
+        fail_on: if accepted.contains(&"blocked") {
+            Severity::Blocked
+        } else {
+            Severity::DataLoss
+        },
         restarts: accepted.contains(&"restarts"),
         unmanaged_pods: accepted.contains(&"force"),
-        workloads: accepted.iter().filter(|text| text.contains('/')).map(|text| (*text).to_owned()).collect(),
+        workloads: accepted
+            .iter()
+            .filter(|text| text.contains('/'))
+            .map(|text| (*text).to_owned())
+            .collect(),
     }
 }
 
 #[test]
 fn each_flag_accepts_only_its_findings() {
     let db = |reason, course| finding("StatefulSet/shop/db", reason, course);
-    let annotated = |finding| Finding { accepted: true, ..finding };
+    let annotated = |finding| Finding {
+        accepted: true,
+        ..finding
+    };
     let all = ["restarts", "force", "blocked", "shop/db"];
     let table: Vec<(&str, Finding, &[&str])> = vec![
-        ("a restart", db(NoReplicaLeft, Course::Restart), &["restarts", "blocked", "shop/db"]),
-        ("a pinned pod", db(NoNodeForReplacement, Course::AwaitsNode), &["restarts", "blocked", "shop/db"]),
-        ("an outage that does not end", db(NoReplicaLeft, Course::Other), &["blocked", "shop/db"]),
-        ("a pod without a node", db(NoNodeForReplacement, Course::Other), &["blocked", "shop/db"]),
-        ("a lost quorum", db(QuorumLost, Course::Other), &["blocked", "shop/db"]),
-        ("a Job", finding("Job/shop/backup", JobInterrupted, Course::Other), &["blocked"]),
-        ("a pod without a controller", finding("Pod/shop/debug", UnmanagedPod, Course::Other), &["force", "blocked"]),
-        ("a blocked drain", db(BudgetAllowsNone, Course::Other), &["shop/db"]),
-        ("a blocked drain in a baseline", annotated(db(BudgetAllowsNone, Course::Other)), &["shop/db"]),
-        ("an outage in a baseline", annotated(db(NoReplicaLeft, Course::Other)), &all),
+        (
+            "a restart",
+            db(NoReplicaLeft, Course::Restart),
+            &["restarts", "blocked", "shop/db"],
+        ),
+        (
+            "a pinned pod",
+            db(NoNodeForReplacement, Course::AwaitsNode),
+            &["restarts", "blocked", "shop/db"],
+        ),
+        (
+            "an outage that does not end",
+            db(NoReplicaLeft, Course::Other),
+            &["blocked", "shop/db"],
+        ),
+        (
+            "a pod without a node",
+            db(NoNodeForReplacement, Course::Other),
+            &["blocked", "shop/db"],
+        ),
+        (
+            "a lost quorum",
+            db(QuorumLost, Course::Other),
+            &["blocked", "shop/db"],
+        ),
+        (
+            "a Job",
+            finding("Job/shop/backup", JobInterrupted, Course::Other),
+            &["blocked"],
+        ),
+        (
+            "a pod without a controller",
+            finding("Pod/shop/debug", UnmanagedPod, Course::Other),
+            &["force", "blocked"],
+        ),
+        (
+            "a blocked drain",
+            db(BudgetAllowsNone, Course::Other),
+            &["shop/db"],
+        ),
+        (
+            "a blocked drain in a baseline",
+            annotated(db(BudgetAllowsNone, Course::Other)),
+            &["shop/db"],
+        ),
+        (
+            "an outage in a baseline",
+            annotated(db(NoReplicaLeft, Course::Other)),
+            &all,
+        ),
         ("a warning", db(LocalDataLost, Course::Other), &all),
     ];
     for (name, finding, expected) in table {
-        let accepting: Vec<&str> = all.into_iter().filter(|flag| consent(&[flag]).accepts(&finding)).collect();
+        let accepting: Vec<&str> = all
+            .into_iter()
+            .filter(|flag| consent(&[flag]).accepts(&finding))
+            .collect();
         assert_eq!(accepting, expected, "{name}");
     }
 }
@@ -44,16 +98,27 @@ fn name_specifies_a_workload_with_or_without_its_kind() {
         ("Deployment/shop/db", "StatefulSet/shop/db", false),
         ("shop/d", "StatefulSet/shop/db", false),
         ("shop/backup-29000000", "Job/shop/backup-29000060", true),
-        ("shop/backup-29000000", "Deployment/shop/backup-29000060", false),
+        (
+            "shop/backup-29000000",
+            "Deployment/shop/backup-29000060",
+            false,
+        ),
         ("ControlPlane/etcd", "ControlPlane/etcd", true),
         ("kube-system/etcd", "ControlPlane/etcd", false),
     ];
     for (text, workload, expected) in table {
         let workload = finding(workload, NoReplicaLeft, Course::Other).workload;
-        assert_eq!(specifies(text, &workload), expected, "{text} and {workload}");
+        assert_eq!(
+            specifies(text, &workload),
+            expected,
+            "{text} and {workload}"
+        );
     }
     let known = [WorkloadId::deployment("shop", "web")];
-    assert_eq!(consent(&["shop/web", "shop/wbe", "ControlPlane/etcd"]).unknown(known.iter()), ["shop/wbe"]);
+    assert_eq!(
+        consent(&["shop/web", "shop/wbe", "ControlPlane/etcd"]).unknown(known.iter()),
+        ["shop/wbe"]
+    );
 }
 
 #[test]
@@ -67,8 +132,14 @@ fn printed_flags_are_the_narrowest() {
     let table: [(&[&Finding], &str); _] = [
         (&[&restart, &cache], "--accept restarts"),
         (&[&restart, &quorum], "--accept shop/db"),
-        (&[&quorum, &cache, &bare], "--accept restarts --force --accept shop/db"),
-        (&[&stuck, &quorum], "--skip-wait-for-delete-timeout 60 --accept shop/db"),
+        (
+            &[&quorum, &cache, &bare],
+            "--accept restarts --force --accept shop/db",
+        ),
+        (
+            &[&stuck, &quorum],
+            "--skip-wait-for-delete-timeout 60 --accept shop/db",
+        ),
         (&[&etcd], "--accept ControlPlane/etcd"),
     ];
     for (findings, expected) in table {

@@ -9,7 +9,14 @@ fn view_shows_every_node_in_progress_within_24_rows() {
             view.set_waits(node, &vec![Wait::only("terminating"); 30].concat());
         }
         let lines = view.lines();
-        let shown = lines.iter().filter(|line| line.contains("0 pods removed")).count();
-        assert!(shown == in_progress && lines.len() < 24, "{}", lines.join("\n"));
+        let shown = lines
+            .iter()
+            .filter(|line| line.contains("0 pods removed"))
+            .count();
+        assert!(
+            shown == in_progress && lines.len() < 24,
+            "{}",
+            lines.join("\n")
+        );
     }
 }

@@ -4,8 +4,21 @@ use super::*;
 fn denials_are_retried_for_a_minute_after_each_restart() {
     let start = Instant::now();
     let denials = AuthFailures::default();
-    let table = [(0, true), (10, true), (20, true), (30, true), (40, true), (50, true), (60, false), (3600, true)];
+    let table = [
+        (0, true),
+        (10, true),
+        (20, true),
+        (30, true),
+        (40, true),
+        (50, true),
+        (60, false),
+        (3600, true),
+    ];
     for (second, expected) in table {
-        assert_eq!(denials.tolerates(start + Duration::from_secs(second)), expected, "{second}");
+        assert_eq!(
+            denials.tolerates(start + Duration::from_secs(second)),
+            expected,
+            "{second}"
+        );
     }
 }

@@ -16,10 +16,20 @@ fn summary_starts_with_what_went_wrong() {
         downtime("StatefulSet/shop/cache", 12, 0, false),
         downtime("StatefulSet/shop/etcd", 0, 4, false),
     ];
-    workloads.extend((0..34).map(|number| downtime(&format!("Deployment/shop/web-{number}"), 0, 0, false)));
-    let jobs = vec![InterruptedJob { workload: workload("Job/shop/backup"), failed: true }];
-    let summary =
-        Summary { finished: vec!["n1".into()], remaining: vec!["n2".into()], workloads, jobs, ..Summary::default() };
+    workloads.extend(
+        (0..34).map(|number| downtime(&format!("Deployment/shop/web-{number}"), 0, 0, false)),
+    );
+    let jobs = vec![InterruptedJob {
+        workload: workload("Job/shop/backup"),
+        failed: true,
+    }];
+    let summary = Summary {
+        finished: vec!["n1".into()],
+        remaining: vec!["n2".into()],
+        workloads,
+        jobs,
+        ..Summary::default()
+    };
     let mut page = Page::new(Some(80), false);
     summary.write(&mut page);
     let expected = "\
@@ -36,7 +46,10 @@ Finished 1 of 2 nodes.
 Remaining: n2
 To continue, run the same command.
 ";
-    let words =
-        |text: &str| text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>();
+    let words = |text: &str| {
+        text.lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect::<Vec<_>>()
+    };
     assert_eq!(words(page.text()), words(expected));
 }

@@ -21,7 +21,11 @@ pub(super) type Fix = Vec<Change>;
 
 /// Returns whether a fix can create pods, which needs a copy of the cluster's objects.
 pub(crate) fn can_create_pods(facts: &Facts, query: &Query) -> bool {
-    matches!(query, Query::Outage(_)) || facts.workloads.iter().any(crate::facts::Workload::lacks_second_replica)
+    matches!(query, Query::Outage(_))
+        || facts
+            .workloads
+            .iter()
+            .any(crate::facts::Workload::lacks_second_replica)
 }
 
 /// The fixes for one workload.
@@ -33,18 +37,28 @@ pub(super) struct Candidates<'a> {
 
 impl Candidates<'_> {
     pub(super) fn for_reason(&self, reason: FindingReason, query: &Query) -> Vec<Fix> {
-        let Self { inventory, workload, .. } = *self;
+        let Self {
+            inventory,
+            workload,
+            ..
+        } = *self;
         let facts = &inventory.workloads[workload];
         let is_shortage = SHORTAGES.contains(&reason) && !facts.has_manager(ManagerKind::Platform);
         match (query, reason) {
             (Query::Outage(outage), _) if is_shortage => Vec::from_iter(self.spread(outage.scope)),
             (Query::Outage(_), _) => Vec::new(),
             (_, FindingReason::MultipleBudgets) => self.keep_one_budget().unwrap_or_default(),
-            (_, FindingReason::BudgetAllowsNone) => {
-                self.budgets().find(|budget| inventory.is_closed(*budget)).map_or_else(Vec::new, |it| self.open(it))
-            }
+            (_, FindingReason::BudgetAllowsNone) => self
+                .budgets()
+                .find(|budget| inventory.is_closed(*budget))
+                .map_or_else(Vec::new, |it| self.open(it)),
             (_, FindingReason::BudgetUsedByUnhealthyPods) => {
-                let patch = |budget| vec![Change::PatchBudget { budget, fields: vec![Field::AlwaysAllow] }];
+                let patch = |budget| {
+                    vec![Change::PatchBudget {
+                        budget,
+                        fields: vec![Field::AlwaysAllow],
+                    }]
+                };
                 Vec::from_iter(self.budgets().next().map(patch))
             }
             (_, FindingReason::JobInterrupted) if facts.kind == WorkloadKind::Job => {
@@ -58,10 +72,15 @@ impl Candidates<'_> {
     /// Returns the opt-in, if Belay can hand over every pod. Helm and GitOps tools keep an annotation that their
     /// manifest does not have, but an operator may not.
     pub(super) fn opt_in(&self) -> Option<Fix> {
-        let Self { inventory, workload, .. } = *self;
+        let Self {
+            inventory,
+            workload,
+            ..
+        } = *self;
         let facts = &inventory.workloads[workload];
         // The author of a manifest can usually not install Belay.
-        let is_available = !inventory.has_manifests() || inventory.belay != BelayState::NotInstalled;
+        let is_available =
+            !inventory.has_manifests() || inventory.belay != BelayState::NotInstalled;
         let keeps_annotation = facts.manager.is_none() || facts.has_manager(ManagerKind::Deployer);
         (is_available
             && keeps_annotation
@@ -75,20 +94,39 @@ impl Candidates<'_> {
     }
 
     fn budgets(&self) -> impl Iterator<Item = BudgetIndex> {
-        self.pods().flat_map(|pod| self.inventory.budgets.of(pod)).copied()
+        self.pods()
+            .flat_map(|pod| self.inventory.budgets.of(pod))
+            .copied()
     }
 
     /// The handover comes last, because it needs the webhook.
     fn keep_ready(&self) -> Vec<Fix> {
-        let Self { inventory, workload, .. } = *self;
+        let Self {
+            inventory,
+            workload,
+            ..
+        } = *self;
         let limit = |added: u32| match self.budgets().next() {
             Some(budget) => Some(Vec::from_iter(self.allow_one(budget, added))),
-            None => self.overlaps.can_create_budget(workload).then(|| vec![Change::CreateBudget { workload }]),
+            None => self
+                .overlaps
+                .can_create_budget(workload)
+                .then(|| vec![Change::CreateBudget { workload }]),
         };
-        let is_loose = self.budgets().next().is_none_or(|budget| inventory.allowed_evictions(budget) > 1);
-        let budget = limit(0).filter(|fix| is_loose && !fix.is_empty() && inventory.desired_pods(workload) > 1);
-        let scaled = self.second_replica().zip(limit(1)).map(|(scale, limit)| [vec![scale], limit].concat());
-        [budget, scaled, self.opt_in()].into_iter().flatten().collect()
+        let is_loose = self
+            .budgets()
+            .next()
+            .is_none_or(|budget| inventory.allowed_evictions(budget) > 1);
+        let budget = limit(0)
+            .filter(|fix| is_loose && !fix.is_empty() && inventory.desired_pods(workload) > 1);
+        let scaled = self
+            .second_replica()
+            .zip(limit(1))
+            .map(|(scale, limit)| [vec![scale], limit].concat());
+        [budget, scaled, self.opt_in()]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Lets a drain pass a budget that allows no eviction.
@@ -105,12 +143,24 @@ impl Candidates<'_> {
         }
         let pods = selected.fewest_pods;
         let can_lose_one = selected.can_lose_one && pods > required_pods(inventory, self.workload);
-        let relaxed = self.allow_one(budget, 0).filter(|_| can_lose_one).map(|patch| vec![patch]);
+        let relaxed = self
+            .allow_one(budget, 0)
+            .filter(|_| can_lose_one)
+            .map(|patch| vec![patch]);
         let scale = self.second_replica().filter(|_| pods == 1);
-        let scaled = scale.map(|scale| [scale].into_iter().chain(self.allow_one(budget, 1)).collect());
+        let scaled = scale.map(|scale| {
+            [scale]
+                .into_iter()
+                .chain(self.allow_one(budget, 1))
+                .collect()
+        });
         // Unlike the other fixes, this one trades the blocked drain for downtime.
-        let restart = (inventory.budget_size(budget) == 1).then(|| vec![Change::AllowRestart { budget }]);
-        [relaxed, scaled, self.opt_in(), restart].into_iter().flatten().collect()
+        let restart =
+            (inventory.budget_size(budget) == 1).then(|| vec![Change::AllowRestart { budget }]);
+        [relaxed, scaled, self.opt_in(), restart]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Returns the patch with which a budget protects its workloads, but allows one eviction even after a scale-down.
@@ -118,20 +168,36 @@ impl Candidates<'_> {
     /// A command sets the field that the budget has, because applying the budget's manifest again fails if both are set.
     fn allow_one(&self, budget: BudgetIndex, added: u32) -> Option<Change> {
         let inventory = self.inventory;
-        let (spec, selected) = (&inventory.budget(budget).object.spec, self.overlaps.selected(budget));
-        let pods = inventory.budget_size(budget).max(selected.fewest_pods + added);
+        let (spec, selected) = (
+            &inventory.budget(budget).object.spec,
+            self.overlaps.selected(budget),
+        );
+        let pods = inventory
+            .budget_size(budget)
+            .max(selected.fewest_pods + added);
         let mut min_available = (selected.fewest_pods + added).saturating_sub(1);
         if selected.workloads <= 1 && !inventory.is_closed(budget) {
             min_available = min_available.min(required_pods(inventory, self.workload));
         }
         let (current, wanted, field): (_, _, fn(u32) -> Field) = match &spec.max_unavailable {
             Some(current) => (Some(current), 1, Field::MaxUnavailable),
-            None => (spec.min_available.as_ref(), min_available, Field::MinAvailable),
+            None => (
+                spec.min_available.as_ref(),
+                min_available,
+                Field::MinAvailable,
+            ),
         };
         let is_set = current.and_then(|value| Some(value.parse()?.round_up(pods))) == Some(wanted);
         // A fix with a new replica changes the manifest. `minAvailable: 1` would protect little after a scale-up.
-        let limit = if added > 0 && selected.workloads == 1 { Field::ONE_UNAVAILABLE } else { field(wanted) };
-        let fields = [(!is_set).then_some(limit), (!selected.is_healthy).then_some(Field::AlwaysAllow)];
+        let limit = if added > 0 && selected.workloads == 1 {
+            Field::ONE_UNAVAILABLE
+        } else {
+            field(wanted)
+        };
+        let fields = [
+            (!is_set).then_some(limit),
+            (!selected.is_healthy).then_some(Field::AlwaysAllow),
+        ];
         let fields: Vec<Field> = fields.into_iter().flatten().collect();
         (!fields.is_empty()).then_some(Change::PatchBudget { budget, fields })
     }
@@ -139,41 +205,87 @@ impl Candidates<'_> {
     /// Deletes all budgets of a pod except the strictest open one, if no pod loses its protection.
     fn keep_one_budget(&self) -> Option<Vec<Fix>> {
         let inventory = self.inventory;
-        let all = self.pods().map(|pod| inventory.budgets.of(pod)).find(|budgets| budgets.len() > 1)?;
-        let required = |budget: BudgetIndex| inventory.counts(budget).map_or(u32::MAX, |counts| counts.desired_healthy);
-        let open = all.iter().copied().filter(|budget| inventory.allowed_evictions(*budget) > 0);
-        let kept = open.rev().max_by_key(|budget| required(*budget)).unwrap_or(all[0]);
-        let deleted: Vec<BudgetIndex> = all.iter().copied().filter(|budget| *budget != kept).collect();
+        let all = self
+            .pods()
+            .map(|pod| inventory.budgets.of(pod))
+            .find(|budgets| budgets.len() > 1)?;
+        let required = |budget: BudgetIndex| {
+            inventory
+                .counts(budget)
+                .map_or(u32::MAX, |counts| counts.desired_healthy)
+        };
+        let open = all
+            .iter()
+            .copied()
+            .filter(|budget| inventory.allowed_evictions(*budget) > 0);
+        let kept = open
+            .rev()
+            .max_by_key(|budget| required(*budget))
+            .unwrap_or(all[0]);
+        let deleted: Vec<BudgetIndex> = all
+            .iter()
+            .copied()
+            .filter(|budget| *budget != kept)
+            .collect();
         let is_redundant = |budget: &BudgetIndex| {
             let is_kept = |pod| inventory.budget(kept).pods.binary_search(pod).is_ok();
-            !inventory.is_budget_managed(*budget) && inventory.budget(*budget).pods.iter().all(is_kept)
+            !inventory.is_budget_managed(*budget)
+                && inventory.budget(*budget).pods.iter().all(is_kept)
         };
         let is_strict = required(kept) >= required_pods(inventory, self.workload);
-        let protects = is_strict || deleted.iter().all(|other| required(*other) <= required(kept));
+        let protects = is_strict
+            || deleted
+                .iter()
+                .all(|other| required(*other) <= required(kept));
         if !protects || !deleted.iter().all(is_redundant) {
             return None;
         }
         // The overlap has prevented every eviction so far, so a loose budget must take over that protection.
-        let stricter = self.allow_one(kept, 0).filter(|_| !is_strict && inventory.allowed_evictions(kept) > 1);
-        let deletion: Fix = [Change::DeleteBudgets { deleted, kept }].into_iter().chain(stricter).collect();
-        let further = if inventory.is_closed(kept) { self.open(kept) } else { Vec::new() };
-        Some([Vec::new()].into_iter().chain(further).map(|fix| [deletion.clone(), fix].concat()).collect())
+        let stricter = self
+            .allow_one(kept, 0)
+            .filter(|_| !is_strict && inventory.allowed_evictions(kept) > 1);
+        let deletion: Fix = [Change::DeleteBudgets { deleted, kept }]
+            .into_iter()
+            .chain(stricter)
+            .collect();
+        let further = if inventory.is_closed(kept) {
+            self.open(kept)
+        } else {
+            Vec::new()
+        };
+        Some(
+            [Vec::new()]
+                .into_iter()
+                .chain(further)
+                .map(|fix| [deletion.clone(), fix].concat())
+                .collect(),
+        )
     }
 
     /// Returns a second replica, if nothing in the input shows that it would harm the application.
     fn second_replica(&self) -> Option<Change> {
-        let Self { inventory, workload, .. } = *self;
+        let Self {
+            inventory,
+            workload,
+            ..
+        } = *self;
         let facts = &inventory.workloads[workload];
-        let is_safe = facts.exclusive_claim.is_none() && risk_of_second_replica(inventory, workload).is_none();
+        let is_safe = facts.exclusive_claim.is_none()
+            && risk_of_second_replica(inventory, workload).is_none();
         let is_scalable = facts.kind.resource().is_some()
             && !facts.is_inferred
             && facts.autoscaler.as_ref().is_none_or(|one| !one.is_paused);
-        let is_single = facts.min_replicas().or(facts.replicas) == Some(1) && facts.replicas != Some(0);
+        let is_single =
+            facts.min_replicas().or(facts.replicas) == Some(1) && facts.replicas != Some(0);
         (is_safe && is_scalable && is_single).then_some(Change::AddReplica { workload })
     }
 
     fn spread(&self, scope: OutageScope) -> Option<Fix> {
-        let Self { inventory, workload, .. } = *self;
+        let Self {
+            inventory,
+            workload,
+            ..
+        } = *self;
         let (facts, topology_key) = (&inventory.workloads[workload], scope.topology_key());
         let revision_label = match facts.kind {
             _ if facts.exclusive_claim.is_some() => return None,
@@ -183,10 +295,21 @@ impl Candidates<'_> {
             WorkloadKind::StatefulSet { .. } if !inventory.has_volumes(workload) => REVISION_HASH,
             _ => return None,
         };
-        if self.pods().any(|pod| inventory.model.has_required_spread(pod, topology_key)) {
+        if self
+            .pods()
+            .any(|pod| inventory.model.has_required_spread(pod, topology_key))
+        {
             return self.second_replica().map(|scale| vec![scale]);
         }
-        let spread = Change::Spread { workload, topology_key, revision_label };
-        Some(if facts.lacks_second_replica() { vec![self.second_replica()?, spread] } else { vec![spread] })
+        let spread = Change::Spread {
+            workload,
+            topology_key,
+            revision_label,
+        };
+        Some(if facts.lacks_second_replica() {
+            vec![self.second_replica()?, spread]
+        } else {
+            vec![spread]
+        })
     }
 }

@@ -27,7 +27,10 @@ struct Patch {
 
 /// Returns the documents for the changes that modify a manifest's `spec`, or `None` if there are none.
 pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String> {
-    let mut patches: Vec<Patch> = fix.iter().filter_map(|change| patch(inventory, change)).collect();
+    let mut patches: Vec<Patch> = fix
+        .iter()
+        .filter_map(|change| patch(inventory, change))
+        .collect();
     patches.dedup_by(|later, earlier| {
         let is_same = later.head == earlier.head;
         if is_same {
@@ -36,14 +39,25 @@ pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String
         is_same
     });
     let mut named = None;
-    let documents = patches.iter().map(|Patch { head, manager, noun, spec }| {
-        let advice = manager.as_ref().filter(|manager| named.replace(*manager) != Some(*manager));
-        let advice = advice.map(|manager| comment(&format!("{}.", manager.advice(noun))) + "\n").unwrap_or_default();
-        match &spec[..] {
-            [field] => format!("{advice}{head}\nspec: {{{field}}}"),
-            _ => format!("{advice}{head}\nspec:\n  {}", spec.join("\n  ")),
-        }
-    });
+    let documents = patches.iter().map(
+        |Patch {
+             head,
+             manager,
+             noun,
+             spec,
+         }| {
+            let advice = manager
+                .as_ref()
+                .filter(|manager| named.replace(*manager) != Some(*manager));
+            let advice = advice
+                .map(|manager| comment(&format!("{}.", manager.advice(noun))) + "\n")
+                .unwrap_or_default();
+            match &spec[..] {
+                [field] => format!("{advice}{head}\nspec: {{{field}}}"),
+                _ => format!("{advice}{head}\nspec:\n  {}", spec.join("\n  ")),
+            }
+        },
+    );
     let documents: Vec<String> = documents.collect();
     (!documents.is_empty()).then(|| documents.join("\n---\n"))
 }
@@ -57,12 +71,26 @@ fn patch(inventory: &Inventory<'_>, change: &Change) -> Option<Patch> {
                 None => of_workload(workload, vec!["replicas: 2".to_owned()]),
             }
         }
-        Change::Spread { workload, topology_key, revision_label } => {
-            of_workload(&inventory.workloads[*workload], spread(topology_key, revision_label))
-        }
+        Change::Spread {
+            workload,
+            topology_key,
+            revision_label,
+        } => of_workload(
+            &inventory.workloads[*workload],
+            spread(topology_key, revision_label),
+        ),
         Change::CreateBudget { workload } => {
-            let Workload { namespace, name, manager, selector, .. } = &inventory.workloads[*workload];
-            let old = PodDisruptionBudgetSpec { selector: Some(selector.clone()), ..<_>::default() };
+            let Workload {
+                namespace,
+                name,
+                manager,
+                selector,
+                ..
+            } = &inventory.workloads[*workload];
+            let old = PodDisruptionBudgetSpec {
+                selector: Some(selector.clone()),
+                ..<_>::default()
+            };
             let spec = budget_spec(&old, &[Field::ONE_UNAVAILABLE]);
             has_selector(inventory, *workload).then(|| Patch {
                 head: head(BUDGET, namespace, name),
@@ -72,7 +100,9 @@ fn patch(inventory: &Inventory<'_>, change: &Change) -> Option<Patch> {
             })
         }
         Change::PatchBudget { budget, fields } => Some(of_budget(inventory, *budget, fields)),
-        Change::AllowRestart { budget } => Some(of_budget(inventory, *budget, &[Field::ONE_UNAVAILABLE])),
+        Change::AllowRestart { budget } => {
+            Some(of_budget(inventory, *budget, &[Field::ONE_UNAVAILABLE]))
+        }
         Change::DeleteBudgets { .. } | Change::OptIn { .. } | Change::AwaitJob { .. } => None,
     }
 }
@@ -84,22 +114,60 @@ pub(super) fn has_selector(inventory: &Inventory<'_>, workload: usize) -> bool {
 
 fn head([api_version, kind]: [&str; 2], namespace: &str, name: &str) -> String {
     let [name, namespace] = [name, namespace].map(|text| scalar(safe(text)));
-    format!("apiVersion: {api_version}\nkind: {kind}\nmetadata: {{name: {name}, namespace: {namespace}}}")
+    format!(
+        "apiVersion: {api_version}\nkind: {kind}\nmetadata: {{name: {name}, namespace: {namespace}}}"
+    )
 }
 
 fn of_workload(workload: &Workload, spec: Vec<String>) -> Option<Patch> {
-    let kind = RelatedKind::ALL.into_iter().find(|kind| kind.name() == workload.id().kind())?;
-    let head = head([kind.api_version(), kind.name()], &workload.namespace, &workload.name);
-    Some(Patch { head, manager: workload.manager.clone(), noun: "workload", spec })
+    let kind = RelatedKind::ALL
+        .into_iter()
+        .find(|kind| kind.name() == workload.id().kind())?;
+    let head = head(
+        [kind.api_version(), kind.name()],
+        &workload.namespace,
+        &workload.name,
+    );
+    Some(Patch {
+        head,
+        manager: workload.manager.clone(),
+        noun: "workload",
+        spec,
+    })
 }
 
-fn raise_minimum(workload: &Workload, Autoscaler { kind, name, maximum, manager, .. }: &Autoscaler) -> Patch {
-    let field = if *kind == RelatedKind::ScaledObject { "ReplicaCount" } else { "Replicas" };
-    let spec = [format!("min{field}: 2")].into_iter().chain((*maximum < 2).then(|| format!("max{field}: 2"))).collect();
+fn raise_minimum(
+    workload: &Workload,
+    Autoscaler {
+        kind,
+        name,
+        maximum,
+        manager,
+        ..
+    }: &Autoscaler,
+) -> Patch {
+    let field = if *kind == RelatedKind::ScaledObject {
+        "ReplicaCount"
+    } else {
+        "Replicas"
+    };
+    let spec = [format!("min{field}: 2")]
+        .into_iter()
+        .chain((*maximum < 2).then(|| format!("max{field}: 2")))
+        .collect();
     // The input lacks an autoscaler's labels, which can be the only sign of its manager.
-    let noun = if manager.is_some() { "autoscaler" } else { "workload" };
+    let noun = if manager.is_some() {
+        "autoscaler"
+    } else {
+        "workload"
+    };
     let manager = manager.clone().or_else(|| workload.manager.clone());
-    Patch { head: head([kind.api_version(), kind.name()], &workload.namespace, name), manager, noun, spec }
+    Patch {
+        head: head([kind.api_version(), kind.name()], &workload.namespace, name),
+        manager,
+        noun,
+        spec,
+    }
 }
 
 /// Returns the constraint that the trial adds.
@@ -112,7 +180,10 @@ fn spread(topology_key: &str, revision_label: &str) -> Vec<String> {
             "  topologyKey: {topology_key}, maxSkew: {}, whenUnsatisfiable: {},",
             constraint.max_skew, constraint.when_unsatisfiable
         ),
-        format!("  nodeTaintsPolicy: {}, labelSelector: {{}},", constraint.node_taints_policy),
+        format!(
+            "  nodeTaintsPolicy: {}, labelSelector: {{}},",
+            constraint.node_taints_policy
+        ),
         format!("  matchLabelKeys: [{revision_label}]}}]}}}}"),
     ]
 }
@@ -120,7 +191,12 @@ fn spread(topology_key: &str, revision_label: &str) -> Vec<String> {
 fn of_budget(inventory: &Inventory<'_>, budget: BudgetIndex, fields: &[Field]) -> Patch {
     let object = &inventory.budget(budget).object;
     let head = head(BUDGET, &object.metadata.namespace, &object.metadata.name);
-    Patch { head, manager: object.metadata.manager(), noun: "budget", spec: budget_spec(&object.spec, fields) }
+    Patch {
+        head,
+        manager: object.metadata.manager(),
+        noun: "budget",
+        spec: budget_spec(&object.spec, fields),
+    }
 }
 
 fn budget_spec(old: &PodDisruptionBudgetSpec, fields: &[Field]) -> Vec<String> {
@@ -139,21 +215,43 @@ fn budget_spec(old: &PodDisruptionBudgetSpec, fields: &[Field]) -> Vec<String> {
         limit("maxUnavailable", &old.max_unavailable, &new.max_unavailable),
         (!policy.is_empty()).then(|| format!("unhealthyPodEvictionPolicy: {}", scalar(policy))),
     ];
-    lines.into_iter().flatten().chain(new.selector.iter().flat_map(selector)).collect()
+    lines
+        .into_iter()
+        .flatten()
+        .chain(new.selector.iter().flat_map(selector))
+        .collect()
 }
 
-fn selector(LabelSelector { match_labels, match_expressions }: &LabelSelector) -> Vec<String> {
-    let labels: Vec<String> =
-        match_labels.iter().map(|(key, value)| format!("{}: {}", scalar(key), scalar(value))).collect();
+fn selector(
+    LabelSelector {
+        match_labels,
+        match_expressions,
+    }: &LabelSelector,
+) -> Vec<String> {
+    let labels: Vec<String> = match_labels
+        .iter()
+        .map(|(key, value)| format!("{}: {}", scalar(key), scalar(value)))
+        .collect();
     if labels.len() <= 1 && match_expressions.is_empty() {
-        return vec![format!("selector: {{matchLabels: {{{}}}}}", labels.concat())];
+        return vec![format!(
+            "selector: {{matchLabels: {{{}}}}}",
+            labels.concat()
+        )];
     }
     let expressions = match_expressions.iter().map(|one| {
         let values: Vec<String> = one.values.iter().map(|value| scalar(value)).collect();
-        format!("- {{key: {}, operator: {}, values: [{}]}}", scalar(&one.key), scalar(&one.operator), values.join(", "))
+        format!(
+            "- {{key: {}, operator: {}, values: [{}]}}",
+            scalar(&one.key),
+            scalar(&one.operator),
+            values.join(", ")
+        )
     });
     let mut lines = vec!["selector:".to_owned()];
-    for (key, entries) in [("matchLabels", labels), ("matchExpressions", expressions.collect())] {
+    for (key, entries) in [
+        ("matchLabels", labels),
+        ("matchExpressions", expressions.collect()),
+    ] {
         lines.extend((!entries.is_empty()).then(|| format!("  {key}:")));
         lines.extend(entries.iter().map(|entry| format!("    {entry}")));
     }
@@ -164,9 +262,13 @@ fn selector(LabelSelector { match_labels, match_expressions }: &LabelSelector) -
 fn scalar(text: &str) -> String {
     // kubectl reads YAML 1.1.
     const KEYWORDS: [&str; 9] = ["false", "n", "no", "null", "off", "on", "true", "y", "yes"];
-    if !text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_./%".contains(letter)) {
+    if !text
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_./%".contains(letter))
+    {
         "INVALID_NAME".to_owned()
-    } else if text.starts_with(|first: char| first.is_ascii_alphabetic()) && !KEYWORDS.contains(&&*text.to_lowercase())
+    } else if text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && !KEYWORDS.contains(&&*text.to_lowercase())
     {
         text.to_owned()
     } else {

@@ -34,16 +34,32 @@ pub(super) struct Overlaps<'a> {
 impl<'a> Overlaps<'a> {
     pub(super) fn new(inventory: &'a Inventory<'a>) -> Self {
         let budgets = inventory.budgets.all();
-        let selected = (0..budgets.len()).map(|budget| selected(inventory, BudgetIndex(budget))).collect();
-        let mut all = Self { inventory, selected, names: HashMap::new(), by_label: HashMap::new() };
+        let selected = (0..budgets.len())
+            .map(|budget| selected(inventory, BudgetIndex(budget)))
+            .collect();
+        let mut all = Self {
+            inventory,
+            selected,
+            names: HashMap::new(),
+            by_label: HashMap::new(),
+        };
         for meta in budgets.iter().map(|budget| &budget.object.metadata) {
             all.names.insert([&meta.namespace, &meta.name], 1);
         }
         for (index, workload) in inventory.workloads.iter().enumerate() {
-            *all.names.entry([&workload.namespace, &workload.name]).or_default() +=
-                u32::from(workload.kind.resource().is_some());
-            for (key, value) in inventory.members(index).iter().take(1).flat_map(|pod| inventory.model.labels(*pod)) {
-                all.by_label.entry([&workload.namespace, key, value]).or_default().push(index);
+            *all.names
+                .entry([&workload.namespace, &workload.name])
+                .or_default() += u32::from(workload.kind.resource().is_some());
+            for (key, value) in inventory
+                .members(index)
+                .iter()
+                .take(1)
+                .flat_map(|pod| inventory.model.labels(*pod))
+            {
+                all.by_label
+                    .entry([&workload.namespace, key, value])
+                    .or_default()
+                    .push(index);
             }
         }
         all
@@ -57,35 +73,71 @@ impl<'a> Overlaps<'a> {
     pub(super) fn can_create_budget(&self, index: usize) -> bool {
         let workload = &self.inventory.workloads[index];
         let namespace = workload.namespace.as_str();
-        let lists =
-            workload.selector.match_labels.iter().map(|(key, value)| self.by_label.get(&[namespace, key, value]));
-        let lists: Vec<&[usize]> = lists.map(|list| list.map_or(&[][..], Vec::as_slice)).collect();
-        let shortest = lists.iter().copied().min_by_key(|list| list.len()).unwrap_or_default();
-        let is_selected = |other: &usize| lists.iter().all(|list| list.binary_search(other).is_ok());
+        let lists = workload
+            .selector
+            .match_labels
+            .iter()
+            .map(|(key, value)| self.by_label.get(&[namespace, key, value]));
+        let lists: Vec<&[usize]> = lists
+            .map(|list| list.map_or(&[][..], Vec::as_slice))
+            .collect();
+        let shortest = lists
+            .iter()
+            .copied()
+            .min_by_key(|list| list.len())
+            .unwrap_or_default();
+        let is_selected =
+            |other: &usize| lists.iter().all(|list| list.binary_search(other).is_ok());
         workload.kind.resource().is_some()
             && self.names.get(&[namespace, &workload.name]) == Some(&1)
-            && !shortest.iter().any(|other| *other != index && is_selected(other))
+            && !shortest
+                .iter()
+                .any(|other| *other != index && is_selected(other))
     }
 }
 
 fn selected(inventory: &Inventory<'_>, budget: BudgetIndex) -> Selected {
-    let workloads = inventory.budget_pods(budget).map(|pod| inventory.pod(pod).workload);
-    let minimum =
-        |index: usize| inventory.desired_pods(index).min(inventory.workloads[index].min_replicas().unwrap_or(u32::MAX));
+    let workloads = inventory
+        .budget_pods(budget)
+        .map(|pod| inventory.pod(pod).workload);
+    let minimum = |index: usize| {
+        inventory.desired_pods(index).min(
+            inventory.workloads[index]
+                .min_replicas()
+                .unwrap_or(u32::MAX),
+        )
+    };
     let minimums: BTreeMap<usize, u32> = workloads.map(|index| (index, minimum(index))).collect();
     Selected {
-        fewest_pods: minimums.values().copied().fold(0, u32::saturating_add).min(inventory.budget_size(budget)),
+        fewest_pods: minimums
+            .values()
+            .copied()
+            .fold(0, u32::saturating_add)
+            .min(inventory.budget_size(budget)),
         workloads: minimums.len(),
-        can_lose_one: minimums.iter().all(|(index, pods)| *pods > required_pods(inventory, *index)),
-        is_healthy: inventory.budget_pods(budget).all(|pod| inventory.becomes_ready(pod)),
-        has_task: inventory.budget_pods(budget).any(|pod| inventory.runs_to_completion(pod)),
+        can_lose_one: minimums
+            .iter()
+            .all(|(index, pods)| *pods > required_pods(inventory, *index)),
+        is_healthy: inventory
+            .budget_pods(budget)
+            .all(|pod| inventory.becomes_ready(pod)),
+        has_task: inventory
+            .budget_pods(budget)
+            .any(|pod| inventory.runs_to_completion(pod)),
     }
 }
 
 /// Returns with how many ready pods a workload keeps working, whatever the application is.
 pub(super) fn required_pods(inventory: &Inventory<'_>, workload: usize) -> u32 {
     let may_need_quorum = inventory.majority(workload).is_some()
-        || matches!(inventory.workloads[workload].kind, WorkloadKind::Other { .. })
+        || matches!(
+            inventory.workloads[workload].kind,
+            WorkloadKind::Other { .. }
+        )
         || (inventory.workloads[workload].is_stateful_set() && inventory.has_volumes(workload));
-    1 + if may_need_quorum { inventory.desired_pods(workload) / 2 } else { 0 }
+    1 + if may_need_quorum {
+        inventory.desired_pods(workload) / 2
+    } else {
+        0
+    }
 }

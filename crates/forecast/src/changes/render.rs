@@ -12,7 +12,8 @@ use crate::inventory::Inventory;
 use crate::report::BelayState;
 
 const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.";
-const TWO_COPIES: &str = "# A handover briefly runs two copies, which splits an in-memory broker or cache.";
+const TWO_COPIES: &str =
+    "# A handover briefly runs two copies, which splits an in-memory broker or cache.";
 const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
                               # Use the application's high-availability mode, or the annotation belay.dev/accept-findings.";
 const REPLACE_MEMBERS: &str =
@@ -20,18 +21,27 @@ const REPLACE_MEMBERS: &str =
 
 /// Returns the text of a fix.
 pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
-    if let Some(commands) = fix.iter().map(|change| change.command(inventory)).collect::<Option<Vec<_>>>() {
+    if let Some(commands) = fix
+        .iter()
+        .map(|change| change.command(inventory))
+        .collect::<Option<Vec<_>>>()
+    {
         return commands.join("\n");
     }
     let notes = fix.iter().filter_map(|change| change.note(inventory));
-    let yaml = manifest::render(inventory, fix)
-        .map(|yaml| format!("# Merge or add these objects, or set the equivalent chart values:\n{yaml}"));
+    let yaml = manifest::render(inventory, fix).map(|yaml| {
+        format!("# Merge or add these objects, or set the equivalent chart values:\n{yaml}")
+    });
     notes.chain(yaml).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the lines that offer a handover instead of the fix's second replica.
 pub(super) fn alternative(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String> {
-    let webhook = if inventory.belay == BelayState::NotInstalled { ", install the webhook," } else { "," };
+    let webhook = if inventory.belay == BelayState::NotInstalled {
+        ", install the webhook,"
+    } else {
+        ","
+    };
     fix.iter().any(|change| matches!(change, Change::AddReplica { .. })).then(|| {
         format!("\n# Or keep one replica{webhook} and annotate it with {HANDOVER_ANNOTATION}={OPT_IN}.\n{TWO_COPIES}")
     })
@@ -39,7 +49,10 @@ pub(super) fn alternative(inventory: &Inventory<'_>, fix: &[Change]) -> Option<S
 
 /// Returns a noun phrase for a fix.
 pub(super) fn title(fix: &[Change]) -> String {
-    fix.iter().map(Change::title).collect::<Vec<_>>().join(" and ")
+    fix.iter()
+        .map(Change::title)
+        .collect::<Vec<_>>()
+        .join(" and ")
 }
 
 impl Change {
@@ -61,14 +74,24 @@ impl Change {
         match self {
             Self::AddReplica { .. } | Self::Spread { .. } | Self::AllowRestart { .. } => None,
             Self::CreateBudget { workload } => create_budget(inventory, *workload),
-            Self::PatchBudget { budget, fields } => {
-                (!inventory.is_budget_managed(*budget)).then(|| patch_budget(inventory, *budget, fields))
+            Self::PatchBudget { budget, fields } => (!inventory.is_budget_managed(*budget))
+                .then(|| patch_budget(inventory, *budget, fields)),
+            Self::DeleteBudgets { deleted, kept } => {
+                Some(delete_budgets(inventory, deleted, *kept))
             }
-            Self::DeleteBudgets { deleted, kept } => Some(delete_budgets(inventory, deleted, *kept)),
             Self::OptIn { workload } => Some(opt_in(inventory, *workload)),
             Self::AwaitJob { workload } => {
-                let (kubectl, Target { namespace, name, .. }) = (&inventory.kubectl, Target::new(inventory, *workload));
-                let advice = fixes::job_interrupted(&inventory.workloads[*workload], false, inventory.is_standalone);
+                let (
+                    kubectl,
+                    Target {
+                        namespace, name, ..
+                    },
+                ) = (&inventory.kubectl, Target::new(inventory, *workload));
+                let advice = fixes::job_interrupted(
+                    &inventory.workloads[*workload],
+                    false,
+                    inventory.is_standalone,
+                );
                 Some(format!(
                     "{advice}\n{kubectl} -n {namespace} wait --for=condition=Complete job/{name} --timeout=1h"
                 ))
@@ -105,7 +128,11 @@ impl<'a> Target<'a> {
     fn new(inventory: &'a Inventory<'_>, workload: usize) -> Self {
         let workload = &inventory.workloads[workload];
         let resource = workload.kind.resource().unwrap_or_default();
-        Self { resource, namespace: safe(&workload.namespace), name: safe(&workload.name) }
+        Self {
+            resource,
+            namespace: safe(&workload.namespace),
+            name: safe(&workload.name),
+        }
     }
 }
 
@@ -115,7 +142,14 @@ fn create_budget(inventory: &Inventory<'_>, index: usize) -> Option<String> {
     if workload.manager.is_some() || workload.is_inferred || inventory.has_manifests() {
         return None;
     }
-    let (kubectl, Target { resource, namespace, name }) = (&inventory.kubectl, Target::new(inventory, index));
+    let (
+        kubectl,
+        Target {
+            resource,
+            namespace,
+            name,
+        },
+    ) = (&inventory.kubectl, Target::new(inventory, index));
     Some(format!(
         "{kubectl} -n {namespace} create pdb {name} --max-unavailable={NEW_MAX_UNAVAILABLE} --selector=\"$({kubectl} \
          -n {namespace} get {resource} {name} --subresource=scale -o jsonpath='{{.status.selector}}')\""
@@ -124,20 +158,36 @@ fn create_budget(inventory: &Inventory<'_>, index: usize) -> Option<String> {
 
 fn patch_budget(inventory: &Inventory<'_>, budget: BudgetIndex, fields: &[Field]) -> String {
     let metadata = &inventory.budget(budget).object.metadata;
-    let (kubectl, namespace, name) = (&inventory.kubectl, safe(&metadata.namespace), safe(&metadata.name));
+    let (kubectl, namespace, name) = (
+        &inventory.kubectl,
+        safe(&metadata.namespace),
+        safe(&metadata.name),
+    );
     let members = fields.iter().map(|field| match field {
         Field::MaxUnavailable(count) => ("maxUnavailable", count.to_string()),
         Field::MinAvailable(count) => ("minAvailable", count.to_string()),
         Field::AlwaysAllow => ("unhealthyPodEvictionPolicy", r#""AlwaysAllow""#.to_owned()),
     });
-    let members = members.map(|(key, json)| format!(r#""{key}":{json}"#)).collect::<Vec<_>>().join(",");
-    format!(r#"{kubectl} -n {namespace} patch pdb {name} --type=merge -p '{{"spec":{{{members}}}}}'"#)
+    let members = members
+        .map(|(key, json)| format!(r#""{key}":{json}"#))
+        .collect::<Vec<_>>()
+        .join(",");
+    format!(
+        r#"{kubectl} -n {namespace} patch pdb {name} --type=merge -p '{{"spec":{{{members}}}}}'"#
+    )
 }
 
 fn delete_budgets(inventory: &Inventory<'_>, deleted: &[BudgetIndex], kept: BudgetIndex) -> String {
-    let names: Vec<&str> = deleted.iter().map(|budget| safe(&inventory.budget(*budget).object.metadata.name)).collect();
+    let names: Vec<&str> = deleted
+        .iter()
+        .map(|budget| safe(&inventory.budget(*budget).object.metadata.name))
+        .collect();
     let metadata = &inventory.budget(kept).object.metadata;
-    let (kubectl, namespace, kept) = (&inventory.kubectl, safe(&metadata.namespace), safe(&metadata.name));
+    let (kubectl, namespace, kept) = (
+        &inventory.kubectl,
+        safe(&metadata.namespace),
+        safe(&metadata.name),
+    );
     // A change of a pod updates only one of its budgets, and deleting a budget does not update the others
     // (`getPdbForPod` and `removeDB` in Kubernetes' `pkg/controller/disruption/disruption.go`).
     format!(
@@ -150,13 +200,24 @@ fn delete_budgets(inventory: &Inventory<'_>, deleted: &[BudgetIndex], kept: Budg
 }
 
 fn opt_in(inventory: &Inventory<'_>, workload: usize) -> String {
-    let (kubectl, Target { resource, namespace, name }) = (&inventory.kubectl, Target::new(inventory, workload));
+    let (
+        kubectl,
+        Target {
+            resource,
+            namespace,
+            name,
+        },
+    ) = (&inventory.kubectl, Target::new(inventory, workload));
     if inventory.has_manifests() {
         return format!(
             "{TWO_COPIES}\n# Add to the manifest of {resource} {name}:\nmetadata: {{annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}}}"
         );
     }
-    let install = if inventory.belay == BelayState::NotInstalled { "# Install the Belay webhook first\n" } else { "" };
+    let install = if inventory.belay == BelayState::NotInstalled {
+        "# Install the Belay webhook first\n"
+    } else {
+        ""
+    };
     format!(
         "{install}{TWO_COPIES}\n{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite"
     )

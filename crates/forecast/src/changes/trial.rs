@@ -36,9 +36,19 @@ impl Trial<'_> {
     pub(super) fn run(&self, changes: &BTreeSet<Change>) -> Result<Outcome, NotFound> {
         let (mut facts, mut outcome) = (self.facts.clone(), Outcome::new());
         let rebuilt = self.create_pods(changes, &mut facts, &mut outcome)?;
-        facts.pods.retain(|pod| !changes.contains(&Change::AwaitJob { workload: pod.workload }));
-        for pod in facts.pods.iter_mut().filter(|pod| pod.is_ready && !pod.is_terminating) {
-            if changes.contains(&Change::OptIn { workload: pod.workload }) {
+        facts.pods.retain(|pod| {
+            !changes.contains(&Change::AwaitJob {
+                workload: pod.workload,
+            })
+        });
+        for pod in facts
+            .pods
+            .iter_mut()
+            .filter(|pod| pod.is_ready && !pod.is_terminating)
+        {
+            if changes.contains(&Change::OptIn {
+                workload: pod.workload,
+            }) {
                 pod.handover = facts.workloads[pod.workload].opt_in;
             }
         }
@@ -48,7 +58,11 @@ impl Trial<'_> {
         }
         inventory.count_budgets();
         for finding in self.simulation.run(&inventory)?.findings {
-            outcome.entry(finding.workload).or_default().entry(finding.reason).or_insert(finding.severity);
+            outcome
+                .entry(finding.workload)
+                .or_default()
+                .entry(finding.reason)
+                .or_insert(finding.severity);
         }
         Ok(outcome)
     }
@@ -61,12 +75,21 @@ impl Trial<'_> {
         facts: &mut Facts,
         outcome: &mut Outcome,
     ) -> Result<Option<Model>, NotFound> {
-        let creates_pods = changes.iter().any(|one| matches!(one, Change::AddReplica { .. } | Change::Spread { .. }));
-        let Some(mut builder) = self.objects.as_ref().filter(|_| creates_pods).cloned() else { return Ok(None) };
+        let creates_pods = changes
+            .iter()
+            .any(|one| matches!(one, Change::AddReplica { .. } | Change::Spread { .. }));
+        let Some(mut builder) = self.objects.as_ref().filter(|_| creates_pods).cloned() else {
+            return Ok(None);
+        };
         let new_pods = self.add_pending_pods(changes, &mut builder, facts);
         let pending = self.simulation.model(builder.clone())?;
         let (mut state, mut admission) = (State::new(&pending, false), Admission::new(&pending));
-        for NewPod { workload, name, is_added } in new_pods {
+        for NewPod {
+            workload,
+            name,
+            is_added,
+        } in new_pods
+        {
             let workload = &facts.workloads[workload];
             let pod = pending.find_pod(&workload.namespace, &name);
             let failure = if pod.is_some_and(|pod| is_added && admission.create(pod).is_err()) {
@@ -77,29 +100,60 @@ impl Trial<'_> {
             } else {
                 FindingReason::NoNodeForReplacement
             };
-            outcome.entry(workload.id()).or_default().insert(failure, Severity::Blocked);
+            outcome
+                .entry(workload.id())
+                .or_default()
+                .insert(failure, Severity::Blocked);
         }
         self.simulation.model(builder).map(Some)
     }
 
-    fn add_pending_pods(&self, changes: &BTreeSet<Change>, builder: &mut Builder, facts: &mut Facts) -> Vec<NewPod> {
+    fn add_pending_pods(
+        &self,
+        changes: &BTreeSet<Change>,
+        builder: &mut Builder,
+        facts: &mut Facts,
+    ) -> Vec<NewPod> {
         let original = self.original;
         let running = |workload| {
-            original.members(workload).iter().map(|pod| original.pod(*pod)).filter(|pod| !pod.is_terminating)
+            original
+                .members(workload)
+                .iter()
+                .map(|pod| original.pod(*pod))
+                .filter(|pod| !pod.is_terminating)
         };
         let mut new_pods = Vec::new();
         for change in changes {
-            let Change::Spread { workload, topology_key, revision_label } = *change else { continue };
+            let Change::Spread {
+                workload,
+                topology_key,
+                revision_label,
+            } = *change
+            else {
+                continue;
+            };
             let constraint = spread_constraint(topology_key, revision_label);
             for pod in running(workload) {
-                builder.recreate_with_spread(&facts.workloads[workload].namespace, &pod.name, &constraint);
-                new_pods.push(NewPod { workload, name: pod.name.clone(), is_added: false });
+                builder.recreate_with_spread(
+                    &facts.workloads[workload].namespace,
+                    &pod.name,
+                    &constraint,
+                );
+                new_pods.push(NewPod {
+                    workload,
+                    name: pod.name.clone(),
+                    is_added: false,
+                });
             }
         }
         for change in changes {
-            let Change::AddReplica { workload } = *change else { continue };
+            let Change::AddReplica { workload } = *change else {
+                continue;
+            };
             // An autoscaler can already have added the pod.
-            let Some(pod) = running(workload).next().filter(|_| original.workloads[workload].lacks_second_replica())
+            let Some(pod) = running(workload)
+                .next()
+                .filter(|_| original.workloads[workload].lacks_second_replica())
             else {
                 continue;
             };
@@ -107,13 +161,26 @@ impl Trial<'_> {
             let name = format!("{}:second", pod.name);
             builder.add_replica(&facts.workloads[workload].namespace, &pod.name, &name);
             facts.workloads[workload].replicas = Some(2);
-            facts.pods.push(PodFacts { name: name.clone(), busy: None, active_hold: None, ..pod.clone() });
-            new_pods.push(NewPod { workload, name, is_added: true });
+            facts.pods.push(PodFacts {
+                name: name.clone(),
+                busy: None,
+                active_hold: None,
+                ..pod.clone()
+            });
+            new_pods.push(NewPod {
+                workload,
+                name,
+                is_added: true,
+            });
         }
         // `Restart` does not support two replicas.
-        for pod in facts.pods.iter_mut().filter(|pod| changes.contains(&Change::AddReplica { workload: pod.workload }))
-        {
-            pod.handover.take_if(|handover| handover.mode == belay_decide::policy::Mode::Restart);
+        for pod in facts.pods.iter_mut().filter(|pod| {
+            changes.contains(&Change::AddReplica {
+                workload: pod.workload,
+            })
+        }) {
+            pod.handover
+                .take_if(|handover| handover.mode == belay_decide::policy::Mode::Restart);
         }
         new_pods
     }
@@ -135,7 +202,10 @@ pub(super) fn spread_constraint(topology_key: &str, revision_label: &str) -> Spr
 fn change_budgets(inventory: &mut Inventory<'_>, change: &Change) {
     match change {
         Change::CreateBudget { workload } => {
-            let (mut object, pods) = (PodDisruptionBudget::default(), inventory.members(*workload).to_vec());
+            let (mut object, pods) = (
+                PodDisruptionBudget::default(),
+                inventory.members(*workload).to_vec(),
+            );
             Field::ONE_UNAVAILABLE.set_in(&mut object.spec);
             inventory.budgets.create(object, pods);
         }
@@ -147,7 +217,12 @@ fn change_budgets(inventory: &mut Inventory<'_>, change: &Change) {
         Change::AllowRestart { budget } => {
             Field::ONE_UNAVAILABLE.set_in(&mut inventory.budgets.object_mut(*budget).spec);
         }
-        Change::DeleteBudgets { deleted, .. } => deleted.iter().for_each(|budget| inventory.budgets.delete(*budget)),
-        Change::AddReplica { .. } | Change::Spread { .. } | Change::OptIn { .. } | Change::AwaitJob { .. } => {}
+        Change::DeleteBudgets { deleted, .. } => deleted
+            .iter()
+            .for_each(|budget| inventory.budgets.delete(*budget)),
+        Change::AddReplica { .. }
+        | Change::Spread { .. }
+        | Change::OptIn { .. }
+        | Change::AwaitJob { .. } => {}
     }
 }

@@ -26,8 +26,11 @@ pub(crate) fn no_node(inventory: &Inventory<'_>, obstacle: Obstacle, is_outage: 
             "# Add a node that the pod can run on, or relax its scheduling constraints."
         }
     };
-    let hint =
-        if is_outage { "# If an autoscaler adds nodes, forecast with --scale-up." } else { new_nodes_hint(inventory) };
+    let hint = if is_outage {
+        "# If an autoscaler adds nodes, forecast with --scale-up."
+    } else {
+        new_nodes_hint(inventory)
+    };
     format!("{change}\n{hint}")
 }
 
@@ -41,14 +44,21 @@ pub(crate) fn unschedulable(reason: Option<Reason>) -> String {
             "Correct the nodeSelector, node affinity or tolerations, or add a node that matches them. If an autoscaler \
              adds nodes, forecast with --scale-up."
         }
-        Some(Reason::TopologySpread | Reason::PodAffinity | Reason::PodAntiAffinity | Reason::HostPorts) => {
+        Some(
+            Reason::TopologySpread
+            | Reason::PodAffinity
+            | Reason::PodAntiAffinity
+            | Reason::HostPorts,
+        ) => {
             "Relax that constraint, lower the replica count, or add a node. If an autoscaler adds nodes, forecast with \
              --scale-up."
         }
         Some(Reason::VolumeNotFound | Reason::VolumeNotProvisioned | Reason::ClaimNotFound) => {
             "Create the claim, class or volume that the pod needs, or correct its name in the manifest."
         }
-        _ => "Remove the cause in the message. `belay fit -f` shows why each node and pool rejects the pod.",
+        _ => {
+            "Remove the cause in the message. `belay fit -f` shows why each node and pool rejects the pod."
+        }
     })
 }
 
@@ -61,12 +71,17 @@ pub(crate) fn downtime(
 ) -> String {
     let workload = &inventory.workloads[index];
     if workload.has_manager(ManagerKind::Platform) && obstacle.is_none() {
-        return "# If it has no setting for more replicas, it is down while its pod restarts.".to_owned();
+        return "# If it has no setting for more replicas, it is down while its pod restarts."
+            .to_owned();
     }
-    let claim = workload.exclusive_claim.as_deref().filter(|_| workload.kind.resource().is_some());
+    let claim = workload
+        .exclusive_claim
+        .as_deref()
+        .filter(|_| workload.kind.resource().is_some());
     // A StatefulSet's new replica gets a new volume, which can be on another node or in another zone.
-    let gets_new_volume =
-        claim.is_none() && workload.is_stateful_set() && (outage.is_some() || workload.lacks_second_replica());
+    let gets_new_volume = claim.is_none()
+        && workload.is_stateful_set()
+        && (outage.is_some() || workload.lacks_second_replica());
     let obstacle = obstacle.filter(|obstacle| *obstacle != Obstacle::Volume || !gets_new_volume);
     // Without a node for the replacement, more replicas remain Pending, and a budget or a handover blocks the drain.
     let placement = obstacle.map(|obstacle| no_node(inventory, obstacle, outage.is_some()));
@@ -75,7 +90,9 @@ pub(crate) fn downtime(
         (Some(fix), None, _) | (None, Some(fix), _) => fix,
         (None, None, Some(scope)) => singleton_advice(inventory, index)
             .unwrap_or_else(|| outage_downtime(inventory, index, scope.topology_key())),
-        (None, None, None) => singleton_advice(inventory, index).unwrap_or_else(|| drain_downtime(inventory, index)),
+        (None, None, None) => {
+            singleton_advice(inventory, index).unwrap_or_else(|| drain_downtime(inventory, index))
+        }
     }
 }
 
@@ -89,13 +106,18 @@ fn exclusive_claim(name: &str) -> String {
 
 /// Returns the advice for a single replica that cannot simply be doubled.
 fn singleton_advice(inventory: &Inventory<'_>, index: usize) -> Option<String> {
-    let risk =
-        risk_of_second_replica(inventory, index).filter(|_| inventory.workloads[index].lacks_second_replica())?;
-    Some(comment(&format!("Accept the downtime, or use the application's high-availability mode. {risk}")))
+    let risk = risk_of_second_replica(inventory, index)
+        .filter(|_| inventory.workloads[index].lacks_second_replica())?;
+    Some(comment(&format!(
+        "Accept the downtime, or use the application's high-availability mode. {risk}"
+    )))
 }
 
 /// Returns why a second replica can harm the application, if the input shows a reason.
-pub(crate) fn risk_of_second_replica(inventory: &Inventory<'_>, index: usize) -> Option<&'static str> {
+pub(crate) fn risk_of_second_replica(
+    inventory: &Inventory<'_>,
+    index: usize,
+) -> Option<&'static str> {
     let workload = &inventory.workloads[index];
     if workload.is_recreated {
         Some("The strategy Recreate indicates that two pods must not run together.")
@@ -109,10 +131,17 @@ pub(crate) fn risk_of_second_replica(inventory: &Inventory<'_>, index: usize) ->
 }
 
 fn drain_downtime(inventory: &Inventory<'_>, index: usize) -> String {
-    let budget = inventory.members(index).iter().find_map(|pod| inventory.budgets.of(*pod).first());
+    let budget = inventory
+        .members(index)
+        .iter()
+        .find_map(|pod| inventory.budgets.of(*pod).first());
     comment(if inventory.workloads[index].lacks_second_replica() {
         "Accept the restart, or run two replicas with a PodDisruptionBudget if the application supports that."
-    } else if inventory.members(index).iter().any(|pod| !inventory.becomes_ready(*pod)) {
+    } else if inventory
+        .members(index)
+        .iter()
+        .any(|pod| !inventory.becomes_ready(*pod))
+    {
         "Repair the pods that are not ready, or accept the downtime."
     } else if budget.is_some_and(|budget| inventory.selects_part_of(*budget, index)) {
         "The budget selects only some pods of the workload, so nothing limits the evictions of the others. Select all \
@@ -131,11 +160,17 @@ fn outage_downtime(inventory: &Inventory<'_>, index: usize, topology_key: &str) 
             "Spread the members by {topology_key}. A spread constraint does not move their volumes, so first \
              recreate one member at a time with a new volume in another place."
         ))
-    } else if inventory.members(index).iter().any(|pod| inventory.model.has_required_spread(*pod, topology_key)) {
+    } else if inventory
+        .members(index)
+        .iter()
+        .any(|pod| inventory.model.has_required_spread(*pod, topology_key))
+    {
         comment(
             "The pods are already spread. Add replicas or failure domains, or let the budget allow the loss of one domain.",
         )
     } else {
-        comment(&format!("Accept the downtime, or run enough replicas and nodes to spread the pods by {topology_key}."))
+        comment(&format!(
+            "Accept the downtime, or run enough replicas and nodes to spread the pods by {topology_key}."
+        ))
     }
 }

@@ -13,7 +13,10 @@ pub(crate) const MULTIPLE_BUDGETS: &str =
 
 /// Returns what to decide about a budget that allows no eviction.
 pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: BudgetIndex) -> String {
-    let (index, object) = (inventory.pod(pod).workload, &inventory.budget(budget).object);
+    let (index, object) = (
+        inventory.pod(pod).workload,
+        &inventory.budget(budget).object,
+    );
     if let Some(operator) = inventory.operator_of(pod) {
         return comment(&format!(
             "{} opens the budget only during a drain. Drain these nodes with kubectl, or let the eviction client \
@@ -32,7 +35,9 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
         );
     }
     if inventory.counts(budget).is_none() {
-        return comment("Narrow the budget's selector to the pods of one workload, or use an integer minAvailable.");
+        return comment(
+            "Narrow the budget's selector to the pods of one workload, or use an integer minAvailable.",
+        );
     }
     if inventory.selects_part_of(budget, index) {
         return comment(
@@ -40,15 +45,23 @@ pub(crate) fn allows_none(inventory: &Inventory<'_>, pod: PodIndex, budget: Budg
              that role to another node before each drain, or select all pods with maxUnavailable: 1.",
         );
     }
-    let change =
-        format!("replace the limit with maxUnavailable: 1 in PodDisruptionBudget {}", safe(&object.metadata.name));
+    let change = format!(
+        "replace the limit with maxUnavailable: 1 in PodDisruptionBudget {}",
+        safe(&object.metadata.name)
+    );
     let scale = if inventory.workloads[index].autoscaler.is_some() {
         "Raise the autoscaler's minimum"
     } else {
         "Add replicas if the application supports them"
     };
-    let effect = if inventory.desired_pods(index) == 1 { "stops the only pod" } else { "can cause downtime" };
-    comment(&format!("{scale}, and {change}. With only the second change, a drain {effect}."))
+    let effect = if inventory.desired_pods(index) == 1 {
+        "stops the only pod"
+    } else {
+        "can cause downtime"
+    };
+    comment(&format!(
+        "{scale}, and {change}. With only the second change, a drain {effect}."
+    ))
 }
 
 pub(crate) fn used_by_pending(inventory: &Inventory<'_>) -> String {

@@ -12,9 +12,16 @@ fn invalid_names_never_reach_a_command() {
 
 #[test]
 fn comment_is_wrapped_and_cannot_be_ended_by_a_name() {
-    let text = comment(&format!("release a\nkubectl delete\r{}", "word ".repeat(40)));
+    let text = comment(&format!(
+        "release a\nkubectl delete\r{}",
+        "word ".repeat(40)
+    ));
     assert_eq!(text.lines().count(), 3);
-    assert!(text.lines().all(|line| line.starts_with("# ") && line.len() <= COMMENT_WIDTH), "{text}");
+    assert!(
+        text.lines()
+            .all(|line| line.starts_with("# ") && line.len() <= COMMENT_WIDTH),
+        "{text}"
+    );
 }
 
 #[test]
@@ -25,11 +32,17 @@ fn advice_names_the_setting_in_a_comment() {
         (TOLERATES_CORDON.to_owned(), "toleration"),
         (NO_PRE_STOP.to_owned(), "lifecycle: "),
         (unschedulable(Some(Reason::Resources)), "Lower the requests"),
-        (unschedulable(Some(Reason::VolumeNotFound)), "Create the claim"),
+        (
+            unschedulable(Some(Reason::VolumeNotFound)),
+            "Create the claim",
+        ),
         (hold_outlasts(true, 900), "maxBusy: 450s"),
         (hold_outlasts(false, 300), "readinessDeadlineSeconds: 150"),
     ];
     for (fix, expected) in cases {
-        assert!(fix.contains(expected) && fix.lines().all(|line| line.starts_with('#')), "{fix}");
+        assert!(
+            fix.contains(expected) && fix.lines().all(|line| line.starts_with('#')),
+            "{fix}"
+        );
     }
 }

@@ -18,15 +18,28 @@ pub(super) struct Size {
 
 impl Inventory<'_> {
     pub(crate) fn count_budgets(&mut self) {
-        self.counts = self.budgets.all().iter().map(|budget| budget.counts(&|pod| self.scale(pod))).collect();
-        self.operators = self.budgets.all().iter().map(|budget| self.active_operator(budget)).collect();
-        self.sizes = (0..self.counts.len()).map(|budget| self.size(BudgetIndex(budget))).collect();
+        self.counts = self
+            .budgets
+            .all()
+            .iter()
+            .map(|budget| budget.counts(&|pod| self.scale(pod)))
+            .collect();
+        self.operators = self
+            .budgets
+            .all()
+            .iter()
+            .map(|budget| self.active_operator(budget))
+            .collect();
+        self.sizes = (0..self.counts.len())
+            .map(|budget| self.size(BudgetIndex(budget)))
+            .collect();
     }
 
     fn size(&self, budget: BudgetIndex) -> Size {
         let mut size = Size::default();
         for pod in self.budget_pods(budget) {
-            size.pods += u32::from(!self.pod(pod).is_terminating || self.workload_of(pod).is_stateful_set());
+            size.pods +=
+                u32::from(!self.pod(pod).is_terminating || self.workload_of(pod).is_stateful_set());
             size.healthy += u32::from(self.is_healthy(pod) || self.is_starting(pod));
         }
         size
@@ -34,7 +47,10 @@ impl Inventory<'_> {
 
     /// Returns the number of pods that a budget selects once all its workloads are complete.
     pub(crate) fn budget_size(&self, budget: BudgetIndex) -> u32 {
-        let expected = self.counts(budget).filter(|_| self.uses_scale(budget)).map_or(0, |counts| counts.expected);
+        let expected = self
+            .counts(budget)
+            .filter(|_| self.uses_scale(budget))
+            .map_or(0, |counts| counts.expected);
         expected.max(self.sizes[budget.0].pods)
     }
 
@@ -46,20 +62,28 @@ impl Inventory<'_> {
     /// Returns how many of a budget's ready pods can be evicted together, once its starting pods are ready.
     pub(crate) fn allowed_evictions(&self, budget: BudgetIndex) -> u32 {
         let healthy = self.sizes[budget.0].healthy;
-        let counts = self.counts(budget).filter(|_| self.allows(budget, healthy, true));
+        let counts = self
+            .counts(budget)
+            .filter(|_| self.allows(budget, healthy, true));
         counts.map_or(0, |counts| healthy.saturating_sub(counts.desired_healthy))
     }
 
     /// Returns how many of a budget's pods can be unavailable. An operator's budget shows no such number.
     pub(crate) fn allowed_unavailable(&self, budget: BudgetIndex) -> u32 {
-        let counts = self.counts(budget).filter(|_| self.budget(budget).object.operator().is_none());
-        counts.map_or(0, |counts| self.budget_size(budget).saturating_sub(counts.desired_healthy))
+        let counts = self
+            .counts(budget)
+            .filter(|_| self.budget(budget).object.operator().is_none());
+        counts.map_or(0, |counts| {
+            self.budget_size(budget)
+                .saturating_sub(counts.desired_healthy)
+        })
     }
 
     /// Returns the stage of a node with these pods in an upgrade.
     pub(crate) fn stage(&self, node: &String, pods: &[PodIndex]) -> Stage {
         let is_primary = |pod: &PodIndex| {
-            self.operator_of(*pod).is_some_and(|operator| operator.profile().requirement == Requirement::ReadyStandby)
+            self.operator_of(*pod)
+                .is_some_and(|operator| operator.profile().requirement == Requirement::ReadyStandby)
         };
         if self.control_plane.nodes.contains(node) {
             Stage::ControlPlane
@@ -72,8 +96,10 @@ impl Inventory<'_> {
 
     /// Returns whether the budget selects only some pods of a workload, such as the primary of a database.
     pub(crate) fn selects_part_of(&self, budget: BudgetIndex, workload: usize) -> bool {
-        let mut replicas =
-            self.members(workload).iter().filter(|pod| self.is_healthy(**pod) && !self.is_detached(**pod));
+        let mut replicas = self
+            .members(workload)
+            .iter()
+            .filter(|pod| self.is_healthy(**pod) && !self.is_detached(**pod));
         replicas.any(|pod| !self.budgets.of(*pod).contains(&budget))
     }
 
@@ -87,7 +113,11 @@ impl Inventory<'_> {
     }
 
     pub(crate) fn budget_pods(&self, budget: BudgetIndex) -> impl Iterator<Item = PodIndex> {
-        self.budget(budget).pods.iter().copied().filter(|pod| self.has_facts[pod.0])
+        self.budget(budget)
+            .pods
+            .iter()
+            .copied()
+            .filter(|pod| self.has_facts[pod.0])
     }
 
     /// Returns `None` if the disruption controller reports `SyncFailed`.
@@ -97,7 +127,8 @@ impl Inventory<'_> {
 
     /// Returns whether the budget allows an eviction while `healthy` of its pods are ready.
     pub(crate) fn allows(&self, budget: BudgetIndex, healthy: u32, is_ready: bool) -> bool {
-        self.budget(budget).allows(self.counts(budget), healthy, is_ready)
+        self.budget(budget)
+            .allows(self.counts(budget), healthy, is_ready)
     }
 
     /// Returns whether the budget's limit is relative to the replica counts of its controllers.
@@ -109,7 +140,9 @@ impl Inventory<'_> {
     pub(crate) fn depends_on_inferred_scale(&self, budget: BudgetIndex) -> bool {
         self.uses_scale(budget)
             && !self.budget(budget).object.spec.never_allows_disruption()
-            && self.budget_pods(budget).any(|pod| self.workload_of(pod).is_inferred)
+            && self
+                .budget_pods(budget)
+                .any(|pod| self.workload_of(pod).is_inferred)
     }
 
     /// Returns the operator that opens the pod's only budget.
@@ -122,19 +155,31 @@ impl Inventory<'_> {
 
     fn scale(&self, pod: PodIndex) -> Option<Scale> {
         let workload = self.has_facts[pod.0].then(|| self.workload_of(pod))?;
-        let scale = Scale { controller: self.pod(pod).workload, replicas: workload.replicas };
+        let scale = Scale {
+            controller: self.pod(pod).workload,
+            replicas: workload.replicas,
+        };
         (workload.kind != WorkloadKind::Pod).then_some(scale)
     }
 
     fn active_operator(&self, budget: &Budget) -> Option<Operator> {
         let has_standby = |primary: &PodIndex| {
             self.has_facts[primary.0]
-                && self.members(self.pod(*primary).workload).iter().any(|pod| pod != primary && self.pod(*pod).is_ready)
+                && self
+                    .members(self.pod(*primary).workload)
+                    .iter()
+                    .any(|pod| pod != primary && self.pod(*pod).is_ready)
         };
-        budget.object.operator().filter(|operator| match operator.profile().requirement {
-            Requirement::None | Requirement::ReadyElsewhere => true,
-            Requirement::ReadyStandby => budget.pods.iter().any(has_standby),
-            Requirement::Workload(name) => self.workloads.iter().any(|workload| workload.name.contains(name)),
-        })
+        budget
+            .object
+            .operator()
+            .filter(|operator| match operator.profile().requirement {
+                Requirement::None | Requirement::ReadyElsewhere => true,
+                Requirement::ReadyStandby => budget.pods.iter().any(has_standby),
+                Requirement::Workload(name) => self
+                    .workloads
+                    .iter()
+                    .any(|workload| workload.name.contains(name)),
+            })
     }
 }

@@ -41,7 +41,9 @@ impl WorkloadId {
 
     /// Returns the namespace and the name, if the workload is a Deployment.
     pub fn as_deployment(&self) -> Option<(&str, &str)> {
-        self.path().split_once('/').filter(|_| self.kind() == DEPLOYMENT)
+        self.path()
+            .split_once('/')
+            .filter(|_| self.kind() == DEPLOYMENT)
     }
 }
 

@@ -32,32 +32,53 @@ impl<'a> Run<'a> {
         if self.is_assumed(pod) {
             return self.enqueue(pod);
         }
-        let Err(latest) = self.create_pod(pod) else { return self.enqueue(pod) };
+        let Err(latest) = self.create_pod(pod) else {
+            return self.enqueue(pod);
+        };
         self.replica_mut(pod).stage = Stage::Rejected;
         let groups = self.rejected.groups.entry(self.namespace(pod)).or_default();
         let template = self.inventory.model.template_of(pod);
-        let mut pods = groups.remove(&template).map(|group| group.pods).unwrap_or_default();
+        let mut pods = groups
+            .remove(&template)
+            .map(|group| group.pods)
+            .unwrap_or_default();
         pods.push_back(pod);
         groups.insert(template, Group { pods, latest });
     }
 
     /// Runs all admission steps for a pod's replacement, and counts it against the quotas.
     pub(super) fn create_pod(&mut self, pod: PodIndex) -> Result<(), Rejection> {
-        self.rejection_before_quota(pod).map_or_else(|| self.admission.create(pod), Err)
+        self.rejection_before_quota(pod)
+            .map_or_else(|| self.admission.create(pod), Err)
     }
 
     /// Runs the steps that `Admission` does not. A terminating backend can still respond, so a webhook is not certain.
     fn rejection_before_quota(&self, pod: PodIndex) -> Option<Rejection> {
         let inventory = self.inventory;
-        if let Recreation::Rejected(rejection @ Rejection { reason: RejectedBy::PodSecurity, .. }) =
-            inventory.model.recreation(pod)
+        if let Recreation::Rejected(
+            rejection @ Rejection {
+                reason: RejectedBy::PodSecurity,
+                ..
+            },
+        ) = inventory.model.recreation(pod)
         {
             return Some(rejection.clone());
         }
-        let mut webhooks = inventory.workload_of(pod).creation_webhooks.iter().map(|index| &inventory.webhooks[*index]);
+        let mut webhooks = inventory
+            .workload_of(pod)
+            .creation_webhooks
+            .iter()
+            .map(|index| &inventory.webhooks[*index]);
         let down = webhooks.find(|webhook| self.has_failed(webhook))?;
-        let message = format!("admission webhook {} fails closed and has no ready pod", down.name);
-        Some(Rejection { reason: RejectedBy::Webhook, message, is_certain: false })
+        let message = format!(
+            "admission webhook {} fails closed and has no ready pod",
+            down.name
+        );
+        Some(Rejection {
+            reason: RejectedBy::Webhook,
+            message,
+            is_certain: false,
+        })
     }
 
     /// Lets all rejected pods try again.
@@ -81,7 +102,9 @@ impl<'a> Run<'a> {
 
     pub(super) fn retry_rejected(&mut self) {
         for namespace in std::mem::take(&mut self.rejected.freed) {
-            let Some(mut groups) = self.rejected.groups.remove(namespace) else { continue };
+            let Some(mut groups) = self.rejected.groups.remove(namespace) else {
+                continue;
+            };
             groups.retain(|_, group| self.retry_group(group));
             self.rejected.groups.insert(namespace, groups);
         }
@@ -102,14 +125,21 @@ impl<'a> Run<'a> {
 
     /// Returns why a pod's replacement does not exist, if it was rejected.
     pub(super) fn rejection(&self, pod: PodIndex) -> Option<Rejection> {
-        let group = self.rejected.groups.get(self.namespace(pod))?.get(&self.inventory.model.template_of(pod))?;
+        let group = self
+            .rejected
+            .groups
+            .get(self.namespace(pod))?
+            .get(&self.inventory.model.template_of(pod))?;
         (self.replica(pod).stage == Stage::Rejected).then(|| group.latest.clone())
     }
 
     /// Reports the replacements that are still rejected after the last event. Returns whether there is one.
     pub(super) fn report_rejected(&mut self) -> bool {
         let mut has_rejected = false;
-        let groups = std::mem::take(&mut self.rejected).groups.into_values().flat_map(BTreeMap::into_values);
+        let groups = std::mem::take(&mut self.rejected)
+            .groups
+            .into_values()
+            .flat_map(BTreeMap::into_values);
         for Group { pods, latest } in groups {
             for pod in pods {
                 let Some(removal) = self.replica(pod).removal else {
@@ -122,8 +152,15 @@ impl<'a> Run<'a> {
                     }
                 });
                 let key = self.key(pod, FindingReason::ReplacementRejected);
-                self.findings.describe(key, || (messages::rejected(&latest), fixes::rejected(&latest)));
-                self.report(pod, key.1, removal.node, latest.is_certain && removal.is_certain);
+                self.findings.describe(key, || {
+                    (messages::rejected(&latest), fixes::rejected(&latest))
+                });
+                self.report(
+                    pod,
+                    key.1,
+                    removal.node,
+                    latest.is_certain && removal.is_certain,
+                );
             }
         }
         has_rejected
@@ -131,7 +168,9 @@ impl<'a> Run<'a> {
 
     /// A blocked pod passes its quota to its replacement, so that the assumed deletion hides no rejection.
     fn is_assumed(&self, pod: PodIndex) -> bool {
-        self.replica(pod).removal.is_some_and(|removal| removal.cause == Cause::Assumed)
+        self.replica(pod)
+            .removal
+            .is_some_and(|removal| removal.cause == Cause::Assumed)
     }
 
     fn enqueue(&mut self, pod: PodIndex) {

@@ -51,7 +51,12 @@ impl Run<'_> {
         let inventory = self.inventory;
         let mut is_protected = false;
         let mut by_budget = Vec::new();
-        for pod in self.state.pods_on(node).into_iter().filter(|pod| inventory.is_active_daemon(*pod)) {
+        for pod in self
+            .state
+            .pods_on(node)
+            .into_iter()
+            .filter(|pod| inventory.is_active_daemon(*pod))
+        {
             match self.treatment(pod) {
                 Treatment::Protected(protection) => {
                     is_protected = true;
@@ -85,44 +90,79 @@ impl Run<'_> {
         }
     }
 
-    fn describe_multiple_budgets(&mut self, pod: PodIndex, budgets: &[BudgetIndex]) -> (FindingReason, bool) {
+    fn describe_multiple_budgets(
+        &mut self,
+        pod: PodIndex,
+        budgets: &[BudgetIndex],
+    ) -> (FindingReason, bool) {
         let inventory = self.inventory;
         let key = self.key(pod, FindingReason::MultipleBudgets);
         self.findings.describe(key, || {
-            (messages::multiple_budgets(inventory, pod, budgets), fixes::MULTIPLE_BUDGETS.to_owned())
+            (
+                messages::multiple_budgets(inventory, pod, budgets),
+                fixes::MULTIPLE_BUDGETS.to_owned(),
+            )
         });
         (key.1, true)
     }
 
     /// Returns the first reason that applies, and whether it is certain.
-    fn describe_budget(&mut self, pod: PodIndex, budget: BudgetIndex, usage: Usage) -> (FindingReason, bool) {
+    fn describe_budget(
+        &mut self,
+        pod: PodIndex,
+        budget: BudgetIndex,
+        usage: Usage,
+    ) -> (FindingReason, bool) {
         let inventory = self.inventory;
-        let expected = inventory.counts(budget).filter(|_| inventory.uses_scale(budget)).map(|counts| counts.expected);
+        let expected = inventory
+            .counts(budget)
+            .filter(|_| inventory.uses_scale(budget))
+            .map(|counts| counts.expected);
         if !inventory.allows(budget, usage.pods.max(expected.unwrap_or(0)), true) {
             let key = self.key(pod, FindingReason::BudgetAllowsNone);
-            let client = if self.prevents_selection(pod) { messages::NEVER_STARTS } else { "" };
+            let client = if self.prevents_selection(pod) {
+                messages::NEVER_STARTS
+            } else {
+                ""
+            };
             self.findings.describe(key, || {
-                (messages::allows_none(inventory, budget) + client, fixes::allows_none(inventory, pod, budget))
+                (
+                    messages::allows_none(inventory, budget) + client,
+                    fixes::allows_none(inventory, pod, budget),
+                )
             });
             return (key.1, !usage.is_size_uncertain);
         }
         let healthy = self.health.healthy_pods(budget);
         let is_certain = !usage.is_unsettled && !usage.is_size_uncertain;
         // Cluster Autoscaler's own check does not exempt an unready pod.
-        let is_ready = self.replica(pod).is_ready || self.drain_of(pod).is_some_and(|drain| drain.rollout.scales_down);
+        let is_ready = self.replica(pod).is_ready
+            || self
+                .drain_of(pod)
+                .is_some_and(|drain| drain.rollout.scales_down);
         let timeout = self.drain_of(pod).and_then(|drain| drain.timeout);
-        if let Some(timeout) = timeout.filter(|_| inventory.allows(budget, healthy + usage.starting, is_ready)) {
+        if let Some(timeout) =
+            timeout.filter(|_| inventory.allows(budget, healthy + usage.starting, is_ready))
+        {
             let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
             self.findings.describe(key, || {
-                (messages::budget_outlasts(inventory, budget, timeout), fixes::RAISE_TIMEOUT.to_owned())
+                (
+                    messages::budget_outlasts(inventory, budget, timeout),
+                    fixes::RAISE_TIMEOUT.to_owned(),
+                )
             });
             return (key.1, false);
         }
-        let Some(pending) = usage.first_pending.filter(|_| inventory.allows(budget, healthy + usage.pending, is_ready))
+        let Some(pending) = usage
+            .first_pending
+            .filter(|_| inventory.allows(budget, healthy + usage.pending, is_ready))
         else {
             let key = self.key(pod, FindingReason::BudgetUsedByUnhealthyPods);
             self.findings.describe(key, || {
-                (messages::used_by_unhealthy(inventory, budget, healthy), fixes::USED_BY_UNHEALTHY.to_owned())
+                (
+                    messages::used_by_unhealthy(inventory, budget, healthy),
+                    fixes::USED_BY_UNHEALTHY.to_owned(),
+                )
             });
             return (key.1, is_certain && usage.first_pending.is_none());
         };
@@ -139,17 +179,26 @@ impl Run<'_> {
         } else {
             let refusal = self.explain(pending);
             let message = messages::used_by_pending(inventory, budget, &refusal.message);
-            (message, fixes::used_by_pending(inventory), refusal.is_certain)
+            (
+                message,
+                fixes::used_by_pending(inventory),
+                refusal.is_certain,
+            )
         };
         self.findings.describe(key, || (message, fix));
         // Workloads that share a budget race for it.
-        let is_shared = inventory.budget_pods(budget).any(|other| inventory.pod(other).workload != key.0);
+        let is_shared = inventory
+            .budget_pods(budget)
+            .any(|other| inventory.pod(other).workload != key.0);
         (key.1, is_certain && is_cause_certain && !is_shared)
     }
 
     fn usage(&self, budget: BudgetIndex) -> Usage {
         let inventory = self.inventory;
-        let mut usage = Usage { is_size_uncertain: inventory.depends_on_inferred_scale(budget), ..Usage::default() };
+        let mut usage = Usage {
+            is_size_uncertain: inventory.depends_on_inferred_scale(budget),
+            ..Usage::default()
+        };
         for pod in inventory.budget_pods(budget) {
             let (replica, facts) = (self.replica(pod), inventory.pod(pod));
             let is_replacement = replica.removal.is_some();
@@ -162,7 +211,9 @@ impl Run<'_> {
             usage.starting += u32::from(is_under_way && inventory.becomes_ready(pod));
             match replica.stage {
                 // A StatefulSet replaces a pod that terminates in the input only once it is gone.
-                Stage::Absent if facts.is_terminating && inventory.workload_of(pod).is_stateful_set() => {
+                Stage::Absent
+                    if facts.is_terminating && inventory.workload_of(pod).is_stateful_set() =>
+                {
                     usage.is_size_uncertain = true;
                 }
                 Stage::Absent => usage.is_size_uncertain |= !facts.is_terminating,

@@ -16,19 +16,45 @@ impl Run<'_> {
         let plane = &self.inventory.control_plane;
         let lost: Vec<String> = nodes.iter().map(|node| self.node_name(*node)).collect();
         let components = [
-            ("etcd", &plane.etcd_members, &plane.unready_etcd_members, plane.etcd_members.len() / 2 + 1),
-            ("kube-apiserver", &plane.api_servers, &plane.unready_api_servers, 1),
+            (
+                "etcd",
+                &plane.etcd_members,
+                &plane.unready_etcd_members,
+                plane.etcd_members.len() / 2 + 1,
+            ),
+            (
+                "kube-apiserver",
+                &plane.api_servers,
+                &plane.unready_api_servers,
+                1,
+            ),
         ];
-        let failed = components.into_iter().find_map(|(name, members, unready, required)| {
-            let (gone, others): (Vec<String>, Vec<String>) =
-                members.iter().cloned().partition(|member| lost.contains(member));
-            let remaining = others.iter().filter(|member| !unready.contains(member)).count();
-            let is_lost = !gone.is_empty() && remaining < required && (is_outage || members.len() > required);
-            is_lost.then_some((name, members.len(), unready, remaining, gone))
-        });
-        let Some((name, total, unready, remaining, gone)) = failed else { return false };
+        let failed = components
+            .into_iter()
+            .find_map(|(name, members, unready, required)| {
+                let (gone, others): (Vec<String>, Vec<String>) = members
+                    .iter()
+                    .cloned()
+                    .partition(|member| lost.contains(member));
+                let remaining = others
+                    .iter()
+                    .filter(|member| !unready.contains(member))
+                    .count();
+                let is_lost = !gone.is_empty()
+                    && remaining < required
+                    && (is_outage || members.len() > required);
+                is_lost.then_some((name, members.len(), unready, remaining, gone))
+            });
+        let Some((name, total, unready, remaining, gone)) = failed else {
+            return false;
+        };
         let subject = WorkloadId::cluster_scoped("ControlPlane", name);
-        if let Some(earlier) = self.findings.others.iter_mut().find(|finding| finding.workload == subject) {
+        if let Some(earlier) = self
+            .findings
+            .others
+            .iter_mut()
+            .find(|finding| finding.workload == subject)
+        {
             earlier.nodes.extend(gone);
             earlier.nodes.sort_unstable();
             return true;
@@ -38,13 +64,38 @@ impl Run<'_> {
              created until it is restored."
         );
         if !unready.is_empty() {
-            message = format!("{name} is not ready on {}. {message}", list_at_most(unready, 3));
+            message = format!(
+                "{name} is not ready on {}. {message}",
+                list_at_most(unready, 3)
+            );
         }
-        message.extend(plane.is_inferred.then_some(" This assumes that each control plane node runs etcd."));
-        let fix = if unready.is_empty() { fixes::CONTROL_PLANE } else { fixes::CONTROL_PLANE_MEMBER };
-        let finding = Finding::new(FindingReason::ControlPlaneLost, subject, gone, message, fix.to_owned());
-        let impact = Impact { harm: Harm::ControlPlane, fold: Fold::Never, ..Impact::default() };
-        self.findings.others.push(Finding { certain: !plane.is_inferred, impact, ..finding });
+        message.extend(
+            plane
+                .is_inferred
+                .then_some(" This assumes that each control plane node runs etcd."),
+        );
+        let fix = if unready.is_empty() {
+            fixes::CONTROL_PLANE
+        } else {
+            fixes::CONTROL_PLANE_MEMBER
+        };
+        let finding = Finding::new(
+            FindingReason::ControlPlaneLost,
+            subject,
+            gone,
+            message,
+            fix.to_owned(),
+        );
+        let impact = Impact {
+            harm: Harm::ControlPlane,
+            fold: Fold::Never,
+            ..Impact::default()
+        };
+        self.findings.others.push(Finding {
+            certain: !plane.is_inferred,
+            impact,
+            ..finding
+        });
         true
     }
 }

@@ -48,18 +48,34 @@ impl Run<'_> {
     pub(super) fn check_downtime(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let workload = inventory.pod(pod).workload;
-        let Some(removal) = self.replica(pod).removal.filter(|_| !self.follows_assumed_deletion(workload)) else {
+        let Some(removal) = self
+            .replica(pod)
+            .removal
+            .filter(|_| !self.follows_assumed_deletion(workload))
+        else {
             return;
         };
         let ready = self.health.ready_pods(workload);
         self.findings.fewest_ready[workload] = self.findings.fewest_ready[workload].min(ready);
         self.check_last_pod(pod);
-        if let Some(majority) = inventory.majority(workload).filter(|majority| ready < *majority) {
-            self.shortages.entry((workload, FindingReason::QuorumLost)).or_insert((pod, self.now));
-            self.report_removals(pod, FindingReason::QuorumLost, self.is_certainly_below(pod, majority));
+        if let Some(majority) = inventory
+            .majority(workload)
+            .filter(|majority| ready < *majority)
+        {
+            self.shortages
+                .entry((workload, FindingReason::QuorumLost))
+                .or_insert((pod, self.now));
+            self.report_removals(
+                pod,
+                FindingReason::QuorumLost,
+                self.is_certainly_below(pod, majority),
+            );
         }
         // An eviction never takes a workload below its budget.
-        if let Some(budget) = self.violated_budget(pod).filter(|_| removal.cause != Cause::Evicted) {
+        if let Some(budget) = self
+            .violated_budget(pod)
+            .filter(|_| removal.cause != Cause::Evicted)
+        {
             let key = (workload, FindingReason::BelowBudget);
             self.shortages.entry(key).or_insert((pod, self.now));
             self.findings.set_budget(key, budget);
@@ -74,18 +90,25 @@ impl Run<'_> {
     fn check_last_pod(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
         let workload = inventory.pod(pod).workload;
-        let Some(reason) = inventory.downtime_reason(pod) else { return };
+        let Some(reason) = inventory.downtime_reason(pod) else {
+            return;
+        };
         let is_down = self.health.ready_pods(workload) == 0;
         if is_down {
             self.shortages.insert((workload, reason), (pod, self.now));
-        } else if let Some(overlap) = self.possible_overlap(pod).filter(|_| !self.hold_covers_recovery(pod)) {
-            self.findings.add_downtime((workload, reason), Some(overlap));
+        } else if let Some(overlap) = self
+            .possible_overlap(pod)
+            .filter(|_| !self.hold_covers_recovery(pod))
+        {
+            self.findings
+                .add_downtime((workload, reason), Some(overlap));
             self.findings.fewest_ready[workload] = 0;
         } else {
             return;
         }
         // The fixes add a pod before the drain, when no replacement uses the quota yet.
-        self.findings.add_rejection(workload, || Admission::new(inventory.model).dry_run(pod));
+        self.findings
+            .add_rejection(workload, || Admission::new(inventory.model).dry_run(pod));
         self.report_removals(pod, reason, is_down && self.is_certainly_below(pod, 1));
     }
 
@@ -105,7 +128,9 @@ impl Run<'_> {
         let inventory = self.inventory;
         inventory.budgets.of(pod).iter().copied().find(|budget| {
             let object = &inventory.budget(*budget).object;
-            inventory.counts(*budget).is_some_and(|counts| self.health.healthy_pods(*budget) < counts.desired_healthy)
+            inventory
+                .counts(*budget)
+                .is_some_and(|counts| self.health.healthy_pods(*budget) < counts.desired_healthy)
                 && object.operator().is_none()
                 && !spans_deployments(&object.metadata.name)
         })
@@ -115,7 +140,10 @@ impl Run<'_> {
     fn has_recovered(&self, (workload, reason): Key, pod: PodIndex) -> bool {
         let ready = self.health.ready_pods(workload);
         match reason {
-            FindingReason::QuorumLost => self.inventory.majority(workload).is_none_or(|majority| ready >= majority),
+            FindingReason::QuorumLost => self
+                .inventory
+                .majority(workload)
+                .is_none_or(|majority| ready >= majority),
             FindingReason::BelowBudget => self.violated_budget(pod).is_none(),
             _ => ready > 0,
         }
@@ -123,7 +151,11 @@ impl Run<'_> {
 
     pub(super) fn end_shortages(&mut self, workload: usize) {
         for key in SHORTAGES.map(|reason| (workload, reason)) {
-            if let Some(&(_, since)) = self.shortages.get(&key).filter(|(pod, _)| self.has_recovered(key, *pod)) {
+            if let Some(&(_, since)) = self
+                .shortages
+                .get(&key)
+                .filter(|(pod, _)| self.has_recovered(key, *pod))
+            {
                 self.shortages.remove(&key);
                 self.findings.add_downtime(key, Some(self.now - since));
             }
@@ -131,19 +163,26 @@ impl Run<'_> {
     }
 
     /// Marks the downtimes that can only end on a node that has just returned. `waiting` had no node until then.
-    pub(super) fn mark_awaiting_node(&mut self, waiting: &[PodIndex], returned: &BTreeSet<NodeIndex>) {
+    pub(super) fn mark_awaiting_node(
+        &mut self,
+        waiting: &[PodIndex],
+        returned: &BTreeSet<NodeIndex>,
+    ) {
         let inventory = self.inventory;
         for pod in waiting {
             let workload = inventory.pod(*pod).workload;
             let mut keys = SHORTAGES.into_iter().map(|reason| (workload, reason));
-            let Some(key) = keys.find(|key| self.shortages.contains_key(key)) else { continue };
+            let Some(key) = keys.find(|key| self.shortages.contains_key(key)) else {
+                continue;
+            };
             let starts_elsewhere = || {
                 inventory.members(workload).iter().any(|member| {
                     inventory.becomes_ready(*member)
                         && matches!(self.replica(*member).stage, Stage::Bound(node) if !returned.contains(&node))
                 })
             };
-            if matches!(self.replica(*pod).stage, Stage::Bound(node) if returned.contains(&node)) && !starts_elsewhere()
+            if matches!(self.replica(*pod).stage, Stage::Bound(node) if returned.contains(&node))
+                && !starts_elsewhere()
             {
                 self.findings.mark_awaiting_node(key);
             }
@@ -166,7 +205,12 @@ impl Run<'_> {
         let mut is_degraded = self.report_rejected();
         for pod in pods {
             let replica = self.replica(pod);
-            let Some(removal) = replica.removal.filter(|removal| removal.cause != Cause::Assumed) else { continue };
+            let Some(removal) = replica
+                .removal
+                .filter(|removal| removal.cause != Cause::Assumed)
+            else {
+                continue;
+            };
             let key = self.key(pod, FindingReason::NoNodeForReplacement);
             is_degraded = true;
             self.update_row(removal.row, |row, _| {
@@ -175,22 +219,33 @@ impl Run<'_> {
                 }
             });
             if replica.stage != Stage::Uncreated {
-                let is_pinned = self.inventory.pod(pod).needs_own_node && self.inventory.becomes_ready(pod);
-                self.findings.add_unplaced(key.0, is_pinned && self.state.is_cordoned(removal.node));
+                let is_pinned =
+                    self.inventory.pod(pod).needs_own_node && self.inventory.becomes_ready(pod);
+                self.findings
+                    .add_unplaced(key.0, is_pinned && self.state.is_cordoned(removal.node));
             }
             let mut is_certain = false;
-            let obstacle = (replica.stage != Stage::Uncreated)
-                .then(|| *obstacles.entry(key.0).or_insert_with(|| self.state.obstacle(pod)));
+            let obstacle = (replica.stage != Stage::Uncreated).then(|| {
+                *obstacles
+                    .entry(key.0)
+                    .or_insert_with(|| self.state.obstacle(pod))
+            });
             if replica.stage == Stage::Uncreated {
                 if self.follows_assumed_deletion(key.0) {
                     continue;
                 }
-                self.findings.describe(key, || (messages::LOWER_ORDINAL.to_owned(), fixes::LOWER_ORDINAL.to_owned()));
+                self.findings.describe(key, || {
+                    (
+                        messages::LOWER_ORDINAL.to_owned(),
+                        fixes::LOWER_ORDINAL.to_owned(),
+                    )
+                });
             } else if let Some(obstacle) = obstacle.filter(|_| !self.findings.is_described(key)) {
                 let refusal = self.explain(pod);
                 self.findings.add_obstacle(key.0, || obstacle);
                 let fix = fixes::no_node(self.inventory, obstacle, is_outage);
-                self.findings.describe(key, || (messages::no_node(&refusal.message), fix));
+                self.findings
+                    .describe(key, || (messages::no_node(&refusal.message), fix));
                 is_certain = refusal.is_certain && removal.is_certain;
             }
             // A workload that is spread across failure domains is designed to run without one of them.
@@ -198,7 +253,11 @@ impl Run<'_> {
                 && matches!(obstacle, None | Some(Obstacle::Volume | Obstacle::Topology))
                 && !still_short.contains(&key.0);
             self.report_as(
-                if is_by_design { Severity::Warning } else { Severity::Downtime },
+                if is_by_design {
+                    Severity::Warning
+                } else {
+                    Severity::Downtime
+                },
                 pod,
                 key.1,
                 removal.node,
@@ -214,13 +273,25 @@ impl Run<'_> {
         let workload = inventory.pod(removed).workload;
         let now = self.fast_clock.now();
         let mut seconds = u64::MAX;
-        for replica in inventory.members(workload).iter().map(|pod| self.replica(*pod)) {
+        for replica in inventory
+            .members(workload)
+            .iter()
+            .map(|pod| self.replica(*pod))
+        {
             if replica.is_ready {
-                seconds = seconds.min(replica.fast_ready.checked_sub(now).filter(|left| *left > 0)?);
+                seconds = seconds.min(
+                    replica
+                        .fast_ready
+                        .checked_sub(now)
+                        .filter(|left| *left > 0)?,
+                );
             }
         }
         let is_allowed = inventory.budgets.of(removed).iter().all(|budget| {
-            let healthy = self.health.healthy_pods(*budget).saturating_sub(self.health.ready_pods(workload));
+            let healthy = self
+                .health
+                .healthy_pods(*budget)
+                .saturating_sub(self.health.ready_pods(workload));
             inventory.allows(*budget, healthy + 1, true)
         });
         is_allowed.then_some(seconds)
@@ -229,28 +300,42 @@ impl Run<'_> {
     /// Returns whether a pod of the workload is unready only because the forecast continued after a blocked drain.
     fn follows_assumed_deletion(&self, workload: usize) -> bool {
         self.has_assumed_deletion
-            && self.inventory.members(workload).iter().map(|pod| self.replica(*pod)).any(|replica| {
-                !replica.is_ready && replica.removal.is_some_and(|removal| removal.cause == Cause::Assumed)
-            })
+            && self
+                .inventory
+                .members(workload)
+                .iter()
+                .map(|pod| self.replica(*pod))
+                .any(|replica| {
+                    !replica.is_ready
+                        && replica
+                            .removal
+                            .is_some_and(|removal| removal.cause == Cause::Assumed)
+                })
     }
 
     /// Returns whether the pods that are certainly removed together with `last` leave fewer than `required` ready pods.
     fn is_certainly_below(&self, last: PodIndex, required: u32) -> bool {
         let inventory = self.inventory;
-        let Some(latest) = self.replica(last).removal else { return false };
+        let Some(latest) = self.replica(last).removal else {
+            return false;
+        };
         let is_outage = latest.cause == Cause::NodeDeleted;
         let members = inventory.members(inventory.pod(last).workload);
         let is_certainly_gone = |pod: &PodIndex| match self.replica(*pod).removal {
             _ if self.replica(*pod).is_ready => false,
             Some(removal) => {
-                removal.is_certain && removal.second == latest.second && (is_outage || removal.node == latest.node)
+                removal.is_certain
+                    && removal.second == latest.second
+                    && (is_outage || removal.node == latest.node)
             }
             None => inventory.pod(*pod).is_terminating,
         };
-        let are_together = members.iter().filter(|pod| !is_certainly_gone(pod)).count() < required as usize;
+        let are_together =
+            members.iter().filter(|pod| !is_certainly_gone(pod)).count() < required as usize;
         // Workloads that share a budget race for it.
         let is_predictable = inventory.budgets.of(last).iter().all(|budget| {
-            inventory.budget(*budget).pods.len() <= members.len() && !inventory.depends_on_inferred_scale(*budget)
+            inventory.budget(*budget).pods.len() <= members.len()
+                && !inventory.depends_on_inferred_scale(*budget)
         });
         are_together && (is_outage || is_predictable)
     }

@@ -55,13 +55,19 @@ pub(super) struct ActiveDrain {
 
 impl ActiveDrain {
     fn deadline(&self) -> Option<u64> {
-        self.timeout.filter(|_| self.is_evicting).map(|seconds| self.start.saturating_add(seconds))
+        self.timeout
+            .filter(|_| self.is_evicting)
+            .map(|seconds| self.start.saturating_add(seconds))
     }
 
     /// Records that a pod does not leave in time.
     pub(super) fn fail(&mut self) {
         if self.result != NodeResult::Blocked {
-            self.result = if self.forces { NodeResult::Forced } else { NodeResult::Blocked };
+            self.result = if self.forces {
+                NodeResult::Forced
+            } else {
+                NodeResult::Blocked
+            };
         }
     }
 }
@@ -78,15 +84,20 @@ impl Run<'_> {
         self.is_racing = client.parallel > 1;
         self.continue_input();
         self.report_stranded_pods();
-        let mut surge_nodes = model.targets().iter().filter_map(|node| model.surge_node(*node));
+        let mut surge_nodes = model
+            .targets()
+            .iter()
+            .filter_map(|node| model.surge_node(*node));
         for surge_node in surge_nodes.by_ref().take(client.surge as usize) {
             self.state.join(surge_node);
         }
         self.cordon_in_advance(client, afterward, are_named);
         let mut waiting = model.targets().iter().copied();
         loop {
-            let starting: Vec<NodeIndex> =
-                waiting.by_ref().take(client.parallel as usize - self.drains.len()).collect();
+            let starting: Vec<NodeIndex> = waiting
+                .by_ref()
+                .take(client.parallel as usize - self.drains.len())
+                .collect();
             if client.surge > 0 {
                 self.retry_backlog(true);
             }
@@ -102,7 +113,14 @@ impl Run<'_> {
                 }
             }
             self.release_nodes(&ended, afterward, false);
-            for surge_node in surge_nodes.by_ref().take(if afterward == Afterward::Deleted { ended.len() } else { 0 }) {
+            for surge_node in surge_nodes
+                .by_ref()
+                .take(if afterward == Afterward::Deleted {
+                    ended.len()
+                } else {
+                    0
+                })
+            {
                 self.state.join(surge_node);
             }
         }
@@ -120,7 +138,9 @@ impl Run<'_> {
 
     /// Returns the drain of the node that the pod, or its latest replacement, runs on.
     pub(super) fn drain_of(&self, pod: PodIndex) -> Option<&ActiveDrain> {
-        let Stage::Bound(node) = self.replica(pod).stage else { return None };
+        let Stage::Bound(node) = self.replica(pod).stage else {
+            return None;
+        };
         self.drains.get(&node)
     }
 
@@ -132,7 +152,11 @@ impl Run<'_> {
             if let Some(node) = replica.terminating_on {
                 self.terminating.insert((pod, node));
                 if !inventory.pod(pod).termination.is_stuck() {
-                    self.schedule(u64::from(inventory.pod(pod).grace_seconds), pod, EventKind::Gone(node));
+                    self.schedule(
+                        u64::from(inventory.pod(pod).grace_seconds),
+                        pod,
+                        EventKind::Gone(node),
+                    );
                 }
             } else if replica.stage == Stage::Unplaced {
                 self.backlog.push(pod);
@@ -146,18 +170,31 @@ impl Run<'_> {
         }
     }
 
-    fn cordon_in_advance(&mut self, client: &ClientSettings, afterward: Afterward, are_named: bool) {
+    fn cordon_in_advance(
+        &mut self,
+        client: &ClientSettings,
+        afterward: Afterward,
+        are_named: bool,
+    ) {
         let model = self.inventory.model;
         match (client.name.rollout.cordons, afterward) {
             (Cordons::NamedFirst, Afterward::Cordoned | Afterward::Deleted) if are_named => {}
             (Cordons::AfterSurge, Afterward::Deleted) => {
                 let mut zones = BTreeSet::new();
-                let first_of_zones = model.targets().iter().filter(|node| zones.insert(model.zone(**node)));
-                first_of_zones.filter_map(|node| model.surge_node(*node)).for_each(|node| self.state.join(node));
+                let first_of_zones = model
+                    .targets()
+                    .iter()
+                    .filter(|node| zones.insert(model.zone(**node)));
+                first_of_zones
+                    .filter_map(|node| model.surge_node(*node))
+                    .for_each(|node| self.state.join(node));
             }
             _ => return,
         }
-        model.targets().iter().for_each(|node| self.state.cordon(*node));
+        model
+            .targets()
+            .iter()
+            .for_each(|node| self.state.cordon(*node));
     }
 
     /// Cordons the nodes, and then requests the eviction of all their pods.
@@ -225,10 +262,17 @@ impl Run<'_> {
             is_evicting: true,
             result: NodeResult::Drained,
         };
-        if let Some(period) = client.forced_after(inventory.model, node).filter(|_| rollout.uses_node_pools) {
+        if let Some(period) = client
+            .forced_after(inventory.model, node)
+            .filter(|_| rollout.uses_node_pools)
+        {
             for pod in &drain.pods {
                 let retries_for = period.saturating_sub(inventory.pod(*pod).grace_seconds.into());
-                self.schedule(self.now.saturating_add(retries_for), *pod, EventKind::Expires);
+                self.schedule(
+                    self.now.saturating_add(retries_for),
+                    *pod,
+                    EventKind::Expires,
+                );
             }
             drain.timeout = Some(period);
             drain.forces = true;
@@ -252,24 +296,41 @@ impl Run<'_> {
 
     /// Takes the steps that are due, and returns the nodes that have no pods left.
     pub(super) fn ended_drains(&mut self) -> Vec<NodeIndex> {
-        let evicting: Vec<NodeIndex> =
-            self.drains.iter().filter(|(_, drain)| drain.is_evicting).map(|(node, _)| *node).collect();
+        let evicting: Vec<NodeIndex> = self
+            .drains
+            .iter()
+            .filter(|(_, drain)| drain.is_evicting)
+            .map(|(node, _)| *node)
+            .collect();
         for node in evicting {
             self.check_evictions(node, false);
         }
-        let ended = self.drains.iter().filter(|(_, drain)| !drain.is_evicting && drain.remaining.is_empty());
+        let ended = self
+            .drains
+            .iter()
+            .filter(|(_, drain)| !drain.is_evicting && drain.remaining.is_empty());
         ended.map(|(node, _)| *node).collect()
     }
 
     /// Continues until the next event or timeout, and at most to the second `until`. Returns false if nothing is left to
     /// happen.
     pub(super) fn advance(&mut self, until: Option<u64>) -> bool {
-        let deadline = self.drains.values().filter_map(ActiveDrain::deadline).chain(until).min();
+        let deadline = self
+            .drains
+            .values()
+            .filter_map(ActiveDrain::deadline)
+            .chain(until)
+            .min();
         if self.step(deadline.unwrap_or(u64::MAX)) {
             return true;
         }
         let evicting = self.drains.iter().filter(|(_, drain)| drain.is_evicting);
-        match (deadline, evicting.min_by_key(|(_, drain)| drain.entry).map(|(node, _)| *node)) {
+        match (
+            deadline,
+            evicting
+                .min_by_key(|(_, drain)| drain.entry)
+                .map(|(node, _)| *node),
+        ) {
             (Some(deadline), _) => self.now = self.now.max(deadline),
             // Nothing can change anymore. The other drains may continue once the oldest one is resolved.
             (None, Some(oldest)) => self.check_evictions(oldest, true),
@@ -280,7 +341,10 @@ impl Run<'_> {
 
     /// Deletes a pod whose eviction is still denied when only its grace period is left.
     pub(super) fn expire(&mut self, pod: PodIndex) {
-        let (Some(denial), Stage::Bound(node)) = (self.denied.get(pod), self.replica(pod).stage) else { return };
+        let (Some(denial), Stage::Bound(node)) = (self.denied.get(pod), self.replica(pod).stage)
+        else {
+            return;
+        };
         self.report_denials(node, &[(pod, denial)]);
         self.drains.entry(node).and_modify(ActiveDrain::fail);
         self.delete_denied(pod, Cause::Forced);
@@ -295,12 +359,22 @@ impl Run<'_> {
     /// Ends the evictions of a drain if none is denied, if its deadline has passed, or if it `is_stalled`.
     fn check_evictions(&mut self, node: NodeIndex, is_stalled: bool) {
         // Without a denial, only `belay drain` itself can be waiting.
-        let has_denial = self.denied.iter().any(|(pod, _)| self.replica(pod).stage == Stage::Bound(node));
+        let has_denial = self
+            .denied
+            .iter()
+            .any(|(pod, _)| self.replica(pod).stage == Stage::Bound(node));
         let is_queued = self.advance_standalone(node, is_stalled && !has_denial);
         let is_stalled = is_stalled && has_denial;
-        let Some(drain) = self.drains.get(&node) else { return };
-        let on_node = drain.remaining.iter().filter(|pod| self.replica(**pod).stage == Stage::Bound(node));
-        let denied: Vec<(PodIndex, Denial)> = on_node.filter_map(|pod| Some((*pod, self.denied.get(*pod)?))).collect();
+        let Some(drain) = self.drains.get(&node) else {
+            return;
+        };
+        let on_node = drain
+            .remaining
+            .iter()
+            .filter(|pod| self.replica(**pod).stage == Stage::Bound(node));
+        let denied: Vec<(PodIndex, Denial)> = on_node
+            .filter_map(|pod| Some((*pod, self.denied.get(*pod)?)))
+            .collect();
         if (is_queued || !denied.is_empty())
             && !is_stalled
             && drain.deadline().is_none_or(|deadline| deadline > self.now)
@@ -310,10 +384,13 @@ impl Run<'_> {
         let forces = drain.forces;
         // A pinned pod that waits behind a StatefulSet's member must not hide that the member outlasts the timeout.
         let awaits_members = denied.iter().any(|(_, denial)| *denial == Denial::Members);
-        let is_temporary = |denial: Denial| denial.is_temporary() && !(awaits_members && denial == Denial::Pinned);
+        let is_temporary =
+            |denial: Denial| denial.is_temporary() && !(awaits_members && denial == Denial::Pinned);
         if !forces && !is_stalled && denied.iter().any(|(_, denial)| is_temporary(*denial)) {
             // A hold can end long before its limit, so it causes `HoldOutlastsEvictor` and does not block the drain.
-            self.drains.entry(node).and_modify(|drain| drain.timeout = None);
+            self.drains
+                .entry(node)
+                .and_modify(|drain| drain.timeout = None);
             return;
         }
         let has_failed = self.report_blocking_daemons(node) || !denied.is_empty();
@@ -326,7 +403,14 @@ impl Run<'_> {
         }
         self.has_assumed_deletion |= !forces && !denied.is_empty();
         for (pod, _) in &denied {
-            self.delete_denied(*pod, if forces { Cause::Forced } else { Cause::Assumed });
+            self.delete_denied(
+                *pod,
+                if forces {
+                    Cause::Forced
+                } else {
+                    Cause::Assumed
+                },
+            );
         }
         if !denied.is_empty() {
             self.place_replacements();
@@ -334,7 +418,9 @@ impl Run<'_> {
     }
 
     pub(super) fn finish_drain(&mut self, node: NodeIndex) {
-        let Some(drain) = self.drains.remove(&node) else { return };
+        let Some(drain) = self.drains.remove(&node) else {
+            return;
+        };
         self.record_handovers(node, &drain.departures);
         self.mark_race_winners(&drain.pods);
         // Concurrent drains can all notice in the same second that their pods are gone.
@@ -343,7 +429,8 @@ impl Run<'_> {
         }
         let entry = &mut self.nodes[drain.entry];
         entry.result = drain.result;
-        entry.estimated_seconds = (drain.result != NodeResult::Blocked).then_some(self.now - drain.start);
+        entry.estimated_seconds =
+            (drain.result != NodeResult::Blocked).then_some(self.now - drain.start);
     }
 
     /// Marks the placed replacements as uncertain if a replacement of another workload could have taken their capacity.
@@ -351,7 +438,10 @@ impl Run<'_> {
         let inventory = self.inventory;
         for pod in pods {
             let workload = inventory.pod(*pod).workload;
-            let has_rival = self.unplaced.iter().any(|other| inventory.pod(*other).workload != workload);
+            let has_rival = self
+                .unplaced
+                .iter()
+                .any(|other| inventory.pod(*other).workload != workload);
             if has_rival && matches!(self.replica(*pod).stage, Stage::Bound(_)) {
                 self.replica_mut(*pod).is_certain = false;
             }
@@ -361,9 +451,14 @@ impl Run<'_> {
     fn release_node(&mut self, node: NodeIndex, afterward: Afterward) {
         // A replacement that tolerates the cordon is on the node again if no other node accepts it.
         let mut returned = self.state.pods_on(node);
-        returned.retain(|pod| self.inventory.is_evictable(*pod) && self.replica(*pod).stage == Stage::Bound(node));
+        returned.retain(|pod| {
+            self.inventory.is_evictable(*pod) && self.replica(*pod).stage == Stage::Bound(node)
+        });
         for pod in &returned {
-            self.findings.add_obstacle(self.inventory.pod(*pod).workload, || self.state.obstacle(*pod));
+            self.findings
+                .add_obstacle(self.inventory.pod(*pod).workload, || {
+                    self.state.obstacle(*pod)
+                });
         }
         match afterward {
             Afterward::Cordoned => {}
@@ -382,9 +477,17 @@ impl Run<'_> {
     }
 
     /// Uncordons or deletes the drained nodes, and retries the replacements that have no node.
-    pub(super) fn release_nodes(&mut self, nodes: &[NodeIndex], afterward: Afterward, is_maintenance_counted: bool) {
+    pub(super) fn release_nodes(
+        &mut self,
+        nodes: &[NodeIndex],
+        afterward: Afterward,
+        is_maintenance_counted: bool,
+    ) {
         for pod in &self.unplaced {
-            self.findings.add_obstacle(self.inventory.pod(*pod).workload, || self.state.obstacle(*pod));
+            self.findings
+                .add_obstacle(self.inventory.pod(*pod).workload, || {
+                    self.state.obstacle(*pod)
+                });
         }
         for node in nodes {
             self.release_node(*node, afterward);
@@ -399,7 +502,11 @@ impl Run<'_> {
         // The replacements of the other drains are retried after every event.
         let (current, earlier) = std::mem::take(&mut self.backlog)
             .into_iter()
-            .partition(|pod| self.replica(*pod).removal.is_some_and(|removal| self.drains.contains_key(&removal.node)));
+            .partition(|pod| {
+                self.replica(*pod)
+                    .removal
+                    .is_some_and(|removal| self.drains.contains_key(&removal.node))
+            });
         self.backlog = earlier;
         self.unplaced.extend::<Vec<PodIndex>>(current);
         self.retry_operators();

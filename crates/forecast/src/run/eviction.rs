@@ -59,7 +59,10 @@ impl Denial {
                 | Self::Detached
                 | Self::Pinned
                 | Self::Handover { .. }
-                | Self::Operator { is_stalled: false, .. }
+                | Self::Operator {
+                    is_stalled: false,
+                    ..
+                }
         )
     }
 }
@@ -86,9 +89,15 @@ impl Denials {
     }
 
     /// Returns the denials of `pods`. `contains` must be true exactly for them, so that the shorter list can be read.
-    pub(super) fn among(&self, pods: &[PodIndex], contains: impl Fn(PodIndex) -> bool) -> Vec<(PodIndex, Denial)> {
+    pub(super) fn among(
+        &self,
+        pods: &[PodIndex],
+        contains: impl Fn(PodIndex) -> bool,
+    ) -> Vec<(PodIndex, Denial)> {
         if pods.len() < self.0.len() {
-            pods.iter().filter_map(|pod| Some((*pod, self.get(*pod)?))).collect()
+            pods.iter()
+                .filter_map(|pod| Some((*pod, self.get(*pod)?)))
+                .collect()
         } else {
             self.iter().filter(|(pod, _)| contains(*pod)).collect()
         }
@@ -103,7 +112,12 @@ impl Run<'_> {
             return;
         }
         let inventory = self.inventory;
-        let Some(busy) = inventory.pod(pod).busy.as_ref().filter(|_| replica.generation == 0) else {
+        let Some(busy) = inventory
+            .pod(pod)
+            .busy
+            .as_ref()
+            .filter(|_| replica.generation == 0)
+        else {
             self.check_policy(pod);
             return;
         };
@@ -121,14 +135,24 @@ impl Run<'_> {
             return;
         }
         if self.prevents_selection(pod) {
-            return self.wait(pod, Denial::Budget { is_retry_scheduled: false });
+            return self.wait(
+                pod,
+                Denial::Budget {
+                    is_retry_scheduled: false,
+                },
+            );
         }
         if self.is_evicted_later(pod) {
             return self.wait(pod, Denial::Pinned);
         }
         let replica = self.replica(pod);
         // The verdict for the original pod does not apply to a replacement that is still starting.
-        match self.inventory.pod(pod).handover.filter(|_| replica.generation == 0 || replica.is_ready) {
+        match self
+            .inventory
+            .pod(pod)
+            .handover
+            .filter(|_| replica.generation == 0 || replica.is_ready)
+        {
             // Belay allows the eviction shortly before the pod terminates. A retry in that time fails the drain.
             Some(_) if self.inventory.budgets.of(pod).len() > 1 => {
                 self.replica_mut(pod).is_certain = false;
@@ -140,7 +164,10 @@ impl Run<'_> {
                 self.note_hold(pod);
                 self.check_budgets(pod);
             }
-            Some(handover) => self.start_handover(pod, self.remaining_hold_seconds(pod, handover.limit_seconds)),
+            Some(handover) => self.start_handover(
+                pod,
+                self.remaining_hold_seconds(pod, handover.limit_seconds),
+            ),
             None => self.check_budgets(pod),
         }
     }
@@ -149,18 +176,31 @@ impl Run<'_> {
     /// sees a cordon or an eviction.
     pub(super) fn prevents_selection(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
-        let Some(drain) = self.drain_of(pod) else { return false };
-        let is_closed = || inventory.budgets.of(pod).iter().any(|budget| inventory.is_closed(*budget));
+        let Some(drain) = self.drain_of(pod) else {
+            return false;
+        };
+        let is_closed = || {
+            inventory
+                .budgets
+                .of(pod)
+                .iter()
+                .any(|budget| inventory.is_closed(*budget))
+        };
         match drain.rules.budget_check {
             BudgetCheck::Karpenter => self.is_denied_by_budgets(pod),
             BudgetCheck::EvictionApi if drain.rollout.scales_down => {
-                let is_exhausted =
-                    |budget: &BudgetIndex| !inventory.allows(*budget, self.health.healthy_pods(*budget), true);
-                matches!(inventory.model.drainability(pod), Drainability::Evictable | Drainability::Blocked(_))
-                    && inventory.budgets.of(pod).iter().any(is_exhausted)
+                let is_exhausted = |budget: &BudgetIndex| {
+                    !inventory.allows(*budget, self.health.healthy_pods(*budget), true)
+                };
+                matches!(
+                    inventory.model.drainability(pod),
+                    Drainability::Evictable | Drainability::Blocked(_)
+                ) && inventory.budgets.of(pod).iter().any(is_exhausted)
             }
             BudgetCheck::EvictionApi => {
-                drain.rollout.rejects_closed_budgets && self.is_denied_by_budgets(pod) && is_closed()
+                drain.rollout.rejects_closed_budgets
+                    && self.is_denied_by_budgets(pod)
+                    && is_closed()
             }
         }
     }
@@ -168,7 +208,9 @@ impl Run<'_> {
     /// Repeats a request. If an autoscaler waited for a budget, the webhook sees the pod for the first time.
     pub(super) fn retry(&mut self, pod: PodIndex) {
         let checks_first = self.rules(pod).budget_check == BudgetCheck::Karpenter
-            || self.drain_of(pod).is_some_and(|drain| drain.rollout.scales_down);
+            || self
+                .drain_of(pod)
+                .is_some_and(|drain| drain.rollout.scales_down);
         if checks_first && self.replica(pod).held_since.is_none() {
             self.check_policy(pod);
         } else {
@@ -178,12 +220,22 @@ impl Run<'_> {
 
     /// Continues a request that no job or policy holds. Each retry checks a StatefulSet's other members again.
     pub(super) fn check_budgets(&mut self, pod: PodIndex) {
-        let Stage::Bound(node) = self.replica(pod).stage else { return };
-        if self.postpone_retry(pod, node) || self.hold_for_members(pod) || self.check_operator(pod, node) {
+        let Stage::Bound(node) = self.replica(pod).stage else {
+            return;
+        };
+        if self.postpone_retry(pod, node)
+            || self.hold_for_members(pod)
+            || self.check_operator(pod, node)
+        {
             return;
         }
         if self.is_denied_by_budgets(pod) {
-            self.wait(pod, Denial::Budget { is_retry_scheduled: false });
+            self.wait(
+                pod,
+                Denial::Budget {
+                    is_retry_scheduled: false,
+                },
+            );
         } else {
             self.report_simultaneous_evictions(pod, node);
             self.evict(pod);
@@ -199,20 +251,30 @@ impl Run<'_> {
     pub(super) fn is_denied_by_budgets_with(&self, pod: PodIndex, added: u32) -> bool {
         let inventory = self.inventory;
         let status = |budget: &BudgetIndex| {
-            inventory.budget(*budget).status(inventory.counts(*budget), self.health.healthy_pods(*budget) + added)
+            inventory.budget(*budget).status(
+                inventory.counts(*budget),
+                self.health.healthy_pods(*budget) + added,
+            )
         };
         let budgets = inventory.budgets.of(pod).iter().map(status);
-        self.eviction_state(pod).budget_denial(self.rules(pod).budget_check, budgets).is_some()
+        self.eviction_state(pod)
+            .budget_denial(self.rules(pod).budget_check, budgets)
+            .is_some()
     }
 
     /// Returns the state of the pod, or of its latest replacement, at this time.
     pub(super) fn eviction_state(&self, pod: PodIndex) -> PodState {
         let replica = self.replica(pod);
         let initial = self.inventory.model.eviction_state(pod);
-        let is_pending = self.inventory.pod(pod).is_pending && replica.generation == 0 && !replica.is_ready;
+        let is_pending =
+            self.inventory.pod(pod).is_pending && replica.generation == 0 && !replica.is_ready;
         let is_unknown = initial.readiness == Readiness::Unknown && replica.generation == 0;
         PodState {
-            phase: if is_pending { PodPhase::Pending } else { PodPhase::Running },
+            phase: if is_pending {
+                PodPhase::Pending
+            } else {
+                PodPhase::Running
+            },
             readiness: match (replica.is_ready, is_unknown) {
                 (true, _) => Readiness::Ready,
                 (false, true) => Readiness::Unknown,
@@ -225,16 +287,29 @@ impl Run<'_> {
 
     /// Returns the rules of the client that drains the pod's node.
     pub(super) fn rules(&self, pod: PodIndex) -> ClientRules {
-        self.drain_of(pod).map(|drain| drain.rules).unwrap_or_default()
+        self.drain_of(pod)
+            .map(|drain| drain.rules)
+            .unwrap_or_default()
     }
 
     /// Removes a pod that its budgets no longer protect. Belay restarts a `Recreate` Deployment instead while it holds it.
     pub(super) fn evict(&mut self, pod: PodIndex) {
-        let hold = self.inventory.pod(pod).handover.zip(self.replica(pod).held_since);
+        let hold = self
+            .inventory
+            .pod(pod)
+            .handover
+            .zip(self.replica(pod).held_since);
         let is_restarted = hold.is_some_and(|(handover, since)| {
             handover.stops_first && self.now < since + u64::from(handover.limit_seconds)
         });
-        self.remove(pod, if is_restarted { Cause::Recreated } else { Cause::Evicted });
+        self.remove(
+            pod,
+            if is_restarted {
+                Cause::Recreated
+            } else {
+                Cause::Evicted
+            },
+        );
     }
 
     /// Schedules a retry of the denied evictions that share a budget with a pod that became ready.
@@ -242,11 +317,29 @@ impl Run<'_> {
         let budgets = &self.inventory.budgets;
         for budget in budgets.of(ready) {
             let is_selected = |pod| budgets.of(pod).contains(budget);
-            for (pod, denial) in self.denied.among(&self.inventory.budget(*budget).pods, is_selected) {
-                let Some(start) = self.drain_of(pod).map(|drain| drain.start) else { continue };
-                if denial == (Denial::Budget { is_retry_scheduled: false }) {
-                    self.denied.set(pod, Denial::Budget { is_retry_scheduled: true });
-                    self.schedule(start + (self.now - start).next_multiple_of(RETRY_SECONDS), pod, EventKind::Retry);
+            for (pod, denial) in self
+                .denied
+                .among(&self.inventory.budget(*budget).pods, is_selected)
+            {
+                let Some(start) = self.drain_of(pod).map(|drain| drain.start) else {
+                    continue;
+                };
+                if denial
+                    == (Denial::Budget {
+                        is_retry_scheduled: false,
+                    })
+                {
+                    self.denied.set(
+                        pod,
+                        Denial::Budget {
+                            is_retry_scheduled: true,
+                        },
+                    );
+                    self.schedule(
+                        start + (self.now - start).next_multiple_of(RETRY_SECONDS),
+                        pod,
+                        EventKind::Retry,
+                    );
                 }
             }
         }
@@ -254,22 +347,39 @@ impl Run<'_> {
 
     /// Reports a hold that starts now and can last beyond the client's timeout. `busy_rule` is `None` for a handover.
     pub(super) fn check_hold_limit(&mut self, pod: PodIndex, busy_rule: Option<&str>, limit: u64) {
-        let Some(drain) = self.drain_of(pod) else { return };
+        let Some(drain) = self.drain_of(pod) else {
+            return;
+        };
         // Cluster Autoscaler's timeout is below the default deadline, so the limit would report every handover.
         let expected = self.inventory.startup_seconds(pod) + self.inventory.availability_delay(pod);
-        let limit = if drain.rollout.scales_down && busy_rule.is_none() { limit.min(expected) } else { limit };
+        let limit = if drain.rollout.scales_down && busy_rule.is_none() {
+            limit.min(expected)
+        } else {
+            limit
+        };
         let total = self.now - drain.start + limit;
         // Karpenter deletes a pod early enough for its grace period.
-        let reserved = if drain.rollout.uses_node_pools { u64::from(self.inventory.pod(pod).grace_seconds) } else { 0 };
-        let Some(timeout) =
-            drain.timeout.map(|timeout| timeout.saturating_sub(reserved)).filter(|timeout| total > *timeout)
+        let reserved = if drain.rollout.uses_node_pools {
+            u64::from(self.inventory.pod(pod).grace_seconds)
+        } else {
+            0
+        };
+        let Some(timeout) = drain
+            .timeout
+            .map(|timeout| timeout.saturating_sub(reserved))
+            .filter(|timeout| total > *timeout)
         else {
             return;
         };
-        let Stage::Bound(node) = self.replica(pod).stage else { return };
+        let Stage::Bound(node) = self.replica(pod).stage else {
+            return;
+        };
         let key = self.key(pod, FindingReason::HoldOutlastsEvictor);
         self.findings.describe(key, || {
-            (messages::hold_outlasts(busy_rule, total, timeout), fixes::hold_outlasts(busy_rule.is_some(), timeout))
+            (
+                messages::hold_outlasts(busy_rule, total, timeout),
+                fixes::hold_outlasts(busy_rule.is_some(), timeout),
+            )
         });
         self.report(pod, FindingReason::HoldOutlastsEvictor, node, false);
     }

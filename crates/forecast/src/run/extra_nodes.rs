@@ -13,33 +13,61 @@ use super::health::Stage;
 impl Run<'_> {
     /// Records each drained node whose held pods Karpenter provisions for, and that fit on no existing node.
     pub(super) fn count_extra_nodes(&mut self) {
-        if !self.drains.values().any(|drain| drain.rollout.uses_node_pools) {
+        if !self
+            .drains
+            .values()
+            .any(|drain| drain.rollout.uses_node_pools)
+        {
             return;
         }
         let is_counted = |pod: PodIndex| {
-            let mode = self.inventory.pod(pod).handover.map(|handover| handover.mode);
+            let mode = self
+                .inventory
+                .pod(pod)
+                .handover
+                .map(|handover| handover.mode);
             mode != Some(Mode::Detach) || self.outdated_karpenter().is_some()
         };
-        let held = self.denied.iter().filter_map(|(pod, denial)| match (denial, self.replica(pod).stage) {
-            (Denial::Handover { surge: Some(_), .. }, Stage::Bound(node)) if is_counted(pod) => Some((pod, node)),
-            _ => None,
+        let held = self.denied.iter().filter_map(|(pod, denial)| {
+            match (denial, self.replica(pod).stage) {
+                (Denial::Handover { surge: Some(_), .. }, Stage::Bound(node))
+                    if is_counted(pod) =>
+                {
+                    Some((pod, node))
+                }
+                _ => None,
+            }
         });
         let (pods, nodes): (Vec<PodIndex>, Vec<NodeIndex>) = held.unzip();
         let placements = nodes.into_iter().zip(self.state.try_together(&pods));
-        self.extra_nodes.extend(placements.filter(|(_, placement)| placement.is_none()).map(|(node, _)| node));
+        self.extra_nodes.extend(
+            placements
+                .filter(|(_, placement)| placement.is_none())
+                .map(|(node, _)| node),
+        );
     }
 
     fn outdated_karpenter(&self) -> Option<u16> {
-        self.inventory.karpenter_minor.filter(|minor| *minor < MIN_KARPENTER_MINOR)
+        self.inventory
+            .karpenter_minor
+            .filter(|minor| *minor < MIN_KARPENTER_MINOR)
     }
 
     pub(crate) fn extra_node_warning(&self) -> Option<Warning> {
-        let nodes: Vec<String> = self.extra_nodes.iter().map(|node| self.node_name(*node)).collect();
+        let nodes: Vec<String> = self
+            .extra_nodes
+            .iter()
+            .map(|node| self.node_name(*node))
+            .collect();
         let advice = match self.outdated_karpenter() {
             Some(minor) => {
-                format!("Karpenter 1.{minor} does that for every method. Upgrade to 1.{MIN_KARPENTER_MINOR}.")
+                format!(
+                    "Karpenter 1.{minor} does that for every method. Upgrade to 1.{MIN_KARPENTER_MINOR}."
+                )
             }
-            None => "Only `Detach` handovers prevent that, which `handover: Auto` prefers.".to_owned(),
+            None => {
+                "Only `Detach` handovers prevent that, which `handover: Auto` prefers.".to_owned()
+            }
         };
         let message = format!(
             "Karpenter is expected to launch an extra node for {} of the drained nodes, such as {}, because it provisions \

@@ -18,7 +18,13 @@ impl Run<'_> {
     /// Holds a pod for at most `limit` seconds. [`Self::place_surge_pods`] creates its replacement.
     pub(super) fn start_handover(&mut self, pod: PodIndex, limit: u64) {
         let deadline = self.now + limit;
-        self.denied.set(pod, Denial::Handover { deadline, surge: None });
+        self.denied.set(
+            pod,
+            Denial::Handover {
+                deadline,
+                surge: None,
+            },
+        );
         self.replica_mut(pod).held_since = Some(self.now);
         self.note_hold(pod);
         self.schedule(deadline, pod, EventKind::HandoverExpires);
@@ -27,8 +33,17 @@ impl Run<'_> {
     }
 
     pub(super) fn release_if_rejected(&mut self, pod: PodIndex) {
-        let lacks_replacement = matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. }));
-        let would_continue = || wait::reason(&Evidence { is_rejected: true, ..self.evidence(pod) }).is_some();
+        let lacks_replacement = matches!(
+            self.denied.get(pod),
+            Some(Denial::Handover { surge: None, .. })
+        );
+        let would_continue = || {
+            wait::reason(&Evidence {
+                is_rejected: true,
+                ..self.evidence(pod)
+            })
+            .is_some()
+        };
         if !lacks_replacement || !self.has_surge_slot(pod) || would_continue() {
             return;
         }
@@ -38,7 +53,10 @@ impl Run<'_> {
         }
         // Belay waits for the quota that the workload's terminating pods use.
         let members = self.inventory.members(self.inventory.pod(pod).workload);
-        if members.iter().any(|member| self.replica(*member).terminating_on.is_some()) {
+        if members
+            .iter()
+            .any(|member| self.replica(*member).terminating_on.is_some())
+        {
             self.note_progress(pod, REJECTED_SECONDS + 1);
             self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
         } else {
@@ -49,17 +67,27 @@ impl Run<'_> {
     /// Places the replacements of held pods, as far as `surgeReplicas`, admission and capacity allow.
     pub(super) fn place_surge_pods(&mut self) {
         let inventory = self.inventory;
-        let waiting = self.denied.iter().filter(|(_, denial)| matches!(denial, Denial::Handover { surge: None, .. }));
+        let waiting = self
+            .denied
+            .iter()
+            .filter(|(_, denial)| matches!(denial, Denial::Handover { surge: None, .. }));
         let waiting: Vec<PodIndex> = waiting.map(|(pod, _)| pod).collect();
         for pod in waiting {
             // An earlier replacement can have preempted the pod.
-            let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else { continue };
-            let Stage::Bound(origin) = self.replica(pod).stage else { continue };
+            let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else {
+                continue;
+            };
+            let Stage::Bound(origin) = self.replica(pod).stage else {
+                continue;
+            };
             if !self.has_surge_slot(pod) || self.create_pod(pod).is_err() {
                 continue;
             }
             // The model also hides a terminating pod from pod affinity, which must still see a held pod.
-            let is_excluded = inventory.pod(pod).handover.is_some_and(|handover| handover.is_excluded_from_spread);
+            let is_excluded = inventory
+                .pod(pod)
+                .handover
+                .is_some_and(|handover| handover.is_excluded_from_spread);
             if is_excluded && !inventory.model.has_required_affinity(pod) {
                 self.state.terminate(pod);
             }
@@ -70,12 +98,23 @@ impl Run<'_> {
                 self.admission.cancel(pod);
                 continue;
             };
-            self.denied.set(pod, Denial::Handover { deadline, surge: Some(placed.node) });
+            self.denied.set(
+                pod,
+                Denial::Handover {
+                    deadline,
+                    surge: Some(placed.node),
+                },
+            );
             self.replica_mut(pod).is_certain &= placed.is_only_choice;
-            let seconds = victims_gone + self.startup_seconds(pod, placed) + inventory.availability_delay(pod);
+            let seconds = victims_gone
+                + self.startup_seconds(pod, placed)
+                + inventory.availability_delay(pod);
             self.note_startup(pod, seconds);
             // Only Detach counts a replacement on the node that is being drained.
-            let is_detached = inventory.pod(pod).handover.is_some_and(|handover| handover.mode == Mode::Detach);
+            let is_detached = inventory
+                .pod(pod)
+                .handover
+                .is_some_and(|handover| handover.mode == Mode::Detach);
             if inventory.becomes_ready(pod) && (is_detached || placed.node != origin) {
                 self.schedule(self.now + seconds, pod, EventKind::SurgeAvailable);
             }
@@ -84,15 +123,27 @@ impl Run<'_> {
 
     /// Removes a held pod. A rollout or scale-down does not check its budgets, but an eviction does.
     pub(super) fn complete_handover(&mut self, pod: PodIndex) {
-        let Some(Denial::Handover { surge: Some(node), .. }) = self.denied.get(pod) else { return };
+        let Some(Denial::Handover {
+            surge: Some(node), ..
+        }) = self.denied.get(pod)
+        else {
+            return;
+        };
         let inventory = self.inventory;
         let is_denied = match inventory.pod(pod).handover.map(|handover| handover.mode) {
             Some(Mode::Detach) => self.is_denied_by_budgets_with(pod, 1),
             // A scale-down would remove the unready pod instead. The surge also raises the count that a budget expects.
             Some(Mode::Scale)
-                if inventory.members(inventory.pod(pod).workload).iter().any(|it| !inventory.becomes_ready(*it)) =>
+                if inventory
+                    .members(inventory.pod(pod).workload)
+                    .iter()
+                    .any(|it| !inventory.becomes_ready(*it)) =>
             {
-                let is_relative = inventory.budgets.of(pod).iter().any(|budget| inventory.uses_scale(*budget));
+                let is_relative = inventory
+                    .budgets
+                    .of(pod)
+                    .iter()
+                    .any(|budget| inventory.uses_scale(*budget));
                 self.is_denied_by_budgets_with(pod, u32::from(!is_relative))
             }
             _ => false,
@@ -117,7 +168,9 @@ impl Run<'_> {
 
     /// Releases a held pod at its deadline, so that the eviction continues with the budgets.
     pub(super) fn expire_handover(&mut self, pod: PodIndex) {
-        let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else { return };
+        let Some(Denial::Handover { deadline, .. }) = self.denied.get(pod) else {
+            return;
+        };
         if deadline > self.now {
             self.schedule(deadline, pod, EventKind::HandoverExpires);
             return;
@@ -144,9 +197,17 @@ impl Run<'_> {
 
     /// Lets a held pod wait for another replacement if its current one is on `node`. Returns whether it is.
     pub(super) fn lose_surge_pod(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
-        let Some(Denial::Handover { deadline, surge }) = self.denied.get(pod) else { return false };
+        let Some(Denial::Handover { deadline, surge }) = self.denied.get(pod) else {
+            return false;
+        };
         if surge == Some(node) {
-            self.denied.set(pod, Denial::Handover { deadline, surge: None });
+            self.denied.set(
+                pod,
+                Denial::Handover {
+                    deadline,
+                    surge: None,
+                },
+            );
             self.replica_mut(pod).is_certain = false;
             self.release_surge_quota(pod);
         }
@@ -155,16 +216,22 @@ impl Run<'_> {
 
     /// Returns the denials of the pods of a workload.
     fn denials_of(&self, workload: usize) -> Vec<(PodIndex, Denial)> {
-        self.denied.among(self.inventory.members(workload), |pod| self.inventory.pod(pod).workload == workload)
+        self.denied.among(self.inventory.members(workload), |pod| {
+            self.inventory.pod(pod).workload == workload
+        })
     }
 
     fn has_surge_slot(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
-        let Some(handover) = self.handover_of(pod).filter(|handover| handover.mode != Mode::Restart) else {
+        let Some(handover) = self
+            .handover_of(pod)
+            .filter(|handover| handover.mode != Mode::Restart)
+        else {
             return true;
         };
         let denials = self.denials_of(facts.workload).into_iter();
-        let surging = denials.filter(|(_, denial)| matches!(denial, Denial::Handover { surge: Some(_), .. }));
+        let surging =
+            denials.filter(|(_, denial)| matches!(denial, Denial::Handover { surge: Some(_), .. }));
         surging.count() < handover.surge_replicas.max(1) as usize
     }
 
@@ -172,11 +239,19 @@ impl Run<'_> {
     fn restart_timeouts(&mut self, handed_over: PodIndex) {
         let inventory = self.inventory;
         let facts = inventory.pod(handed_over);
-        let Some(handover) = facts.handover else { return };
+        let Some(handover) = facts.handover else {
+            return;
+        };
         let limit = u64::from(handover.limit_seconds) + TURN_SECONDS;
         for (pod, denial) in self.denials_of(facts.workload) {
             if let Denial::Handover { surge: None, .. } = denial {
-                self.denied.set(pod, Denial::Handover { deadline: self.now + limit, surge: None });
+                self.denied.set(
+                    pod,
+                    Denial::Handover {
+                        deadline: self.now + limit,
+                        surge: None,
+                    },
+                );
                 self.schedule(self.now + REJECTED_SECONDS, pod, EventKind::RejectionLasts);
                 self.check_hold_limit(pod, None, limit);
             }

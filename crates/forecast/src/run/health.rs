@@ -130,7 +130,10 @@ impl Health {
         let facts = inventory.pod(pod);
         let node = inventory.model.initial_node(pod);
         let is_ready = inventory.is_healthy(pod);
-        let is_stateful = matches!(inventory.workload_of(pod).kind, WorkloadKind::StatefulSet { .. });
+        let is_stateful = matches!(
+            inventory.workload_of(pod).kind,
+            WorkloadKind::StatefulSet { .. }
+        );
         let stage = match (node, facts.is_terminating) {
             (Some(node), false) => Stage::Bound(node),
             (None, false) => Stage::Unplaced,
@@ -140,7 +143,13 @@ impl Health {
         };
         self.set_ready(inventory, pod, is_ready);
         let terminating_on = node.filter(|_| facts.is_terminating);
-        self.replicas[pod.0] = Replica { stage, is_ready, is_certain: true, terminating_on, ..Replica::default() };
+        self.replicas[pod.0] = Replica {
+            stage,
+            is_ready,
+            is_certain: true,
+            terminating_on,
+            ..Replica::default()
+        };
     }
 
     pub(super) fn set_ready(&mut self, inventory: &Inventory<'_>, pod: PodIndex, is_ready: bool) {

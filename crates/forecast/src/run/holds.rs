@@ -23,19 +23,28 @@ impl Run<'_> {
     /// Records that the webhook holds a pod on its node.
     pub(super) fn note_hold(&mut self, pod: PodIndex) {
         if let Stage::Bound(node) = self.replica(pod).stage {
-            self.drains.entry(node).and_modify(|drain| drain.has_held = true);
+            self.drains
+                .entry(node)
+                .and_modify(|drain| drain.has_held = true);
         }
     }
 
     /// Records a new pod that needs `startup` seconds. A pod that becomes available is followed by the next pod's turn.
     pub(super) fn note_startup(&mut self, pod: PodIndex, startup: u64) {
-        let seconds = if self.inventory.becomes_ready(pod) { startup + STALL_SECONDS } else { 2 * startup };
+        let seconds = if self.inventory.becomes_ready(pod) {
+            startup + STALL_SECONDS
+        } else {
+            2 * startup
+        };
         self.note_progress(pod, seconds.max(STALL_SECONDS));
     }
 
     /// Schedules a check of each hold for the first second in which it can lose its reason.
     pub(super) fn schedule_hold_checks(&mut self) {
-        let checks = self.denied.iter().filter_map(|(pod, denial)| Some((pod, self.next_check(pod, denial)?)));
+        let checks = self
+            .denied
+            .iter()
+            .filter_map(|(pod, denial)| Some((pod, self.next_check(pod, denial)?)));
         for (pod, second) in checks.collect::<Vec<_>>() {
             if self.replica_mut(pod).hold_check.replace(second) != Some(second) {
                 self.schedule(second, pod, EventKind::HoldCheck);
@@ -46,9 +55,13 @@ impl Run<'_> {
     /// Ends the pod's hold if it has no reason.
     pub(super) fn check_hold(&mut self, pod: PodIndex) {
         let now = self.now;
-        self.replica_mut(pod).hold_check.take_if(|second| *second <= now);
+        self.replica_mut(pod)
+            .hold_check
+            .take_if(|second| *second <= now);
         match self.denied.get(pod) {
-            Some(Denial::Handover { .. }) if wait::reason(&self.evidence(pod)).is_none() => self.release_handover(pod),
+            Some(Denial::Handover { .. }) if wait::reason(&self.evidence(pod)).is_none() => {
+                self.release_handover(pod)
+            }
             Some(Denial::Members) => self.check_budgets(pod),
             Some(Denial::Pinned) if !self.is_evicted_later(pod) => self.check_policy(pod),
             _ => {}
@@ -78,15 +91,23 @@ impl Run<'_> {
         let facts = self.inventory.pod(pod);
         let makes_progress = self.now < self.progresses_until(pod);
         Evidence {
-            policy_waits: self.handover_of(pod).is_some_and(|handover| !handover.ends_if_blocked),
+            policy_waits: self
+                .handover_of(pod)
+                .is_some_and(|handover| !handover.ends_if_blocked),
             makes_progress,
             budget_denies: self.is_denied_by_budgets(pod),
             is_last_pod: self.is_last_pod(pod),
             is_unschedulable: self.replica(pod).is_surge_unschedulable,
             expects_capacity: !makes_progress && self.matches_cordoned_node(pod),
             deadline_seconds: facts.handover.map_or(0, |handover| handover.limit_seconds),
-            has_replacement_started: matches!(self.denied.get(pod), Some(Denial::Handover { surge: Some(_), .. })),
-            is_neighbor_stranded: !makes_progress && self.neighbor_stranded_at(pod).is_some_and(|at| at <= self.now),
+            has_replacement_started: matches!(
+                self.denied.get(pod),
+                Some(Denial::Handover { surge: Some(_), .. })
+            ),
+            is_neighbor_stranded: !makes_progress
+                && self
+                    .neighbor_stranded_at(pod)
+                    .is_some_and(|at| at <= self.now),
             ..Evidence::default()
         }
     }
@@ -97,43 +118,71 @@ impl Run<'_> {
 
     fn matches_cordoned_node(&self, pod: PodIndex) -> bool {
         let mut nodes = self.state.matching_nodes(pod).into_iter();
-        nodes.any(|node| self.state.is_cordoned(node) && self.replica(pod).stage != Stage::Bound(node))
+        nodes.any(|node| {
+            self.state.is_cordoned(node) && self.replica(pod).stage != Stage::Bound(node)
+        })
     }
 
     fn progresses_until(&self, pod: PodIndex) -> u64 {
         let replica = self.replica(pod);
         let requested = replica.held_since.map_or(0, |since| since + STALL_SECONDS);
-        let stall = wait::stall_wait(replica.is_surge_unschedulable, self.is_last_pod(pod)).as_secs().unsigned_abs();
+        let stall = wait::stall_wait(replica.is_surge_unschedulable, self.is_last_pod(pod))
+            .as_secs()
+            .unsigned_abs();
         // Both times end with the usual stall.
-        requested.max(self.progress[self.inventory.pod(pod).workload]).saturating_sub(STALL_SECONDS - stall)
+        requested
+            .max(self.progress[self.inventory.pod(pod).workload])
+            .saturating_sub(STALL_SECONDS - stall)
     }
 
     /// Returns when a pod of another workload from the same node has been unschedulable for too long.
     fn neighbor_stranded_at(&self, pod: PodIndex) -> Option<u64> {
-        let Stage::Bound(node) = self.replica(pod).stage else { return None };
+        let Stage::Bound(node) = self.replica(pod).stage else {
+            return None;
+        };
         let workload = self.inventory.pod(pod).workload;
-        let others = self.unplaced.iter().filter(|other| self.inventory.pod(**other).workload != workload);
-        let neighbors =
-            others.map(|other| self.replica(*other)).filter(|it| it.removal.is_some_and(|it| it.node == node));
-        neighbors.map(|neighbor| neighbor.created + STALL_SECONDS).min()
+        let others = self
+            .unplaced
+            .iter()
+            .filter(|other| self.inventory.pod(**other).workload != workload);
+        let neighbors = others
+            .map(|other| self.replica(*other))
+            .filter(|it| it.removal.is_some_and(|it| it.node == node));
+        neighbors
+            .map(|neighbor| neighbor.created + STALL_SECONDS)
+            .min()
     }
 
     /// Returns whether the pod is pinned to its node, and the webhook holds it for another pod on that node.
     pub(super) fn is_evicted_later(&self, pod: PodIndex) -> bool {
         let replica = self.replica(pod);
         let candidate = self.inventory.pod(pod).pinned.filter(|_| replica.is_ready);
-        let Some((candidate, drain)) = candidate.zip(self.drain_of(pod)) else { return false };
-        let Stage::Bound(node) = replica.stage else { return false };
+        let Some((candidate, drain)) = candidate.zip(self.drain_of(pod)) else {
+            return false;
+        };
+        let Stage::Bound(node) = replica.stage else {
+            return false;
+        };
         drain.remaining.iter().any(|other| {
             let activity = match self.denied.get(*other) {
-                _ if self.terminating.contains(&(*other, node)) => drain.has_held.then_some(Activity::Terminating),
-                Some(Denial::Handover { .. } | Denial::Detached) => Some(Activity::Held(Cause::Handover)),
+                _ if self.terminating.contains(&(*other, node)) => {
+                    drain.has_held.then_some(Activity::Terminating)
+                }
+                Some(Denial::Handover { .. } | Denial::Detached) => {
+                    Some(Activity::Held(Cause::Handover))
+                }
                 Some(Denial::Busy | Denial::Members) => Some(Activity::Held(Cause::Busy)),
                 _ => None,
             };
             let facts = self.inventory.pod(*other);
-            let neighbor = |activity| Neighbor { activity, group: Group::Regular, is_pinned: facts.needs_own_node };
-            *other != pod && activity.is_some_and(|activity| candidate.waits_for(neighbor(activity), drain.order))
+            let neighbor = |activity| Neighbor {
+                activity,
+                group: Group::Regular,
+                is_pinned: facts.needs_own_node,
+            };
+            *other != pod
+                && activity
+                    .is_some_and(|activity| candidate.waits_for(neighbor(activity), drain.order))
         })
     }
 }

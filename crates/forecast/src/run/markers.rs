@@ -33,27 +33,42 @@ impl Run<'_> {
         true
     }
 
-    pub(super) fn report_protection(&mut self, pod: PodIndex, node: NodeIndex, protection: Protection) {
+    pub(super) fn report_protection(
+        &mut self,
+        pod: PodIndex,
+        node: NodeIndex,
+        protection: Protection,
+    ) {
         let key = self.key(pod, FindingReason::DoNotDisrupt);
-        self.findings.describe(key, || match (protection.marker, self.inventory.model.drainability(pod)) {
-            (Marker::SafeToEvict, Drainability::Blocked(blocker)) => {
-                (messages::blocks_scale_down(blocker), fixes::BLOCKS_SCALE_DOWN.to_owned())
+        self.findings.describe(key, || {
+            match (protection.marker, self.inventory.model.drainability(pod)) {
+                (Marker::SafeToEvict, Drainability::Blocked(blocker)) => (
+                    messages::blocks_scale_down(blocker),
+                    fixes::BLOCKS_SCALE_DOWN.to_owned(),
+                ),
+                (marker, _) => (messages::protected(marker), fixes::protected(marker)),
             }
-            (marker, _) => (messages::protected(marker), fixes::protected(marker)),
         });
         // The protection ends if the pod finishes. A duration also ends for a pod whose start time is not known yet.
-        let has_duration = self.eviction_state(pod).do_not_disrupt == Some(DoNotDisrupt::NotStarted);
-        let can_end = protection.until.is_some() || has_duration || !self.inventory.runs_indefinitely(pod);
+        let has_duration =
+            self.eviction_state(pod).do_not_disrupt == Some(DoNotDisrupt::NotStarted);
+        let can_end =
+            protection.until.is_some() || has_duration || !self.inventory.runs_indefinitely(pod);
         self.report(pod, key.1, node, !can_end && self.replica(pod).is_certain);
     }
 
     /// Returns what the client does with the pod, or with its latest replacement, at this time.
     pub(super) fn treatment(&self, pod: PodIndex) -> Treatment {
-        self.inventory.treatment(pod, self.eviction_state(pod), self.rules(pod), self.time())
+        self.inventory
+            .treatment(pod, self.eviction_state(pod), self.rules(pod), self.time())
     }
 
     fn time(&self) -> Timestamp {
         let elapsed = SignedDuration::from_secs(i64::try_from(self.now).unwrap_or(i64::MAX));
-        self.inventory.model.start_time().saturating_add(elapsed).unwrap_or(Timestamp::MAX)
+        self.inventory
+            .model
+            .start_time()
+            .saturating_add(elapsed)
+            .unwrap_or(Timestamp::MAX)
     }
 }

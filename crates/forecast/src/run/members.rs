@@ -39,9 +39,20 @@ impl Run<'_> {
     /// Returns until when the other members are awaited, and the hold's deadline.
     fn member_wait(&self, pod: PodIndex) -> Option<(u64, u64)> {
         let replica = self.replica(pod);
-        let limit = self.inventory.pod(pod).member_hold.as_ref().filter(|_| replica.is_ready)?.limit_seconds;
+        let limit = self
+            .inventory
+            .pod(pod)
+            .member_hold
+            .as_ref()
+            .filter(|_| replica.is_ready)?
+            .limit_seconds;
         let (mut latest, mut is_stalled) = (None, false);
-        for other in self.siblings(pod).iter().copied().filter(|other| *other != pod) {
+        for other in self
+            .siblings(pod)
+            .iter()
+            .copied()
+            .filter(|other| *other != pod)
+        {
             // With `OrderedReady`, a member is not created behind one that does not recover.
             if !(is_stalled && self.uncreated.contains(&other)) {
                 latest = latest.max(self.awaited_until(other, pod, limit));
@@ -58,15 +69,25 @@ impl Run<'_> {
         let (facts, replica) = (inventory.pod(member), self.replica(member));
         let needs_held_node = facts.needs_own_node
             && replica.stage == Stage::Unplaced
-            && replica.removal.is_some_and(|removal| self.replica(held).stage == Stage::Bound(removal.node));
-        let down_since = replica.removal.map(|removal| removal.second.max(replica.created));
+            && replica
+                .removal
+                .is_some_and(|removal| self.replica(held).stage == Stage::Bound(removal.node));
+        let down_since = replica
+            .removal
+            .map(|removal| removal.second.max(replica.created));
         let (condition, since) = match (replica.is_ready, needs_held_node) {
             (true, _) => (Condition::Ready, replica.ready_since),
             (false, true) => (Condition::NeedsSameNode, down_since),
-            (false, false) => (Condition::NotReady, down_since.or(facts.is_terminating.then_some(0))),
+            (false, false) => (
+                Condition::NotReady,
+                down_since.or(facts.is_terminating.then_some(0)),
+            ),
         };
         let min_ready = inventory.workload_of(member).min_ready_seconds.into();
-        let wait = condition.longest_wait(min_ready, SignedDuration::from_secs(limit.into())).as_secs().unsigned_abs();
+        let wait = condition
+            .longest_wait(min_ready, SignedDuration::from_secs(limit.into()))
+            .as_secs()
+            .unsigned_abs();
         match (since, facts.readiness_age_seconds) {
             (Some(since), _) => Some(since + wait),
             (None, Some(age)) => wait.checked_sub(age.into()).filter(|left| *left > 0),
@@ -78,7 +99,9 @@ impl Run<'_> {
     pub(super) fn hold_covers_recovery(&self, pod: PodIndex) -> bool {
         let min_ready = u64::from(self.inventory.workload_of(pod).min_ready_seconds);
         let hold = self.inventory.pod(pod).member_hold.as_ref();
-        hold.is_some_and(|hold| self.restart_seconds(pod) + min_ready <= u64::from(hold.limit_seconds))
+        hold.is_some_and(|hold| {
+            self.restart_seconds(pod) + min_ready <= u64::from(hold.limit_seconds)
+        })
     }
 
     /// Returns whether this eviction can follow that of another member too early. The simulated times do not matter,
@@ -88,10 +111,17 @@ impl Run<'_> {
         workload.is_stateful_set()
             && workload.min_ready_seconds > 0
             && self.replica(pod).is_ready
-            && self.drain_of(pod).is_some_and(|drain| !drain.rollout.is_standalone)
+            && self
+                .drain_of(pod)
+                .is_some_and(|drain| !drain.rollout.is_standalone)
             && (!self.hold_covers_recovery(pod)
-                || self.member_wait(pod).is_some_and(|(recovered, _)| recovered > self.now))
-            && self.siblings(pod).iter().any(|other| *other != pod && self.replica(*other).removal.is_some())
+                || self
+                    .member_wait(pod)
+                    .is_some_and(|(recovered, _)| recovered > self.now))
+            && self
+                .siblings(pod)
+                .iter()
+                .any(|other| *other != pod && self.replica(*other).removal.is_some())
     }
 
     /// Reports the shortage if the members on all draining nodes are evicted with this pod. The simulation evicts them
@@ -99,13 +129,20 @@ impl Run<'_> {
     pub(super) fn report_simultaneous_evictions(&mut self, pod: PodIndex, node: NodeIndex) {
         let inventory = self.inventory;
         if inventory.pod(pod).member_hold.is_none()
-            || self.drain_of(pod).is_some_and(|drain| drain.rollout.is_standalone)
+            || self
+                .drain_of(pod)
+                .is_some_and(|drain| drain.rollout.is_standalone)
         {
             return;
         }
-        let is_requested = |other: &&PodIndex| self.replica(**other).is_ready && self.drain_of(**other).is_some();
+        let is_requested =
+            |other: &&PodIndex| self.replica(**other).is_ready && self.drain_of(**other).is_some();
         let requested = self.siblings(pod).iter().filter(is_requested).count() as u32;
-        let allowed = inventory.budgets.of(pod).iter().map(|budget| inventory.allowed_evictions(*budget));
+        let allowed = inventory
+            .budgets
+            .of(pod)
+            .iter()
+            .map(|budget| inventory.allowed_evictions(*budget));
         let together = allowed.fold(requested, u32::min);
         if together < 2 {
             return;
@@ -113,19 +150,32 @@ impl Run<'_> {
         let (workload, seconds) = (inventory.pod(pod).workload, self.restart_seconds(pod));
         let fewest = self.health.ready_pods(workload) - together;
         let last_pod = inventory.downtime_reason(pod).filter(|_| fewest == 0);
-        let quorum = inventory.majority(workload).filter(|majority| fewest < *majority);
-        for reason in last_pod.into_iter().chain(quorum.map(|_| FindingReason::QuorumLost)) {
-            self.findings.add_possible((workload, reason), std::iter::once(node), fewest, seconds);
+        let quorum = inventory
+            .majority(workload)
+            .filter(|majority| fewest < *majority);
+        for reason in last_pod
+            .into_iter()
+            .chain(quorum.map(|_| FindingReason::QuorumLost))
+        {
+            self.findings
+                .add_possible((workload, reason), std::iter::once(node), fewest, seconds);
         }
     }
 
     /// Reports a pod that still waits for another member at the client's timeout.
     pub(super) fn report_slow_recovery(&mut self, pod: PodIndex, node: NodeIndex) {
         let timeout = self.drain_of(pod).and_then(|drain| drain.timeout);
-        let Some((hold, timeout)) = self.inventory.pod(pod).member_hold.as_ref().zip(timeout) else { return };
+        let Some((hold, timeout)) = self.inventory.pod(pod).member_hold.as_ref().zip(timeout)
+        else {
+            return;
+        };
         let key = self.key(pod, FindingReason::DrainOutlastsEvictor);
-        self.findings
-            .describe(key, || (messages::recovery_outlasts(&hold.rule, timeout), fixes::RAISE_TIMEOUT.to_owned()));
+        self.findings.describe(key, || {
+            (
+                messages::recovery_outlasts(&hold.rule, timeout),
+                fixes::RAISE_TIMEOUT.to_owned(),
+            )
+        });
         self.report(pod, key.1, node, false);
     }
 

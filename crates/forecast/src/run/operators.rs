@@ -31,8 +31,13 @@ impl Run<'_> {
     /// Decides the eviction of a pod whose budget an operator manages. Returns false for any other pod.
     pub(super) fn check_operator(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
         let inventory = self.inventory;
-        let own = inventory.operator_of(pod).zip(inventory.budgets.of(pod).first().copied());
-        let gate = match (self.operators.primaries.get(&inventory.pod(pod).workload), own) {
+        let own = inventory
+            .operator_of(pod)
+            .zip(inventory.budgets.of(pod).first().copied());
+        let gate = match (
+            self.operators.primaries.get(&inventory.pod(pod).workload),
+            own,
+        ) {
             (Some(&(primary, gate)), _) if primary == pod => Some(gate),
             // The former primary no longer has the label that the budget selects.
             (Some(_), Some(_)) => None,
@@ -43,38 +48,59 @@ impl Run<'_> {
             self.evict(pod);
             return true;
         };
-        let (key, profile) = (self.key(pod, FindingReason::BudgetManagedByOperator), gate.0.profile());
+        let (key, profile) = (
+            self.key(pod, FindingReason::BudgetManagedByOperator),
+            gate.0.profile(),
+        );
         self.findings.describe(key, || {
             let message = messages::managed_by_operator(inventory, gate.1, profile.reaction);
-            (message, fixes::comment(&format!("{}.", profile.precondition)))
+            (
+                message,
+                fixes::comment(&format!("{}.", profile.precondition)),
+            )
         });
         self.report(pod, key.1, node, false);
         self.replica_mut(pod).is_certain = false;
-        self.wait(pod, Denial::Operator { gate, is_stalled: false });
+        self.wait(
+            pod,
+            Denial::Operator {
+                gate,
+                is_stalled: false,
+            },
+        );
         self.schedule(self.now + OPERATOR_SECONDS, pod, EventKind::OperatorReacts);
         true
     }
 
     /// Evicts the pod if its operator can open the budget now.
     pub(super) fn let_operator_react(&mut self, pod: PodIndex) {
-        let (Some(Denial::Operator { gate, .. }), Stage::Bound(node)) = (self.denied.get(pod), self.replica(pod).stage)
+        let (Some(Denial::Operator { gate, .. }), Stage::Bound(node)) =
+            (self.denied.get(pod), self.replica(pod).stage)
         else {
             return;
         };
         let can_open = match gate.0.profile().requirement {
             Requirement::None => true,
             Requirement::ReadyStandby => self.promote_standby(pod, gate),
-            Requirement::ReadyElsewhere | Requirement::Workload(_) => self.inventory.budget_pods(gate.1).all(|other| {
-                let replica = self.replica(other);
-                replica.is_ready
-                    || replica.stage == Stage::Bound(node)
-                    || replica.removal.is_some_and(|it| it.node == node)
-            }),
+            Requirement::ReadyElsewhere | Requirement::Workload(_) => {
+                self.inventory.budget_pods(gate.1).all(|other| {
+                    let replica = self.replica(other);
+                    replica.is_ready
+                        || replica.stage == Stage::Bound(node)
+                        || replica.removal.is_some_and(|it| it.node == node)
+                })
+            }
         };
         if can_open {
             self.evict(pod);
         } else {
-            self.denied.set(pod, Denial::Operator { gate, is_stalled: true });
+            self.denied.set(
+                pod,
+                Denial::Operator {
+                    gate,
+                    is_stalled: true,
+                },
+            );
             self.operators.stalled.push(pod);
         }
     }
@@ -86,11 +112,19 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn report_stalled_operator(&mut self, pod: PodIndex, node: NodeIndex, (operator, budget): Gate) {
+    pub(super) fn report_stalled_operator(
+        &mut self,
+        pod: PodIndex,
+        node: NodeIndex,
+        (operator, budget): Gate,
+    ) {
         let inventory = self.inventory;
         let key = self.key(pod, FindingReason::BudgetHeldByOperator);
         self.findings.describe(key, || {
-            let fix = fixes::comment(&format!("{}, also after the earlier drains.", operator.profile().precondition));
+            let fix = fixes::comment(&format!(
+                "{}, also after the earlier drains.",
+                operator.profile().precondition
+            ));
             (messages::held_by_operator(inventory, budget, operator), fix)
         });
         self.report(pod, key.1, node, false);
@@ -100,13 +134,27 @@ impl Run<'_> {
     /// ready (`internal/controller/replicas.go`).
     fn promote_standby(&mut self, primary: PodIndex, gate: Gate) -> bool {
         let workload = self.inventory.pod(primary).workload;
-        let others = self.inventory.members(workload).iter().copied().filter(|pod| *pod != primary);
-        let running = others
-            .filter_map(|pod| if let Stage::Bound(node) = self.replica(pod).stage { Some((pod, node)) } else { None });
+        let others = self
+            .inventory
+            .members(workload)
+            .iter()
+            .copied()
+            .filter(|pod| *pod != primary);
+        let running = others.filter_map(|pod| {
+            if let Stage::Bound(node) = self.replica(pod).stage {
+                Some((pod, node))
+            } else {
+                None
+            }
+        });
         let is_settled = running.clone().all(|(pod, _)| self.replica(pod).is_ready);
-        let standby =
-            running.filter(|(_, node)| is_settled && !self.state.is_cordoned(*node)).map(|(pod, _)| pod).next();
-        self.operators.primaries.extend(standby.map(|standby| (workload, (standby, gate))));
+        let standby = running
+            .filter(|(_, node)| is_settled && !self.state.is_cordoned(*node))
+            .map(|(pod, _)| pod)
+            .next();
+        self.operators
+            .primaries
+            .extend(standby.map(|standby| (workload, (standby, gate))));
         standby.is_some()
     }
 }

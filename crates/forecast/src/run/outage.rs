@@ -37,13 +37,16 @@ impl Run<'_> {
         self.lost_workloads.clear();
         // The pods that were removed before a budget was violated also contribute to that.
         self.report_pods(&pods, FindingReason::BelowBudget, |run, pod| {
-            run.shortages.contains_key(&run.key(pod, FindingReason::BelowBudget))
+            run.shortages
+                .contains_key(&run.key(pod, FindingReason::BelowBudget))
         });
         self.place_replacements();
         self.run_until(u64::MAX);
-        self.report_pods(&awaiting_deletion, FindingReason::SpreadCountsLostNodes, |run, pod| {
-            matches!(run.replica(pod).stage, Stage::Bound(_))
-        });
+        self.report_pods(
+            &awaiting_deletion,
+            FindingReason::SpreadCountsLostNodes,
+            |run, pod| matches!(run.replica(pod).stage, Stage::Bound(_)),
+        );
         let is_degraded = self.report_unrecovered(true) || self.is_control_plane_lost;
         if let Some(entry) = self.nodes.last_mut() {
             if is_degraded {
@@ -76,7 +79,12 @@ impl Run<'_> {
     }
 
     /// Records an uncertain occurrence for each removed pod to which it `applies`.
-    fn report_pods(&mut self, pods: &[PodIndex], reason: FindingReason, applies: impl Fn(&Self, PodIndex) -> bool) {
+    fn report_pods(
+        &mut self,
+        pods: &[PodIndex],
+        reason: FindingReason,
+        applies: impl Fn(&Self, PodIndex) -> bool,
+    ) {
         for pod in pods.iter().copied() {
             if let Some(removal) = self.replica(pod).removal.filter(|_| applies(self, pod)) {
                 self.report(pod, reason, removal.node, false);
@@ -88,7 +96,9 @@ impl Run<'_> {
     fn blocked_by_failed_nodes(&mut self, nodes: &[NodeIndex], pods: &[PodIndex]) -> Vec<PodIndex> {
         let inventory = self.inventory;
         let mut spread = pods.to_vec();
-        spread.retain(|pod| inventory.is_replaced(*pod) && inventory.model.spread_counts_tainted_nodes(*pod));
+        spread.retain(|pod| {
+            inventory.is_replaced(*pod) && inventory.model.spread_counts_tainted_nodes(*pod)
+        });
         if !spread.is_empty() {
             for node in nodes {
                 self.state.cordon(*node);
@@ -96,7 +106,9 @@ impl Run<'_> {
             for pod in &spread {
                 self.state.terminate(*pod);
             }
-            spread.retain(|pod| self.state.place(*pod).is_none() && self.state.obstacle(*pod) == Obstacle::Topology);
+            spread.retain(|pod| {
+                self.state.place(*pod).is_none() && self.state.obstacle(*pod) == Obstacle::Topology
+            });
             self.state.reset();
         }
         spread

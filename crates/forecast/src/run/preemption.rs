@@ -10,7 +10,11 @@ use crate::{fixes, messages};
 impl Run<'_> {
     /// Places a replacement for a pod from the node `origin`, and preempts pods if no existing node accepts it. Also
     /// returns the seconds until the victims are gone.
-    pub(super) fn place_or_preempt(&mut self, pod: PodIndex, origin: NodeIndex) -> Option<(Placed, u64)> {
+    pub(super) fn place_or_preempt(
+        &mut self,
+        pod: PodIndex,
+        origin: NodeIndex,
+    ) -> Option<(Placed, u64)> {
         let needs_new_node = self.state.needs_new_node(pod);
         if !needs_new_node && let Some(placed) = self.state.place_alongside(pod) {
             return Some((placed, 0));
@@ -19,14 +23,29 @@ impl Run<'_> {
             return Some((self.state.place_alongside(pod)?, 0));
         };
         self.replace_victims(pod, origin, node, &victims);
-        let grace_periods = victims.iter().map(|victim| u64::from(self.inventory.pod(*victim).grace_seconds));
-        let placed = Placed { is_only_choice: false, ..self.state.place_alongside(pod)? };
+        let grace_periods = victims
+            .iter()
+            .map(|victim| u64::from(self.inventory.pod(*victim).grace_seconds));
+        let placed = Placed {
+            is_only_choice: false,
+            ..self.state.place_alongside(pod)?
+        };
         Some((placed, grace_periods.max().unwrap_or(0)))
     }
 
-    fn replace_victims(&mut self, preemptor: PodIndex, origin: NodeIndex, node: NodeIndex, victims: &[PodIndex]) {
+    fn replace_victims(
+        &mut self,
+        preemptor: PodIndex,
+        origin: NodeIndex,
+        node: NodeIndex,
+        victims: &[PodIndex],
+    ) {
         let inventory = self.inventory;
-        for victim in victims.iter().copied().filter(|victim| inventory.has_facts(*victim)) {
+        for victim in victims
+            .iter()
+            .copied()
+            .filter(|victim| inventory.has_facts(*victim))
+        {
             if self.replica(victim).stage != Stage::Bound(node) {
                 // The victim is already terminating, or is the replacement in a handover.
                 self.lose_surge_pod(victim, node);
@@ -37,7 +56,12 @@ impl Run<'_> {
                 self.replica_mut(victim).row = None;
             }
             let key = self.key(victim, FindingReason::Preempted);
-            self.findings.describe(key, || (messages::preempted(inventory, preemptor), fixes::PREEMPTED.to_owned()));
+            self.findings.describe(key, || {
+                (
+                    messages::preempted(inventory, preemptor),
+                    fixes::PREEMPTED.to_owned(),
+                )
+            });
             // kube-scheduler samples the nodes at random, and the victims depend on its earlier choices.
             self.report(victim, key.1, origin, false);
             if inventory.is_evictable(victim) {

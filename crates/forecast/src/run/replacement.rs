@@ -37,8 +37,13 @@ impl Run<'_> {
                 }
             });
         }
-        self.replica_mut(pod).stage = if inventory.is_replaced(pod) { Stage::Uncreated } else { Stage::Absent };
-        let waits_for_termination = cause == Cause::Recreated || inventory.is_created_after_termination(pod);
+        self.replica_mut(pod).stage = if inventory.is_replaced(pod) {
+            Stage::Uncreated
+        } else {
+            Stage::Absent
+        };
+        let waits_for_termination =
+            cause == Cause::Recreated || inventory.is_created_after_termination(pod);
         if cause == Cause::NodeDeleted {
             self.release_quota(pod);
         }
@@ -50,15 +55,23 @@ impl Run<'_> {
     /// Starts the grace period of a bound pod, and reports the side effects. The caller sets the next stage.
     pub(super) fn start_termination(&mut self, pod: PodIndex, cause: Cause) {
         let before = self.replica(pod);
-        let Stage::Bound(node) = before.stage else { return };
-        let node = if let Cause::Preempted { origin } = cause { origin } else { node };
+        let Stage::Bound(node) = before.stage else {
+            return;
+        };
+        let node = if let Cause::Preempted { origin } = cause {
+            origin
+        } else {
+            node
+        };
         // Concurrent drains race for a budget.
         let races = self.is_racing && !self.inventory.budgets.of(pod).is_empty();
         let is_certain = before.is_certain && cause != Cause::Assumed && !races;
         self.report_side_effects(pod, node, cause, is_certain);
         self.denied.remove(pod);
         let row = before.row.filter(|_| cause != Cause::Assumed);
-        self.update_row(row, |row, seconds| row.evicted_seconds = row.evicted_seconds.or(Some(seconds)));
+        self.update_row(row, |row, seconds| {
+            row.evicted_seconds = row.evicted_seconds.or(Some(seconds))
+        });
         let second = self.now;
         if !matches!(cause, Cause::Assumed | Cause::Preempted { .. }) {
             self.fast_clock.advance_to(second);
@@ -77,14 +90,30 @@ impl Run<'_> {
         let replica = self.replica_mut(pod);
         replica.generation += 1;
         replica.is_surge_unschedulable = false;
-        (replica.held_since, replica.hold_check, replica.awaits_members_since) = (None, None, None);
-        replica.removal = Some(Removal { node, second, cause, is_certain, row });
+        (
+            replica.held_since,
+            replica.hold_check,
+            replica.awaits_members_since,
+        ) = (None, None, None);
+        replica.removal = Some(Removal {
+            node,
+            second,
+            cause,
+            is_certain,
+            row,
+        });
     }
 
     /// Fills the row of a pod that is already terminating in the input.
     pub(super) fn record_terminating(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause) {
         let (row, second) = (self.replica(pod).row, self.now);
-        self.replica_mut(pod).removal = Some(Removal { node, second, cause, is_certain: true, row });
+        self.replica_mut(pod).removal = Some(Removal {
+            node,
+            second,
+            cause,
+            is_certain: true,
+            row,
+        });
         self.update_row(row, |row, seconds| row.evicted_seconds = Some(seconds));
         if !self.inventory.is_replaced(pod) {
             self.set_outcome(pod, self.inventory.outcome_without_replacement(pod));
@@ -107,11 +136,17 @@ impl Run<'_> {
         self.end_shortages(workload);
         self.schedule_retries(pod);
         self.retry_operators();
-        if !inventory.workloads[workload].fail_closed_webhooks.is_empty() {
+        if !inventory.workloads[workload]
+            .fail_closed_webhooks
+            .is_empty()
+        {
             self.restore_webhook();
         }
         if inventory.is_ordered(pod)
-            && let Some(next) = inventory.members(workload).iter().find(|member| self.uncreated.contains(*member))
+            && let Some(next) = inventory
+                .members(workload)
+                .iter()
+                .find(|member| self.uncreated.contains(*member))
         {
             self.create(*next);
         }
@@ -135,16 +170,22 @@ impl Run<'_> {
     /// Retries the replacements of earlier drains. With `has_new_node`, also retries the input's unscheduled pods.
     /// They have already had their chance to preempt.
     pub(super) fn retry_backlog(&mut self, has_new_node: bool) {
-        let (retried, mut skipped): (Vec<PodIndex>, Vec<PodIndex>) = std::mem::take(&mut self.backlog)
-            .into_iter()
-            .partition(|pod| has_new_node || self.replica(*pod).removal.is_some());
+        let (retried, mut skipped): (Vec<PodIndex>, Vec<PodIndex>) =
+            std::mem::take(&mut self.backlog)
+                .into_iter()
+                .partition(|pod| has_new_node || self.replica(*pod).removal.is_some());
         skipped.extend(self.place_all(retried, false));
         self.backlog = skipped;
     }
 
     /// Returns the time from a pod's placement until it is ready.
     pub(super) fn startup_seconds(&self, pod: PodIndex, placed: Placed) -> u64 {
-        self.inventory.startup_seconds(pod) + if placed.is_launched { LAUNCH_SECONDS } else { 0 }
+        self.inventory.startup_seconds(pod)
+            + if placed.is_launched {
+                LAUNCH_SECONDS
+            } else {
+                0
+            }
     }
 
     /// Creates a replacement that does not exist yet, unless it must wait for a lower ordinal.
@@ -167,12 +208,18 @@ impl Run<'_> {
         if !inventory.is_ordered(pod) {
             return false;
         }
-        let mut lower = inventory.members(inventory.pod(pod).workload).iter().take_while(|member| **member != pod);
+        let mut lower = inventory
+            .members(inventory.pod(pod).workload)
+            .iter()
+            .take_while(|member| **member != pod);
         // A pod that terminates on a node that is not involved is assumed to be replaced in time.
         lower.any(|member| {
             let replica = self.replica(*member);
             let facts = inventory.pod(*member);
-            !replica.is_ready && (replica.removal.is_some() || !facts.is_terminating || facts.termination.is_stuck())
+            !replica.is_ready
+                && (replica.removal.is_some()
+                    || !facts.is_terminating
+                    || facts.termination.is_stuck())
         })
     }
 
@@ -196,15 +243,22 @@ impl Run<'_> {
             return false;
         }
         // An assumed deletion must harm no other pod.
-        let placed = match self.replica(pod).removal.filter(|removal| preempts && removal.cause != Cause::Assumed) {
+        let placed = match self
+            .replica(pod)
+            .removal
+            .filter(|removal| preempts && removal.cause != Cause::Assumed)
+        {
             Some(removal) => {
                 self.state.terminate(pod);
                 self.place_or_preempt(pod, removal.node)
             }
             None => self.state.place(pod).map(|placed| (placed, 0)),
         };
-        let Some((placed, victims_gone)) = placed else { return false };
-        let startup = victims_gone.max(self.volume_wait(pod, placed.node)) + self.startup_seconds(pod, placed);
+        let Some((placed, victims_gone)) = placed else {
+            return false;
+        };
+        let startup = victims_gone.max(self.volume_wait(pod, placed.node))
+            + self.startup_seconds(pod, placed);
         self.note_startup(pod, startup);
         let (fast_ready, is_racing) = (self.fast_clock.now() + startup, self.is_racing);
         let replica = self.replica_mut(pod);
@@ -222,29 +276,40 @@ impl Run<'_> {
 
     /// Returns how long a replacement on `node` waits until its volume is detached from the previous node.
     fn volume_wait(&self, pod: PodIndex, node: NodeIndex) -> u64 {
-        match self.replica(pod).removal.filter(|_| self.inventory.has_exclusive_volume(pod)) {
+        match self
+            .replica(pod)
+            .removal
+            .filter(|_| self.inventory.has_exclusive_volume(pod))
+        {
             Some(removal) if removal.cause == Cause::NodeDeleted => DETACH_SECONDS,
-            Some(removal) if removal.node != node => {
-                (removal.second + u64::from(self.inventory.pod(pod).grace_seconds)).saturating_sub(self.now)
-            }
+            Some(removal) if removal.node != node => (removal.second
+                + u64::from(self.inventory.pod(pod).grace_seconds))
+            .saturating_sub(self.now),
             _ => 0,
         }
     }
 
     /// Returns the pod that stands for the replacement's newer template, if that fits on no node.
     fn unfit_template(&mut self, pod: PodIndex) -> Option<PodIndex> {
-        self.inventory.updated(pod).filter(|updated| !self.state.fits_alongside(*updated))
+        self.inventory
+            .updated(pod)
+            .filter(|updated| !self.state.fits_alongside(*updated))
     }
 
     /// Explains why a replacement has no node.
     pub(super) fn explain(&mut self, pod: PodIndex) -> Refusal {
-        let Some(updated) = self.unfit_template(pod) else { return self.state.explain(pod) };
+        let Some(updated) = self.unfit_template(pod) else {
+            return self.state.explain(pod);
+        };
         let cause = self.state.explain(updated).message;
         let source = if self.inventory.pod(pod).is_resized {
             "the requests from before its in-place resize"
         } else {
             "the StatefulSet's newer template"
         };
-        Refusal { message: format!("with {source}, {cause}"), is_certain: false }
+        Refusal {
+            message: format!("with {source}, {cause}"),
+            is_certain: false,
+        }
     }
 }

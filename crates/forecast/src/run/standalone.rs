@@ -37,7 +37,11 @@ impl Run<'_> {
     }
 
     fn departures(&self, node: NodeIndex) -> impl Iterator<Item = (PodIndex, Departure)> {
-        self.drains.get(&node).into_iter().flat_map(|drain| &drain.departures).map(|(pod, it)| (*pod, *it))
+        self.drains
+            .get(&node)
+            .into_iter()
+            .flat_map(|drain| &drain.departures)
+            .map(|(pod, it)| (*pod, *it))
     }
 
     fn set_departure(&mut self, node: NodeIndex, pod: PodIndex, departure: Departure) {
@@ -72,8 +76,13 @@ impl Run<'_> {
         loop {
             self.omit_failed_handovers(node);
             let mut steps = self.next_steps(node, None, std::mem::take(&mut is_stalled));
-            steps.retain(|(pod, _)| self.is_running_on(*pod, node) && self.denied.get(*pod).is_none());
-            if steps.iter().all(|(_, step)| matches!(step, Step::Wait(_) | Step::Stop(_))) {
+            steps.retain(|(pod, _)| {
+                self.is_running_on(*pod, node) && self.denied.get(*pod).is_none()
+            });
+            if steps
+                .iter()
+                .all(|(_, step)| matches!(step, Step::Wait(_) | Step::Stop(_)))
+            {
                 return !steps.is_empty();
             }
             for (pod, step) in steps {
@@ -84,8 +93,11 @@ impl Run<'_> {
     }
 
     fn take_step(&mut self, node: NodeIndex, pod: PodIndex, step: Step) {
-        let Some(Departure { rules, phase }) = self.departure(pod) else { return };
-        let set_phase = |run: &mut Self, phase| run.set_departure(node, pod, Departure { rules, phase });
+        let Some(Departure { rules, phase }) = self.departure(pod) else {
+            return;
+        };
+        let set_phase =
+            |run: &mut Self, phase| run.set_departure(node, pod, Departure { rules, phase });
         match step {
             Step::HandOver if rules.handover == order::Handover::ByWebhook => {
                 set_phase(self, Phase::Held);
@@ -93,7 +105,13 @@ impl Run<'_> {
             }
             Step::HandOver => {
                 set_phase(self, Phase::Detached);
-                self.denied.set(pod, Denial::Handover { deadline: u64::MAX, surge: None });
+                self.denied.set(
+                    pod,
+                    Denial::Handover {
+                        deadline: u64::MAX,
+                        surge: None,
+                    },
+                );
             }
             Step::Evict => {
                 set_phase(self, Phase::Queued);
@@ -111,7 +129,9 @@ impl Run<'_> {
     /// Lets a pod whose eviction was denied wait for its turn again, if the command would not retry now.
     pub(super) fn postpone_retry(&mut self, pod: PodIndex, node: NodeIndex) -> bool {
         let is_postponed = self.phase(pod) == Some(Phase::Requested)
-            && !self.next_steps(node, Some(pod), false).contains(&(pod, Step::Evict));
+            && !self
+                .next_steps(node, Some(pod), false)
+                .contains(&(pod, Step::Evict));
         if is_postponed {
             self.denied.remove(pod);
         }
@@ -127,31 +147,50 @@ impl Run<'_> {
 
     /// Evicts a pod with the others if its replacement cannot start alongside it.
     fn omit_failed_handovers(&mut self, node: NodeIndex) {
-        let detached = self
-            .departures(node)
-            .filter(|(pod, departure)| departure.phase == Phase::Detached && self.is_running_on(*pod, node));
+        let detached = self.departures(node).filter(|(pod, departure)| {
+            departure.phase == Phase::Detached && self.is_running_on(*pod, node)
+        });
         for (pod, mut departure) in detached.collect::<Vec<_>>() {
-            let Some(why) = self.handover_failure(pod, node) else { continue };
+            let Some(why) = self.handover_failure(pod, node) else {
+                continue;
+            };
             self.note_obstacle(pod, why);
             let is_certain = self.replica(pod).is_certain;
             self.cancel_handover(pod);
             self.replica_mut(pod).is_certain = is_certain;
             self.denied.remove(pod);
             departure.rules.handover = order::Handover::Never;
-            self.set_departure(node, pod, Departure { phase: Phase::Queued, ..departure });
+            self.set_departure(
+                node,
+                pod,
+                Departure {
+                    phase: Phase::Queued,
+                    ..departure
+                },
+            );
         }
     }
 
     /// Records what the command must do on a node whose drain has ended.
-    pub(super) fn record_handovers(&mut self, node: NodeIndex, departures: &BTreeMap<PodIndex, Departure>) {
+    pub(super) fn record_handovers(
+        &mut self,
+        node: NodeIndex,
+        departures: &BTreeMap<PodIndex, Departure>,
+    ) {
         let inventory = self.inventory;
         let mut planned = Vec::new();
         for (&pod, &Departure { mut rules, phase }) in departures {
-            let Some(row) = self.replica(pod).row else { continue };
+            let Some(row) = self.replica(pod).row else {
+                continue;
+            };
             let workload = inventory.workload_of(pod).id();
             let by_webhook = phase == Phase::Held;
-            if by_webhook && self.nodes[row.entry].pods[row.index].outcome != PodOutcome::HandedOver {
-                self.note_obstacle(pod, "the handover of the installed Belay is not expected to succeed".to_owned());
+            if by_webhook && self.nodes[row.entry].pods[row.index].outcome != PodOutcome::HandedOver
+            {
+                self.note_obstacle(
+                    pod,
+                    "the handover of the installed Belay is not expected to succeed".to_owned(),
+                );
                 rules.handover = order::Handover::Never;
             } else if by_webhook || phase == Phase::Detached {
                 planned.push(PlannedHandover {
@@ -163,10 +202,20 @@ impl Run<'_> {
                 });
             }
             if row.entry == 0 {
-                let is_stranded = !matches!(self.replica(pod).stage, Stage::Bound(_) | Stage::Absent);
-                self.handovers.stranded.extend(is_stranded.then(|| workload.clone()));
+                let is_stranded =
+                    !matches!(self.replica(pod).stage, Stage::Bound(_) | Stage::Absent);
+                self.handovers
+                    .stranded
+                    .extend(is_stranded.then(|| workload.clone()));
                 let is_replaced = inventory.is_replaced(pod) || inventory.is_detached(pod);
-                self.handovers.pods.insert(inventory.pod_name(pod), PlannedPod { workload, rules, is_replaced });
+                self.handovers.pods.insert(
+                    inventory.pod_name(pod),
+                    PlannedPod {
+                        workload,
+                        rules,
+                        is_replaced,
+                    },
+                );
             }
         }
         planned.sort_by(|one, other| one.pod.cmp(&other.pod));
@@ -174,21 +223,30 @@ impl Run<'_> {
     }
 
     fn note_obstacle(&mut self, pod: PodIndex, why: String) {
-        self.handovers.obstacles.entry(self.inventory.workload_of(pod).id()).or_insert(why);
+        self.handovers
+            .obstacles
+            .entry(self.inventory.workload_of(pod).id())
+            .or_insert(why);
     }
 
     /// Returns whether the pod is ready, but not yet for `minReadySeconds`.
     fn is_warming(&self, pod: PodIndex) -> bool {
         let replica = self.replica(pod);
         let seconds = u64::from(self.inventory.workload_of(pod).min_ready_seconds);
-        replica.is_ready && replica.ready_since.is_some_and(|since| self.now < since + seconds)
+        replica.is_ready
+            && replica
+                .ready_since
+                .is_some_and(|since| self.now < since + seconds)
     }
 
     /// Returns whether the pod, or its latest replacement, has a node and will become ready.
     fn is_starting(&self, pod: PodIndex) -> bool {
         let (inventory, replica) = (self.inventory, self.replica(pod));
-        let starts =
-            if replica.removal.is_some() { inventory.becomes_ready(pod) } else { inventory.pod(pod).is_starting };
+        let starts = if replica.removal.is_some() {
+            inventory.becomes_ready(pod)
+        } else {
+            inventory.pod(pod).is_starting
+        };
         starts && !replica.is_ready && matches!(replica.stage, Stage::Bound(_))
     }
 }

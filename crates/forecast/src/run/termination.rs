@@ -27,12 +27,28 @@ impl Run<'_> {
     /// Schedules the end of a pod's termination. Call this before the pod's generation changes.
     ///
     /// If the pod would outlast its drain, the forecast continues as if the pod were gone.
-    pub(super) fn schedule_termination(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause, grace_ends: u64) {
+    pub(super) fn schedule_termination(
+        &mut self,
+        pod: PodIndex,
+        node: NodeIndex,
+        cause: Cause,
+        grace_ends: u64,
+    ) {
         self.terminating.insert((pod, node));
         let termination = &self.inventory.pod(pod).termination;
-        let termination = if self.replica(pod).generation == 0 { termination } else { &Termination::Normal };
+        let termination = if self.replica(pod).generation == 0 {
+            termination
+        } else {
+            &Termination::Normal
+        };
         if matches!(termination, Termination::Finalizer(_)) {
-            self.report_termination(Severity::Warning, pod, FindingReason::UnknownFinalizer, node, false);
+            self.report_termination(
+                Severity::Warning,
+                pod,
+                FindingReason::UnknownFinalizer,
+                node,
+                false,
+            );
         }
         let gone = if termination.is_stuck() {
             self.give_up_on(pod, node, grace_ends)
@@ -49,12 +65,31 @@ impl Run<'_> {
         if let Some(drain) = self.drains.get_mut(&node) {
             drain.remaining.remove(&pod);
             let seconds = self.now - drain.start;
-            if seconds > self.longest_wait.as_ref().map_or(USUAL_WAIT_SECONDS, |wait| wait.seconds) {
-                let busy_rule = self.inventory.pod(pod).busy.as_ref().map(|busy| busy.rule.clone());
-                self.longest_wait = Some(LongestWait { pod: self.inventory.pod_name(pod), seconds, busy_rule });
+            if seconds
+                > self
+                    .longest_wait
+                    .as_ref()
+                    .map_or(USUAL_WAIT_SECONDS, |wait| wait.seconds)
+            {
+                let busy_rule = self
+                    .inventory
+                    .pod(pod)
+                    .busy
+                    .as_ref()
+                    .map(|busy| busy.rule.clone());
+                self.longest_wait = Some(LongestWait {
+                    pod: self.inventory.pod_name(pod),
+                    seconds,
+                    busy_rule,
+                });
             }
         }
-        if self.replica_mut(pod).terminating_on.take_if(|latest| *latest == node).is_some() {
+        if self
+            .replica_mut(pod)
+            .terminating_on
+            .take_if(|latest| *latest == node)
+            .is_some()
+        {
             self.create(pod);
         }
     }
@@ -62,7 +97,9 @@ impl Run<'_> {
     /// Reports a pod that never terminates. Returns when the client stops waiting for it.
     fn give_up_on(&mut self, pod: PodIndex, node: NodeIndex, grace_ends: u64) -> u64 {
         let facts = self.inventory.pod(pod);
-        let Some(drain) = self.drains.get_mut(&node) else { return grace_ends };
+        let Some(drain) = self.drains.get_mut(&node) else {
+            return grace_ends;
+        };
         let is_unreachable = facts.termination == Termination::Unreachable;
         let is_skipped = match self.stuck_pods.unwrap_or(drain.rollout.stuck_pods) {
             StuckPods::Waits => false,
@@ -73,7 +110,12 @@ impl Run<'_> {
             (Severity::Warning, grace_ends + SKIP_SECONDS)
         } else {
             drain.fail();
-            (Severity::Blocked, drain.timeout.map_or(grace_ends, |timeout| drain.start.saturating_add(timeout)))
+            (
+                Severity::Blocked,
+                drain
+                    .timeout
+                    .map_or(grace_ends, |timeout| drain.start.saturating_add(timeout)),
+            )
         };
         self.report_termination(
             severity,
@@ -90,12 +132,22 @@ impl Run<'_> {
     }
 
     /// Reports a grace period that ends after the client's timeout. Returns the earlier of the two times.
-    fn limit_grace(&mut self, pod: PodIndex, node: NodeIndex, cause: Cause, grace_ends: u64) -> u64 {
-        let Some(drain) = self.drains.get_mut(&node) else { return grace_ends };
+    fn limit_grace(
+        &mut self,
+        pod: PodIndex,
+        node: NodeIndex,
+        cause: Cause,
+        grace_ends: u64,
+    ) -> u64 {
+        let Some(drain) = self.drains.get_mut(&node) else {
+            return grace_ends;
+        };
         if let Some(limit) = drain.rollout.max_grace_seconds {
             return grace_ends.min(self.now + u64::from(limit));
         }
-        let Some(timeout) = drain.timeout else { return grace_ends };
+        let Some(timeout) = drain.timeout else {
+            return grace_ends;
+        };
         if matches!(cause, Cause::Forced | Cause::Assumed) {
             return grace_ends.min(self.now.saturating_add(timeout));
         }
@@ -114,7 +166,17 @@ impl Run<'_> {
             )
         });
         // Most pods exit long before their grace period ends.
-        self.report_as(if forces { Severity::Warning } else { Severity::Blocked }, pod, key.1, node, false);
+        self.report_as(
+            if forces {
+                Severity::Warning
+            } else {
+                Severity::Blocked
+            },
+            pod,
+            key.1,
+            node,
+            false,
+        );
         end
     }
 
@@ -129,7 +191,10 @@ impl Run<'_> {
         let inventory = self.inventory;
         let termination = &inventory.pod(pod).termination;
         self.findings.describe(self.key(pod, reason), || {
-            (messages::termination(&inventory.pod_name(pod), termination), fixes::termination(termination))
+            (
+                messages::termination(&inventory.pod_name(pod), termination),
+                fixes::termination(termination),
+            )
         });
         self.report_as(severity, pod, reason, node, is_certain);
     }

@@ -2,7 +2,8 @@ use belay_plan_types::WarningReason;
 
 use super::{Cluster, ORDERED, PARALLEL, reasons, rows};
 use crate::FindingReason::{
-    JobInterrupted, LocalDataLost, NoNodeForReplacement, NoPreStop, NoReplicaLeft, UnmanagedPod, WebhookLosesBackends,
+    JobInterrupted, LocalDataLost, NoNodeForReplacement, NoPreStop, NoReplicaLeft, UnmanagedPod,
+    WebhookLosesBackends,
 };
 use crate::PodOutcome::{Lost, Moved, Pending};
 use crate::{ForecastResult, WorkloadKind};
@@ -10,15 +11,34 @@ use crate::{ForecastResult, WorkloadKind};
 #[test]
 fn replacement_depends_on_the_workload_kind() {
     let cases = [
-        (WorkloadKind::Deployment, vec![(Moved, Some(0), Some(10))], vec![(NoReplicaLeft, true)]),
-        (PARALLEL, vec![(Moved, Some(0), Some(40))], vec![(NoReplicaLeft, true)]),
-        (WorkloadKind::Job, vec![(Moved, Some(0), Some(40))], vec![(JobInterrupted, true)]),
-        (WorkloadKind::Pod, vec![(Lost, Some(0), None)], vec![(UnmanagedPod, true)]),
+        (
+            WorkloadKind::Deployment,
+            vec![(Moved, Some(0), Some(10))],
+            vec![(NoReplicaLeft, true)],
+        ),
+        (
+            PARALLEL,
+            vec![(Moved, Some(0), Some(40))],
+            vec![(NoReplicaLeft, true)],
+        ),
+        (
+            WorkloadKind::Job,
+            vec![(Moved, Some(0), Some(40))],
+            vec![(JobInterrupted, true)],
+        ),
+        (
+            WorkloadKind::Pod,
+            vec![(Lost, Some(0), None)],
+            vec![(UnmanagedPod, true)],
+        ),
         (WorkloadKind::DaemonSet, vec![], vec![]),
     ];
     for (kind, expected_rows, expected_reasons) in cases {
         let forecast = Cluster::new(2).workload(kind, "web", &[1]).drain(&["n1"]);
-        assert_eq!((rows(&forecast), reasons(&forecast)), (expected_rows, expected_reasons));
+        assert_eq!(
+            (rows(&forecast), reasons(&forecast)),
+            (expected_rows, expected_reasons)
+        );
         assert_eq!(forecast.result, ForecastResult::Completes);
     }
 }
@@ -27,20 +47,36 @@ fn replacement_depends_on_the_workload_kind() {
 fn ordered_stateful_set_starts_one_pod_at_a_time() {
     for (kind, second) in [(PARALLEL, 40), (ORDERED, 50)] {
         let forecast = Cluster::new(2).workload(kind, "db", &[1, 1]).drain(&["n1"]);
-        assert_eq!(rows(&forecast), [(Moved, Some(0), Some(40)), (Moved, Some(0), Some(second))]);
-        assert_eq!(forecast.findings[0].message, "No pod is ready for about 40 s.");
+        assert_eq!(
+            rows(&forecast),
+            [(Moved, Some(0), Some(40)), (Moved, Some(0), Some(second))]
+        );
+        assert_eq!(
+            forecast.findings[0].message,
+            "No pod is ready for about 40 s."
+        );
     }
 }
 
 #[test]
 fn consecutive_drains_can_overlap_unless_a_budget_prevents_it() {
     // The node selector keeps the first replacement off the second node.
-    let cluster =
-        Cluster::new(3).selecting(WorkloadKind::Deployment, "web", &[1, 2], &serde_json::json!({super::ZONE: "b"}));
+    let cluster = Cluster::new(3).selecting(
+        WorkloadKind::Deployment,
+        "web",
+        &[1, 2],
+        &serde_json::json!({super::ZONE: "b"}),
+    );
     let forecast = cluster.clone().drain(&["n1", "n2"]);
     assert_eq!(reasons(&forecast), [(NoReplicaLeft, false)]);
     assert_eq!(forecast.findings[0].nodes, ["n1", "n2"]);
-    assert!(cluster.max_unavailable(1).drain(&["n1", "n2"]).findings.is_empty());
+    assert!(
+        cluster
+            .max_unavailable(1)
+            .drain(&["n1", "n2"])
+            .findings
+            .is_empty()
+    );
 }
 
 #[test]
@@ -48,7 +84,10 @@ fn pinned_pod_is_pending_unless_its_node_returns() {
     let cluster = Cluster::new(2).pinned(WorkloadKind::Deployment, "web", 1);
     let named = cluster.clone().drain(&["n1"]);
     assert_eq!(rows(&named), [(Pending, Some(0), None)]);
-    assert_eq!(reasons(&named), [(NoReplicaLeft, true), (NoNodeForReplacement, true)]);
+    assert_eq!(
+        reasons(&named),
+        [(NoReplicaLeft, true), (NoNodeForReplacement, true)]
+    );
 
     let rolling = cluster.drain(&[]);
     assert_eq!(rows(&rolling), [(Moved, Some(0), Some(40))]);
@@ -60,21 +99,36 @@ fn pinned_pod_is_pending_unless_its_node_returns() {
 fn downtime_mentions_the_upgrade_only_if_the_pod_waits_for_its_node() {
     let upgrade = "40 s, plus the node's upgrade time, because the replacement waits for the node.";
     let cases = [
-        (Cluster::new(2).pinned(WorkloadKind::Deployment, "web", 1), upgrade),
+        (
+            Cluster::new(2).pinned(WorkloadKind::Deployment, "web", 1),
+            upgrade,
+        ),
         (Cluster::new(2).pinned(PARALLEL, "web", 1), upgrade),
-        (Cluster::new(2).workload(PARALLEL, "web", &[2]), "about 40 s."),
+        (
+            Cluster::new(2).workload(PARALLEL, "web", &[2]),
+            "about 40 s.",
+        ),
     ];
     for (cluster, ending) in cases {
         let forecast = cluster.drain(&[]);
-        assert!(forecast.findings[0].message.ends_with(ending), "{:?}", forecast.findings);
+        assert!(
+            forecast.findings[0].message.ends_with(ending),
+            "{:?}",
+            forecast.findings
+        );
     }
 }
 
 #[test]
 fn downtime_has_the_same_format_as_other_durations() {
     for (seconds, expected) in [(59, "59 s"), (97, "1 min 37 s"), (120, "2 min")] {
-        let cluster = Cluster::new(2).web(&[1]).with(|facts| facts.pods[0].startup_seconds = Some(seconds));
-        assert_eq!(cluster.drain(&["n1"]).findings[0].message, format!("No pod is ready for about {expected}."));
+        let cluster = Cluster::new(2)
+            .web(&[1])
+            .with(|facts| facts.pods[0].startup_seconds = Some(seconds));
+        assert_eq!(
+            cluster.drain(&["n1"]).findings[0].message,
+            format!("No pod is ready for about {expected}.")
+        );
     }
 }
 
@@ -82,15 +136,25 @@ fn downtime_has_the_same_format_as_other_durations() {
 fn surge_node_provides_capacity() {
     let cases = [
         (super::client("kubectl"), ForecastResult::Blocked, None),
-        (super::client("eks"), ForecastResult::Completes, Some("n1-surge")),
+        (
+            super::client("eks"),
+            ForecastResult::Completes,
+            Some("n1-surge"),
+        ),
     ];
     for (client, result, to) in cases {
-        let forecast = Cluster::new(1).web(&[1, 1]).max_unavailable(1).drain_with(client, &["n1"]);
-        assert_eq!((forecast.result, forecast.nodes[0].pods[0].to.as_deref()), (result, to));
-        let warns_of_quota = forecast
-            .warnings
-            .iter()
-            .any(|warning| warning.reason == WarningReason::AssumedSetting && warning.message.contains("cloud quota"));
+        let forecast = Cluster::new(1)
+            .web(&[1, 1])
+            .max_unavailable(1)
+            .drain_with(client, &["n1"]);
+        assert_eq!(
+            (forecast.result, forecast.nodes[0].pods[0].to.as_deref()),
+            (result, to)
+        );
+        let warns_of_quota = forecast.warnings.iter().any(|warning| {
+            warning.reason == WarningReason::AssumedSetting
+                && warning.message.contains("cloud quota")
+        });
         assert_eq!(warns_of_quota, to.is_some());
     }
 }
@@ -102,32 +166,58 @@ fn row_shows_the_most_severe_of_its_findings() {
         (facts.pods[0].has_local_data, facts.pods[0].lacks_pre_stop) = (true, true);
     });
     let forecast = cluster.drain(&["n1"]);
-    assert_eq!(reasons(&forecast), [(WebhookLosesBackends, true), (LocalDataLost, true), (NoPreStop, true)]);
+    assert_eq!(
+        reasons(&forecast),
+        [
+            (WebhookLosesBackends, true),
+            (LocalDataLost, true),
+            (NoPreStop, true)
+        ]
+    );
     assert_eq!(forecast.nodes[0].pods[0].reason, Some(WebhookLosesBackends));
 }
 
 #[test]
 fn terminating_pod_delays_the_drain_without_a_finding() {
-    let cluster = Cluster::new(2).web(&[1]).max_unavailable(0).with(|facts| facts.pods[0].is_terminating = true);
+    let cluster = Cluster::new(2)
+        .web(&[1])
+        .max_unavailable(0)
+        .with(|facts| facts.pods[0].is_terminating = true);
     let forecast = cluster.drain(&["n1"]);
-    assert_eq!((forecast.estimated_seconds, forecast.findings.len()), (Some(30), 0));
+    assert_eq!(
+        (forecast.estimated_seconds, forecast.findings.len()),
+        (Some(30), 0)
+    );
 }
 
 #[test]
 fn race_between_workloads_for_capacity_is_uncertain() {
     // `n2` has capacity for one more pod. The replacement of `api` is placed first.
     let cluster = || Cluster::new(2).workload(WorkloadKind::ReplicaSet, "filler", &[2, 2, 2]);
-    let rivals = cluster().workload(WorkloadKind::Deployment, "api", &[1]).web(&[1]);
+    let rivals = cluster()
+        .workload(WorkloadKind::Deployment, "api", &[1])
+        .web(&[1]);
     let cases = [
-        (cluster().web(&[1, 1]), vec!["n1"], "Deployment/shop/web", true),
+        (
+            cluster().web(&[1, 1]),
+            vec!["n1"],
+            "Deployment/shop/web",
+            true,
+        ),
         (rivals.clone(), vec!["n1"], "Deployment/shop/web", false),
         (rivals, vec!["n1", "n2"], "Deployment/shop/api", false),
     ];
     for (cluster, nodes, workload, is_certain) in cases {
         // kured cordons one node at a time.
         let findings = cluster.drain_with(super::client("kured"), &nodes).findings;
-        let pending = findings.iter().find(|one| one.reason == NoNodeForReplacement && one.workload == workload);
-        assert_eq!(pending.map(|finding| finding.certain), Some(is_certain), "{workload} {nodes:?}");
+        let pending = findings
+            .iter()
+            .find(|one| one.reason == NoNodeForReplacement && one.workload == workload);
+        assert_eq!(
+            pending.map(|finding| finding.certain),
+            Some(is_certain),
+            "{workload} {nodes:?}"
+        );
     }
 }
 
@@ -136,6 +226,9 @@ fn job_can_finish_before_its_node_is_drained() {
     let cluster = Cluster::new(3).workload(WorkloadKind::ReplicaSet, "web", &[1]);
     let cluster = cluster.workload(WorkloadKind::Job, "build", &[2]);
     for (nodes, is_certain) in [(["n2", "n1"], true), (["n1", "n2"], false)] {
-        assert_eq!(reasons(&cluster.clone().drain(&nodes)), [(JobInterrupted, is_certain)]);
+        assert_eq!(
+            reasons(&cluster.clone().drain(&nodes)),
+            [(JobInterrupted, is_certain)]
+        );
     }
 }

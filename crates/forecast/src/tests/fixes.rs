@@ -6,15 +6,29 @@ use crate::WorkloadKind::{Deployment, ReplicaSet};
 use crate::{Drain, NodeSelection, Outage, OutageScope, Query};
 
 fn upgrade() -> Query {
-    Query::Drain(Drain { nodes: NodeSelection::All, ..Drain::default() })
+    Query::Drain(Drain {
+        nodes: NodeSelection::All,
+        ..Drain::default()
+    })
 }
 
 fn outage(scope: OutageScope) -> Query {
-    Query::Outage(Outage { scope, names: Vec::new(), scale_up: false })
+    Query::Outage(Outage {
+        scope,
+        names: Vec::new(),
+        scale_up: false,
+    })
 }
 
 fn downtime_fix(cluster: Cluster, query: &Query) -> String {
-    cluster.run(query).unwrap().findings.into_iter().find(|finding| finding.reason == NoReplicaLeft).unwrap().fix
+    cluster
+        .run(query)
+        .unwrap()
+        .findings
+        .into_iter()
+        .find(|finding| finding.reason == NoReplicaLeft)
+        .unwrap()
+        .fix
 }
 
 fn adds_replica(fix: &str) -> bool {
@@ -23,12 +37,25 @@ fn adds_replica(fix: &str) -> bool {
 
 #[test]
 fn shared_read_write_once_claim_rules_out_a_second_replica() {
-    for query in [upgrade(), outage(OutageScope::Node), outage(OutageScope::Zone)] {
-        for (kind, claim) in [(Deployment, Some("data")), (Deployment, None), (PARALLEL, None)] {
+    for query in [
+        upgrade(),
+        outage(OutageScope::Node),
+        outage(OutageScope::Zone),
+    ] {
+        for (kind, claim) in [
+            (Deployment, Some("data")),
+            (Deployment, None),
+            (PARALLEL, None),
+        ] {
             let cluster = Cluster::new(3).workload(kind, "web", &[1]);
-            let cluster = cluster.with(|facts| facts.workloads[0].exclusive_claim = claim.map(str::to_owned));
+            let cluster =
+                cluster.with(|facts| facts.workloads[0].exclusive_claim = claim.map(str::to_owned));
             let fix = downtime_fix(cluster, &query);
-            assert_eq!(fix.contains("PersistentVolumeClaim data is ReadWriteOnce"), claim.is_some(), "{fix}");
+            assert_eq!(
+                fix.contains("PersistentVolumeClaim data is ReadWriteOnce"),
+                claim.is_some(),
+                "{fix}"
+            );
             assert_eq!(adds_replica(&fix), claim.is_none(), "{fix}");
         }
     }
@@ -38,10 +65,18 @@ fn shared_read_write_once_claim_rules_out_a_second_replica() {
 fn downtime_fix_addresses_why_the_replacement_has_no_node() {
     let pinned = || Cluster::new(3).pinned(Deployment, "web", 1);
     let zonal = Cluster::new(3).selecting(Deployment, "web", &[1], &json!({ZONE: "a"}));
-    let full = || Cluster::new(2).web(&[1]).workload(ReplicaSet, "filler", &[2, 2, 2, 2]);
+    let full = || {
+        Cluster::new(2)
+            .web(&[1])
+            .workload(ReplicaSet, "filler", &[2, 2, 2, 2])
+    };
     let cases = [
         (pinned(), upgrade(), "# No other node matches"),
-        (pinned(), outage(OutageScope::Node), "# No other node matches"),
+        (
+            pinned(),
+            outage(OutageScope::Node),
+            "# No other node matches",
+        ),
         (zonal, outage(OutageScope::Zone), "# No other node matches"),
         (full(), upgrade(), "# Add a node"),
         (full(), outage(OutageScope::Node), "# Add spare capacity"),
@@ -55,29 +90,50 @@ fn downtime_fix_addresses_why_the_replacement_has_no_node() {
 #[test]
 fn opt_in_is_suggested_only_if_the_replacement_fits() {
     for (selector, fits) in [(json!({}), true), (json!({HOSTNAME: "n1"}), false)] {
-        let closed = Cluster::new(2).selecting(Deployment, "web", &[1], &selector).max_unavailable(0);
+        let closed = Cluster::new(2)
+            .selecting(Deployment, "web", &[1], &selector)
+            .max_unavailable(0);
         let closed = closed.with(|facts| facts.workloads[0].opt_in = Some(super::DETACH));
         let overlapping = closed.clone().budget("other", json!({"maxUnavailable": 1}));
-        for (cluster, reason, is_opt_in) in [(closed, BudgetAllowsNone, fits), (overlapping, MultipleBudgets, false)] {
+        for (cluster, reason, is_opt_in) in [
+            (closed, BudgetAllowsNone, fits),
+            (overlapping, MultipleBudgets, false),
+        ] {
             let forecast = cluster.drain(&["n1"]);
             let finding = &forecast.findings[0];
-            assert_eq!((finding.reason, finding.fix.contains("belay.dev/handover=Auto")), (reason, is_opt_in));
+            assert_eq!(
+                (
+                    finding.reason,
+                    finding.fix.contains("belay.dev/handover=Auto")
+                ),
+                (reason, is_opt_in)
+            );
         }
     }
 }
 
 #[test]
 fn outage_fix_spreads_at_least_two_replicas() {
-    for (kind, nodes, ending) in
-        [(Deployment, &[1][..], "[pod-template-hash]}]}}"), (PARALLEL, &[1, 2], "[controller-revision-hash]}]}}")]
-    {
-        let fix = downtime_fix(Cluster::new(3).workload(kind, "web", nodes), &outage(OutageScope::Zone));
+    for (kind, nodes, ending) in [
+        (Deployment, &[1][..], "[pod-template-hash]}]}}"),
+        (PARALLEL, &[1, 2], "[controller-revision-hash]}]}}"),
+    ] {
+        let fix = downtime_fix(
+            Cluster::new(3).workload(kind, "web", nodes),
+            &outage(OutageScope::Zone),
+        );
         assert_eq!(fix.contains("\n  replicas: 2\n"), nodes.len() == 1, "{fix}");
         assert!(fix.contains(ZONE) && fix.contains(ending), "{fix}");
     }
     // One of the two zones always has the majority of three members.
-    let fix = downtime_fix(Cluster::new(3).workload(PARALLEL, "web", &[1, 1, 2]), &outage(OutageScope::Zone));
-    assert!(fix.ends_with("the workload gets QuorumLost.") && !fix.contains("DoNotSchedule"), "{fix}");
+    let fix = downtime_fix(
+        Cluster::new(3).workload(PARALLEL, "web", &[1, 1, 2]),
+        &outage(OutageScope::Zone),
+    );
+    assert!(
+        fix.ends_with("the workload gets QuorumLost.") && !fix.contains("DoNotSchedule"),
+        "{fix}"
+    );
 }
 
 #[test]
@@ -87,5 +143,8 @@ fn fix_that_relaxes_the_budget_of_the_only_pod_states_the_downtime() {
         facts.workloads[0].is_recreated = true;
     });
     let fix = cluster.drain(&["n1"]).findings[0].fix.replace("\n# ", " ");
-    assert!(fix.contains("This accepts downtime") && fix.contains("stops the only pod"), "{fix}");
+    assert!(
+        fix.contains("This accepts downtime") && fix.contains("stops the only pod"),
+        "{fix}"
+    );
 }

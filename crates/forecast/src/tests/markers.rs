@@ -20,7 +20,11 @@ fn labeled(value: &str) -> Value {
 
 /// Creates a workload `web` with a pod on each of two nodes.
 fn web(kind: WorkloadKind, overrides: Value) -> Cluster {
-    Cluster { pod_overrides: Some(overrides), ..Cluster::new(2) }.workload(kind, "web", &[1, 2])
+    Cluster {
+        pod_overrides: Some(overrides),
+        ..Cluster::new(2)
+    }
+    .workload(kind, "web", &[1, 2])
 }
 
 #[test]
@@ -28,44 +32,89 @@ fn marker_blocks_only_the_clients_that_respect_it() {
     use WorkloadKind::{DaemonSet, Deployment, Job};
 
     let cases = [
-        ("karpenter", Deployment, annotated("true"), Blocked, vec![(DoNotDisrupt, true)]),
-        ("karpenter", DaemonSet, annotated("true"), Blocked, vec![(DoNotDisrupt, true)]),
-        ("karpenter", Job, annotated("true"), Blocked, vec![(DoNotDisrupt, false)]),
+        (
+            "karpenter",
+            Deployment,
+            annotated("true"),
+            Blocked,
+            vec![(DoNotDisrupt, true)],
+        ),
+        (
+            "karpenter",
+            DaemonSet,
+            annotated("true"),
+            Blocked,
+            vec![(DoNotDisrupt, true)],
+        ),
+        (
+            "karpenter",
+            Job,
+            annotated("true"),
+            Blocked,
+            vec![(DoNotDisrupt, false)],
+        ),
         ("karpenter", Deployment, annotated("30m"), Drained, vec![]),
-        ("karpenter", Deployment, labeled("wait-completed"), Drained, vec![]),
+        (
+            "karpenter",
+            Deployment,
+            labeled("wait-completed"),
+            Drained,
+            vec![],
+        ),
         ("kubectl", Deployment, annotated("true"), Drained, vec![]),
-        ("cluster-api", Deployment, labeled("wait-completed"), Blocked, vec![(DoNotDisrupt, true)]),
+        (
+            "cluster-api",
+            Deployment,
+            labeled("wait-completed"),
+            Blocked,
+            vec![(DoNotDisrupt, true)],
+        ),
     ];
     for (flag, kind, overrides, result, findings) in cases {
         let forecast = web(kind, overrides.clone()).drain_with(client(flag), &["n1"]);
-        assert_eq!((forecast.nodes[0].result, reasons(&forecast)), (result, findings), "{flag} {overrides}");
+        assert_eq!(
+            (forecast.nodes[0].result, reasons(&forecast)),
+            (result, findings),
+            "{flag} {overrides}"
+        );
     }
 }
 
 #[test]
 fn karpenter_waits_until_the_duration_has_elapsed() {
-    let forecast = web(WorkloadKind::Deployment, annotated("90m")).drain_with(client("karpenter"), &["n1"]);
-    assert_eq!(rows(&forecast), [(PodOutcome::Waits, Some(1800), Some(1810))]);
+    let forecast =
+        web(WorkloadKind::Deployment, annotated("90m")).drain_with(client("karpenter"), &["n1"]);
+    assert_eq!(
+        rows(&forecast),
+        [(PodOutcome::Waits, Some(1800), Some(1810))]
+    );
 }
 
 #[test]
 fn duration_without_a_start_time_is_uncertain() {
     let mut overrides = annotated("90m");
     overrides["status"] = json!({"startTime": null});
-    let forecast = web(WorkloadKind::Deployment, overrides).drain_with(client("karpenter"), &["n1"]);
-    assert!(reasons(&forecast).contains(&(DoNotDisrupt, false)), "{forecast:?}");
+    let forecast =
+        web(WorkloadKind::Deployment, overrides).drain_with(client("karpenter"), &["n1"]);
+    assert!(
+        reasons(&forecast).contains(&(DoNotDisrupt, false)),
+        "{forecast:?}"
+    );
 }
 
 #[test]
 fn budget_does_not_apply_to_a_pod_that_is_removed_with_its_node() {
-    let tolerating = json!({"spec": {"tolerations": [{"key": "karpenter.sh/disrupted", "operator": "Exists"}]}});
+    let tolerating =
+        json!({"spec": {"tolerations": [{"key": "karpenter.sh/disrupted", "operator": "Exists"}]}});
     let cases = [
         ("karpenter", tolerating.clone(), Drained),
         ("kubectl", tolerating, Blocked),
         ("cluster-api", labeled("skip"), Drained),
     ];
     for (flag, overrides, expected) in cases {
-        let forecast = web(WorkloadKind::Deployment, overrides).max_unavailable(0).drain_with(client(flag), &["n1"]);
+        let forecast = web(WorkloadKind::Deployment, overrides)
+            .max_unavailable(0)
+            .drain_with(client(flag), &["n1"]);
         assert_eq!(forecast.nodes[0].result, expected, "{flag}");
     }
 }
@@ -73,16 +122,27 @@ fn budget_does_not_apply_to_a_pod_that_is_removed_with_its_node() {
 #[test]
 fn karpenter_deletes_pods_within_the_termination_grace_period() {
     let cases = [
-        ("karpenter", Forced, Some(3600), vec![(BudgetAllowsNone, true), (NoReplicaLeft, true)]),
+        (
+            "karpenter",
+            Forced,
+            Some(3600),
+            vec![(BudgetAllowsNone, true), (NoReplicaLeft, true)],
+        ),
         ("cluster-api", Blocked, None, vec![(BudgetAllowsNone, true)]),
     ];
     for (flag, result, seconds, findings) in cases {
         let mut cluster = Cluster::new(2).web(&[1]).max_unavailable(0);
         let claim = json!({"metadata": {"name": "claim"}, "spec": {"terminationGracePeriod": "1h"},
             "status": {"providerID": "n1"}});
-        cluster.builder.add_object(Object::NodeClaim(serde_json::from_value(claim).unwrap()));
+        cluster
+            .builder
+            .add_object(Object::NodeClaim(serde_json::from_value(claim).unwrap()));
         let forecast = cluster.drain_with(client(flag), &["n1"]);
         let node = &forecast.nodes[0];
-        assert_eq!((node.result, node.estimated_seconds, reasons(&forecast)), (result, seconds, findings), "{flag}");
+        assert_eq!(
+            (node.result, node.estimated_seconds, reasons(&forecast)),
+            (result, seconds, findings),
+            "{flag}"
+        );
     }
 }

@@ -21,7 +21,9 @@ use kube::api::DynamicObject;
 
 use super::health::Health;
 use super::labels::apply_opt_out;
-use super::observed::{BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up, recreation};
+use super::observed::{
+    BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up, recreation,
+};
 use crate::forecast::installation::Installation;
 use crate::forecast::warnings;
 use crate::input::Input;
@@ -55,19 +57,46 @@ impl Dump {
             installation.add_namespace(namespace.metadata());
         }
         let omissions = omissions(&cluster, &installation);
-        let now = cluster.info.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
-        let Installation { state, namespace: belay_namespace, mut config, settings, .. } = installation;
+        let now = cluster
+            .info
+            .header
+            .as_ref()
+            .and_then(|header| header.taken_at)
+            .unwrap_or_else(Clock::wall);
+        let Installation {
+            state,
+            namespace: belay_namespace,
+            mut config,
+            settings,
+            ..
+        } = installation;
         config.eviction_hold.excluded_namespaces = settings.rules.excluded_namespaces;
-        Ok(Self { cluster, now, config, belay_namespace, is_installed: state != BelayState::NotInstalled, omissions })
+        Ok(Self {
+            cluster,
+            now,
+            config,
+            belay_namespace,
+            is_installed: state != BelayState::NotInstalled,
+            omissions,
+        })
     }
 
     pub(super) fn pod(&self, namespace: &str, name: &str) -> anyhow::Result<ObservedPod> {
-        let Namespace { settings, index, pods, budgets, warnings, .. } =
-            self.namespace(namespace, self.config.eviction_hold.enabled)?;
+        let Namespace {
+            settings,
+            index,
+            pods,
+            budgets,
+            warnings,
+            ..
+        } = self.namespace(namespace, self.config.eviction_hold.enabled)?;
         let object = pods.into_iter().find(|pod| pod.metadata.name == name);
-        let object = object.with_context(|| format!("cannot read the pod {namespace}/{name}: not in the input"))?;
+        let object = object
+            .with_context(|| format!("cannot read the pod {namespace}/{name}: not in the input"))?;
         anyhow::ensure!(
-            BusyRules::compile(&self.config)?.selecting(&object.metadata, &settings).is_none(),
+            BusyRules::compile(&self.config)?
+                .selecting(&object.metadata, &settings)
+                .is_none(),
             "a busy rule selects the pod {namespace}/{name}, and --from omits the fields that rules read; run the \
              command against the cluster"
         );
@@ -81,7 +110,8 @@ impl Dump {
         }
         unread.extend(self.unread_admission(&object));
         unread.extend_from_slice(&self.omissions);
-        let Input { builder, .. } = Input::with_builder(Builder::for_evictions(), self.cluster.clone(), &mut |_| {})?;
+        let Input { builder, .. } =
+            Input::with_builder(Builder::for_evictions(), self.cluster.clone(), &mut |_| {})?;
         Ok(ObservedPod {
             budgets: project::removers::budgets(&subset, &budgets),
             controller_is_missing: false,
@@ -99,10 +129,22 @@ impl Dump {
     }
 
     /// Reads the workloads of a namespace. `name` is the qualified name of the requested one.
-    pub(super) fn workload(&self, namespace: &str, name: &str) -> anyhow::Result<ObservedWorkloads> {
-        let Namespace { settings, index, pods, budgets, quotas, warnings } = self.namespace(namespace, true)?;
+    pub(super) fn workload(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> anyhow::Result<ObservedWorkloads> {
+        let Namespace {
+            settings,
+            index,
+            pods,
+            budgets,
+            quotas,
+            warnings,
+        } = self.namespace(namespace, true)?;
         let sample = index.quota_sample(&WorkloadKey::new(namespace, name));
-        let sample = sample.and_then(|sample| pods.iter().find(|pod| *pod.metadata.name == *sample));
+        let sample =
+            sample.and_then(|sample| pods.iter().find(|pod| *pod.metadata.name == *sample));
         Ok(ObservedWorkloads {
             quota_rejection: sample.and_then(|pod| rejects_another_pod(&quotas, &pod.spec)),
             pods: pods.iter().map(PodSubset::from).collect(),
@@ -118,7 +160,8 @@ impl Dump {
 
     /// Reads the inputs of node ranking, and ranks the nodes.
     pub(super) fn ranking(&self) -> anyhow::Result<ObservedCluster> {
-        let exclusions = BusyRules::compile(&self.config)?.cost_exclusions(&self.config, &self.belay_namespace);
+        let exclusions =
+            BusyRules::compile(&self.config)?.cost_exclusions(&self.config, &self.belay_namespace);
         let (costs, related, now) = (&self.config.deletion_cost, &self.cluster.related, self.now);
         let mut cluster = cost::cluster::Cluster::new(costs.options(), costs.initial_pause());
         for set in related.workloads(RelatedKind::ReplicaSet) {
@@ -130,17 +173,25 @@ impl Dump {
         for deployment in related.workloads(RelatedKind::Deployment) {
             cluster.put_deployment(project::cost::deployment(&(&deployment).into()));
         }
-        self.cluster.clone().for_each_object(&mut |object| match object {
-            Object::Node(node) => cluster.put_node(project::cost::node(&(&*node).into(), now)),
-            Object::Pod(pod) => {
-                cluster.put_pod(project::cost::pod(&PodSubset::with_restarts(&pod), &exclusions, now), now);
-            }
-            Object::PodDisruptionBudget(budget) => {
-                cluster.put_budget(project::cost::budget(&subset::budget(&budget), now));
-            }
-            _ => {}
-        })?;
-        for object in self.cluster.select(|kind, _, _| matches!(kind, Kind::NodeClaim | Kind::NodePool))? {
+        self.cluster
+            .clone()
+            .for_each_object(&mut |object| match object {
+                Object::Node(node) => cluster.put_node(project::cost::node(&(&*node).into(), now)),
+                Object::Pod(pod) => {
+                    cluster.put_pod(
+                        project::cost::pod(&PodSubset::with_restarts(&pod), &exclusions, now),
+                        now,
+                    );
+                }
+                Object::PodDisruptionBudget(budget) => {
+                    cluster.put_budget(project::cost::budget(&subset::budget(&budget), now));
+                }
+                _ => {}
+            })?;
+        for object in self
+            .cluster
+            .select(|kind, _, _| matches!(kind, Kind::NodeClaim | Kind::NodePool))?
+        {
             // The controller watches Karpenter's kinds without a type, so that is what its projections take.
             let untyped: DynamicObject = serde_json::from_value(serde_json::to_value(&object)?)?;
             if object.kind() == Kind::NodeClaim {
@@ -153,7 +204,12 @@ impl Dump {
         cluster.reconcile(now);
         let omitted = "the ConsolidationPlan, and the spread and opt-outs of ReplicaSets: --from omits them, so the \
                        controller's ranks can differ";
-        let unread = self.omissions.iter().cloned().chain([omitted.to_owned()]).collect();
+        let unread = self
+            .omissions
+            .iter()
+            .cloned()
+            .chain([omitted.to_owned()])
+            .collect();
         Ok(ObservedCluster {
             cluster,
             options: costs.options(),
@@ -170,7 +226,8 @@ impl Dump {
         let index = Index::new(Vec::new()).with_controller(controller);
         let mut sink = IndexSink(index.clone());
         let mut settings = Settings::from_config(&self.config, &self.belay_namespace);
-        let (mut pods, mut budgets, mut quotas, mut warnings) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let (mut pods, mut budgets, mut quotas, mut warnings) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let (mut claims, mut nodes) = (Vec::new(), Vec::new());
         let is_needed = |kind, namespace: &str, object: &str| match kind {
             Kind::Namespace => object == name,
@@ -182,59 +239,134 @@ impl Dump {
         for object in self.cluster.select(is_needed)? {
             match object {
                 Object::Namespace(namespace) => {
-                    warnings.extend(apply_opt_out(&mut settings, name, &namespace.metadata.labels));
+                    warnings.extend(apply_opt_out(
+                        &mut settings,
+                        name,
+                        &namespace.metadata.labels,
+                    ));
                 }
                 Object::Pod(pod) => pods.push(*pod),
                 Object::PodDisruptionBudget(budget) => budgets.push(subset::budget(&budget)),
                 Object::ResourceQuota(quota) => quotas.push(*quota),
-                Object::PersistentVolumeClaim(claim) => claims.push(project::claim(&(&*claim).into())),
-                Object::Node(node) => nodes.push(ObservedNode { view: project::node(&(&*node).into()), at: self.now }),
+                Object::PersistentVolumeClaim(claim) => {
+                    claims.push(project::claim(&(&*claim).into()))
+                }
+                Object::Node(node) => nodes.push(ObservedNode {
+                    view: project::node(&(&*node).into()),
+                    at: self.now,
+                }),
                 _ => {}
             }
         }
-        sink.replace(pods.iter().map(|pod| project::pod(&PodSubset::with_restarts(pod), false)).collect());
+        sink.replace(
+            pods.iter()
+                .map(|pod| project::pod(&PodSubset::with_restarts(pod), false))
+                .collect(),
+        );
         if with_handover_objects {
             self.load_related(&index, name);
             sink.replace(claims);
             sink.replace(nodes);
         }
-        Ok(Namespace { settings, index, pods, budgets, quotas, warnings })
+        Ok(Namespace {
+            settings,
+            index,
+            pods,
+            budgets,
+            quotas,
+            warnings,
+        })
     }
 
     /// Loads the namespace's workloads, policies and autoscalers, and Belay's controller.
     fn load_related(&self, index: &Index, namespace: &str) {
         let related = &self.cluster.related;
         let is_local = |object: &Meta| object.namespace == namespace;
-        let workloads = |kind| related.workloads(kind).filter(|one: &Workload| is_local(&one.metadata));
+        let workloads = |kind| {
+            related
+                .workloads(kind)
+                .filter(|one: &Workload| is_local(&one.metadata))
+        };
         let mut sink = IndexSink(index.clone());
-        sink.replace(workloads(RelatedKind::ReplicaSet).map(|set| project::replica_set(&(&set).into())).collect());
+        sink.replace(
+            workloads(RelatedKind::ReplicaSet)
+                .map(|set| project::replica_set(&(&set).into()))
+                .collect(),
+        );
         let controller = WorkloadKey::for_controller(&self.config, &self.belay_namespace);
-        let deployments = related.workloads(RelatedKind::Deployment).filter(|Workload { metadata, .. }| {
-            is_local(metadata) || WorkloadKey::new(&metadata.namespace, &metadata.name) == controller
-        });
-        sink.replace(deployments.map(|deployment| project::deployment(&(&deployment).into())).collect());
-        sink.replace(workloads(RelatedKind::Rollout).map(|one| project::rollout::from_workload(&one)).collect());
-        sink.replace(workloads(RelatedKind::StatefulSet).map(|set| project::stateful_set(&(&set).into())).collect());
-        let policies = related.policies().filter(|policy| is_local(&policy.metadata));
-        sink.replace(policies.map(|policy| populate::policy(&subset::handover_policy(&policy))).collect());
-        let scalers = |kind| related.scalers(kind).filter(|scaler| is_local(&scaler.metadata));
+        let deployments =
+            related
+                .workloads(RelatedKind::Deployment)
+                .filter(|Workload { metadata, .. }| {
+                    is_local(metadata)
+                        || WorkloadKey::new(&metadata.namespace, &metadata.name) == controller
+                });
+        sink.replace(
+            deployments
+                .map(|deployment| project::deployment(&(&deployment).into()))
+                .collect(),
+        );
+        sink.replace(
+            workloads(RelatedKind::Rollout)
+                .map(|one| project::rollout::from_workload(&one))
+                .collect(),
+        );
+        sink.replace(
+            workloads(RelatedKind::StatefulSet)
+                .map(|set| project::stateful_set(&(&set).into()))
+                .collect(),
+        );
+        let policies = related
+            .policies()
+            .filter(|policy| is_local(&policy.metadata));
+        sink.replace(
+            policies
+                .map(|policy| populate::policy(&subset::handover_policy(&policy)))
+                .collect(),
+        );
+        let scalers = |kind| {
+            related
+                .scalers(kind)
+                .filter(|scaler| is_local(&scaler.metadata))
+        };
         let horizontal = scalers(RelatedKind::HorizontalPodAutoscaler);
-        AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler }
-            .replace(horizontal.map(|scaler| project::autoscaler::horizontal(&(&scaler).into())).collect());
+        AutoscalerSink {
+            index: index.clone(),
+            scaler_kind: ScalerKind::HorizontalPodAutoscaler,
+        }
+        .replace(
+            horizontal
+                .map(|scaler| project::autoscaler::horizontal(&(&scaler).into()))
+                .collect(),
+        );
         let scaled = scalers(RelatedKind::ScaledObject);
-        AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::ScaledObject }
-            .replace(scaled.map(|scaler| project::autoscaler::from_scaled_object(&scaler)).collect());
+        AutoscalerSink {
+            index: index.clone(),
+            scaler_kind: ScalerKind::ScaledObject,
+        }
+        .replace(
+            scaled
+                .map(|scaler| project::autoscaler::from_scaled_object(&scaler))
+                .collect(),
+        );
     }
 
     fn health(&self, index: &Index) -> Health {
-        Health::in_dump(&self.config, &self.belay_namespace, index, self.is_installed)
+        Health::in_dump(
+            &self.config,
+            &self.belay_namespace,
+            index,
+            self.is_installed,
+        )
     }
 
     /// Returns whether the dump has a controller of a built-in kind.
     fn contains(&self, kind: &GroupKind, namespace: &str, name: &str) -> anyhow::Result<bool> {
         if let Some(related) = RelatedKind::find(&kind.group, &kind.kind) {
             let mut sets = self.cluster.related.workloads(related);
-            return Ok(sets.any(|set| set.metadata.namespace == namespace && set.metadata.name == name));
+            return Ok(
+                sets.any(|set| set.metadata.namespace == namespace && set.metadata.name == name)
+            );
         }
         let is_wanted = |its: Kind, its_namespace: &str, its_name: &str| {
             (its.name(), its_namespace, its_name) == (&*kind.kind, namespace, name)
@@ -247,33 +379,53 @@ impl Dump {
         let kinds = [
             (Kind::ResourceQuota, true),
             (Kind::LimitRange, true),
-            (Kind::PriorityClass, !pod.spec.priority_class_name.is_empty()),
+            (
+                Kind::PriorityClass,
+                !pod.spec.priority_class_name.is_empty(),
+            ),
             (Kind::RuntimeClass, !pod.spec.runtime_class_name.is_empty()),
         ];
-        let unread = kinds.into_iter().filter(|(kind, applies)| *applies && !self.cluster.info.has_read(*kind));
+        let unread = kinds
+            .into_iter()
+            .filter(|(kind, applies)| *applies && !self.cluster.info.has_read(*kind));
         let names: Vec<&str> = unread.map(|(kind, _)| kind.name()).collect();
-        (pod.eviction_state().needs_another_node() && !names.is_empty())
-            .then(|| format!("{}: not in the input, and they can reject the replacement pod", names.join(", ")))
+        (pod.eviction_state().needs_another_node() && !names.is_empty()).then(|| {
+            format!(
+                "{}: not in the input, and they can reject the replacement pod",
+                names.join(", ")
+            )
+        })
     }
 }
 
 fn omissions(cluster: &Cluster, installation: &Installation) -> Vec<String> {
     let always = "holds in progress, Belay's health and records, the healthy pod counts of budgets, and annotations \
                   for the descheduler and CAST AI: --from omits them";
-    let objects = [Kind::Namespace, Kind::PodDisruptionBudget].into_iter().filter(|kind| !cluster.info.has_read(*kind));
+    let objects = [Kind::Namespace, Kind::PodDisruptionBudget]
+        .into_iter()
+        .filter(|kind| !cluster.info.has_read(*kind));
     let related = [
         RelatedKind::Deployment,
         RelatedKind::ReplicaSet,
         RelatedKind::HorizontalPodAutoscaler,
         RelatedKind::HandoverPolicy,
     ];
-    let related = related.into_iter().filter(|kind| !cluster.related.has_read(*kind));
-    let kinds: Vec<&str> = objects.map(Kind::name).chain(related.map(RelatedKind::name)).collect();
+    let related = related
+        .into_iter()
+        .filter(|kind| !cluster.related.has_read(*kind));
+    let kinds: Vec<&str> = objects
+        .map(Kind::name)
+        .chain(related.map(RelatedKind::name))
+        .collect();
     let kinds = (!kinds.is_empty()).then(|| format!("{}: not in the input", kinds.join(", ")));
     let warnings = warnings::missing_input(&cluster.related, installation)
         .into_iter()
         .chain(warnings::anonymised(&cluster.info))
         .chain(installation.warnings())
         .chain(cluster.info.input_warnings());
-    [always.to_owned()].into_iter().chain(kinds).chain(warnings.map(|warning| warning.message)).collect()
+    [always.to_owned()]
+        .into_iter()
+        .chain(kinds)
+        .chain(warnings.map(|warning| warning.message))
+        .collect()
 }

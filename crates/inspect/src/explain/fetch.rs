@@ -21,7 +21,8 @@ use belay_cluster::settings::Settings;
 use belay_cluster::watch::Sink;
 use belay_cluster::watch::discovery::{Resources, look_up};
 use belay_cluster::watch::subset::{
-    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset,
+    ReplicationControllerSubset,
 };
 use belay_decide::busy::{BusyPod, Rule};
 use belay_decide::cost::cluster::Cluster;
@@ -40,7 +41,9 @@ use serde::de::DeserializeOwned;
 
 use super::health::Health;
 use super::labels::apply_opt_out;
-use super::observed::{BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up};
+use super::observed::{
+    BusyRules, ObservedCluster, ObservedPod, ObservedWorkloads, controller_to_look_up,
+};
 use crate::advice::with_advice;
 use crate::related::list_related;
 
@@ -51,7 +54,11 @@ const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
 const CONFIG_KEY: &str = "config.yaml";
 
 /// Loads Belay's configuration from `file`, or from the ConfigMap in `namespace`.
-pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str) -> anyhow::Result<Config> {
+pub(super) async fn config(
+    client: &Client,
+    file: Option<&Path>,
+    namespace: &str,
+) -> anyhow::Result<Config> {
     if let Some(file) = file {
         let text = belay_snapshot::read_to_string(file)?;
         let mut config = Config::parse_values(file, &text)?;
@@ -65,17 +72,28 @@ pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str
         return Ok(config);
     }
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
-    let listed = maps.list(&ListParams::default().labels(PART_OF_LABEL)).await.map_err(|error| with_advice(&error));
+    let listed = maps
+        .list(&ListParams::default().labels(PART_OF_LABEL))
+        .await
+        .map_err(|error| with_advice(&error));
     let config_maps = listed.with_context(|| {
         format!("cannot read Belay's configuration in namespace {namespace} (use --config to read it from a file)")
     })?;
-    let texts = config_maps.items.into_iter().filter_map(|map| map.data?.remove(CONFIG_KEY)).collect::<Vec<_>>();
+    let texts = config_maps
+        .items
+        .into_iter()
+        .filter_map(|map| map.data?.remove(CONFIG_KEY))
+        .collect::<Vec<_>>();
     match texts.as_slice() {
         [text] => Ok(Config::parse(Path::new("in the cluster"), text)?),
         [] => {
-            bail!("Belay's ConfigMap was not found in namespace {namespace}; set --belay-namespace or --config")
+            bail!(
+                "Belay's ConfigMap was not found in namespace {namespace}; set --belay-namespace or --config"
+            )
         }
-        _ => bail!("found several Belay ConfigMaps in namespace {namespace}; specify a file with --config"),
+        _ => bail!(
+            "found several Belay ConfigMaps in namespace {namespace}; specify a file with --config"
+        ),
     }
 }
 
@@ -88,19 +106,46 @@ pub(super) async fn workload(
     name: &str,
 ) -> ObservedWorkloads {
     let mut fetcher = Fetcher::new(client, namespace);
-    let index = Index::new(Vec::new()).with_controller(WorkloadKey::for_controller(config, belay_namespace));
+    let index = Index::new(Vec::new())
+        .with_controller(WorkloadKey::for_controller(config, belay_namespace));
     let (pods, _) = fetcher.load_index(&index, true).await;
     let hidden_by = fetcher.unread.first().cloned();
     let settings = fetcher.settings(config, belay_namespace).await;
-    fetcher.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
+    fetcher
+        .load_controller(&index, WorkloadKey::for_controller(config, belay_namespace))
+        .await;
     let budgets = fetcher.list("PodDisruptionBudgets").await;
-    let quota_rejection = fetcher.quota_rejection(&index, name).await.unwrap_or_else(|error| {
-        fetcher.add_unread("ResourceQuotas", &error);
-        None
-    });
-    let Fetcher { warnings, mut unread, .. } = fetcher;
-    let health = Health::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
-    ObservedWorkloads { settings, index, pods, budgets, quota_rejection, health, warnings, hidden_by, unread }
+    let quota_rejection = fetcher
+        .quota_rejection(&index, name)
+        .await
+        .unwrap_or_else(|error| {
+            fetcher.add_unread("ResourceQuotas", &error);
+            None
+        });
+    let Fetcher {
+        warnings,
+        mut unread,
+        ..
+    } = fetcher;
+    let health = Health::read(
+        client,
+        config,
+        belay_namespace,
+        (&index, namespace),
+        &mut unread,
+    )
+    .await;
+    ObservedWorkloads {
+        settings,
+        index,
+        pods,
+        budgets,
+        quota_rejection,
+        health,
+        warnings,
+        hidden_by,
+        unread,
+    }
 }
 
 /// Reads a pod and its related objects.
@@ -112,37 +157,63 @@ pub(super) async fn pod(
     name: &str,
 ) -> anyhow::Result<ObservedPod> {
     let mut fetcher = Fetcher::new(client, namespace);
-    let full = fetcher.api(Kind::Pod).get(name).await.map_err(|error| with_advice(&error));
+    let full = fetcher
+        .api(Kind::Pod)
+        .get(name)
+        .await
+        .map_err(|error| with_advice(&error));
     let full = full.with_context(|| format!("cannot read the pod {namespace}/{name}"))?;
     let parsed = read::<Pod>(&full).and_then(|object| Ok((object, read::<PodSubset>(&full)?)));
-    let (object, subset) = parsed.with_context(|| format!("cannot parse the pod {namespace}/{name}"))?;
+    let (object, subset) =
+        parsed.with_context(|| format!("cannot parse the pod {namespace}/{name}"))?;
     let busy = BusyRules::compile(config)?;
     let settings = fetcher.settings(config, belay_namespace).await;
     let rule_index = busy.selecting(&object.metadata, &settings);
-    let index = Index::new(busy.rules).with_controller(WorkloadKey::for_controller(config, belay_namespace));
+    let index = Index::new(busy.rules)
+        .with_controller(WorkloadKey::for_controller(config, belay_namespace));
 
-    let (_, mut holds) = fetcher.load_index(&index, config.eviction_hold.enabled).await;
+    let (_, mut holds) = fetcher
+        .load_index(&index, config.eviction_hold.enabled)
+        .await;
     if config.eviction_hold.enabled {
-        fetcher.load_controller(&index, WorkloadKey::for_controller(config, belay_namespace)).await;
+        fetcher
+            .load_controller(&index, WorkloadKey::for_controller(config, belay_namespace))
+            .await;
     }
-    let governed = match rule_index.and_then(|position| Some((position, index.rules().get(position)?))) {
-        Some((selected_index, rule)) => {
-            let pod = project::busy::pod(&full, rule, Clock::wall());
-            let live = fetcher.read_rule_inputs(rule, &pod).await;
-            if let Err(problem) = &live {
-                fetcher.unread.push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
+    let governed =
+        match rule_index.and_then(|position| Some((position, index.rules().get(position)?))) {
+            Some((selected_index, rule)) => {
+                let pod = project::busy::pod(&full, rule, Clock::wall());
+                let live = fetcher.read_rule_inputs(rule, &pod).await;
+                if let Err(problem) = &live {
+                    fetcher
+                        .unread
+                        .push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
+                }
+                Some((selected_index, pod, live))
             }
-            Some((selected_index, pod, live))
-        }
-        None => None,
-    };
+            None => None,
+        };
     holds.retain(|hold| hold.spec.victim_uid == object.metadata.uid);
-    let budgets = fetcher.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
+    let budgets = fetcher
+        .list::<PodDisruptionBudget>("PodDisruptionBudgets")
+        .await;
     let budgets = project::removers::budgets(&subset, &budgets);
     let controller_is_missing = fetcher.is_controller_missing(&subset).await;
     let recreation = Box::pin(fetcher.recreation(&object)).await;
-    let Fetcher { warnings, mut unread, .. } = fetcher;
-    let health = Health::read(client, config, belay_namespace, (&index, namespace), &mut unread).await;
+    let Fetcher {
+        warnings,
+        mut unread,
+        ..
+    } = fetcher;
+    let health = Health::read(
+        client,
+        config,
+        belay_namespace,
+        (&index, namespace),
+        &mut unread,
+    )
+    .await;
     Ok(ObservedPod {
         object,
         subset,
@@ -181,24 +252,36 @@ pub(super) async fn cluster(
     }
     let mut unread = Vec::new();
     match list_paged(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
-        Ok(sets) => sets.iter().for_each(|set| cluster.put_set(project::cost::replication_controller(set).0)),
+        Ok(sets) => sets
+            .iter()
+            .for_each(|set| cluster.put_set(project::cost::replication_controller(set).0)),
         Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
     }
     match list_paged(&Api::<DeploymentSubset>::all(client.clone())).await {
-        Ok(deployments) => deployments.iter().for_each(|item| cluster.put_deployment(project::cost::deployment(item))),
+        Ok(deployments) => deployments
+            .iter()
+            .for_each(|item| cluster.put_deployment(project::cost::deployment(item))),
         Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
     }
     match list_paged(&Api::<PodDisruptionBudget>::all(client.clone())).await {
-        Ok(budgets) => budgets.iter().for_each(|budget| cluster.put_budget(project::cost::budget(budget, now))),
+        Ok(budgets) => budgets
+            .iter()
+            .for_each(|budget| cluster.put_budget(project::cost::budget(budget, now))),
         Err(error) => unread.push(format!("PodDisruptionBudgets: {}", describe(&error))),
     }
     match list_karpenter(client, "NodeClaim").await {
-        Ok(claims) => claims.iter().for_each(|claim| cluster.put_claim(project::cost::claim(claim))),
+        Ok(claims) => claims
+            .iter()
+            .for_each(|claim| cluster.put_claim(project::cost::claim(claim))),
         Err(problem) => unread.push(format!("NodeClaims: {problem}")),
     }
     match list_karpenter(client, "NodePool").await {
         Ok(pools) => {
-            for Pool { name, never_consolidates: is_never_consolidated } in pools.iter().map(project::cost::pool) {
+            for Pool {
+                name,
+                never_consolidates: is_never_consolidated,
+            } in pools.iter().map(project::cost::pool)
+            {
                 cluster.put_pool(&name, is_never_consolidated);
             }
         }
@@ -206,9 +289,17 @@ pub(super) async fn cluster(
     }
     if config.consolidation.mode != belay_api::config::ConsolidationMode::Off {
         let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
-        match list_paged(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
+        match list_paged(&Api::all_with(
+            client.clone(),
+            &kube::core::ApiResource::from_gvk(&kind),
+        ))
+        .await
+        {
             Ok(plans) => {
-                for nodes in plans.iter().filter_map(|plan| project::cost::plan(plan, &config.consolidation)) {
+                for nodes in plans
+                    .iter()
+                    .filter_map(|plan| project::cost::plan(plan, &config.consolidation))
+                {
                     cluster.put_plan(&nodes.0, now);
                 }
             }
@@ -216,14 +307,22 @@ pub(super) async fn cluster(
         }
     }
     cluster.reconcile(now);
-    Ok(ObservedCluster { cluster, options: costs.options(), enabled: costs.enabled, shows_cost_owners: true, unread })
+    Ok(ObservedCluster {
+        cluster,
+        options: costs.options(),
+        enabled: costs.enabled,
+        shows_cost_owners: true,
+        unread,
+    })
 }
 
 async fn list_required<K>(client: &Client, kind_plural: &str) -> anyhow::Result<Vec<K>>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
 {
-    let listed = list_paged(&Api::<K>::all(client.clone())).await.map_err(|error| with_advice(&error));
+    let listed = list_paged(&Api::<K>::all(client.clone()))
+        .await
+        .map_err(|error| with_advice(&error));
     listed.with_context(|| format!("cannot read {kind_plural}"))
 }
 
@@ -233,10 +332,20 @@ async fn list_karpenter(client: &Client, kind: &str) -> Result<Vec<DynamicObject
 }
 
 /// Lists custom resources, in `namespace` if the kind is namespaced. Returns an empty list if the kind is not served.
-async fn list_custom(client: &Client, kind: &GroupKind, namespace: &str) -> Result<Vec<DynamicObject>, String> {
-    let served = look_up(client, kind).await.map_err(|error| describe(&error))?;
-    let Some(served) = served else { return Ok(Vec::new()) };
-    list_paged(&served.api(client, namespace)).await.map_err(|error| describe(&error))
+async fn list_custom(
+    client: &Client,
+    kind: &GroupKind,
+    namespace: &str,
+) -> Result<Vec<DynamicObject>, String> {
+    let served = look_up(client, kind)
+        .await
+        .map_err(|error| describe(&error))?;
+    let Some(served) = served else {
+        return Ok(Vec::new());
+    };
+    list_paged(&served.api(client, namespace))
+        .await
+        .map_err(|error| describe(&error))
 }
 
 fn v1_resource(group: &str, kind: &str) -> ApiResource {
@@ -270,7 +379,12 @@ struct Fetcher<'a> {
 
 impl<'a> Fetcher<'a> {
     fn new(client: &'a Client, namespace: &'a str) -> Self {
-        Self { client, namespace, warnings: Vec::new(), unread: Vec::new() }
+        Self {
+            client,
+            namespace,
+            warnings: Vec::new(),
+            unread: Vec::new(),
+        }
     }
 
     /// Records a read error, unless an earlier read of the same objects failed in the same way.
@@ -284,7 +398,10 @@ impl<'a> Fetcher<'a> {
     /// Returns the API of a built-in kind that has the version `v1`.
     fn api(&self, kind: Kind) -> Api<DynamicObject> {
         let resource = v1_resource(kind.group(), kind.name());
-        if matches!(kind, Kind::Namespace | Kind::PriorityClass | Kind::RuntimeClass) {
+        if matches!(
+            kind,
+            Kind::Namespace | Kind::PriorityClass | Kind::RuntimeClass
+        ) {
             Api::all_with(self.client.clone(), &resource)
         } else {
             Api::namespaced_with(self.client.clone(), self.namespace, &resource)
@@ -296,7 +413,11 @@ impl<'a> Fetcher<'a> {
         let mut settings = Settings::from_config(config, belay_namespace);
         match get::<Namespace>(&self.api(Kind::Namespace), self.namespace).await {
             Ok(Some(Namespace { metadata, .. })) => {
-                self.warnings.extend(apply_opt_out(&mut settings, self.namespace, &metadata.labels));
+                self.warnings.extend(apply_opt_out(
+                    &mut settings,
+                    self.namespace,
+                    &metadata.labels,
+                ));
             }
             Ok(None) => {}
             Err(error) => self.add_unread(&format!("namespace {}", self.namespace), &error),
@@ -305,22 +426,33 @@ impl<'a> Fetcher<'a> {
     }
 
     async fn load_controller(&mut self, index: &Index, key: WorkloadKey) {
-        match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace).get_opt(&key.name).await {
+        match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace)
+            .get_opt(&key.name)
+            .await
+        {
             Ok(Some(controller_deployment)) => {
                 IndexSink(index.clone()).apply(project::deployment(&controller_deployment));
             }
             Ok(None) => {}
-            Err(error) => self.unread.push(format!("Belay's controller: {}", describe(&error))),
+            Err(error) => self
+                .unread
+                .push(format!("Belay's controller: {}", describe(&error))),
         }
     }
 
     /// Loads the namespace's pods and EvictionHolds into `index`, and returns them. If `with_handover_objects` is
     /// set, also loads the other objects that handover decisions read.
-    async fn load_index(&mut self, index: &Index, with_handover_objects: bool) -> (Vec<PodSubset>, Vec<HoldView>) {
+    async fn load_index(
+        &mut self,
+        index: &Index,
+        with_handover_objects: bool,
+    ) -> (Vec<PodSubset>, Vec<HoldView>) {
         let mut sink = IndexSink(index.clone());
         let pods: Vec<PodSubset> = self.list("pods").await;
         sink.replace(pods.iter().map(|pod| project::pod(pod, false)).collect());
-        let holds = self.list::<DeserializeGuard<EvictionHold>>("EvictionHolds").await;
+        let holds = self
+            .list::<DeserializeGuard<EvictionHold>>("EvictionHolds")
+            .await;
         let holds: Vec<HoldView> = holds.iter().filter_map(populate::hold).collect();
         sink.replace(holds.clone());
         if !with_handover_objects {
@@ -330,18 +462,38 @@ impl<'a> Fetcher<'a> {
         sink.replace(sets.iter().map(project::replica_set).collect());
         let deployments: Vec<DeploymentSubset> = self.list("Deployments").await;
         sink.replace(deployments.iter().map(project::deployment).collect());
-        let policies = self.list::<DeserializeGuard<HandoverPolicy>>("HandoverPolicies").await;
+        let policies = self
+            .list::<DeserializeGuard<HandoverPolicy>>("HandoverPolicies")
+            .await;
         sink.replace(policies.iter().map(populate::policy).collect());
-        sink.replace(self.list("PersistentVolumeClaims").await.iter().map(project::claim).collect());
-        sink.replace(self.list("StatefulSets").await.iter().map(project::stateful_set).collect());
+        sink.replace(
+            self.list("PersistentVolumeClaims")
+                .await
+                .iter()
+                .map(project::claim)
+                .collect(),
+        );
+        sink.replace(
+            self.list("StatefulSets")
+                .await
+                .iter()
+                .map(project::stateful_set)
+                .collect(),
+        );
         match list_custom(self.client, &project::rollout::kind(), self.namespace).await {
             Ok(rollouts) => sink.replace(rollouts.iter().map(project::rollout::rollout).collect()),
             Err(problem) => self.unread.push(format!("Rollouts: {problem}")),
         }
         self.load_autoscalers(index).await;
-        match Api::<NodeSubset>::all(self.client.clone()).list(&ListParams::default()).await {
+        match Api::<NodeSubset>::all(self.client.clone())
+            .list(&ListParams::default())
+            .await
+        {
             Ok(nodes) => {
-                let observe = |node: &NodeSubset| ObservedNode { view: project::node(node), at: Clock::wall() };
+                let observe = |node: &NodeSubset| ObservedNode {
+                    view: project::node(node),
+                    at: Clock::wall(),
+                };
                 sink.replace(nodes.items.iter().map(observe).collect());
             }
             Err(error) => self.unread.push(format!("nodes: {}", describe(&error))),
@@ -350,7 +502,9 @@ impl<'a> Fetcher<'a> {
     }
 
     async fn quota_rejection(&self, index: &Index, workload: &str) -> kube::Result<Option<String>> {
-        let Some(sample) = index.quota_sample(&WorkloadKey::new(self.namespace, workload)) else { return Ok(None) };
+        let Some(sample) = index.quota_sample(&WorkloadKey::new(self.namespace, workload)) else {
+            return Ok(None);
+        };
         let quotas: Vec<ResourceQuota> = list_as(&self.api(Kind::ResourceQuota)).await?;
         if quotas.is_empty() {
             return Ok(None);
@@ -360,35 +514,64 @@ impl<'a> Fetcher<'a> {
     }
 
     async fn load_autoscalers(&mut self, index: &Index) {
-        let mut sink = AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler };
+        let mut sink = AutoscalerSink {
+            index: index.clone(),
+            scaler_kind: ScalerKind::HorizontalPodAutoscaler,
+        };
         let horizontal: Vec<AutoscalerSubset> = self.list("HorizontalPodAutoscalers").await;
-        sink.replace(horizontal.iter().map(project::autoscaler::horizontal).collect());
-        let mut sink = AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::ScaledObject };
+        sink.replace(
+            horizontal
+                .iter()
+                .map(project::autoscaler::horizontal)
+                .collect(),
+        );
+        let mut sink = AutoscalerSink {
+            index: index.clone(),
+            scaler_kind: ScalerKind::ScaledObject,
+        };
         match list_custom(self.client, &scaled_object(), self.namespace).await {
-            Ok(scaled) => sink.replace(scaled.iter().map(project::autoscaler::scaled_object).collect()),
+            Ok(scaled) => sink.replace(
+                scaled
+                    .iter()
+                    .map(project::autoscaler::scaled_object)
+                    .collect(),
+            ),
             Err(problem) => self.unread.push(format!("ScaledObjects: {problem}")),
         }
     }
 
     async fn list<K>(&mut self, kind_plural: &str) -> Vec<K>
     where
-        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+            + Clone
+            + DeserializeOwned
+            + std::fmt::Debug,
     {
-        match Api::<K>::namespaced(self.client.clone(), self.namespace).list(&ListParams::default()).await {
+        match Api::<K>::namespaced(self.client.clone(), self.namespace)
+            .list(&ListParams::default())
+            .await
+        {
             Ok(list) => list.items,
             // The CRD is not installed.
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => {
-                self.unread.push(format!("{kind_plural}: {}", describe(&error)));
+                self.unread
+                    .push(format!("{kind_plural}: {}", describe(&error)));
                 Vec::new()
             }
         }
     }
 
     async fn is_controller_missing(&mut self, pod: &PodSubset) -> bool {
-        let Some((GroupKind { group, kind }, name)) = controller_to_look_up(pod, Clock::wall()) else { return false };
-        let api: Api<DynamicObject> =
-            Api::namespaced_with(self.client.clone(), self.namespace, &v1_resource(&group, &kind));
+        let Some((GroupKind { group, kind }, name)) = controller_to_look_up(pod, Clock::wall())
+        else {
+            return false;
+        };
+        let api: Api<DynamicObject> = Api::namespaced_with(
+            self.client.clone(),
+            self.namespace,
+            &v1_resource(&group, &kind),
+        );
         match api.get(&name).await {
             Ok(_) => false,
             Err(kube::Error::Api(status)) if status.code == 404 => true,
@@ -402,11 +585,18 @@ impl<'a> Fetcher<'a> {
     async fn read_rule_inputs(&self, rule: &Rule, pod: &BusyPod) -> Result<LiveFacts, String> {
         let resources = Resources::default();
         for kind in rule.owner_kinds() {
-            let served = look_up(self.client, kind).await.map_err(|error| describe(&error))?;
+            let served = look_up(self.client, kind)
+                .await
+                .map_err(|error| describe(&error))?;
             resources.set(kind, served);
         }
         let related = Box::pin(list_related(self.client, rule, std::slice::from_ref(pod))).await;
-        let related = related.map_err(|error| describe(&error))?.remove(&pod.namespace);
-        Ok(LiveReader::new(self.client.clone(), resources).read(rule, pod, Clock::wall()).await?.with_related(related))
+        let related = related
+            .map_err(|error| describe(&error))?
+            .remove(&pod.namespace);
+        Ok(LiveReader::new(self.client.clone(), resources)
+            .read(rule, pod, Clock::wall())
+            .await?
+            .with_related(related))
     }
 }

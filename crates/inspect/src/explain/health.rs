@@ -37,12 +37,21 @@ impl Health {
         }
         match controller_outage(client, config, belay_namespace, index).await {
             Ok(outage) => health.controller = outage,
-            Err(error) => unread.push(format!("the Lease of Belay's controller: {}", describe(&error))),
+            Err(error) => unread.push(format!(
+                "the Lease of Belay's controller: {}",
+                describe(&error)
+            )),
         }
         let name = &config.webhook_configurations.validating;
-        match Api::<ValidatingWebhookConfiguration>::all(client.clone()).get_opt(name).await {
+        match Api::<ValidatingWebhookConfiguration>::all(client.clone())
+            .get_opt(name)
+            .await
+        {
             Ok(configuration) => health.check_configuration(configuration),
-            Err(error) => unread.push(format!("ValidatingWebhookConfiguration {name}: {}", describe(&error))),
+            Err(error) => unread.push(format!(
+                "ValidatingWebhookConfiguration {name}: {}",
+                describe(&error)
+            )),
         }
         // Only the self-probe detects a webhook that does not respond. Its result is stale without a controller.
         if health.webhook.is_none() && health.controller.is_none() {
@@ -52,22 +61,32 @@ impl Health {
     }
 
     /// Returns what a dump shows: whether Belay is installed, and whether its controller is scaled to zero.
-    pub(super) fn in_dump(config: &Config, belay_namespace: &str, index: &Index, is_installed: bool) -> Self {
+    pub(super) fn in_dump(
+        config: &Config,
+        belay_namespace: &str,
+        index: &Index,
+        is_installed: bool,
+    ) -> Self {
         if !config.holds_evictions() {
             return Self::default();
         }
         Self {
-            webhook: (!is_installed).then(|| Outage::webhook_not_reached(&NotReachedReason::NoConfiguration)),
+            webhook: (!is_installed)
+                .then(|| Outage::webhook_not_reached(&NotReachedReason::NoConfiguration)),
             fails_closed: false,
             controller: scaled_to_zero(config, belay_namespace, index),
         }
     }
 
     fn check_configuration(&mut self, configuration: Option<ValidatingWebhookConfiguration>) {
-        let entry = configuration.ok_or(NotReachedReason::NoConfiguration).and_then(|configuration| {
-            let mut entries = configuration.webhooks.into_iter().flatten();
-            entries.find(|entry| entry.name == EVICTION_ENTRY).ok_or(NotReachedReason::NoEvictionEntry)
-        });
+        let entry = configuration
+            .ok_or(NotReachedReason::NoConfiguration)
+            .and_then(|configuration| {
+                let mut entries = configuration.webhooks.into_iter().flatten();
+                entries
+                    .find(|entry| entry.name == EVICTION_ENTRY)
+                    .ok_or(NotReachedReason::NoEvictionEntry)
+            });
         match entry {
             Ok(entry) => self.fails_closed = entry.failure_policy.as_deref() == Some("Fail"),
             Err(why) => self.webhook = Some(Outage::webhook_not_reached(&why)),
@@ -88,15 +107,18 @@ impl Health {
 fn stored_outage(index: &Index, namespace: &str) -> Option<Outage> {
     let outages = index.map_policies(namespace, &DefaultPolicy::default(), |state| {
         let conditions = &state.policy.status.as_ref()?.conditions;
-        conditions.iter().find_map(|condition| Outage::from_stored(&condition.reason, &condition.message))
+        conditions
+            .iter()
+            .find_map(|condition| Outage::from_stored(&condition.reason, &condition.message))
     });
     outages.into_iter().flatten().next()
 }
 
 fn scaled_to_zero(config: &Config, belay_namespace: &str, index: &Index) -> Option<Outage> {
     let key = WorkloadKey::for_controller(config, belay_namespace);
-    let replicas =
-        index.with_deployment(&key, &DefaultPolicy::default(), |selected, _, _| selected.deployment.replicas);
+    let replicas = index.with_deployment(&key, &DefaultPolicy::default(), |selected, _, _| {
+        selected.deployment.replicas
+    });
     (replicas == Some(0)).then(Outage::controller_scaled_to_zero)
 }
 
@@ -109,14 +131,23 @@ async fn controller_outage(
     if let Some(outage) = scaled_to_zero(config, belay_namespace, index) {
         return Ok(Some(outage));
     }
-    let (leases, election) = (Api::<Lease>::namespaced(client.clone(), belay_namespace), &config.leader_election);
-    let first = leases.get_opt(&election.lease_name).await?.and_then(|lease| lease.spec);
+    let (leases, election) = (
+        Api::<Lease>::namespaced(client.clone(), belay_namespace),
+        &config.leader_election,
+    );
+    let first = leases
+        .get_opt(&election.lease_name)
+        .await?
+        .and_then(|lease| lease.spec);
     if first.as_ref().is_some_and(is_held) {
         return Ok(None);
     }
     // A leader change or a fast local clock looks the same. In both cases, a replica soon writes the Lease.
     tokio::time::sleep(election.retry_period.saturating_mul(2)).await;
-    let second = leases.get_opt(&election.lease_name).await?.and_then(|lease| lease.spec);
+    let second = leases
+        .get_opt(&election.lease_name)
+        .await?
+        .and_then(|lease| lease.spec);
     Ok((first == second).then(|| {
         Outage::no_controller(&format!(
             "no replica holds the Lease {belay_namespace}/{}, and the status of HandoverPolicies is out of date; held \
@@ -127,7 +158,14 @@ async fn controller_outage(
 }
 
 fn is_held(lease: &LeaseSpec) -> bool {
-    let duration = SignedDuration::from_secs(lease.lease_duration_seconds.unwrap_or_default().into());
-    lease.holder_identity.as_ref().is_some_and(|holder| !holder.is_empty())
-        && lease.renew_time.as_ref().is_some_and(|renewed| Clock::wall().duration_since(renewed.0) < duration)
+    let duration =
+        SignedDuration::from_secs(lease.lease_duration_seconds.unwrap_or_default().into());
+    lease
+        .holder_identity
+        .as_ref()
+        .is_some_and(|holder| !holder.is_empty())
+        && lease
+            .renew_time
+            .as_ref()
+            .is_some_and(|renewed| Clock::wall().duration_since(renewed.0) < duration)
 }

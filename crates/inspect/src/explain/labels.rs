@@ -17,7 +17,10 @@ pub(super) fn apply_opt_out(
     labels: &BTreeMap<String, String>,
 ) -> Option<String> {
     if is_ignored(labels) {
-        settings.rules.excluded_namespaces.push(namespace.to_owned());
+        settings
+            .rules
+            .excluded_namespaces
+            .push(namespace.to_owned());
         return None;
     }
     let (key, value) = ignore_label(labels).filter(|(_, value)| *value != "false")?;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::cost::{
-    CostOwner, CostPod, Group, KeepReason, PodHold, Protection, SetView, Verdict, Withheld, withheld,
+    CostOwner, CostPod, Group, KeepReason, PodHold, Protection, SetView, Verdict, Withheld,
+    withheld,
 };
 use belay_decide::node_removal;
 use jiff::Timestamp;
@@ -112,10 +113,15 @@ pub(super) fn explain(observed: &ObservedCluster, name: &str, now: Timestamp) ->
     let facts = cluster.node(name)?;
     let ranking = cluster.ranking();
     let (group, because, pods) = match ranking.verdict(name)? {
-        Verdict::Ranked(ranked) => {
-            (ranked.group.as_str(), group_reason(observed, name, ranked.group), Some(ranked.pods))
-        }
-        Verdict::Waiting { group: waiting, pods } => {
+        Verdict::Ranked(ranked) => (
+            ranked.group.as_str(),
+            group_reason(observed, name, ranked.group),
+            Some(ranked.pods),
+        ),
+        Verdict::Waiting {
+            group: waiting,
+            pods,
+        } => {
             let because = format!(
                 "{}; it has no rank because only the first {} nodes are ranked (deletionCost.maxNodes)",
                 group_reason(observed, name, *waiting),
@@ -126,8 +132,12 @@ pub(super) fn explain(observed: &ObservedCluster, name: &str, now: Timestamp) ->
         Verdict::Protected(protection) => ("Protected", protection_reason(protection), None),
     };
     let sets = cluster.sets_on(name).into_iter();
-    let mut workloads: Vec<_> = sets.filter_map(|set| workload(observed, set, name, now)).collect();
-    workloads.sort_by(|one, other| (&one.namespace, &one.replica_set).cmp(&(&other.namespace, &other.replica_set)));
+    let mut workloads: Vec<_> = sets
+        .filter_map(|set| workload(observed, set, name, now))
+        .collect();
+    workloads.sort_by(|one, other| {
+        (&one.namespace, &one.replica_set).cmp(&(&other.namespace, &other.replica_set))
+    });
     Some(Report {
         name: name.to_owned(),
         enabled: observed.enabled,
@@ -146,11 +156,16 @@ fn group_reason(observed: &ObservedCluster, name: &str, group: Group) -> String 
     match group {
         Group::Draining => match facts.and_then(|facts| node_removal::reason(&facts.node)) {
             Some(reason) => format!("the node is being removed: {reason}"),
-            None => "the node is being removed: the Node or its NodeClaim is being deleted".to_owned(),
+            None => {
+                "the node is being removed: the Node or its NodeClaim is being deleted".to_owned()
+            }
         },
         Group::Planned => "the consolidation plan would remove the node".to_owned(),
         Group::Drifted => "the node's NodeClaim has the Drifted condition".to_owned(),
-        Group::Normal => "the node is not being removed, has not drifted, and nothing blocks its removal".to_owned(),
+        Group::Normal => {
+            "the node is not being removed, has not drifted, and nothing blocks its removal"
+                .to_owned()
+        }
     }
 }
 
@@ -185,8 +200,12 @@ fn protection_reason(protection: &Protection) -> String {
 pub(super) fn blocking_reason(hold: PodHold) -> &'static str {
     match hold {
         PodHold::DoNotDisrupt => "annotation karpenter.sh/do-not-disrupt",
-        PodHold::NotSafeToEvict => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"false\"",
-        PodHold::OnCompletion => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"on-completion\"",
+        PodHold::NotSafeToEvict => {
+            "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"false\""
+        }
+        PodHold::OnCompletion => {
+            "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"on-completion\""
+        }
         PodHold::Unmanaged => "no controller would recreate the pod",
     }
 }
@@ -194,7 +213,11 @@ pub(super) fn blocking_reason(hold: PodHold) -> &'static str {
 fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
     let ranking = cluster.ranking();
     let neighbor = |name: &str| match ranking.verdict(name) {
-        Some(Verdict::Ranked(ranked)) => Some(Neighbor { name: name.to_owned(), rank: ranked.rank, pods: ranked.pods }),
+        Some(Verdict::Ranked(ranked)) => Some(Neighbor {
+            name: name.to_owned(),
+            rank: ranked.rank,
+            pods: ranked.pods,
+        }),
         _ => None,
     };
     let (before, after) = ranking.neighbors(name);
@@ -207,20 +230,31 @@ fn rank(cluster: &Cluster, name: &str) -> Option<RankReport> {
     })
 }
 
-fn workload(observed: &ObservedCluster, uid: &str, node: &str, now: Timestamp) -> Option<WorkloadReport> {
+fn workload(
+    observed: &ObservedCluster,
+    uid: &str,
+    node: &str,
+    now: Timestamp,
+) -> Option<WorkloadReport> {
     let cluster = &observed.cluster;
     let set = cluster.set(uid)?;
     let entries = cluster.pods_of(uid);
     let pods: Vec<&CostPod> = entries.iter().map(|(entry, _)| &entry.pod).collect();
-    let desired: BTreeMap<&str, Option<i32>> =
-        entries.iter().map(|(entry, desired)| (&*entry.pod.name, *desired)).collect();
+    let desired: BTreeMap<&str, Option<i32>> = entries
+        .iter()
+        .map(|(entry, desired)| (&*entry.pod.name, *desired))
+        .collect();
     let mut next = next_removals(&cluster.removal_order(uid, now), &desired);
     let mut withheld = withheld(set, &pods);
     if !observed.shows_cost_owners {
         withheld = withheld.filter(|why| matches!(why, Withheld::SinglePod));
         for removal in &mut next {
             removal.about_to_be = None;
-            removal.owner = if removal.owner == "Nobody" { "Nobody" } else { "Unknown" };
+            removal.owner = if removal.owner == "Nobody" {
+                "Nobody"
+            } else {
+                "Unknown"
+            };
         }
     }
     Some(WorkloadReport {
@@ -247,8 +281,18 @@ fn workload(observed: &ObservedCluster, uid: &str, node: &str, now: Timestamp) -
 }
 
 fn spread_over(set: &SetView, (key, max_skew): (&str, i32)) -> String {
-    let is_from_workload = set.constraints.iter().any(|constraint| *constraint.key == *key);
-    format!("{key} (maxSkew {max_skew}{})", if is_from_workload { "" } else { ", from deletionCost.spreadZones" })
+    let is_from_workload = set
+        .constraints
+        .iter()
+        .any(|constraint| *constraint.key == *key);
+    format!(
+        "{key} (maxSkew {max_skew}{})",
+        if is_from_workload {
+            ""
+        } else {
+            ", from deletionCost.spreadZones"
+        }
+    )
 }
 
 fn next_removals(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>>) -> Vec<Removal> {
@@ -257,7 +301,11 @@ fn next_removals(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>
         let removal = |(index, pod): (usize, &&CostPod)| removal(pod, desired, index < last);
         batch.iter().enumerate().map(removal).collect::<Vec<_>>()
     };
-    batches.iter().flat_map(batch_removals).take(MAX_REMOVALS).collect()
+    batches
+        .iter()
+        .flat_map(batch_removals)
+        .take(MAX_REMOVALS)
+        .collect()
 }
 
 fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable: bool) -> Removal {
@@ -272,14 +320,19 @@ fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable
             CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::Handover(_) => "Other",
             CostOwner::Absent => "Nobody",
         },
-        about_to_be: will_change.then(|| desired.map_or_else(|| "(removed)".to_owned(), |value| value.to_string())),
+        about_to_be: will_change
+            .then(|| desired.map_or_else(|| "(removed)".to_owned(), |value| value.to_string())),
         interchangeable,
     }
 }
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        let pool = self.pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
+        let pool = self
+            .pool
+            .as_ref()
+            .map(|pool| format!(" in pool {pool}"))
+            .unwrap_or_default();
         page.heading(&format!("Node {}", self.name), &pool);
         page.gap();
         if !self.enabled {
@@ -289,7 +342,10 @@ impl HumanReadable for Report {
         page.heading("Group:", &format!(" {}", self.group));
         page.line(2, &self.because);
         if let Some(pods) = self.pods {
-            page.line(2, &format!("{pods} of its pods would have to move to other nodes"));
+            page.line(
+                2,
+                &format!("{pods} of its pods would have to move to other nodes"),
+            );
         }
         page.gap();
         match &self.rank {
@@ -297,19 +353,38 @@ impl HumanReadable for Report {
             Some(rank) => rank.write(page),
         }
         page.gap();
-        page.heading("Workloads on this node:", if self.workloads.is_empty() { " no ranked ReplicaSets" } else { "" });
+        page.heading(
+            "Workloads on this node:",
+            if self.workloads.is_empty() {
+                " no ranked ReplicaSets"
+            } else {
+                ""
+            },
+        );
         for workload in &self.workloads {
             workload.write(page, &self.name);
         }
         page.gap();
-        page.line(0, &format!("To see what a drain would do, run: belay forecast {}", self.name));
+        page.line(
+            0,
+            &format!(
+                "To see what a drain would do, run: belay forecast {}",
+                self.name
+            ),
+        );
         write_unread(page, &self.unread);
     }
 }
 
 impl RankReport {
     fn write(&self, page: &mut Page) {
-        page.heading("Rank:", &format!(" {}, position {} of {} to be emptied", self.rank, self.place, self.of));
+        page.heading(
+            "Rank:",
+            &format!(
+                " {}, position {} of {} to be emptied",
+                self.rank, self.place, self.of
+            ),
+        );
         for (label, neighbor) in [("previous node", &self.before), ("next node", &self.after)] {
             if let Some(Neighbor { name, rank, pods }) = neighbor {
                 page.line(2, &format!("{label}: {name} (rank {rank}, {pods} pods)"));
@@ -320,11 +395,26 @@ impl RankReport {
 
 impl WorkloadReport {
     fn write(&self, page: &mut Page, explained_node: &str) {
-        let Self { namespace, kind, replica_set, replicas, pods_here, .. } = self;
+        let Self {
+            namespace,
+            kind,
+            replica_set,
+            replicas,
+            pods_here,
+            ..
+        } = self;
         page.gap();
-        page.line(2, &format!("{kind} {namespace}/{replica_set}: {pods_here} of {replicas} pods on this node"));
+        page.line(
+            2,
+            &format!(
+                "{kind} {namespace}/{replica_set}: {pods_here} of {replicas} pods on this node"
+            ),
+        );
         if !self.spread_over.is_empty() {
-            page.line(2, &format!("kept balanced across {}", self.spread_over.join(", ")));
+            page.line(
+                2,
+                &format!("kept balanced across {}", self.spread_over.join(", ")),
+            );
         }
         if let Some(why) = &self.withheld {
             page.line(2, &format!("Belay sets no deletion costs: {why}"));
@@ -333,8 +423,13 @@ impl WorkloadReport {
         let rows = self.next.iter().map(|removal| {
             let node = removal.node.as_deref().unwrap_or("(none)");
             let mark = if node == explained_node { ", here" } else { "" };
-            let pending_note = removal.about_to_be.as_ref().map(|value| format!("pending change: {value}"));
-            let tie_note = removal.interchangeable.then(|| "tied with the next pod".to_owned());
+            let pending_note = removal
+                .about_to_be
+                .as_ref()
+                .map(|value| format!("pending change: {value}"));
+            let tie_note = removal
+                .interchangeable
+                .then(|| "tied with the next pod".to_owned());
             let notes: Vec<_> = pending_note.into_iter().chain(tie_note).collect();
             let cost = format!("{} ({})", removal.cost, removal.owner);
             Row::new([removal.pod.clone(), format!("{node}{mark}"), cost]).note(notes.join("; "))

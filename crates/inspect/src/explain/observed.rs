@@ -98,13 +98,19 @@ pub(super) struct BusyRules {
 
 impl BusyRules {
     pub(super) fn compile(config: &Config) -> anyhow::Result<Self> {
-        let (rules, selectors) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+        let (rules, selectors) = config
+            .busy_hints
+            .compile()
+            .map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
         Ok(Self { rules, selectors })
     }
 
     /// Returns the index of the rule that governs the pod.
     pub(super) fn selecting(&self, pod: &Meta, settings: &Settings) -> Option<usize> {
-        let position = self.selectors.iter().position(|selector| selector.matches(&pod.namespace, &pod.labels));
+        let position = self
+            .selectors
+            .iter()
+            .position(|selector| selector.matches(&pod.namespace, &pod.labels));
         position.filter(|_| !settings.rules.excludes(&pod.namespace))
     }
 
@@ -115,14 +121,21 @@ impl BusyRules {
 }
 
 /// Returns the kind and the name under which Cluster Autoscaler looks up the pod's controller, if it does.
-pub(super) fn controller_to_look_up(pod: &PodSubset, now: Timestamp) -> Option<(GroupKind, String)> {
+pub(super) fn controller_to_look_up(
+    pod: &PodSubset,
+    now: Timestamp,
+) -> Option<(GroupKind, String)> {
     let controller = project::busy::controller(&pod.metadata)?;
     let group = controller_lookup_group(&project::removers::pod(pod, now), &controller.kind.group)?;
-    Some((GroupKind::new(group, &controller.kind.kind), controller.name.to_string()))
+    Some((
+        GroupKind::new(group, &controller.kind.kind),
+        controller.name.to_string(),
+    ))
 }
 
 /// Returns whether a pod that was added to the builder returns after an eviction.
 pub(super) fn recreation(builder: Builder, pod: &Meta) -> Recreation {
     // The builder skips a pod that has finished.
-    recreation_of(builder, &pod.namespace, &pod.name).unwrap_or(Recreation::NotRecreated(NotRecreated::Ended))
+    recreation_of(builder, &pod.namespace, &pod.name)
+        .unwrap_or(Recreation::NotRecreated(NotRecreated::Ended))
 }

@@ -10,11 +10,14 @@ use belay_core::eviction::{PodState, Readiness};
 use belay_decide::action::Action;
 use belay_decide::answer::Answer;
 use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
-use belay_decide::busy::{OwnerLookup, StateReason, evaluate_state, eviction as busy_eviction, hints};
+use belay_decide::busy::{
+    OwnerLookup, StateReason, evaluate_state, eviction as busy_eviction, hints,
+};
 use belay_decide::ownership::{Holder, Key, Record, holder};
 use belay_decide::policy::{annotation_error, template_warnings};
 use belay_decide::removers::{
-    LocalVolume, LocalVolumeKind, PodFacts, Prediction, Verdict, budget_denial, must_stay, predictions,
+    LocalVolume, LocalVolumeKind, PodFacts, Prediction, Verdict, budget_denial, must_stay,
+    predictions,
 };
 use belay_decide::view::hold::HoldView;
 use belay_objects::{Meta, Volume};
@@ -142,9 +145,16 @@ pub(super) struct HoldReport {
 pub(super) fn explain(pod: &ObservedPod, now: Timestamp) -> Report {
     let object = &pod.object;
     let (answer, is_decided_by_rule) = webhook_answer(pod, now);
-    let facts = PodFacts { budgets: &pod.budgets, ..project::removers::pod(&pod.subset, now) };
+    let facts = PodFacts {
+        budgets: &pod.budgets,
+        ..project::removers::pod(&pod.subset, now)
+    };
     let eviction = EvictionReport::new(&answer, &pod.health, budget_denial(&facts));
-    let facts = PodFacts { held: eviction.held, is_handed_over: eviction.held && !is_decided_by_rule, ..facts };
+    let facts = PodFacts {
+        held: eviction.held,
+        is_handed_over: eviction.held && !is_decided_by_rule,
+        ..facts
+    };
     Report {
         namespace: object.metadata.namespace.clone(),
         name: object.metadata.name.clone(),
@@ -164,15 +174,38 @@ pub(super) fn explain(pod: &ObservedPod, now: Timestamp) -> Report {
 }
 
 fn warnings(pod: &ObservedPod) -> Vec<String> {
-    let Meta { namespace, name, labels, .. } = &pod.object.metadata;
-    let of_workload = pod.index.with_eviction_facts(namespace, name, &pod.settings.default_policy, true, |facts| {
-        // For an unprotected workload, the webhook's response already includes the annotation error.
-        let deployment = facts.protection.and(facts.workload)?.deployment;
-        Some(annotation_error(deployment).into_iter().chain(template_warnings(deployment)).collect::<Vec<_>>())
-    });
+    let Meta {
+        namespace,
+        name,
+        labels,
+        ..
+    } = &pod.object.metadata;
+    let of_workload = pod.index.with_eviction_facts(
+        namespace,
+        name,
+        &pod.settings.default_policy,
+        true,
+        |facts| {
+            // For an unprotected workload, the webhook's response already includes the annotation error.
+            let deployment = facts.protection.and(facts.workload)?.deployment;
+            Some(
+                annotation_error(deployment)
+                    .into_iter()
+                    .chain(template_warnings(deployment))
+                    .collect::<Vec<_>>(),
+            )
+        },
+    );
     let outages = pod.health.outages().map(|outage| outage.message.clone());
-    let of_labels = pod.warnings.iter().cloned().chain(misplaced_ignore_label(labels));
-    outages.chain(of_labels).chain(of_workload.into_iter().flatten()).collect()
+    let of_labels = pod
+        .warnings
+        .iter()
+        .cloned()
+        .chain(misplaced_ignore_label(labels));
+    outages
+        .chain(of_labels)
+        .chain(of_workload.into_iter().flatten())
+        .collect()
 }
 
 impl Report {
@@ -182,8 +215,15 @@ impl Report {
             hint.owner = "Unknown";
         }
         let is_ready = project::removers::pod(&pod.subset, now).state.readiness == Readiness::Ready;
-        if let Some(denial) = self.eviction.blocked_by.as_mut().filter(|_| !is_ready && pod.budgets.len() == 1) {
-            denial.push_str("; this unready pod can still be evicted if the budget has enough healthy pods");
+        if let Some(denial) = self
+            .eviction
+            .blocked_by
+            .as_mut()
+            .filter(|_| !is_ready && pod.budgets.len() == 1)
+        {
+            denial.push_str(
+                "; this unready pod can still be evicted if the budget has enough healthy pods",
+            );
         }
     }
 
@@ -191,7 +231,9 @@ impl Report {
     pub(super) fn add_fit(&mut self, fit: anyhow::Result<FitReport>) {
         match fit {
             Ok(report) => self.fit = Some(report),
-            Err(error) => self.unread.push(format!("where the pod would fit: {error:#}")),
+            Err(error) => self
+                .unread
+                .push(format!("where the pod would fit: {error:#}")),
         }
     }
 }
@@ -199,44 +241,90 @@ impl Report {
 fn state(pod: &ObservedPod, now: Timestamp) -> Option<StateReport> {
     let (rule, inputs) = pod.rule_inputs()?;
     let verdict = evaluate_state(rule, &inputs, now);
-    let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
+    let text = |index: usize| {
+        rule.states
+            .get(index)
+            .map(|(_, expression)| expression.text().to_owned())
+    };
     let (because, expression) = match &verdict.reason {
         StateReason::PodFinished => ("the pod has terminated".to_owned(), None),
         StateReason::Expression(index) => {
-            let message = rule.spec.messages.get(index).map(|message| format!(": {message}")).unwrap_or_default();
+            let message = rule
+                .spec
+                .messages
+                .get(index)
+                .map(|message| format!(": {message}"))
+                .unwrap_or_default();
             (format!("states[{index}] is true{message}"), text(*index))
         }
         StateReason::Member(member) => (format!("waiting for {member}"), None),
         StateReason::MemberOverdue(member) => (format!("maxBusy has passed for {member}"), None),
-        StateReason::NotReady => ("the pod is not ready, so it does not wait for a recovery".to_owned(), None),
-        StateReason::RelatedMissing => ("the kind in related is not served, so onUnknown applies".to_owned(), None),
-        StateReason::MembersUnknown => {
-            ("the StatefulSet has too many pods to list; the webhook uses its cache".to_owned(), None)
+        StateReason::NotReady => (
+            "the pod is not ready, so it does not wait for a recovery".to_owned(),
+            None,
+        ),
+        StateReason::RelatedMissing => (
+            "the kind in related is not served, so onUnknown applies".to_owned(),
+            None,
+        ),
+        StateReason::MembersUnknown => (
+            "the StatefulSet has too many pods to list; the webhook uses its cache".to_owned(),
+            None,
+        ),
+        StateReason::OwnerMissing
+            if matches!(pod.governed, Some((_, _, Err(_)))) && rule.spec.related.is_some() =>
+        {
+            (
+                "the rule's inputs cannot be read, so onUnknown applies".to_owned(),
+                None,
+            )
         }
-        StateReason::OwnerMissing if matches!(pod.governed, Some((_, _, Err(_)))) && rule.spec.related.is_some() => {
-            ("the rule's inputs cannot be read, so onUnknown applies".to_owned(), None)
-        }
-        StateReason::NoneTrue if rule.states.is_empty() => {
-            ("there is no StatefulSet member to wait for".to_owned(), None)
-        }
-        StateReason::Failed(index, error) => {
-            (format!("states[{index}] could not be evaluated ({error}), so onUnknown applies"), text(*index))
-        }
+        StateReason::NoneTrue if rule.states.is_empty() => (
+            "there is no StatefulSet member to wait for".to_owned(),
+            None,
+        ),
+        StateReason::Failed(index, error) => (
+            format!("states[{index}] could not be evaluated ({error}), so onUnknown applies"),
+            text(*index),
+        ),
         StateReason::NoneTrue => ("no state expression is true".to_owned(), None),
         StateReason::StartupGrace => {
             // `changes_at` can be the next evaluation of an expression that reads `now`.
-            let end = inputs.pod.ready_since.unwrap_or(inputs.pod.created).checked_add(rule.spec.startup_grace);
+            let end = inputs
+                .pod
+                .ready_since
+                .unwrap_or(inputs.pod.created)
+                .checked_add(rule.spec.startup_grace);
             let until = end.map(|at| format!(" until {at:.0}")).unwrap_or_default();
-            (format!("no state expression is true, but startupGrace applies{until}"), None)
+            (
+                format!("no state expression is true, but startupGrace applies{until}"),
+                None,
+            )
         }
-        StateReason::NotStarted(why) => (format!("the pod's containers did not start in time ({why})"), None),
-        StateReason::OwnerNotSeenYet => ("the pod is new, and its owner has not been observed yet".to_owned(), None),
-        StateReason::OwnerMissing => ("the pod's owner is missing, so onUnknown applies".to_owned(), None),
+        StateReason::NotStarted(why) => (
+            format!("the pod's containers did not start in time ({why})"),
+            None,
+        ),
+        StateReason::OwnerNotSeenYet => (
+            "the pod is new, and its owner has not been observed yet".to_owned(),
+            None,
+        ),
+        StateReason::OwnerMissing => (
+            "the pod's owner is missing, so onUnknown applies".to_owned(),
+            None,
+        ),
     };
     let owner = match (&inputs.owner, &rule.spec.owner) {
         (OwnerLookup::Owner(owner), Some(owner_spec)) => {
-            let deleting_suffix = if owner.terminating { ", being deleted" } else { "" };
-            Some(format!("{} {}{deleting_suffix}", owner_spec.kind, owner.name))
+            let deleting_suffix = if owner.terminating {
+                ", being deleted"
+            } else {
+                ""
+            };
+            Some(format!(
+                "{} {}{deleting_suffix}",
+                owner_spec.kind, owner.name
+            ))
         }
         (OwnerLookup::Missing, Some(owner_spec)) => Some(format!("{}: missing", owner_spec.kind)),
         _ => None,
@@ -263,15 +351,27 @@ fn hint_reports(pod: &ObservedPod, now: Timestamp) -> Vec<Hint> {
             Holder::Other => "Other",
             Holder::Nobody => "Nobody",
         };
-        let about_to_be = pending.get(key).map(|value| value.clone().unwrap_or_else(|| "(removed)".to_owned()));
+        let about_to_be = pending
+            .get(key)
+            .map(|value| value.clone().unwrap_or_else(|| "(removed)".to_owned()));
         let kind = match key {
             Key::Label(_) => "label",
             Key::Annotation(_) => "annotation",
         };
-        Hint { kind, key: key.name().to_owned(), value, owner, about_to_be }
+        Hint {
+            kind,
+            key: key.name().to_owned(),
+            value,
+            owner,
+            about_to_be,
+        }
     };
     let is_set_or_pending = |hint: &Hint| hint.owner != "Nobody" || hint.about_to_be.is_some();
-    hints::keys().iter().map(report).filter(is_set_or_pending).collect()
+    hints::keys()
+        .iter()
+        .map(report)
+        .filter(is_set_or_pending)
+        .collect()
 }
 
 /// Returns the changes that the controller would make to the pod, based on the current result of its busy rule.
@@ -286,23 +386,39 @@ fn pending_changes(pod: &ObservedPod, now: Timestamp) -> BTreeMap<Key, Option<St
         now,
     };
     let plan = reconcile(&input, None);
-    let patch = plan.sequences.into_iter().flatten().find_map(|action| match action {
-        Action::PatchPod { changes, .. } => Some(changes),
-        _ => None,
-    });
+    let patch = plan
+        .sequences
+        .into_iter()
+        .flatten()
+        .find_map(|action| match action {
+            Action::PatchPod { changes, .. } => Some(changes),
+            _ => None,
+        });
     patch.unwrap_or_default()
 }
 
 /// Returns the webhook's response to an eviction of the pod at `now`, and whether a busy rule decided it.
 fn webhook_answer(pod: &ObservedPod, now: Timestamp) -> (Answer, bool) {
-    let Meta { namespace, name, .. } = &pod.object.metadata;
+    let Meta {
+        namespace, name, ..
+    } = &pod.object.metadata;
     let holds: Vec<_> = pod.holds.iter().collect();
     let read = match pod.governed.as_ref().map(|(_, _, live)| live) {
         Some(Err(problem)) => busy_eviction::ReadSource::Failed(problem),
         _ => busy_eviction::ReadSource::Live,
     };
-    let busy = pod.rule_inputs().map(|(rule, inputs)| facts(rule, inputs, &holds, read));
-    let outcome = eviction::predict(namespace, name, "", &pod.settings, busy.as_ref(), Some(&pod.index), now);
+    let busy = pod
+        .rule_inputs()
+        .map(|(rule, inputs)| facts(rule, inputs, &holds, read));
+    let outcome = eviction::predict(
+        namespace,
+        name,
+        "",
+        &pod.settings,
+        busy.as_ref(),
+        Some(&pod.index),
+        now,
+    );
     (outcome.answer, outcome.is_decided_by_rule)
 }
 
@@ -314,16 +430,30 @@ impl EvictionReport {
             (Answer::Hold(held), None) => (true, held.reason, Some(held.message.clone())),
             (Answer::Allow(allowed), _) => (false, allowed.reason(), allowed.warning()),
         };
-        Self { held, reason, message, blocked_by: budget_denial.filter(|_| !held) }
+        Self {
+            held,
+            reason,
+            message,
+            blocked_by: budget_denial.filter(|_| !held),
+        }
     }
 }
 
 fn removers(pod: &ObservedPod, facts: &PodFacts<'_>, now: Timestamp) -> Vec<Prediction> {
-    let local: Vec<_> = pod.object.spec.volumes.iter().filter_map(local_volume).collect();
+    let local: Vec<_> = pod
+        .object
+        .spec
+        .volumes
+        .iter()
+        .filter_map(local_volume)
+        .collect();
     let tolerates_disruption = pod.object.eviction_state().tolerates_disruption;
     let facts = PodFacts {
         controller_is_missing: pod.controller_is_missing,
-        state: PodState { tolerates_disruption, ..facts.state },
+        state: PodState {
+            tolerates_disruption,
+            ..facts.state
+        },
         local_volumes: &local,
         ..*facts
     };
@@ -337,7 +467,10 @@ fn local_volume(volume: &Volume) -> Option<LocalVolume<'_>> {
         (None, Some(_)) => LocalVolumeKind::EmptyDirInMemory,
         (None, None) => return None,
     };
-    Some(LocalVolume { name: &volume.name, kind })
+    Some(LocalVolume {
+        name: &volume.name,
+        kind,
+    })
 }
 
 impl HoldReport {
@@ -357,7 +490,11 @@ impl HoldReport {
 
 impl fmt::Display for HoldReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let requester = if self.evictor.is_empty() { "no client yet" } else { &self.evictor };
+        let requester = if self.evictor.is_empty() {
+            "no client yet"
+        } else {
+            &self.evictor
+        };
         write!(
             f,
             "EvictionHold {}: {} {}, eviction requested by {requester}, deadline {}: {}",
@@ -385,7 +522,10 @@ impl EvictionReport {
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         let node = self.node.as_deref().unwrap_or("no node yet");
-        page.heading(&format!("Pod {}/{}", self.namespace, self.name), &format!(" on {node}"));
+        page.heading(
+            &format!("Pod {}/{}", self.namespace, self.name),
+            &format!(" on {node}"),
+        );
         page.gap();
         if let Some(fit) = &self.fit {
             fit.write(page);
@@ -397,25 +537,48 @@ impl HumanReadable for Report {
         }
         page.gap();
         let (verdict, tone) = self.eviction.verdict();
-        page.verdict("Eviction now:", verdict, tone, &format!(" ({})", self.eviction.cause()));
+        page.verdict(
+            "Eviction now:",
+            verdict,
+            tone,
+            &format!(" ({})", self.eviction.cause()),
+        );
         if self.eviction.blocked_by.is_some() {
-            page.line(2, &format!("Belay does not hold the pod ({})", self.eviction.reason));
+            page.line(
+                2,
+                &format!("Belay does not hold the pod ({})", self.eviction.reason),
+            );
         }
         let message = self.eviction.message.iter().cloned();
         for line in message.chain(self.holds.iter().map(ToString::to_string)) {
             page.line(2, &line);
         }
-        write_warnings(page, self.warnings.iter().filter(|warning| self.eviction.message.as_ref() != Some(warning)));
+        write_warnings(
+            page,
+            self.warnings
+                .iter()
+                .filter(|warning| self.eviction.message.as_ref() != Some(warning)),
+        );
         page.gap();
-        page.heading("After an eviction:", &format!(" {}", self.recreation.message));
+        page.heading(
+            "After an eviction:",
+            &format!(" {}", self.recreation.message),
+        );
         page.gap();
         page.heading("Hints:", if self.hints.is_empty() { " none" } else { "" });
         let rows = self.hints.iter().map(|hint| {
             let value = hint.value.as_deref().unwrap_or("(unset)");
-            let pending_note =
-                hint.about_to_be.as_ref().map(|value| format!("pending change: {value}")).unwrap_or_default();
-            Row::new([format!("{} {}", hint.kind, hint.key), value.to_owned(), hint.owner.to_owned()])
-                .note(pending_note)
+            let pending_note = hint
+                .about_to_be
+                .as_ref()
+                .map(|value| format!("pending change: {value}"))
+                .unwrap_or_default();
+            Row::new([
+                format!("{} {}", hint.kind, hint.key),
+                value.to_owned(),
+                hint.owner.to_owned(),
+            ])
+            .note(pending_note)
         });
         page.table(&["KEY", "VALUE", "SET BY"], "", &rows.collect::<Vec<_>>());
         page.gap();
@@ -426,7 +589,8 @@ impl HumanReadable for Report {
         page.heading("Eviction clients:", "");
         let rows = self.removers.iter().map(|prediction| {
             let row = |result: &str| {
-                Row::new([prediction.remover, result].map(str::to_owned)).note(prediction.because.clone())
+                Row::new([prediction.remover, result].map(str::to_owned))
+                    .note(prediction.because.clone())
             };
             match prediction.verdict {
                 Verdict::Waits => row("Waits").with_tone(1, Tone::Waiting),

@@ -34,12 +34,19 @@ const NODES: &str = "GET /api/v1/nodes";
 const HOLDS: &str = "GET /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds";
 const POLICIES: &str = "GET /apis/belay.dev/v1alpha1/namespaces/ci/handoverpolicies";
 const BUDGETS: &str = "GET /apis/policy/v1/namespaces/ci/poddisruptionbudgets";
-const LEASE: &str = "GET /apis/coordination.k8s.io/v1/namespaces/belay-system/leases/belay-controller";
-const WEBHOOKS: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/b";
+const LEASE: &str =
+    "GET /apis/coordination.k8s.io/v1/namespaces/belay-system/leases/belay-controller";
+const WEBHOOKS: &str =
+    "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/b";
 
 fn lease(holder: &str, renewed: Timestamp) -> (&'static str, Reply) {
     let spec = json!({"holderIdentity": holder, "leaseDurationSeconds": 3600, "renewTime": format!("{renewed:.6}")});
-    (LEASE, Reply::Json(json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {}, "spec": spec})))
+    (
+        LEASE,
+        Reply::Json(
+            json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {}, "spec": spec}),
+        ),
+    )
 }
 
 fn webhooks(entry: &str, failure_policy: &str) -> (&'static str, Reply) {
@@ -58,12 +65,16 @@ fn exhausted_budget() -> (&'static str, Reply) {
 }
 
 fn ago(minutes: i64) -> Timestamp {
-    let at = Clock::wall().saturating_sub(SignedDuration::from_mins(minutes)).unwrap();
+    let at = Clock::wall()
+        .saturating_sub(SignedDuration::from_mins(minutes))
+        .unwrap();
     Timestamp::from_second(at.as_second()).unwrap()
 }
 
 fn list(items: &[Value]) -> Reply {
-    Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}))
+    Reply::Json(
+        json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}),
+    )
 }
 
 fn controller(group_version: &str, kind: &str, name: &str, uid: &str) -> Value {
@@ -92,7 +103,10 @@ fn runner(busy: bool) -> (&'static str, Reply) {
 }
 
 fn runner_pod() -> (&'static str, Reply) {
-    (POD, Reply::Json(pod(&controller("ci.example/v2", "Runner", "r", "r-1"))))
+    (
+        POD,
+        Reply::Json(pod(&controller("ci.example/v2", "Runner", "r", "r-1"))),
+    )
 }
 
 fn hold(phase: &str) -> Value {
@@ -110,9 +124,16 @@ async fn cluster(responses: &[(&'static str, Reply)]) -> ApiServer {
         (POD, Reply::Json(pod)) => Some((PODS, list(std::slice::from_ref(pod)))),
         _ => None,
     });
-    let running = [lease("controller-0", ago(0)), webhooks(EVICTION_ENTRY, "Ignore")];
-    let by_request: BTreeMap<_, _> =
-        empty.into_iter().chain(running).chain(pods).chain(responses.iter().cloned()).collect();
+    let running = [
+        lease("controller-0", ago(0)),
+        webhooks(EVICTION_ENTRY, "Ignore"),
+    ];
+    let by_request: BTreeMap<_, _> = empty
+        .into_iter()
+        .chain(running)
+        .chain(pods)
+        .chain(responses.iter().cloned())
+        .collect();
     ApiServer::start(move |request| {
         by_request
             .get(request.method_and_path.as_str())
@@ -126,11 +147,16 @@ async fn cluster(responses: &[(&'static str, Reply)]) -> ApiServer {
 fn render(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
     let mut page = Page::new(None, false);
     report.write(&mut page);
-    (serde_json::to_value(report).unwrap(), page.text().to_owned())
+    (
+        serde_json::to_value(report).unwrap(),
+        page.text().to_owned(),
+    )
 }
 
 async fn explained(api: &ApiServer, config: &Config) -> (Value, String) {
-    let fetched = fetch::pod(&api.client, config, "belay-system", "ci", "w").await.unwrap();
+    let fetched = fetch::pod(&api.client, config, "belay-system", "ci", "w")
+        .await
+        .unwrap();
     let report = pod::explain(&fetched, Clock::wall());
     render(&report)
 }
@@ -144,13 +170,26 @@ async fn busy_pod_shows_rule_hints_and_eviction_clients() {
     let api = cluster(&[runner_pod(), runner(true), (HOLDS, list(&[hold("Active")]))]).await;
     let (json, text) = explained(&api, &config_with_rules()).await;
     assert_eq!(
-        (&json["namespace"], &json["name"], &json["uid"], &json["node"]),
+        (
+            &json["namespace"],
+            &json["name"],
+            &json["uid"],
+            &json["node"]
+        ),
         (&json!("ci"), &json!("w"), &json!("p"), &json!("node-1"))
     );
     let state = json!({"rule": "runner", "state": "Busy", "because": "states[0] is true", "expression": "owner.status.busy",
         "owner": "Runner.ci.example r", "linkedPods": 0});
     assert_eq!(json["state"], state);
-    let hint = |key: &str| json["hints"].as_array().unwrap().iter().find(|hint| hint["key"] == key).cloned().unwrap();
+    let hint = |key: &str| {
+        json["hints"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|hint| hint["key"] == key)
+            .cloned()
+            .unwrap()
+    };
     let safe = hint("cluster-autoscaler.kubernetes.io/safe-to-evict");
     assert_eq!(
         (&safe["value"], &safe["owner"], &safe["aboutToBe"]),
@@ -158,14 +197,32 @@ async fn busy_pod_shows_rule_hints_and_eviction_clients() {
     );
     let disrupt = hint("karpenter.sh/do-not-disrupt");
     assert_eq!(
-        (&disrupt["value"], &disrupt["owner"], disrupt.get("aboutToBe")),
+        (
+            &disrupt["value"],
+            &disrupt["owner"],
+            disrupt.get("aboutToBe")
+        ),
         (&json!("false"), &json!("Other"), None)
     );
     let label = hint("belay.dev/busy");
-    assert_eq!((&label["kind"], label.get("value"), &label["aboutToBe"]), (&json!("label"), None, &json!("true")));
-    assert_eq!((&json["eviction"]["held"], &json["eviction"]["reason"]), (&json!(true), &json!("PodBusy")));
-    assert_eq!((&json["holds"][0]["name"], &json["holds"][0]["message"]), (&json!("w-p-busy"), &json!("the message")));
-    assert!(json["removers"].as_array().is_some_and(|removers| removers.len() > 3), "{json}");
+    assert_eq!(
+        (&label["kind"], label.get("value"), &label["aboutToBe"]),
+        (&json!("label"), None, &json!("true"))
+    );
+    assert_eq!(
+        (&json["eviction"]["held"], &json["eviction"]["reason"]),
+        (&json!(true), &json!("PodBusy"))
+    );
+    assert_eq!(
+        (&json["holds"][0]["name"], &json["holds"][0]["message"]),
+        (&json!("w-p-busy"), &json!("the message"))
+    );
+    assert!(
+        json["removers"]
+            .as_array()
+            .is_some_and(|removers| removers.len() > 3),
+        "{json}"
+    );
     assert_eq!(json.get("unread"), None);
     for expected in [
         "Pod ci/w on node-1",
@@ -178,7 +235,10 @@ async fn busy_pod_shows_rule_hints_and_eviction_clients() {
     ] {
         assert!(text.contains(expected), "{expected:?} is not in\n{text}");
     }
-    assert!(text.lines().all(|line| line == line.trim_end()), "no line ends in spaces");
+    assert!(
+        text.lines().all(|line| line == line.trim_end()),
+        "no line ends in spaces"
+    );
 }
 
 #[tokio::test]
@@ -212,9 +272,27 @@ async fn eviction_result_matches_webhook_response() {
   states: [{state: Busy, when: has(pod.metadata.annotations.work)}]
 ";
     let table = [
-        ("the pod is idle and has no policy", vec![runner_pod(), runner(false)], RULES, false, "Idle"),
-        ("the pod is busy", vec![runner_pod(), runner(true)], RULES, true, "PodBusy"),
-        ("the pod's owner no longer exists", vec![runner_pod()], RULES, true, "PodStateUnknown"),
+        (
+            "the pod is idle and has no policy",
+            vec![runner_pod(), runner(false)],
+            RULES,
+            false,
+            "Idle",
+        ),
+        (
+            "the pod is busy",
+            vec![runner_pod(), runner(true)],
+            RULES,
+            true,
+            "PodBusy",
+        ),
+        (
+            "the pod's owner no longer exists",
+            vec![runner_pod()],
+            RULES,
+            true,
+            "PodStateUnknown",
+        ),
         (
             "the pod's owner cannot be read",
             vec![runner_pod(), (OWNER, Reply::Status(403, "forbidden"))],
@@ -224,13 +302,29 @@ async fn eviction_result_matches_webhook_response() {
         ),
         (
             "the busy pod's hold is released",
-            vec![runner_pod(), runner(true), (HOLDS, list(&[hold("Released")]))],
+            vec![
+                runner_pod(),
+                runner(true),
+                (HOLDS, list(&[hold("Released")])),
+            ],
             RULES,
             false,
             "Released",
         ),
-        ("the pod is idle and a HandoverPolicy protects it", web(false), annotation_rules, true, "AwaitingRestart"),
-        ("the pod is busy and a HandoverPolicy protects it", web(true), annotation_rules, true, "PodBusy"),
+        (
+            "the pod is idle and a HandoverPolicy protects it",
+            web(false),
+            annotation_rules,
+            true,
+            "AwaitingRestart",
+        ),
+        (
+            "the pod is busy and a HandoverPolicy protects it",
+            web(true),
+            annotation_rules,
+            true,
+            "PodBusy",
+        ),
         (
             "the busy hold is released, but a HandoverPolicy protects the pod",
             [web(true), vec![(HOLDS, list(&[hold("Released")]))]].concat(),
@@ -252,8 +346,19 @@ async fn pod_report_lists_read_errors() {
     let denied = Reply::Status(403, "User \"dev\" cannot");
     let api = cluster(&[runner_pod(), (OWNER, denied.clone()), (NODES, denied)]).await;
     let (json, text) = explained(&api, &config_with_rules()).await;
-    let unread: Vec<_> = json["unread"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
-    assert_eq!(unread, ["nodes: User \"dev\" cannot", "inputs of busy rule runner: User \"dev\" cannot"]);
+    let unread: Vec<_> = json["unread"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| one.as_str().unwrap())
+        .collect();
+    assert_eq!(
+        unread,
+        [
+            "nodes: User \"dev\" cannot",
+            "inputs of busy rule runner: User \"dev\" cannot"
+        ]
+    );
     assert!(text.contains("Not read: nodes"), "{text}");
 }
 
@@ -267,7 +372,10 @@ async fn pod_without_busy_rule_is_explained() {
     for config in [testing::config(""), excluded] {
         let (json, text) = explained(&api, &config).await;
         assert_eq!(json.get("state"), None);
-        assert!(text.contains("State: no busy rule selects this pod"), "{text}");
+        assert!(
+            text.contains("State: no busy rule selects this pod"),
+            "{text}"
+        );
         assert!(text.contains("Eviction now: allowed"), "{text}");
     }
 }
@@ -275,8 +383,14 @@ async fn pod_without_busy_rule_is_explained() {
 #[tokio::test]
 async fn missing_pod_error_includes_name() {
     let api = cluster(&[]).await;
-    let error = fetch::pod(&api.client, &config_with_rules(), "belay-system", "ci", "w").await.map(|_| ()).unwrap_err();
-    assert_eq!(format!("{error:#}"), "cannot read the pod ci/w: there is no such thing");
+    let error = fetch::pod(&api.client, &config_with_rules(), "belay-system", "ci", "w")
+        .await
+        .map(|_| ())
+        .unwrap_err();
+    assert_eq!(
+        format!("{error:#}"),
+        "cannot read the pod ci/w: there is no such thing"
+    );
 }
 
 #[tokio::test]
@@ -286,20 +400,46 @@ async fn configuration_defaults_to_config_map() {
     let valid = "certs: {secretName: ca, dnsNames: [belay.svc]}\nwebhookConfigurations: {validating: b, mutating: b}";
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}});
     let table = [
-        ("one ConfigMap has config.yaml", list(&[map(valid), other]), Ok(())),
-        ("no ConfigMap", list(&[]), Err("Belay's ConfigMap was not found in namespace belay-system")),
-        ("two ConfigMaps", list(&[map(valid), map(valid)]), Err("several Belay ConfigMaps in namespace belay-system")),
+        (
+            "one ConfigMap has config.yaml",
+            list(&[map(valid), other]),
+            Ok(()),
+        ),
+        (
+            "no ConfigMap",
+            list(&[]),
+            Err("Belay's ConfigMap was not found in namespace belay-system"),
+        ),
+        (
+            "two ConfigMaps",
+            list(&[map(valid), map(valid)]),
+            Err("several Belay ConfigMaps in namespace belay-system"),
+        ),
         ("invalid config.yaml", list(&[map("busy: {}")]), Err("busy")),
-        ("forbidden", Reply::Status(403, "configmaps is forbidden"), Err("use --config to read it from a file")),
+        (
+            "forbidden",
+            Reply::Status(403, "configmaps is forbidden"),
+            Err("use --config to read it from a file"),
+        ),
     ];
     for (name, response, expected) in table {
         let api = cluster(&[(maps, response)]).await;
-        match (fetch::config(&api.client, None, "belay-system").await, expected) {
+        match (
+            fetch::config(&api.client, None, "belay-system").await,
+            expected,
+        ) {
             (Ok(_), Ok(())) => {
-                assert_eq!(api.take_requests()[0].query["labelSelector"], "app.kubernetes.io/part-of=belay", "{name}");
+                assert_eq!(
+                    api.take_requests()[0].query["labelSelector"],
+                    "app.kubernetes.io/part-of=belay",
+                    "{name}"
+                );
             }
             (Err(error), Err(expected_text)) => {
-                assert!(format!("{error:#}").contains(expected_text), "{name}: {error:#}");
+                assert!(
+                    format!("{error:#}").contains(expected_text),
+                    "{name}: {error:#}"
+                );
             }
             (result, _) => panic!("{name}: {result:?}"),
         }
@@ -311,24 +451,44 @@ async fn budget_blocks_an_eviction_that_belay_allows() {
     let api = cluster(&[runner_pod(), exhausted_budget()]).await;
     let (json, text) = explained(&api, &testing::config("")).await;
     let denial = "PodDisruptionBudget db allows 0 disruptions";
-    assert_eq!(json["eviction"], json!({"held": false, "reason": "NotProtected", "blockedBy": denial}));
-    assert!(text.contains(&format!("Eviction now: blocked ({denial})")), "{text}");
+    assert_eq!(
+        json["eviction"],
+        json!({"held": false, "reason": "NotProtected", "blockedBy": denial})
+    );
+    assert!(
+        text.contains(&format!("Eviction now: blocked ({denial})")),
+        "{text}"
+    );
     assert!(!text.contains("Belay allows the eviction"), "{text}");
 }
 
 #[tokio::test]
 async fn ignore_label_without_effect_is_reported() {
-    for (value, is_reported) in [("True", true), ("", true), ("true", false), ("false", false)] {
+    for (value, is_reported) in [
+        ("True", true),
+        ("", true),
+        ("true", false),
+        ("false", false),
+    ] {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
             "metadata": {"name": "ci", "labels": {"belay.dev/ignore": value}}});
-        let api = cluster(&[runner_pod(), ("GET /api/v1/namespaces/ci", Reply::Json(namespace))]).await;
+        let api = cluster(&[
+            runner_pod(),
+            ("GET /api/v1/namespaces/ci", Reply::Json(namespace)),
+        ])
+        .await;
         let (_, text) = explained(&api, &testing::config("")).await;
-        let warning = format!("Warning: label belay.dev/ignore={value} on namespace ci has no effect");
+        let warning =
+            format!("Warning: label belay.dev/ignore={value} on namespace ci has no effect");
         assert_eq!(text.contains(&warning), is_reported, "{text}");
     }
     let mut labelled = pod(&controller("ci.example/v2", "Runner", "r", "r-1"));
     labelled["metadata"]["labels"]["belay.dev/ignore"] = json!("true");
-    let (_, text) = explained(&cluster(&[(POD, Reply::Json(labelled))]).await, &testing::config("")).await;
+    let (_, text) = explained(
+        &cluster(&[(POD, Reply::Json(labelled))]).await,
+        &testing::config(""),
+    )
+    .await;
     assert!(text.contains("has no effect on a pod"), "{text}");
 }
 
@@ -341,8 +501,18 @@ async fn startup_grace_has_a_fixed_end() {
   states: [{state: Busy, when: now != now}]
 ";
     let object = pod(&controller("ci.example/v2", "Runner", "r", "r-1"));
-    let ready: Timestamp = object["status"]["conditions"][0]["lastTransitionTime"].as_str().unwrap().parse().unwrap();
+    let ready: Timestamp = object["status"]["conditions"][0]["lastTransitionTime"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
     let api = cluster(&[(POD, Reply::Json(object))]).await;
     let (_, text) = explained(&api, &testing::config_with_rules(rules)).await;
-    assert!(text.contains(&format!("startupGrace applies until {}", ready + SignedDuration::from_hours(2))), "{text}");
+    assert!(
+        text.contains(&format!(
+            "startupGrace applies until {}",
+            ready + SignedDuration::from_hours(2)
+        )),
+        "{text}"
+    );
 }

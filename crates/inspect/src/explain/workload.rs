@@ -92,23 +92,52 @@ struct PodReport {
 }
 
 /// Explains a workload. Returns `None` if the workload does not exist.
-pub(super) fn explain(observed: &ObservedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
+pub(super) fn explain(
+    observed: &ObservedWorkloads,
+    namespace: &str,
+    name: &str,
+    now: Timestamp,
+) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
     let default = &observed.settings.default_policy;
-    let source = observed.index.with_deployment(&key, default, |selected, _, _| selected.protection.clone())?;
-    let policies = observed.index.map_policies(namespace, default, |state| state.policy.clone());
+    let source = observed
+        .index
+        .with_deployment(&key, default, |selected, _, _| selected.protection.clone())?;
+    let policies = observed
+        .index
+        .map_policies(namespace, default, |state| state.policy.clone());
     let source = source.map(|protection| protection.source);
-    let stored = policies.into_iter().find(|policy| source == Some(Source::Policy(policy.view.name.clone())));
-    let (mut report, placements) = observed.index.with_deployment(&key, default, |selected, workload, holds| {
-        (report(observed, selected, stored.as_ref(), &holds, now), pod_placements(workload))
-    })?;
-    let pods = placements.into_iter().map(|PodPlacement { name, node, doomed }| {
-        let eviction = eviction(observed, namespace, &name, now);
-        PodReport { name, node, doomed, eviction }
-    });
+    let stored = policies
+        .into_iter()
+        .find(|policy| source == Some(Source::Policy(policy.view.name.clone())));
+    let (mut report, placements) =
+        observed
+            .index
+            .with_deployment(&key, default, |selected, workload, holds| {
+                (
+                    report(observed, selected, stored.as_ref(), &holds, now),
+                    pod_placements(workload),
+                )
+            })?;
+    let pods = placements
+        .into_iter()
+        .map(|PodPlacement { name, node, doomed }| {
+            let eviction = eviction(observed, namespace, &name, now);
+            PodReport {
+                name,
+                node,
+                doomed,
+                eviction,
+            }
+        });
     report.pods = pods.collect();
-    let mut labels = report.pods.iter().filter_map(|pod| find_pod(observed, &pod.name)?.metadata.labels.as_ref());
-    report.warnings.extend(labels.find_map(misplaced_ignore_label));
+    let mut labels = report
+        .pods
+        .iter()
+        .filter_map(|pod| find_pod(observed, &pod.name)?.metadata.labels.as_ref());
+    report
+        .warnings
+        .extend(labels.find_map(misplaced_ignore_label));
     Some(report)
 }
 
@@ -124,7 +153,12 @@ fn apply_evidence(
     } else {
         "without a HandoverPolicy, only a NotProtected Event shows if the API server rejects Belay's writes"
     };
-    evidence::apply(conditions, &[selected.evidence(None, now)], policy.and_then(Policy::stored_protected), no_result);
+    evidence::apply(
+        conditions,
+        &[selected.evidence(None, now)],
+        policy.and_then(Policy::stored_protected),
+        no_result,
+    );
 }
 
 fn report(
@@ -135,13 +169,18 @@ fn report(
     now: Timestamp,
 ) -> Report {
     let deployment = selected.deployment;
-    let excluded = !observed.settings.hold_enabled || observed.settings.rules.excludes(&deployment.namespace);
+    let excluded =
+        !observed.settings.hold_enabled || observed.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
         let mut conditions = conditions(
             &as_policy(&deployment.namespace, protection),
             None,
             excluded,
-            &[selected.target(observed.quota_rejection.as_deref(), observed.settings.rules.abandon_after, now)],
+            &[selected.target(
+                observed.quota_rejection.as_deref(),
+                observed.settings.rules.abandon_after,
+                now,
+            )],
         );
         for outage in observed.health.outages() {
             outage.apply(&mut conditions);
@@ -149,9 +188,19 @@ fn report(
         apply_evidence(&mut conditions, selected, policy, now);
         conditions
     });
-    let outages = observed.health.outages().map(|outage| outage.message.clone());
-    let of_template = selected.protection.iter().flat_map(|_| template_warnings(deployment));
-    let record = selected.autoscaler.map_or(deployment.surge.as_ref(), |autoscaler| autoscaler.surge.as_ref());
+    let outages = observed
+        .health
+        .outages()
+        .map(|outage| outage.message.clone());
+    let of_template = selected
+        .protection
+        .iter()
+        .flat_map(|_| template_warnings(deployment));
+    let record = selected
+        .autoscaler
+        .map_or(deployment.surge.as_ref(), |autoscaler| {
+            autoscaler.surge.as_ref()
+        });
     Report {
         kind: deployment.kind.as_str(),
         mistake: annotation_error(deployment),
@@ -162,28 +211,35 @@ fn report(
             Strategy::Recreate => "Recreate",
             Strategy::RollingUpdate { .. } => "RollingUpdate",
         },
-        protection: selected.protection.as_ref().map(|protection| ProtectionReport {
-            by: match &protection.source {
-                Source::Policy(name) => format!("HandoverPolicy {name}"),
-                Source::Annotation => "its annotation".to_owned(),
-                Source::Default => "evictionHold.defaultPolicy".to_owned(),
-            },
-            handover: protection.settings.mode.as_str(),
-            auto: protection.settings.is_auto,
-            readiness_deadline_seconds: protection.settings.readiness_deadline_seconds,
-        }),
+        protection: selected
+            .protection
+            .as_ref()
+            .map(|protection| ProtectionReport {
+                by: match &protection.source {
+                    Source::Policy(name) => format!("HandoverPolicy {name}"),
+                    Source::Annotation => "its annotation".to_owned(),
+                    Source::Default => "evictionHold.defaultPolicy".to_owned(),
+                },
+                handover: protection.settings.mode.as_str(),
+                auto: protection.settings.is_auto,
+                readiness_deadline_seconds: protection.settings.readiness_deadline_seconds,
+            }),
         conditions: conditions
             .into_iter()
             .flatten()
             .map(|condition| ConditionReport {
                 r#type: condition.kind,
-                status: condition.status.map_or("Unknown", |status| if status { "True" } else { "False" }),
+                status: condition
+                    .status
+                    .map_or("Unknown", |status| if status { "True" } else { "False" }),
                 reason: condition.reason,
                 message: condition.message,
             })
             .collect(),
         autoscaler: selected.autoscaler.map(|autoscaler| {
-            let minimum = autoscaler.minimum.map_or_else(|| "unset".to_owned(), |minimum| minimum.to_string());
+            let minimum = autoscaler
+                .minimum
+                .map_or_else(|| "unset".to_owned(), |minimum| minimum.to_string());
             format!(
                 "{} {} (minimum {minimum}, maximum {})",
                 autoscaler.scaler_kind.kind(),
@@ -191,11 +247,21 @@ fn report(
                 autoscaler.maximum
             )
         }),
-        surge: record
-            .map(|record| format!("{} added to the original {}, since {:.0}", record.surge, record.base, record.since)),
+        surge: record.map(|record| {
+            format!(
+                "{} added to the original {}, since {:.0}",
+                record.surge, record.base, record.since
+            )
+        }),
         pods: Vec::new(),
-        holds: holds.iter().map(|hold| HoldReport::from_hold(hold)).collect(),
-        warnings: outages.chain(observed.warnings.iter().cloned()).chain(of_template).collect(),
+        holds: holds
+            .iter()
+            .map(|hold| HoldReport::from_hold(hold))
+            .collect(),
+        warnings: outages
+            .chain(observed.warnings.iter().cloned())
+            .chain(of_template)
+            .collect(),
         unread: observed.unread.clone(),
     }
 }
@@ -223,7 +289,12 @@ struct PodPlacement {
 }
 
 fn pod_placements(workload: &Workload<'_>) -> Vec<PodPlacement> {
-    let doomed = |node: &str| workload.node_removals.get(node).map(|doomed| doomed.by.to_string());
+    let doomed = |node: &str| {
+        workload
+            .node_removals
+            .get(node)
+            .map(|doomed| doomed.by.to_string())
+    };
     let mut placements: Vec<_> = workload
         .pods
         .iter()
@@ -238,29 +309,60 @@ fn pod_placements(workload: &Workload<'_>) -> Vec<PodPlacement> {
 }
 
 fn find_pod<'a>(observed: &'a ObservedWorkloads, name: &str) -> Option<&'a PodSubset> {
-    observed.pods.iter().find(|pod| pod.metadata.name.as_deref() == Some(name))
+    observed
+        .pods
+        .iter()
+        .find(|pod| pod.metadata.name.as_deref() == Some(name))
 }
 
 /// Returns the result of an eviction at `now`. Ignores busy rules, which `belay explain pod` covers.
-fn eviction(observed: &ObservedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
-    let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "", grace_period_seconds: None };
-    let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
-    let answer =
-        observed.index.with_eviction_facts(namespace, name, &observed.settings.default_policy, true, |facts| {
-            hold::decide(&request, &observed.settings.rules, facts, None, moment).answer
-        });
+fn eviction(
+    observed: &ObservedWorkloads,
+    namespace: &str,
+    name: &str,
+    now: Timestamp,
+) -> EvictionReport {
+    let request = hold::Request {
+        namespace,
+        name,
+        uid: None,
+        dry_run: false,
+        evictor: "",
+        grace_period_seconds: None,
+    };
+    let moment = Moment {
+        wall: now,
+        uptime: std::time::Duration::ZERO,
+    };
+    let answer = observed.index.with_eviction_facts(
+        namespace,
+        name,
+        &observed.settings.default_policy,
+        true,
+        |facts| hold::decide(&request, &observed.settings.rules, facts, None, moment).answer,
+    );
     let denial = find_pod(observed, name).and_then(|pod| {
         let budgets = project::removers::budgets(pod, &observed.budgets);
-        budget_denial(&PodFacts { budgets: &budgets, ..project::removers::pod(pod, now) })
+        budget_denial(&PodFacts {
+            budgets: &budgets,
+            ..project::removers::pod(pod, now)
+        })
     });
     EvictionReport::new(&answer, &observed.health, denial)
 }
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        let noun = if self.replicas == 1 { "replica" } else { "replicas" };
+        let noun = if self.replicas == 1 {
+            "replica"
+        } else {
+            "replicas"
+        };
         let details = format!(": {} {noun}, {}", self.replicas, self.strategy);
-        page.heading(&format!("{} {}/{}", self.kind, self.namespace, self.name), &details);
+        page.heading(
+            &format!("{} {}/{}", self.kind, self.namespace, self.name),
+            &details,
+        );
         page.gap();
         match &self.protection {
             None => {
@@ -270,22 +372,45 @@ impl HumanReadable for Report {
                     .unwrap_or("no HandoverPolicy or annotation enables handovers, or belay.dev/handover opts out");
                 page.line(0, &format!("Not protected: {why}"));
             }
-            Some(ProtectionReport { by, handover, auto, readiness_deadline_seconds: seconds }) => {
+            Some(ProtectionReport {
+                by,
+                handover,
+                auto,
+                readiness_deadline_seconds: seconds,
+            }) => {
                 let auto = if *auto { " (Auto)" } else { "" };
                 let state = match self.conditions.last().map(|protected| protected.status) {
                     Some("True") => "Protected",
                     Some("Unknown") => "Opted in",
                     _ => "Not protected, although opted in",
                 };
-                page.line(0, &format!("{state} by {by}: handover {handover}{auto}, readiness deadline {seconds}s"));
+                page.line(
+                    0,
+                    &format!(
+                        "{state} by {by}: handover {handover}{auto}, readiness deadline {seconds}s"
+                    ),
+                );
             }
         }
-        for ConditionReport { r#type: kind, status, reason, message } in &self.conditions {
+        for ConditionReport {
+            r#type: kind,
+            status,
+            reason,
+            message,
+        } in &self.conditions
+        {
             page.line(2, &format!("{kind}: {status} ({reason})"));
             page.line(4, message);
         }
-        let is_shown = |warning: &str| self.conditions.iter().any(|condition| condition.message.contains(warning));
-        write_warnings(page, self.warnings.iter().filter(|warning| !is_shown(warning)));
+        let is_shown = |warning: &str| {
+            self.conditions
+                .iter()
+                .any(|condition| condition.message.contains(warning))
+        };
+        write_warnings(
+            page,
+            self.warnings.iter().filter(|warning| !is_shown(warning)),
+        );
         if let Some(autoscaler) = &self.autoscaler {
             page.gap();
             page.line(0, &format!("Scaled by {autoscaler}"));
@@ -299,11 +424,16 @@ impl HumanReadable for Report {
         page.heading("Pods, if evicted now:", suffix);
         let rows = self.pods.iter().map(|pod| {
             let node = pod.node.as_deref().unwrap_or("no node yet");
-            let node = pod.doomed.as_ref().map_or_else(|| node.to_owned(), |by| format!("{node} ({by})"));
+            let node = pod
+                .doomed
+                .as_ref()
+                .map_or_else(|| node.to_owned(), |by| format!("{node} ({by})"));
             let (verdict, tone) = pod.eviction.verdict();
             let answer = format!("{verdict} ({})", pod.eviction.cause());
             let message = pod.eviction.message.clone().unwrap_or_default();
-            Row::new([pod.name.clone(), node, answer]).with_tone(2, tone).note(message)
+            Row::new([pod.name.clone(), node, answer])
+                .with_tone(2, tone)
+                .note(message)
         });
         page.table(&["POD", "NODE", "EVICTION"], "", &rows.collect::<Vec<_>>());
         if !self.holds.is_empty() {

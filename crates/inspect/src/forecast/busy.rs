@@ -32,18 +32,33 @@ const CONCURRENT_PODS: usize = 8;
 const UNREAD_KIND: &str = "BusyRule";
 
 /// Records the pods that busy rules hold, and the first read error of each rule.
-pub async fn record_verdicts(client: &Client, installation: &Installation, header: &mut ForecastHeader) {
+pub async fn record_verdicts(
+    client: &Client,
+    installation: &Installation,
+    header: &mut ForecastHeader,
+) {
     if !installation.has_busy_rules() {
         return;
     }
     // Parsing the configuration has already compiled the rules once.
     let (rules, selectors) = installation.config.busy_hints.compile().unwrap_or_default();
     let mut verdicts = Vec::new();
-    for (position, rule) in rules.iter().enumerate().filter(|(_, rule)| !rule.states.is_empty()) {
-        let selection = Selection { selectors: &selectors, position, settings: &installation.settings };
+    for (position, rule) in rules
+        .iter()
+        .enumerate()
+        .filter(|(_, rule)| !rule.states.is_empty())
+    {
+        let selection = Selection {
+            selectors: &selectors,
+            position,
+            settings: &installation.settings,
+        };
         if let Err(problem) = evaluate_rule(client, rule, &selection, &mut verdicts).await {
             let message = format!("rule {}: {problem}", rule.spec.name);
-            header.unread.push(Unread { kind: UNREAD_KIND.to_owned(), message });
+            header.unread.push(Unread {
+                kind: UNREAD_KIND.to_owned(),
+                message,
+            });
         }
     }
     header.busy_pods = Some(verdicts);
@@ -59,13 +74,19 @@ struct Selection<'a> {
 
 impl Selection<'_> {
     async fn list(&self, client: &Client, rule: &Rule) -> kube::Result<Vec<BusyPod>> {
-        let Some(own) = self.selectors.get(self.position) else { return Ok(Vec::new()) };
-        let api: Api<DynamicObject> = Api::all_with(client.clone(), &ApiResource::erase::<Pod>(&()));
+        let Some(own) = self.selectors.get(self.position) else {
+            return Ok(Vec::new());
+        };
+        let api: Api<DynamicObject> =
+            Api::all_with(client.clone(), &ApiResource::erase::<Pod>(&()));
         let params = ListParams::default().labels(&own.selector.to_string());
         let objects = list_selected(&api, &params).await?;
         let governed = objects.iter().filter(|object| {
             let namespace = object.namespace().unwrap_or_default();
-            let first = self.selectors.iter().position(|selector| selector.matches(&namespace, object.labels()));
+            let first = self
+                .selectors
+                .iter()
+                .position(|selector| selector.matches(&namespace, object.labels()));
             first == Some(self.position) && !self.settings.rules.excludes(&namespace)
         });
         let pods = governed.map(|object| project::busy::pod(object, rule, Clock::wall()));
@@ -80,17 +101,31 @@ async fn evaluate_rule(
     selection: &Selection<'_>,
     verdicts: &mut Vec<BusyVerdict>,
 ) -> Result<(), String> {
-    let pods = selection.list(client, rule).await.map_err(|error| describe(&error))?;
+    let pods = selection
+        .list(client, rule)
+        .await
+        .map_err(|error| describe(&error))?;
     let resources = Resources::default();
     for kind in rule.owner_kinds() {
-        resources.set(kind, look_up(client, kind).await.map_err(|error| describe(&error))?);
+        resources.set(
+            kind,
+            look_up(client, kind)
+                .await
+                .map_err(|error| describe(&error))?,
+        );
     }
     let reader = LiveReader::new(client.clone(), resources);
-    let related = list_related(client, rule, &pods).await.map_err(|error| describe(&error))?;
+    let related = list_related(client, rule, &pods)
+        .await
+        .map_err(|error| describe(&error))?;
     let mut first_error = None;
     for batch in pods.chunks(CONCURRENT_PODS) {
-        for result in
-            join_all(batch.iter().map(|pod| evaluate_pod(&reader, rule, pod, &related, selection.settings))).await
+        for result in join_all(
+            batch
+                .iter()
+                .map(|pod| evaluate_pod(&reader, rule, pod, &related, selection.settings)),
+        )
+        .await
         {
             match result {
                 Ok(verdict) => verdicts.extend(verdict),
@@ -109,16 +144,29 @@ async fn evaluate_pod(
     settings: &Settings,
 ) -> Result<Option<BusyVerdict>, String> {
     let now = Clock::wall();
-    let live = reader.read(rule, pod, now).await?.with_related(related.get(&pod.namespace).cloned());
+    let live = reader
+        .read(rule, pod, now)
+        .await?
+        .with_related(related.get(&pod.namespace).cloned());
     // The forecast simulates the members of a StatefulSet.
     let reason = evaluate_state(rule, &live.state_inputs(rule), now).reason;
     if matches!(reason, StateReason::Member(_) | StateReason::MembersUnknown) {
         return Ok(None);
     }
     let busy = facts(rule, live.state_inputs(rule), &[], ReadSource::Live);
-    let outcome = eviction::predict(&pod.namespace, &pod.name, "", settings, Some(&busy), None, now);
+    let outcome = eviction::predict(
+        &pod.namespace,
+        &pod.name,
+        "",
+        settings,
+        Some(&busy),
+        None,
+        now,
+    );
     // An idle pod is held only briefly, until its owner is deleted.
-    let hold = outcome.record.filter(|hold| matches!(hold.reason, HoldReason::Busy));
+    let hold = outcome
+        .record
+        .filter(|hold| matches!(hold.reason, HoldReason::Busy));
     Ok(hold.map(|hold| BusyVerdict {
         namespace: pod.namespace.to_string(),
         name: pod.name.to_string(),

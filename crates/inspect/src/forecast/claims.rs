@@ -59,10 +59,19 @@ impl Claims {
                 let spec = &volume.spec;
                 let is_local = spec.local.is_some() || spec.host_path.is_some();
                 let is_attached = spec.csi.is_some() || spec.aws_elastic_block_store.is_some();
-                let remote = if is_attached { Storage::Attached } else { Storage::Shared };
-                let driver = spec.csi.as_ref().map(|csi| csi.driver.clone()).unwrap_or_default();
+                let remote = if is_attached {
+                    Storage::Attached
+                } else {
+                    Storage::Shared
+                };
+                let driver = spec
+                    .csi
+                    .as_ref()
+                    .map(|csi| csi.driver.clone())
+                    .unwrap_or_default();
                 let storage = if is_local { Storage::Local } else { remote };
-                self.volumes.insert(volume.metadata.name.clone(), Volume { storage, driver });
+                self.volumes
+                    .insert(volume.metadata.name.clone(), Volume { storage, driver });
             }
             Object::CsiDriver(driver) if driver.spec.attach_required == Some(false) => {
                 self.unattached_drivers.insert(driver.metadata.name.clone());
@@ -71,16 +80,38 @@ impl Claims {
         }
     }
 
-    pub(super) fn add_pod(&mut self, pod: &Pod, index: PodIndex, position: WorkloadIndex, workload: &Workload) {
-        let claims = pod.spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
+    pub(super) fn add_pod(
+        &mut self,
+        pod: &Pod,
+        index: PodIndex,
+        position: WorkloadIndex,
+        workload: &Workload,
+    ) {
+        let claims = pod
+            .spec
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.persistent_volume_claim.as_ref());
         let names: Vec<String> = claims.map(|claim| claim.claim_name.clone()).collect();
         // The claims from `volumeClaimTemplates` end with the pod's name.
-        let is_shared = |name: &&String| !workload.is_stateful_set() || !name.ends_with(pod.metadata.name.as_str());
-        self.shared.entry(position).or_insert_with(|| names.iter().filter(is_shared).cloned().collect());
-        let has_host_path =
-            pod.spec.volumes.iter().any(|volume| volume.host_path.as_ref().is_some_and(|path| !path.is_system));
+        let is_shared = |name: &&String| {
+            !workload.is_stateful_set() || !name.ends_with(pod.metadata.name.as_str())
+        };
+        self.shared
+            .entry(position)
+            .or_insert_with(|| names.iter().filter(is_shared).cloned().collect());
+        let has_host_path = pod.spec.volumes.iter().any(|volume| {
+            volume
+                .host_path
+                .as_ref()
+                .is_some_and(|path| !path.is_system)
+        });
         if has_host_path || !names.is_empty() {
-            self.users.push(User { pod: index, claims: names, has_host_path });
+            self.users.push(User {
+                pod: index,
+                claims: names,
+                has_host_path,
+            });
         }
     }
 
@@ -94,20 +125,34 @@ impl Claims {
 
     /// Returns the name of the PersistentVolume that a claim is bound to.
     pub(super) fn volume_name(&self, namespace: &str, name: &str) -> Option<&str> {
-        self.find(namespace, name).map(|bound| bound.volume.as_str())
+        self.find(namespace, name)
+            .map(|bound| bound.volume.as_str())
     }
 
     /// Sets [`Workload::exclusive_claim`] and [`belay_forecast::PodFacts::storage`].
     pub(super) fn apply(&self, facts: &mut Facts) {
         for (position, names) in &self.shared {
             let workload = &mut facts.workloads[position.0];
-            let is_exclusive = |name: &&String| self.get(&workload.namespace, name).is_some_and(|one| one.is_exclusive);
+            let is_exclusive = |name: &&String| {
+                self.get(&workload.namespace, name)
+                    .is_some_and(|one| one.is_exclusive)
+            };
             workload.exclusive_claim = names.iter().find(is_exclusive).cloned();
         }
-        for User { pod, claims: names, has_host_path } in &self.users {
+        for User {
+            pod,
+            claims: names,
+            has_host_path,
+        } in &self.users
+        {
             let pod = &mut facts.pods[pod.0];
-            let claims = names.iter().map(|name| self.storage(&facts.workloads[pod.workload].namespace, name));
-            pod.storage = claims.chain(has_host_path.then_some(Storage::HostPath)).max().unwrap_or_default();
+            let claims = names
+                .iter()
+                .map(|name| self.storage(&facts.workloads[pod.workload].namespace, name));
+            pod.storage = claims
+                .chain(has_host_path.then_some(Storage::HostPath))
+                .max()
+                .unwrap_or_default();
         }
     }
 
@@ -116,9 +161,10 @@ impl Claims {
             return Storage::Shared;
         };
         match self.volumes.get(volume) {
-            Some(Volume { storage: Storage::Attached, driver })
-                if !claim.is_exclusive || self.unattached_drivers.contains(driver) =>
-            {
+            Some(Volume {
+                storage: Storage::Attached,
+                driver,
+            }) if !claim.is_exclusive || self.unattached_drivers.contains(driver) => {
                 Storage::Shared
             }
             Some(volume) => volume.storage,

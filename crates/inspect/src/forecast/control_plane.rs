@@ -19,7 +19,10 @@ pub(super) struct ControlPlanes {
 
 impl ControlPlanes {
     pub(super) fn add_node(&mut self, node: &Node) {
-        if CONTROL_PLANE.iter().any(|key| node.metadata.label(key).is_some()) {
+        if CONTROL_PLANE
+            .iter()
+            .any(|key| node.metadata.label(key).is_some())
+        {
             let is_ready = Condition::find_true(&node.status.conditions, "Ready").is_some();
             self.labeled.insert(node.metadata.name.clone(), is_ready);
         }
@@ -43,9 +46,17 @@ impl ControlPlanes {
         let nodes: BTreeSet<String> = all.into_iter().flat_map(Members::keys).cloned().collect();
         // Talos and k3s run etcd outside of pods.
         let is_inferred = self.etcd_members.is_empty();
-        let etcd_members = if is_inferred { self.labeled } else { self.etcd_members };
+        let etcd_members = if is_inferred {
+            self.labeled
+        } else {
+            self.etcd_members
+        };
         let unready = |members: &Members| {
-            members.iter().filter(|(_, is_ready)| !**is_ready).map(|(node, _)| node.clone()).collect()
+            members
+                .iter()
+                .filter(|(_, is_ready)| !**is_ready)
+                .map(|(node, _)| node.clone())
+                .collect()
         };
         ControlPlane {
             unready_etcd_members: unready(&etcd_members),

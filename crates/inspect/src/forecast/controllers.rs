@@ -20,23 +20,31 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) fn new(namespace: &str, WorkloadRef { group, kind, name }: WorkloadRef<'_>) -> Self {
-        Self { group: group.to_owned(), kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+        Self {
+            group: group.to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
     }
 
     pub(super) fn workload_kind(&self, spec: Option<&Spec>) -> WorkloadKind {
         match (self.group.as_str(), self.kind.as_str()) {
             ("apps", "Deployment") => WorkloadKind::Deployment,
             ("argoproj.io", "Rollout") => WorkloadKind::Rollout,
-            ("apps", "StatefulSet") => {
-                WorkloadKind::StatefulSet { is_ordered: spec.is_none_or(|spec| !spec.is_parallel) }
-            }
+            ("apps", "StatefulSet") => WorkloadKind::StatefulSet {
+                is_ordered: spec.is_none_or(|spec| !spec.is_parallel),
+            },
             ("apps", "ReplicaSet") => WorkloadKind::ReplicaSet,
             ("", "ReplicationController") => WorkloadKind::ReplicationController,
             ("batch", "Job") => WorkloadKind::Job,
             ("apps" | "extensions", "DaemonSet") => WorkloadKind::DaemonSet,
             ("", "Node") => WorkloadKind::Static,
             ("", "") => WorkloadKind::Pod,
-            (group, kind) => WorkloadKind::Other { group: group.to_owned(), kind: kind.to_owned() },
+            (group, kind) => WorkloadKind::Other {
+                group: group.to_owned(),
+                kind: kind.to_owned(),
+            },
         }
     }
 }
@@ -63,8 +71,16 @@ pub(super) struct Spec {
 impl Spec {
     fn new(kind: RelatedKind, workload: Workload) -> Self {
         let replicas = workload.replicas();
-        let Workload { metadata, spec, status, .. } = workload;
-        let is_awaited = matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout | RelatedKind::StatefulSet);
+        let Workload {
+            metadata,
+            spec,
+            status,
+            ..
+        } = workload;
+        let is_awaited = matches!(
+            kind,
+            RelatedKind::Deployment | RelatedKind::Rollout | RelatedKind::StatefulSet
+        );
         Self {
             replicas,
             min_ready_seconds: spec.min_ready_seconds.filter(|_| is_awaited).unwrap_or(0),
@@ -75,7 +91,13 @@ impl Spec {
             is_recreated: kind == RelatedKind::Deployment && spec.strategy.type_ == "Recreate",
             manager: metadata.manager(),
             accepted: metadata.annotation(ACCEPT_FINDINGS).map(str::to_owned),
-            containers: spec.template.containers.into_iter().flatten().map(|container| container.name).collect(),
+            containers: spec
+                .template
+                .containers
+                .into_iter()
+                .flatten()
+                .map(|container| container.name)
+                .collect(),
         }
     }
 }
@@ -90,11 +112,20 @@ pub(super) struct Controllers {
 
 impl Controllers {
     /// Calls `on_workload` with each controller, so that none is parsed twice.
-    pub(super) fn new(related: &Related, on_workload: &mut dyn FnMut(RelatedKind, &Workload)) -> Self {
+    pub(super) fn new(
+        related: &Related,
+        on_workload: &mut dyn FnMut(RelatedKind, &Workload),
+    ) -> Self {
         use RelatedKind::{Deployment, ReplicaSet, ReplicationController, Rollout, StatefulSet};
 
         let mut all = Self::default();
-        for kind in [Deployment, Rollout, ReplicaSet, StatefulSet, ReplicationController] {
+        for kind in [
+            Deployment,
+            Rollout,
+            ReplicaSet,
+            StatefulSet,
+            ReplicationController,
+        ] {
             for workload in related.workloads(kind) {
                 on_workload(kind, &workload);
                 let metadata = &workload.metadata;
@@ -105,19 +136,29 @@ impl Controllers {
             }
         }
         // A ScaledObject comes last, and replaces the HorizontalPodAutoscaler that it owns.
-        for kind in [RelatedKind::HorizontalPodAutoscaler, RelatedKind::ScaledObject] {
-            related.scalers(kind).for_each(|scaler| all.add_autoscaler(kind, scaler));
+        for kind in [
+            RelatedKind::HorizontalPodAutoscaler,
+            RelatedKind::ScaledObject,
+        ] {
+            related
+                .scalers(kind)
+                .for_each(|scaler| all.add_autoscaler(kind, scaler));
         }
         all
     }
 
     fn add_autoscaler(&mut self, kind: RelatedKind, scaler: Scaler) {
-        let is_paused =
-            kind == RelatedKind::ScaledObject && from_scaled_object(&scaler).view.is_some_and(|view| view.paused);
+        let is_paused = kind == RelatedKind::ScaledObject
+            && from_scaled_object(&scaler)
+                .view
+                .is_some_and(|view| view.paused);
         let Scaler { metadata, spec } = scaler;
         let target = &spec.scale_target_ref;
-        let target_kind = RelatedKind::ALL.into_iter().find(|one| one.name() == target.kind());
-        let key = target_kind.map(|one| Key::new(&metadata.namespace, WorkloadRef::new(one, &target.name)));
+        let target_kind = RelatedKind::ALL
+            .into_iter()
+            .find(|one| one.name() == target.kind());
+        let key = target_kind
+            .map(|one| Key::new(&metadata.namespace, WorkloadRef::new(one, &target.name)));
         if let Some(workload) = key.and_then(|key| self.specs.get_mut(&key)) {
             let (minimum, maximum) = spec.range().into_inner();
             workload.autoscaler = Some(Autoscaler {

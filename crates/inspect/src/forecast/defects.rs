@@ -16,7 +16,10 @@ impl Defects {
                 self.add("Pods without metadata.namespace are skipped", &pod.metadata);
             }
             Object::Pod(pod) if pod.status.phase.is_empty() => {
-                self.add("Pods without status.phase are treated as not ready", &pod.metadata);
+                self.add(
+                    "Pods without status.phase are treated as not ready",
+                    &pod.metadata,
+                );
             }
             Object::PodDisruptionBudget(budget) => {
                 if let Some(defect) = budget_defect(budget) {
@@ -28,8 +31,14 @@ impl Defects {
     }
 
     fn add(&mut self, defect: &'static str, metadata: &Meta) {
-        let Meta { namespace, name, .. } = metadata;
-        let name = if namespace.is_empty() { name.clone() } else { format!("{namespace}/{name}") };
+        let Meta {
+            namespace, name, ..
+        } = metadata;
+        let name = if namespace.is_empty() {
+            name.clone()
+        } else {
+            format!("{namespace}/{name}")
+        };
         self.0.entry(defect).or_default().insert(name);
     }
 

@@ -31,7 +31,10 @@ struct Key {
 
 impl Key {
     fn new(namespace: &str, name: &str) -> Self {
-        Self { namespace: namespace.to_owned(), name: name.to_owned() }
+        Self {
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
     }
 }
 
@@ -76,7 +79,10 @@ fn key_of(workload: &Workload) -> Option<Key> {
         WorkloadKind::Rollout => view::WorkloadKind::Rollout,
         _ => return None,
     };
-    Some(Key::new(&workload.namespace, &kind.qualified(&workload.name)))
+    Some(Key::new(
+        &workload.namespace,
+        &kind.qualified(&workload.name),
+    ))
 }
 
 impl Handovers {
@@ -91,8 +97,15 @@ impl Handovers {
         }
         for policy in related.policies() {
             let policy = populate::policy(&subset::handover_policy(&policy));
-            let name = if let Target::Name(name) = &policy.target { name.as_str() } else { "" };
-            all.policies.entry(Key::new(&policy.view.namespace, name)).or_default().push(policy);
+            let name = if let Target::Name(name) = &policy.target {
+                name.as_str()
+            } else {
+                ""
+            };
+            all.policies
+                .entry(Key::new(&policy.view.namespace, name))
+                .or_default()
+                .push(policy);
         }
         all
     }
@@ -108,18 +121,27 @@ impl Handovers {
             }
             _ => return,
         };
-        self.workloads.insert(Key::new(&view.namespace, &view.kind.qualified(&view.name)), view);
+        self.workloads.insert(
+            Key::new(&view.namespace, &view.kind.qualified(&view.name)),
+            view,
+        );
     }
 
     fn add_autoscaler(&mut self, autoscaler: Autoscaler) {
         if let Some(target) = autoscaler.view.as_ref().map(|scaler| scaler.target.clone()) {
-            self.autoscalers.entry(Key::new(&autoscaler.namespace, &target)).or_default().push(autoscaler);
+            self.autoscalers
+                .entry(Key::new(&autoscaler.namespace, &target))
+                .or_default()
+                .push(autoscaler);
         }
     }
 
     /// Returns the `ignoreEvictors` entries of all policies, in any order.
     pub(super) fn ignored_evictors(&self) -> impl Iterator<Item = &String> {
-        self.policies.values().flatten().flat_map(|policy| &policy.view.settings.ignore_evictors)
+        self.policies
+            .values()
+            .flatten()
+            .flat_map(|policy| &policy.view.settings.ignore_evictors)
     }
 
     /// Returns whether the workload has `belay.dev/handover: "Off"`. The input has it only for Deployments and Rollouts.
@@ -129,9 +151,20 @@ impl Handovers {
     }
 
     /// Adds the pod to its group. A detached pod already has a replacement, so it is not handed over again.
-    pub(super) fn add_pod(&mut self, pod: &Pod, position: PodIndex, facts: &PodFacts, workload: &Workload) {
-        let Some(deployment) = key_of(workload).and_then(|key| self.workloads.get(&key)) else { return };
-        let Some(set) = pod.metadata.controller().filter(|_| pod.metadata.pod_controller() != Controller::Detached)
+    pub(super) fn add_pod(
+        &mut self,
+        pod: &Pod,
+        position: PodIndex,
+        facts: &PodFacts,
+        workload: &Workload,
+    ) {
+        let Some(deployment) = key_of(workload).and_then(|key| self.workloads.get(&key)) else {
+            return;
+        };
+        let Some(set) = pod
+            .metadata
+            .controller()
+            .filter(|_| pod.metadata.pod_controller() != Controller::Detached)
         else {
             return;
         };
@@ -144,24 +177,43 @@ impl Handovers {
             is_scheduled: !pod.spec.node_name.is_empty(),
             node: (deployment.replicas == 1).then(|| pod.spec.node_name.clone()),
         };
-        let groups = self.groups.entry(WorkloadIndex(facts.workload)).or_default();
+        let groups = self
+            .groups
+            .entry(WorkloadIndex(facts.workload))
+            .or_default();
         if let Some(group) = groups.iter_mut().find(|group| group.state == state) {
             group.positions.push(position);
         } else {
             let sample = project::pod(&PodSubset::from(pod), false);
-            groups.push(PodGroup { state, sample, positions: vec![position] });
+            groups.push(PodGroup {
+                state,
+                sample,
+                positions: vec![position],
+            });
         }
     }
 
     /// Sets [`PodFacts::handover`] and [`Workload::opt_in`].
-    pub(super) fn decide(&self, installation: &Installation, claims: &Claims, now: Timestamp, facts: &mut Facts) {
+    pub(super) fn decide(
+        &self,
+        installation: &Installation,
+        claims: &Claims,
+        now: Timestamp,
+        facts: &mut Facts,
+    ) {
         if !installation.settings.hold_enabled {
             return;
         }
         for (position, groups) in &self.groups {
-            let Some(workload) = facts.workloads.get_mut(position.0) else { continue };
-            let Some(key) = key_of(workload) else { continue };
-            let Some(deployment) = self.workloads.get(&key) else { continue };
+            let Some(workload) = facts.workloads.get_mut(position.0) else {
+                continue;
+            };
+            let Some(key) = key_of(workload) else {
+                continue;
+            };
+            let Some(deployment) = self.workloads.get(&key) else {
+                continue;
+            };
             let index = self.index(&key, deployment, groups, installation, claims);
             let mut is_held = false;
             if installation.state != BelayState::NotInstalled {
@@ -174,14 +226,22 @@ impl Handovers {
                 }
             }
             if !is_held {
-                let opted_in = DeploymentView { handover: Some(OPT_IN.to_owned()), ..deployment.clone() };
+                let opted_in = DeploymentView {
+                    handover: Some(OPT_IN.to_owned()),
+                    ..deployment.clone()
+                };
                 IndexSink(index.clone()).apply(opted_in);
-                let held = groups.iter().find_map(|group| handover(&index, installation, &group.sample, now));
+                let held = groups
+                    .iter()
+                    .find_map(|group| handover(&index, installation, &group.sample, now));
                 // With `Recreate`, a handover still interrupts the workload.
                 workload.opt_in = held.filter(|held| !held.stops_first);
                 let detached = workload.opt_in.filter(|held| held.mode == Mode::Detach);
-                workload.standalone = detached
-                    .map(|held| standalone::check_spec(deployment).map(|()| held).map_err(|skip| skip.to_string()));
+                workload.standalone = detached.map(|held| {
+                    standalone::check_spec(deployment)
+                        .map(|()| held)
+                        .map_err(|skip| skip.to_string())
+                });
             }
         }
     }
@@ -196,19 +256,33 @@ impl Handovers {
     ) -> Result<Handover, String> {
         const UNKNOWN: &str = "the Deployment or its pods were not read";
         let key = key_of(workload).ok_or(UNKNOWN)?;
-        let (deployment, groups) = self.workloads.get(&key).zip(self.groups.get(&position)).ok_or(UNKNOWN)?;
+        let (deployment, groups) = self
+            .workloads
+            .get(&key)
+            .zip(self.groups.get(&position))
+            .ok_or(UNKNOWN)?;
         let pod = &groups.first().ok_or(UNKNOWN)?.sample;
         // The index provides only protected workloads.
-        let opted_in = DeploymentView { handover: Some(OPT_IN.to_owned()), ..deployment.clone() };
+        let opted_in = DeploymentView {
+            handover: Some(OPT_IN.to_owned()),
+            ..deployment.clone()
+        };
         let index = self.index(&key, &opted_in, groups, installation, claims);
-        index.with_eviction_facts(&pod.namespace, &pod.name, &installation.settings.default_policy, true, |facts| {
-            let mut workload = facts.workload.ok_or(UNKNOWN)?.clone();
-            workload.deployment = deployment;
-            standalone::check(&workload).map_err(|skip| skip.to_string())
-        })?;
+        index.with_eviction_facts(
+            &pod.namespace,
+            &pod.name,
+            &installation.settings.default_policy,
+            true,
+            |facts| {
+                let mut workload = facts.workload.ok_or(UNKNOWN)?.clone();
+                workload.deployment = deployment;
+                standalone::check(&workload).map_err(|skip| skip.to_string())
+            },
+        )?;
         Ok(Handover {
             mode: Mode::Detach,
-            surge_replicas: u32::try_from(detach::concurrency(deployment, &standalone::settings())).unwrap_or(1),
+            surge_replicas: u32::try_from(detach::concurrency(deployment, &standalone::settings()))
+                .unwrap_or(1),
             ends_if_blocked: false,
             is_excluded_from_spread: false,
             // Only the node's timeout applies.
@@ -227,7 +301,9 @@ impl Handovers {
         claims: &Claims,
     ) -> Index {
         let controller = WorkloadKey::for_controller(&belay.config, &belay.namespace);
-        let own_workload = self.workloads.get(&Key::new(&controller.namespace, &controller.name));
+        let own_workload = self
+            .workloads
+            .get(&Key::new(&controller.namespace, &controller.name));
         let index = Index::new(Vec::new()).with_controller(controller);
         let mut sink = IndexSink(index.clone());
         // The decision only checks whether the controller is scaled to zero.
@@ -235,47 +311,98 @@ impl Handovers {
             sink.apply(stopped.clone());
         }
         sink.apply(deployment.clone());
-        for claim in deployment.claims.iter().filter_map(|name| claims.get(&key.namespace, name)) {
+        for claim in deployment
+            .claims
+            .iter()
+            .filter_map(|name| claims.get(&key.namespace, name))
+        {
             sink.apply(claim.clone());
         }
         let in_namespace = |name: &str| Key::new(&key.namespace, name);
-        for PodGroup { state: PodState { set_name: name, set_uid: uid, .. }, sample, .. } in groups {
+        for PodGroup {
+            state:
+                PodState {
+                    set_name: name,
+                    set_uid: uid,
+                    ..
+                },
+            sample,
+            ..
+        } in groups
+        {
             // A ReplicaSet that is not in the input only links the pods to their workload.
-            let missing = || project::replica_set(&ReplicaSetSubset::placeholder(&key.namespace, name, uid));
-            let set = self.sets.get(&in_namespace(name)).cloned().unwrap_or_else(missing);
-            sink.apply(ReplicaSetView { deployment: Some(deployment.uid.as_str().into()), ..set });
+            let missing =
+                || project::replica_set(&ReplicaSetSubset::placeholder(&key.namespace, name, uid));
+            let set = self
+                .sets
+                .get(&in_namespace(name))
+                .cloned()
+                .unwrap_or_else(missing);
+            sink.apply(ReplicaSetView {
+                deployment: Some(deployment.uid.as_str().into()),
+                ..set
+            });
             sink.apply(sample.clone());
         }
-        for policy in self.policies.get(key).into_iter().chain(self.policies.get(&in_namespace(""))).flatten() {
+        for policy in self
+            .policies
+            .get(key)
+            .into_iter()
+            .chain(self.policies.get(&in_namespace("")))
+            .flatten()
+        {
             sink.apply(policy.clone());
         }
         for autoscaler in self.autoscalers.get(key).into_iter().flatten() {
-            AutoscalerSink { index: index.clone(), scaler_kind: autoscaler.scaler_kind }.apply(autoscaler.clone());
+            AutoscalerSink {
+                index: index.clone(),
+                scaler_kind: autoscaler.scaler_kind,
+            }
+            .apply(autoscaler.clone());
         }
         index
     }
 }
 
 /// Returns the handover that an eviction of the pod starts, or `None` if the webhook allows the eviction.
-fn handover(index: &Index, installation: &Installation, pod: &PodView, now: Timestamp) -> Option<Handover> {
+fn handover(
+    index: &Index,
+    installation: &Installation,
+    pod: &PodView,
+    now: Timestamp,
+) -> Option<Handover> {
     let settings = &installation.settings;
-    let outcome = eviction::predict(&pod.namespace, &pod.name, &installation.evictor, settings, None, Some(index), now);
+    let outcome = eviction::predict(
+        &pod.namespace,
+        &pod.name,
+        &installation.evictor,
+        settings,
+        None,
+        Some(index),
+        now,
+    );
     outcome.answer.held()?;
-    index.with_eviction_facts(&pod.namespace, &pod.name, &settings.default_policy, true, |facts| {
-        let workload = facts.workload?;
-        let protection = method::current(workload, facts.protection?, std::iter::empty());
-        let policy = &protection.settings;
-        let concurrent = match policy.mode {
-            Mode::Detach => detach::concurrency(workload.deployment, policy),
-            Mode::Restart | Mode::Scale => usize::try_from(policy.surge_replicas).unwrap_or(1),
-        };
-        Some(Handover {
-            mode: policy.mode,
-            surge_replicas: u32::try_from(concurrent).unwrap_or(1),
-            ends_if_blocked: policy.on_blocked == OnBlocked::Release,
-            is_excluded_from_spread: policy.can_mark_pods(),
-            limit_seconds: policy.readiness_deadline_seconds,
-            stops_first: workload.deployment.strategy == Strategy::Recreate,
-        })
-    })
+    index.with_eviction_facts(
+        &pod.namespace,
+        &pod.name,
+        &settings.default_policy,
+        true,
+        |facts| {
+            let workload = facts.workload?;
+            let protection = method::current(workload, facts.protection?, std::iter::empty());
+            let policy = &protection.settings;
+            let concurrent = match policy.mode {
+                Mode::Detach => detach::concurrency(workload.deployment, policy),
+                Mode::Restart | Mode::Scale => usize::try_from(policy.surge_replicas).unwrap_or(1),
+            };
+            Some(Handover {
+                mode: policy.mode,
+                surge_replicas: u32::try_from(concurrent).unwrap_or(1),
+                ends_if_blocked: policy.on_blocked == OnBlocked::Release,
+                is_excluded_from_spread: policy.can_mark_pods(),
+                limit_seconds: policy.readiness_deadline_seconds,
+                stops_first: workload.deployment.strategy == Strategy::Recreate,
+            })
+        },
+    )
 }

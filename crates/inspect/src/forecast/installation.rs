@@ -49,7 +49,10 @@ struct EvictionValues {
 
 /// Loads the file for `--config`.
 pub fn load_config(path: &Path) -> anyhow::Result<Box<Config>> {
-    Ok(parse_config(path, &read_text(Source::Path(path.to_owned()))?)?)
+    Ok(parse_config(
+        path,
+        &read_text(Source::Path(path.to_owned()))?,
+    )?)
 }
 
 pub(super) fn parse_config(path: &Path, text: &str) -> Result<Box<Config>, ConfigError> {
@@ -58,19 +61,35 @@ pub(super) fn parse_config(path: &Path, text: &str) -> Result<Box<Config>, Confi
 
 impl Installation {
     /// Finds Belay in the cluster. `assumed` replaces its configuration. `namespace` applies if Belay is not found.
-    pub fn find(cluster: &Cluster, assumed: Option<Box<Config>>, namespace: &str) -> anyhow::Result<Self> {
-        let configurations = cluster.related.webhook_configurations(RelatedKind::ValidatingWebhookConfiguration);
-        let webhook = configurations.flat_map(|one| one.webhooks).find(|webhook| webhook.name == EVICTION_ENTRY);
+    pub fn find(
+        cluster: &Cluster,
+        assumed: Option<Box<Config>>,
+        namespace: &str,
+    ) -> anyhow::Result<Self> {
+        let configurations = cluster
+            .related
+            .webhook_configurations(RelatedKind::ValidatingWebhookConfiguration);
+        let webhook = configurations
+            .flat_map(|one| one.webhooks)
+            .find(|webhook| webhook.name == EVICTION_ENTRY);
         let is_installed = webhook.is_some();
         let webhook = webhook.unwrap_or_default();
-        let namespace = webhook.client_config.service.as_ref().map_or(namespace, |service| &service.namespace);
+        let namespace = webhook
+            .client_config
+            .service
+            .as_ref()
+            .map_or(namespace, |service| &service.namespace);
         let default = || parse_config(Path::new("default"), "");
         let mut assumptions = Vec::new();
         let mut config_problem = None;
         let (state, config) = match assumed {
             Some(config) => {
                 let mistakes = config.mistakes(&Schemas::built_in());
-                assumptions.extend(mistakes.iter().map(|one| format!("The chart would reject --config: {one}.")));
+                assumptions.extend(
+                    mistakes
+                        .iter()
+                        .map(|one| format!("The chart would reject --config: {one}.")),
+                );
                 (BelayState::Assumed, config)
             }
             None if !is_installed => (BelayState::NotInstalled, default()?),
@@ -84,9 +103,16 @@ impl Installation {
         };
         let (namespace_selector, conditions) = match &config.admission {
             Some(values) => {
-                let AdmissionValues { namespace_selector, eviction } =
-                    Deserialize::deserialize(values).unwrap_or_default();
-                (namespace_selector, eviction.and_then(|eviction| eviction.match_conditions).unwrap_or_default())
+                let AdmissionValues {
+                    namespace_selector,
+                    eviction,
+                } = Deserialize::deserialize(values).unwrap_or_default();
+                (
+                    namespace_selector,
+                    eviction
+                        .and_then(|eviction| eviction.match_conditions)
+                        .unwrap_or_default(),
+                )
             }
             None => (webhook.namespace_selector, webhook.match_conditions),
         };
@@ -109,18 +135,33 @@ impl Installation {
 
     /// Returns what is assumed about the installation, because the input does not show it.
     pub fn warnings(&self) -> Vec<Warning> {
-        let hint = if self.has_config_flag { " Use --config to specify another." } else { "" };
+        let hint = if self.has_config_flag {
+            " Use --config to specify another."
+        } else {
+            ""
+        };
         let config = self.config_problem.iter().map(|problem| {
             format!("Belay is installed, but {problem}. The result assumes the default configuration.{hint}")
         });
-        config.chain(self.assumptions.clone()).map(|text| Warning::new(WarningReason::AssumedSetting, text)).collect()
+        config
+            .chain(self.assumptions.clone())
+            .map(|text| Warning::new(WarningReason::AssumedSetting, text))
+            .collect()
     }
 
     /// Excludes a namespace if it has opted out, or if the API server does not call the webhook for it.
     pub fn add_namespace(&mut self, namespace: &Meta) {
         let labels = &namespace.labels;
-        if is_ignored(labels) || self.namespace_selector.as_ref().is_some_and(|selector| !selector.matches(labels)) {
-            self.settings.rules.excluded_namespaces.push(namespace.name.clone());
+        if is_ignored(labels)
+            || self
+                .namespace_selector
+                .as_ref()
+                .is_some_and(|selector| !selector.matches(labels))
+        {
+            self.settings
+                .rules
+                .excluded_namespaces
+                .push(namespace.name.clone());
         }
     }
 
@@ -133,8 +174,14 @@ impl Installation {
 /// Parses the ConfigMap in the input. If there are several, prefers the one in `namespace`.
 fn installed_config(cluster: &Cluster, namespace: &str) -> Result<Box<Config>, String> {
     let configurations = &cluster.info.configurations;
-    let Some(selected) = configurations.iter().find(|one| one.namespace == namespace).or(configurations.first()) else {
-        return Err(format!("its ConfigMap in namespace {namespace} was not read (check --belay-namespace)"));
+    let Some(selected) = configurations
+        .iter()
+        .find(|one| one.namespace == namespace)
+        .or(configurations.first())
+    else {
+        return Err(format!(
+            "its ConfigMap in namespace {namespace} was not read (check --belay-namespace)"
+        ));
     };
     let name = format!("in ConfigMap {}/{}", selected.namespace, selected.name);
     parse_config(Path::new(&name), &selected.text).map_err(|error| format!("it has an {error}"))

@@ -25,13 +25,32 @@ pub(crate) fn apply(
     scale_up: bool,
     configure: &dyn Fn(Input) -> Input,
 ) -> anyhow::Result<Applied> {
-    let Overlay { mut rollout, changes, account, warnings } = manifests.apply_to(cluster)?;
-    let mut applied = Applied { changes, account, setbacks: Vec::new(), warnings };
+    let Overlay {
+        mut rollout,
+        changes,
+        account,
+        warnings,
+    } = manifests.apply_to(cluster)?;
+    let mut applied = Applied {
+        changes,
+        account,
+        setbacks: Vec::new(),
+        warnings,
+    };
     // Each round replaces pods that were preempted in the previous one. They have lower priorities, so the loop ends.
     loop {
-        let Input { builder, now, options, .. } = configure(Input::from_cluster(cluster.clone(), &mut |_| {})?);
+        let Input {
+            builder,
+            now,
+            options,
+            ..
+        } = configure(Input::from_cluster(cluster.clone(), &mut |_| {})?);
         let deleted = rollout.deleted.clone();
-        let RolledOut { objects, setbacks, warnings } = roll_out(builder, now, options, rollout, scale_up)?;
+        let RolledOut {
+            objects,
+            setbacks,
+            warnings,
+        } = roll_out(builder, now, options, rollout, scale_up)?;
         cluster.update(&deleted, &objects)?;
         rollout = replace_victims(cluster, &setbacks)?;
         applied.setbacks.extend(setbacks);
@@ -44,10 +63,20 @@ pub(crate) fn apply(
 
 /// A victim that no controller moves remains in the cluster, so that its workload can be reported.
 fn replace_victims(cluster: &Cluster, setbacks: &[Setback]) -> anyhow::Result<Rollout> {
-    let victims = setbacks.iter().filter(|setback| setback.cause == SetbackCause::Preempted);
-    let victims: HashSet<(&str, &str)> = victims.filter_map(|setback| setback.pod.split_once('/')).collect();
+    let victims = setbacks
+        .iter()
+        .filter(|setback| setback.cause == SetbackCause::Preempted);
+    let victims: HashSet<(&str, &str)> = victims
+        .filter_map(|setback| setback.pod.split_once('/'))
+        .collect();
     let mut deleted = cluster.pods(|namespace, name| victims.contains(&(namespace, name)))?;
     deleted.retain(|pod| pod.metadata.pod_controller().replacement().is_some());
-    let created = deleted.iter().map(|old| NewPod::replacing(old, old.recreated()));
-    Ok(Rollout { created: created.collect(), deleted, ..Rollout::default() })
+    let created = deleted
+        .iter()
+        .map(|old| NewPod::replacing(old, old.recreated()));
+    Ok(Rollout {
+        created: created.collect(),
+        deleted,
+        ..Rollout::default()
+    })
 }

@@ -41,12 +41,14 @@ struct PossiblyPinned {
 
 impl PinnedPods {
     pub(super) fn add_node(&mut self, node: &Node) {
-        self.nodes.insert(node.metadata.name.clone(), node.metadata.labels.clone());
+        self.nodes
+            .insert(node.metadata.name.clone(), node.metadata.labels.clone());
     }
 
     pub(super) fn add_volume(&mut self, volume: &PersistentVolume) {
         if volume.spec.node_affinity.required.is_some() {
-            self.volumes.insert(volume.metadata.name.clone(), volume.spec.clone());
+            self.volumes
+                .insert(volume.metadata.name.clone(), volume.spec.clone());
         }
     }
 
@@ -54,12 +56,21 @@ impl PinnedPods {
         if !is_recreated_after_drain(pod.metadata.controller().map(|owner| &*owner.kind)) {
             return;
         }
-        let claims = pod.spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref());
+        let claims = pod
+            .spec
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.persistent_volume_claim.as_ref());
         let claims: Vec<String> = claims.map(|claim| claim.claim_name.clone()).collect();
         if pod.spec.selects_one_node() || !claims.is_empty() {
             let constraint = NodeConstraint::new(&pod.spec.node_selector, &pod.spec.affinity);
             let view = project::pod(&PodSubset::from(pod), false);
-            self.pods.push(PossiblyPinned { position, view, constraint, claims });
+            self.pods.push(PossiblyPinned {
+                position,
+                view,
+                constraint,
+                claims,
+            });
         }
     }
 
@@ -73,9 +84,17 @@ impl PinnedPods {
         facts: &mut Facts,
     ) {
         let mut matching: HashMap<NodeConstraint, Vec<&str>> = HashMap::new();
-        for PossiblyPinned { position, view, constraint, claims: names } in self.pods {
+        for PossiblyPinned {
+            position,
+            view,
+            constraint,
+            claims: names,
+        } in self.pods
+        {
             let pod = &mut facts.pods[position.0];
-            let volumes = names.iter().filter_map(|name| self.volumes.get(claims.volume_name(&view.namespace, name)?));
+            let volumes = names
+                .iter()
+                .filter_map(|name| self.volumes.get(claims.volume_name(&view.namespace, name)?));
             let constraint = volumes.fold(constraint, NodeConstraint::with_volume);
             let node = view.node.as_deref().unwrap_or_default();
             let first_matches = |constraint: &NodeConstraint| {
@@ -86,9 +105,10 @@ impl PinnedPods {
                     .take(2)
                     .collect()
             };
-            pod.needs_own_node =
-                constraint.specifies(node) || *matching.entry(constraint).or_insert_with_key(first_matches) == [node];
-            let would_stop = pod.busy.is_none() && pod.handover.is_none_or(|handover| handover.stops_first);
+            pod.needs_own_node = constraint.specifies(node)
+                || *matching.entry(constraint).or_insert_with_key(first_matches) == [node];
+            let would_stop =
+                pod.busy.is_none() && pod.handover.is_none_or(|handover| handover.stops_first);
             let is_last = pod.needs_own_node
                 && installation.state != BelayState::NotInstalled
                 && installation.settings.pinned_pods_last;
@@ -100,7 +120,11 @@ impl PinnedPods {
 }
 
 fn candidate(installation: &Installation, pod: PodView, now: Timestamp) -> Option<LastPod> {
-    let (settings, namespace, name) = (&installation.settings, pod.namespace.clone(), pod.name.clone());
+    let (settings, namespace, name) = (
+        &installation.settings,
+        pod.namespace.clone(),
+        pod.name.clone(),
+    );
     let index = Index::new(Vec::new());
     IndexSink(index.clone()).apply(pod);
     let request = Request {
@@ -111,8 +135,17 @@ fn candidate(installation: &Installation, pod: PodView, now: Timestamp) -> Optio
         evictor: &installation.evictor,
         grace_period_seconds: None,
     };
-    let now = Moment { wall: now, uptime: Duration::ZERO };
+    let now = Moment {
+        wall: now,
+        uptime: Duration::ZERO,
+    };
     index.with_eviction_facts(&namespace, &name, &settings.default_policy, true, |facts| {
-        pinned::candidate(&request, &settings.rules, &BusyRuleResult::NoRule, facts, now)
+        pinned::candidate(
+            &request,
+            &settings.rules,
+            &BusyRuleResult::NoRule,
+            facts,
+            now,
+        )
     })
 }

@@ -19,16 +19,29 @@ impl Resizes {
     /// Returns whether the pod's replacement requests more than the pod.
     pub(super) fn add_pod(&mut self, pod: &Pod, related: &Related) -> bool {
         // If the pod was never modified, admission caused any difference, and does so again.
-        let Some(owner) = pod.metadata.controller().filter(|_| pod.metadata.generation > 1) else { return false };
+        let Some(owner) = pod
+            .metadata
+            .controller()
+            .filter(|_| pod.metadata.generation > 1)
+        else {
+            return false;
+        };
         let key = [&owner.kind, &pod.metadata.namespace, &owner.name].map(String::clone);
-        let Some(declared) = self.templates.get_or_init(|| templates(related)).get(&key) else { return false };
+        let Some(declared) = self.templates.get_or_init(|| templates(related)).get(&key) else {
+            return false;
+        };
         let (mut spec, mut is_reduced) = (pod.recreated().spec, false);
         for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
-            let Some(Container { resources, .. }) = declared.iter().find(|one| one.name == container.name) else {
+            let Some(Container { resources, .. }) =
+                declared.iter().find(|one| one.name == container.name)
+            else {
                 continue;
             };
             for (name, current) in &mut container.resources.requests {
-                let Some(amount) = resources.requests.get(name).or(resources.limits.get(name)) else { continue };
+                let Some(amount) = resources.requests.get(name).or(resources.limits.get(name))
+                else {
+                    continue;
+                };
                 is_reduced |= *amount > *current;
                 *current = *amount;
             }
@@ -48,12 +61,26 @@ impl Resizes {
 /// The scheduling model already has the template of a StatefulSet with an unfinished update.
 fn templates(related: &Related) -> HashMap<[String; 3], Vec<Container>> {
     let mut all = HashMap::new();
-    for kind in [RelatedKind::ReplicaSet, RelatedKind::StatefulSet, RelatedKind::ReplicationController] {
-        for set in related.workloads(kind).filter(|set| set.pending_update().is_none()) {
-            let containers =
-                set.spec.template.pod_spec().map(|spec| [&spec.containers[..], &spec.init_containers].concat());
+    for kind in [
+        RelatedKind::ReplicaSet,
+        RelatedKind::StatefulSet,
+        RelatedKind::ReplicationController,
+    ] {
+        for set in related
+            .workloads(kind)
+            .filter(|set| set.pending_update().is_none())
+        {
+            let containers = set
+                .spec
+                .template
+                .pod_spec()
+                .map(|spec| [&spec.containers[..], &spec.init_containers].concat());
             all.insert(
-                [kind.name().to_owned(), set.metadata.namespace, set.metadata.name],
+                [
+                    kind.name().to_owned(),
+                    set.metadata.namespace,
+                    set.metadata.name,
+                ],
                 containers.unwrap_or_default(),
             );
         }

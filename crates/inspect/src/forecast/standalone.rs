@@ -40,16 +40,27 @@ impl Standalone {
         if facts.is_terminating {
             return;
         }
-        let members = self.members.entry(WorkloadIndex(facts.workload)).or_default();
+        let members = self
+            .members
+            .entry(WorkloadIndex(facts.workload))
+            .or_default();
         if pod.metadata.pod_controller() != Controller::Detached {
-            members.attached.push((index, pod.metadata.creation_timestamp));
+            members
+                .attached
+                .push((index, pod.metadata.creation_timestamp));
         } else if is_held_by_drain(&pod.metadata.labels) {
             members.left_detached.push(index);
         }
     }
 
     /// Sets [`belay_forecast::Workload::standalone`] and [`PodFacts::is_left_detached`].
-    pub(super) fn apply(self, handovers: &Handovers, installation: &Installation, claims: &Claims, facts: &mut Facts) {
+    pub(super) fn apply(
+        self,
+        handovers: &Handovers,
+        installation: &Installation,
+        claims: &Claims,
+        facts: &mut Facts,
+    ) {
         for (position, workload) in facts.workloads.iter_mut().enumerate() {
             if workload.kind != WorkloadKind::Deployment {
                 continue;
@@ -62,7 +73,11 @@ impl Standalone {
                 handovers.standalone(WorkloadIndex(position), workload, installation, claims)
             });
         }
-        for Members { left_detached, mut attached } in self.members.into_values() {
+        for Members {
+            left_detached,
+            mut attached,
+        } in self.members.into_values()
+        {
             // The newest pods are the replacements. One that runs, but is not ready yet, is not broken.
             attached.sort_by_key(|(pod, created)| (Reverse(*created), facts.pods[pod.0].is_ready));
             for (pod, _) in attached.into_iter().take(left_detached.len()) {

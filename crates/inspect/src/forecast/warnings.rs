@@ -26,12 +26,18 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
             ));
         }
         if !related.has_read(RelatedKind::Service) {
-            warnings.push(partial("The input has no Services, so preStop hooks and webhook backends are not checked."));
+            warnings.push(partial(
+                "The input has no Services, so preStop hooks and webhook backends are not checked.",
+            ));
         }
         if installation.state == BelayState::NotInstalled
             && !related.has_read(RelatedKind::ValidatingWebhookConfiguration)
         {
-            let hint = if installation.has_config_flag { " If it is installed, use --config." } else { "" };
+            let hint = if installation.has_config_flag {
+                " If it is installed, use --config."
+            } else {
+                ""
+            };
             warnings.push(Warning::new(
                 WarningReason::AssumedSetting,
                 format!(
@@ -55,7 +61,12 @@ pub(crate) fn missing_input(related: &Related, installation: &Installation) -> V
 pub(super) fn unknown_holds(related: &Related, installation: &Installation) -> Vec<Warning> {
     let mut warnings = installation.warnings();
     // The forecast simulates a rule that only waits for a StatefulSet.
-    let has_expressions = installation.config.busy_hints.rules.iter().any(|rule| !rule.states.is_empty());
+    let has_expressions = installation
+        .config
+        .busy_hints
+        .rules
+        .iter()
+        .any(|rule| !rule.states.is_empty());
     if installation.has_busy_rules() && has_expressions && related.header.busy_pods.is_none() {
         warnings.push(partial(
             "Busy rules cannot be evaluated on this input, so all pods are treated as idle. Run `belay forecast` or \
@@ -67,10 +78,13 @@ pub(super) fn unknown_holds(related: &Related, installation: &Installation) -> V
 
 /// Returns the warning about built-in controllers that are not in the input. Custom controllers are never read.
 pub(super) fn inferred_replicas(workloads: &[Workload]) -> Option<Warning> {
-    let is_missing =
-        |workload: &&Workload| workload.is_inferred && !matches!(workload.kind, WorkloadKind::Other { .. });
+    let is_missing = |workload: &&Workload| {
+        workload.is_inferred && !matches!(workload.kind, WorkloadKind::Other { .. })
+    };
     let missing = workloads.iter().filter(is_missing);
-    let names: Vec<String> = missing.map(|workload| format!("{}/{}", workload.namespace, workload.name)).collect();
+    let names: Vec<String> = missing
+        .map(|workload| format!("{}/{}", workload.namespace, workload.name))
+        .collect();
     let first = names.first()?;
     let message = format!(
         "The input lacks the controllers of some pods, such as {first}, so their replica counts are inferred from the \

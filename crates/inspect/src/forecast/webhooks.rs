@@ -47,21 +47,41 @@ pub(super) struct Webhooks {
 impl Webhooks {
     pub(super) fn new(related: &Related) -> Self {
         let mut entries = Vec::new();
-        for kind in [RelatedKind::ValidatingWebhookConfiguration, RelatedKind::MutatingWebhookConfiguration] {
+        for kind in [
+            RelatedKind::ValidatingWebhookConfiguration,
+            RelatedKind::MutatingWebhookConfiguration,
+        ] {
             entries.extend(
-                related.webhook_configurations(kind).flat_map(|one| one.webhooks).map(|webhook| entry(kind, webhook)),
+                related
+                    .webhook_configurations(kind)
+                    .flat_map(|one| one.webhooks)
+                    .map(|webhook| entry(kind, webhook)),
             );
         }
-        let backends = entries.iter().map(|entry| (entry.service.clone(), Vec::new())).collect();
-        Self { entries, namespaces: HashMap::new(), backends, selected_by: Vec::new() }
+        let backends = entries
+            .iter()
+            .map(|entry| (entry.service.clone(), Vec::new()))
+            .collect();
+        Self {
+            entries,
+            namespaces: HashMap::new(),
+            backends,
+            selected_by: Vec::new(),
+        }
     }
 
     pub(super) fn add_namespace(&mut self, namespace: &Meta) {
-        self.namespaces.insert(namespace.name.clone(), namespace.labels.clone());
+        self.namespaces
+            .insert(namespace.name.clone(), namespace.labels.clone());
     }
 
     /// Records the first pod of the workload at `position`, which `services` select.
-    pub(super) fn add_pod(&mut self, pod: &Meta, WorkloadIndex(position): WorkloadIndex, services: &[ServiceRef]) {
+    pub(super) fn add_pod(
+        &mut self,
+        pod: &Meta,
+        WorkloadIndex(position): WorkloadIndex,
+        services: &[ServiceRef],
+    ) {
         if position < self.selected_by.len() {
             return;
         }
@@ -70,15 +90,24 @@ impl Webhooks {
             .iter()
             .enumerate()
             .filter(|(_, entry)| entry.admits_pods && entry.objects.matches(&pod.labels));
-        self.selected_by.push(entries.map(|(index, _)| index).collect());
+        self.selected_by
+            .push(entries.map(|(index, _)| index).collect());
         for service in services {
-            self.backends.get_mut(service).into_iter().for_each(|backends| backends.push(position));
+            self.backends
+                .get_mut(service)
+                .into_iter()
+                .for_each(|backends| backends.push(position));
         }
     }
 
     /// Sets [`Facts::webhooks`] and the webhooks of each workload.
     pub(super) fn apply(mut self, facts: &mut Facts) {
-        let backends_of = |entry: &Entry| self.backends.get(&entry.service).cloned().unwrap_or_default();
+        let backends_of = |entry: &Entry| {
+            self.backends
+                .get(&entry.service)
+                .cloned()
+                .unwrap_or_default()
+        };
         facts.webhooks = self
             .entries
             .iter()
@@ -89,28 +118,47 @@ impl Webhooks {
                 names_evictions: entry.names_evictions,
             })
             .collect();
-        for (entry, webhook) in
-            self.entries.iter().zip(&facts.webhooks).filter(|(entry, _)| entry.fails_closed || entry.is_injector)
+        for (entry, webhook) in self
+            .entries
+            .iter()
+            .zip(&facts.webhooks)
+            .filter(|(entry, _)| entry.fails_closed || entry.is_injector)
         {
             for backend in &webhook.backends {
                 let backend = &mut facts.workloads[*backend];
-                let names = if entry.fails_closed { &mut backend.fail_closed_webhooks } else { &mut backend.injectors };
+                let names = if entry.fails_closed {
+                    &mut backend.fail_closed_webhooks
+                } else {
+                    &mut backend.injectors
+                };
                 if let Err(position) = names.binary_search(&entry.name) {
                     names.insert(position, entry.name.clone());
                 }
             }
         }
         // An Eviction has no labels.
-        let is_called =
-            |(_, entry): &(usize, &Entry)| entry.receives_evictions && entry.objects.matches(&Labels::new());
-        let for_evictions: Vec<usize> =
-            self.entries.iter().enumerate().filter(is_called).map(|(index, _)| index).collect();
+        let is_called = |(_, entry): &(usize, &Entry)| {
+            entry.receives_evictions && entry.objects.matches(&Labels::new())
+        };
+        let for_evictions: Vec<usize> = self
+            .entries
+            .iter()
+            .enumerate()
+            .filter(is_called)
+            .map(|(index, _)| index)
+            .collect();
         let mut without_backends = BTreeSet::new();
         for (workload, selected_by) in facts.workloads.iter_mut().zip(&self.selected_by) {
-            let labels = self.namespaces.entry(workload.namespace.clone()).or_default();
-            labels.entry(NAMESPACE_NAME.to_owned()).or_insert_with(|| workload.namespace.clone());
+            let labels = self
+                .namespaces
+                .entry(workload.namespace.clone())
+                .or_default();
+            labels
+                .entry(NAMESPACE_NAME.to_owned())
+                .or_insert_with(|| workload.namespace.clone());
             let is_in_scope = |index: &usize| self.entries[*index].namespaces.matches(labels);
-            workload.eviction_webhooks = for_evictions.iter().copied().filter(is_in_scope).collect();
+            workload.eviction_webhooks =
+                for_evictions.iter().copied().filter(is_in_scope).collect();
             for index in selected_by.iter().copied().filter(is_in_scope) {
                 let entry = &self.entries[index];
                 if !facts.webhooks[index].backends.is_empty() {
@@ -125,7 +173,9 @@ impl Webhooks {
                 "The input has no pod behind some webhooks that fail closed for new pods, such as {first}. The forecast \
                  assumes that they respond. If they do not, no replacement pod is created."
             );
-            facts.warnings.push(Warning::new(WarningReason::AssumedSetting, message).with_objects(without_backends));
+            facts.warnings.push(
+                Warning::new(WarningReason::AssumedSetting, message).with_objects(without_backends),
+            );
         }
     }
 }

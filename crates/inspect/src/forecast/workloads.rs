@@ -17,7 +17,11 @@ use super::indexes::WorkloadIndex;
 use super::services::Services;
 
 /// The labels of the cluster's DNS pods, from kubeadm and the managed providers, and from CoreDNS's chart.
-const DNS_LABELS: [(&str, &str); 3] = [("k8s-app", "kube-dns"), ("k8s-app", "coredns"), (APP_NAME, "coredns")];
+const DNS_LABELS: [(&str, &str); 3] = [
+    ("k8s-app", "kube-dns"),
+    ("k8s-app", "coredns"),
+    (APP_NAME, "coredns"),
+];
 
 /// A workload whose pods are being counted.
 pub(super) struct Tracked {
@@ -36,8 +40,13 @@ impl Tracked {
     /// Applies the webhook's rule to a pod. The webhook reads the template, so injected sidecars do not count.
     pub(super) fn lacks_pre_stop(&self, pod: &Pod) -> bool {
         let is_declared = |name: &str| self.containers.iter().any(|declared| declared == name);
-        let is_known = pod.spec.containers.iter().any(|container| is_declared(&container.name));
-        pod.spec.lacks_pre_stop_delay(|name| !is_known || is_declared(name))
+        let is_known = pod
+            .spec
+            .containers
+            .iter()
+            .any(|container| is_declared(&container.name));
+        pod.spec
+            .lacks_pre_stop_delay(|name| !is_known || is_declared(name))
     }
 }
 
@@ -70,7 +79,11 @@ impl Workloads {
     /// Counts the pod, and returns its workload with the workload's position.
     pub(super) fn add_pod(&mut self, pod: &Pod) -> (WorkloadIndex, &Tracked) {
         let key = self.top_controller(&pod.metadata);
-        let position = self.positions.get(&key).copied().unwrap_or(self.tracked.len());
+        let position = self
+            .positions
+            .get(&key)
+            .copied()
+            .unwrap_or(self.tracked.len());
         if position == self.tracked.len() {
             let first = self.track(&key, &pod.metadata);
             self.tracked.push(first);
@@ -78,8 +91,8 @@ impl Workloads {
         }
         let tracked = &mut self.tracked[position];
         // A detached pod has already been replaced.
-        let is_replica =
-            pod.metadata.deletion_timestamp.is_none() && pod.metadata.pod_controller() != Controller::Detached;
+        let is_replica = pod.metadata.deletion_timestamp.is_none()
+            && pod.metadata.pod_controller() != Controller::Detached;
         if tracked.workload.is_inferred && is_replica {
             tracked.workload.replicas = tracked.workload.replicas.map(|count| count + 1);
         }
@@ -87,24 +100,34 @@ impl Workloads {
     }
 
     fn top_controller(&self, pod: &Meta) -> Key {
-        let own = |kind| WorkloadRef { group: "", kind, name: &pod.name };
-        let workload =
-            if pod.annotation(MIRROR).is_some() { Some(own("Node")) } else { self.set_owners.workload_of(pod) };
+        let own = |kind| WorkloadRef {
+            group: "",
+            kind,
+            name: &pod.name,
+        };
+        let workload = if pod.annotation(MIRROR).is_some() {
+            Some(own("Node"))
+        } else {
+            self.set_owners.workload_of(pod)
+        };
         Key::new(&pod.namespace, workload.unwrap_or_else(|| own("")))
     }
 
     fn track(&self, key: &Key, first_pod: &Meta) -> Tracked {
         let spec = self.specs.get(key);
         let kind = key.workload_kind(spec);
-        let has_scale =
-            !matches!(kind, WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod);
+        let has_scale = !matches!(
+            kind,
+            WorkloadKind::Job | WorkloadKind::DaemonSet | WorkloadKind::Static | WorkloadKind::Pod
+        );
         let services = self.services.selecting(first_pod);
         // The input has no custom controllers, but their pods show the namespace and often the labels.
         let of_pod = || Manager::find(&key.namespace, |label| first_pod.label(label), None);
         let manager = spec
             .and_then(|spec| spec.manager.clone())
             .or_else(|| of_pod().filter(|it| spec.is_none() || it.kind == ManagerKind::Platform));
-        let custom_labels = matches!(kind, WorkloadKind::Other { .. }).then(|| first_pod.labels.clone());
+        let custom_labels =
+            matches!(kind, WorkloadKind::Other { .. }).then(|| first_pod.labels.clone());
         let workload = Workload {
             kind,
             namespace: key.namespace.clone(),
@@ -114,20 +137,34 @@ impl Workloads {
             is_inferred: has_scale && spec.is_none(),
             min_ready_seconds: spec.map_or(0, |spec| spec.min_ready_seconds),
             manager,
-            services: services.iter().map(|service| service.name.name.clone()).collect(),
-            local_load_balancer: services.iter().find(|it| it.is_local_load_balancer).map(|it| it.name.name.clone()),
-            is_cluster_dns: DNS_LABELS.iter().any(|(label, value)| first_pod.label(label) == Some(value)),
+            services: services
+                .iter()
+                .map(|service| service.name.name.clone())
+                .collect(),
+            local_load_balancer: services
+                .iter()
+                .find(|it| it.is_local_load_balancer)
+                .map(|it| it.name.name.clone()),
+            is_cluster_dns: DNS_LABELS
+                .iter()
+                .any(|(label, value)| first_pod.label(label) == Some(value)),
             selector: spec.map(|spec| spec.selector.clone()).unwrap_or_default(),
             autoscaler: spec.and_then(|spec| spec.autoscaler.clone()),
             has_load_balancer: services.iter().any(|service| service.is_load_balancer),
             is_recreated: spec.is_some_and(|spec| spec.is_recreated),
             ..Workload::default()
         };
-        let accepted = [spec.and_then(|spec| spec.accepted.as_deref()), first_pod.annotation(ACCEPT_FINDINGS)];
+        let accepted = [
+            spec.and_then(|spec| spec.accepted.as_deref()),
+            first_pod.annotation(ACCEPT_FINDINGS),
+        ];
         Tracked {
             workload,
             accepted: accepted.into_iter().flatten().map(str::to_owned).collect(),
-            services: services.iter().map(|service| service.name.clone()).collect(),
+            services: services
+                .iter()
+                .map(|service| service.name.clone())
+                .collect(),
             custom_labels,
             containers: spec.map(|spec| spec.containers.clone()).unwrap_or_default(),
         }
@@ -138,13 +175,26 @@ impl Workloads {
         if budget.has_failed_to_sync()
             && let Some(selector) = budget.spec.selector.as_ref().and_then(selector)
         {
-            self.failed_budgets.entry(budget.metadata.namespace.clone()).or_default().push(selector);
+            self.failed_budgets
+                .entry(budget.metadata.namespace.clone())
+                .or_default()
+                .push(selector);
         }
     }
 
     pub(super) fn add_daemon_set(&mut self, set: &Meta) {
-        let key = Key::new(&set.namespace, WorkloadRef { group: "apps", kind: "DaemonSet", name: &set.name });
-        self.accepting_daemon_sets.extend(set.annotation(ACCEPT_FINDINGS).map(|value| (key, value.to_owned())));
+        let key = Key::new(
+            &set.namespace,
+            WorkloadRef {
+                group: "apps",
+                kind: "DaemonSet",
+                name: &set.name,
+            },
+        );
+        self.accepting_daemon_sets.extend(
+            set.annotation(ACCEPT_FINDINGS)
+                .map(|value| (key, value.to_owned())),
+        );
     }
 
     /// Sets [`Workload::accepted`]. Returns a warning if an annotation has an unknown reason.
@@ -155,8 +205,15 @@ impl Workloads {
             }
         }
         let mut unknown = BTreeMap::new();
-        for Tracked { workload, accepted, .. } in &mut self.tracked {
-            for word in accepted.iter().flat_map(|value| value.split(',')).flat_map(str::split_whitespace) {
+        for Tracked {
+            workload, accepted, ..
+        } in &mut self.tracked
+        {
+            for word in accepted
+                .iter()
+                .flat_map(|value| value.split(','))
+                .flat_map(str::split_whitespace)
+            {
                 match FindingReason::parse(word) {
                     Some(reason) => workload.accepted.push(reason),
                     None => {
@@ -174,27 +231,47 @@ impl Workloads {
 
     /// Returns the sorted names of the controllers that specify replicas, but have no pods.
     pub(super) fn without_pods(&self) -> Vec<String> {
-        let is_missing = |(key, spec): &(&Key, &Spec)| spec.replicas != 0 && !self.positions.contains_key(key);
+        let is_missing =
+            |(key, spec): &(&Key, &Spec)| spec.replicas != 0 && !self.positions.contains_key(key);
         let missing = self.specs.iter().filter(is_missing);
-        let mut names: Vec<String> = missing.map(|(key, _)| format!("{}/{}", key.namespace, key.name)).collect();
+        let mut names: Vec<String> = missing
+            .map(|(key, _)| format!("{}/{}", key.namespace, key.name))
+            .collect();
         names.sort_unstable();
         names
     }
 
     /// Returns whether one of [those controllers](Self::without_pods) reports that a pod is available.
     pub(super) fn lacks_available_pods(&self) -> bool {
-        self.specs
-            .iter()
-            .any(|(key, spec)| spec.replicas != 0 && spec.is_available && !self.positions.contains_key(key))
+        self.specs.iter().any(|(key, spec)| {
+            spec.replicas != 0 && spec.is_available && !self.positions.contains_key(key)
+        })
     }
 
     /// Returns the workloads in the order of their positions.
     pub(super) fn finish(self) -> Vec<Workload> {
-        let Self { tracked, failed_budgets, .. } = self;
-        let complete = |Tracked { workload, custom_labels, .. }: Tracked| {
-            let mut selectors = failed_budgets.get(&workload.namespace).into_iter().flatten();
-            if custom_labels.is_some_and(|labels| selectors.any(|selector| selector.matches(&labels))) {
-                Workload { replicas: None, is_inferred: false, ..workload }
+        let Self {
+            tracked,
+            failed_budgets,
+            ..
+        } = self;
+        let complete = |Tracked {
+                            workload,
+                            custom_labels,
+                            ..
+                        }: Tracked| {
+            let mut selectors = failed_budgets
+                .get(&workload.namespace)
+                .into_iter()
+                .flatten();
+            if custom_labels
+                .is_some_and(|labels| selectors.any(|selector| selector.matches(&labels)))
+            {
+                Workload {
+                    replicas: None,
+                    is_inferred: false,
+                    ..workload
+                }
             } else {
                 workload
             }

@@ -43,7 +43,9 @@ impl Forecaster<'_> {
     }
 
     fn queries_by_client(&self, nodes: &Input) -> anyhow::Result<Vec<Query>> {
-        let Query::Drain(drain) = &self.query else { return Ok(Vec::new()) };
+        let Query::Drain(drain) = &self.query else {
+            return Ok(Vec::new());
+        };
         let selection = match &drain.nodes {
             NodeSelection::All => "",
             NodeSelection::Selector(selector) => selector,
@@ -52,25 +54,44 @@ impl Forecaster<'_> {
         let clients = self.clients(nodes)?;
         // No upgrade drains a Fargate node, and the replacement of its pod gets a new one.
         let without_fargate = format!("{EKS_COMPUTE_TYPE}!=fargate");
-        let queries = clients.iter().copied().chain([EvictionClient::default()]).map(|client| {
-            let terms = [selection, &client.node_selector(&clients), &without_fargate];
-            let terms: Vec<&str> = terms.into_iter().filter(|term| !term.trim().is_empty()).collect();
-            let nodes = NodeSelection::Selector(terms.join(","));
-            Query::Drain(Drain { nodes, client, ..drain.clone() })
-        });
-        let selects_nodes = |query: &Query| clients_of_nodes(&nodes.builder, &nodes.options, query).is_ok();
+        let queries = clients
+            .iter()
+            .copied()
+            .chain([EvictionClient::default()])
+            .map(|client| {
+                let terms = [selection, &client.node_selector(&clients), &without_fargate];
+                let terms: Vec<&str> = terms
+                    .into_iter()
+                    .filter(|term| !term.trim().is_empty())
+                    .collect();
+                let nodes = NodeSelection::Selector(terms.join(","));
+                Query::Drain(Drain {
+                    nodes,
+                    client,
+                    ..drain.clone()
+                })
+            });
+        let selects_nodes =
+            |query: &Query| clients_of_nodes(&nodes.builder, &nodes.options, query).is_ok();
         Ok(queries.filter(selects_nodes).collect())
     }
 
     /// Returns the objects that a selection of nodes depends on.
     fn nodes(&self, cluster: &Cluster) -> anyhow::Result<Input> {
         let mut builder = Builder::default();
-        for object in cluster.select(|kind, _, _| matches!(kind, Kind::Node | Kind::NodePool | Kind::NodeClaim))? {
+        for object in cluster
+            .select(|kind, _, _| matches!(kind, Kind::Node | Kind::NodePool | Kind::NodeClaim))?
+        {
             builder.add_object(object);
         }
         let about = cluster.info.clone();
         builder.set_context(about.context());
-        Ok((self.configure)(Input { builder, now: Timestamp::UNIX_EPOCH, options: about.options(), about }))
+        Ok((self.configure)(Input {
+            builder,
+            now: Timestamp::UNIX_EPOCH,
+            options: about.options(),
+            about,
+        }))
     }
 
     fn clients(&self, nodes: &Input) -> anyhow::Result<Vec<EvictionClient>> {
@@ -88,7 +109,10 @@ pub(super) fn other_client(clients: &[EvictionClient]) -> Option<Warning> {
             client.evictor.name,
             client.flag()
         ),
-        _ => format!("other eviction clients. With your other flags, run `{}`", commands(clients).join("` and `")),
+        _ => format!(
+            "other eviction clients. With your other flags, run `{}`",
+            commands(clients).join("` and `")
+        ),
     };
     Some(Warning::new(
         WarningReason::AssumedSetting,
@@ -99,6 +123,12 @@ pub(super) fn other_client(clients: &[EvictionClient]) -> Option<Warning> {
 fn commands(clients: &[EvictionClient]) -> Vec<String> {
     clients
         .iter()
-        .map(|one| format!("belay forecast --evictor {} -l '{}'", one.flag(), one.node_selector(clients)))
+        .map(|one| {
+            format!(
+                "belay forecast --evictor {} -l '{}'",
+                one.flag(),
+                one.node_selector(clients)
+            )
+        })
         .collect()
 }

@@ -61,10 +61,17 @@ fn draw(
         time = UPDATE_INTERVAL;
         // Before data arrives, a credential plugin may be prompting the user.
         if progress.bytes() > 0 {
-            let line = format!("{label}: {:.1} MiB", progress.bytes() as f64 / f64::from(1 << 20));
+            let line = format!(
+                "{label}: {:.1} MiB",
+                progress.bytes() as f64 / f64::from(1 << 20)
+            );
             width = line.len();
             write!(out, "\r{line}")?;
         }
     }
-    if width > 0 { write!(out, "\r{:width$}\r", "") } else { Ok(()) }
+    if width > 0 {
+        write!(out, "\r{:width$}\r", "")
+    } else {
+        Ok(())
+    }
 }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::{HOSTNAME, NAMESPACE_NAME, ZONE};
 use belay_objects::{
-    Affinity, Condition, Meta, Namespace, Node, Object, PersistentVolumeClaim, PodSpec, Quantity, RelatedObject,
-    StorageClass, TemplateBody,
+    Affinity, Condition, Meta, Namespace, Node, Object, PersistentVolumeClaim, PodSpec, Quantity,
+    RelatedObject, StorageClass, TemplateBody,
 };
 use belay_plan_types::{Warning, WarningReason};
 use belay_snapshot::{Cause, Cluster};
@@ -62,7 +62,8 @@ impl ChangeSet {
         }
         self.is_cluster_assumed = true;
         self.base.retain(|_, manifest| !is_assumed(manifest));
-        self.warnings.push(Warning::new(WarningReason::AssumedSetting, ASSUMPTION));
+        self.warnings
+            .push(Warning::new(WarningReason::AssumedSetting, ASSUMPTION));
 
         let mut needs = Needs::relax(self.manifests.iter_mut().collect());
         let earlier = Needs::relax(self.base.values_mut().chain(&mut self.deleted).collect());
@@ -74,30 +75,56 @@ impl ChangeSet {
         "an assumed cluster".clone_into(&mut cluster.info.name);
 
         // The change can be the one that corrects an invalid object.
-        let base = self.base.values().chain(&self.deleted).filter(|manifest| validate::error(manifest).is_none());
-        Ok((cluster, Self { manifests: base.cloned().collect(), ..Self::default() }))
+        let base = self
+            .base
+            .values()
+            .chain(&self.deleted)
+            .filter(|manifest| validate::error(manifest).is_none());
+        Ok((
+            cluster,
+            Self {
+                manifests: base.cloned().collect(),
+                ..Self::default()
+            },
+        ))
     }
 }
 
 /// Returns whether the object describes capacity, classes, volumes or devices.
 fn is_assumed(manifest: &Manifest) -> bool {
-    let Content::Object(object) = &manifest.content else { return false };
+    let Content::Object(object) = &manifest.content else {
+        return false;
+    };
     !matches!(
         object,
-        Object::Namespace(_) | Object::PodDisruptionBudget(_) | Object::DaemonSet(_) | Object::PersistentVolumeClaim(_)
+        Object::Namespace(_)
+            | Object::PodDisruptionBudget(_)
+            | Object::DaemonSet(_)
+            | Object::PersistentVolumeClaim(_)
     )
 }
 
 impl Needs {
     /// Removes the demands on nodes from the manifests of one revision, and returns what they still need.
     fn relax(manifests: Vec<&mut Manifest>) -> Self {
-        let minimums = manifests.iter().filter_map(|manifest| match &manifest.content {
-            Content::Autoscaler(spec) => Some((spec.scale_target_ref.name.clone(), u64::from(*spec.range().start()))),
-            _ => None,
-        });
+        let minimums = manifests
+            .iter()
+            .filter_map(|manifest| match &manifest.content {
+                Content::Autoscaler(spec) => Some((
+                    spec.scale_target_ref.name.clone(),
+                    u64::from(*spec.range().start()),
+                )),
+                _ => None,
+            });
         let minimums: BTreeMap<String, u64> = minimums.collect();
         let mut needs = Self::default();
-        for Manifest { id, content, related, .. } in manifests {
+        for Manifest {
+            id,
+            content,
+            related,
+            ..
+        } in manifests
+        {
             if let Some(Ok(RelatedObject::Workload(workload))) = related {
                 match &mut workload.spec.template.spec {
                     TemplateBody::Pod(spec) => relax_pod(spec),
@@ -107,16 +134,27 @@ impl Needs {
                     TemplateBody::Omitted => {}
                 }
             }
-            needs.namespaces.entry(id.namespace.clone()).or_insert(id.namespace.is_empty());
+            needs
+                .namespaces
+                .entry(id.namespace.clone())
+                .or_insert(id.namespace.is_empty());
             match content {
                 Content::Workload(sets) => {
                     for set in sets {
-                        let count = set.copies.unwrap_or(1).saturating_mul(set.replicas.unwrap_or(1));
-                        let count = count.max(minimums.get(&id.name).copied().unwrap_or(0)).min(MAX_MANIFEST_PODS);
+                        let count = set
+                            .copies
+                            .unwrap_or(1)
+                            .saturating_mul(set.replicas.unwrap_or(1));
+                        let count = count
+                            .max(minimums.get(&id.name).copied().unwrap_or(0))
+                            .min(MAX_MANIFEST_PODS);
                         let template = &mut set.template;
                         needs.add_pods(&id.namespace, &mut template.spec, count);
-                        let claims =
-                            [&mut template.ephemeral, &mut template.claim_templates, &mut template.shared_claims];
+                        let claims = [
+                            &mut template.ephemeral,
+                            &mut template.claim_templates,
+                            &mut template.shared_claims,
+                        ];
                         claims.into_iter().flatten().for_each(relax_claim);
                     }
                 }
@@ -124,14 +162,20 @@ impl Needs {
                     // Without their selectors, the DaemonSets for different nodes would conflict.
                     let spec = &mut set.spec.template.spec;
                     (spec.affinity, spec.host_network) = <_>::default();
-                    spec.volumes
-                        .retain(|volume| volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none());
-                    spec.containers.iter_mut().flat_map(|one| &mut one.ports).for_each(|port| port.host_port = 0);
+                    spec.volumes.retain(|volume| {
+                        volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none()
+                    });
+                    spec.containers
+                        .iter_mut()
+                        .flat_map(|one| &mut one.ports)
+                        .for_each(|port| port.host_port = 0);
                     needs.add_pods(&id.namespace, spec, 0);
                 }
                 Content::Object(Object::PersistentVolumeClaim(claim)) => {
                     relax_claim(claim);
-                    needs.claims.insert((id.namespace.clone(), id.name.clone()), true);
+                    needs
+                        .claims
+                        .insert((id.namespace.clone(), id.name.clone()), true);
                 }
                 Content::Object(Object::Namespace(_)) => {
                     needs.namespaces.insert(id.name.clone(), true);
@@ -145,19 +189,40 @@ impl Needs {
     fn add_pods(&mut self, namespace: &str, spec: &mut PodSpec, count: u64) {
         relax_pod(spec);
         self.replicas = self.replicas.max(count);
-        let apart = spec.affinity.pod_anti_affinity.required.iter().map(|term| &term.topology_key);
-        let keys: Vec<&String> =
-            apart.chain(spec.topology_spread_constraints.iter().map(|one| &one.topology_key)).collect();
+        let apart = spec
+            .affinity
+            .pod_anti_affinity
+            .required
+            .iter()
+            .map(|term| &term.topology_key);
+        let keys: Vec<&String> = apart
+            .chain(
+                spec.topology_spread_constraints
+                    .iter()
+                    .map(|one| &one.topology_key),
+            )
+            .collect();
         if keys.iter().any(|key| !is_zone_key(key)) {
             self.separate_pods = self.separate_pods.max(count);
         }
         self.excluding_workloads += u64::from(!spec.affinity.pod_anti_affinity.required.is_empty());
         self.topology_keys.extend(keys.into_iter().cloned());
-        if spec.containers.iter().flat_map(|one| &one.ports).any(|port| spec.host_network || port.host_port != 0) {
+        if spec
+            .containers
+            .iter()
+            .flat_map(|one| &one.ports)
+            .any(|port| spec.host_network || port.host_port != 0)
+        {
             self.host_port_pods += count;
         }
-        for source in spec.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
-            self.claims.entry((namespace.to_owned(), source.claim_name.clone())).or_default();
+        for source in spec
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.persistent_volume_claim.as_ref())
+        {
+            self.claims
+                .entry((namespace.to_owned(), source.claim_name.clone()))
+                .or_default();
         }
     }
 
@@ -179,16 +244,33 @@ impl Needs {
         for number in 1..=nodes_per_zone {
             objects.extend(ZONES.map(|zone| Object::from(node(zone, number, &self.topology_keys))));
         }
-        for (name, _) in self.namespaces.into_iter().filter(|(_, is_defined)| !is_defined) {
-            let labels = [(NAMESPACE_NAME.to_owned(), name.clone())].into();
-            objects
-                .push(Namespace { metadata: Meta { labels, name, ..Meta::default() }, ..Namespace::default() }.into());
-        }
-        for ((namespace, name), _) in
-            self.claims.into_iter().filter(|((_, name), is_defined)| !is_defined && !name.is_empty())
+        for (name, _) in self
+            .namespaces
+            .into_iter()
+            .filter(|(_, is_defined)| !is_defined)
         {
-            let mut claim =
-                PersistentVolumeClaim { metadata: named(namespace, name), ..PersistentVolumeClaim::default() };
+            let labels = [(NAMESPACE_NAME.to_owned(), name.clone())].into();
+            objects.push(
+                Namespace {
+                    metadata: Meta {
+                        labels,
+                        name,
+                        ..Meta::default()
+                    },
+                    ..Namespace::default()
+                }
+                .into(),
+            );
+        }
+        for ((namespace, name), _) in self
+            .claims
+            .into_iter()
+            .filter(|((_, name), is_defined)| !is_defined && !name.is_empty())
+        {
+            let mut claim = PersistentVolumeClaim {
+                metadata: named(namespace, name),
+                ..PersistentVolumeClaim::default()
+            };
             claim.spec.access_modes.push("ReadWriteMany".to_owned());
             relax_claim(&mut claim);
             objects.push(claim.into());
@@ -198,14 +280,34 @@ impl Needs {
 }
 
 fn relax_pod(spec: &mut PodSpec) {
-    let PodSpec { node_name, scheduler_name, priority_class_name, runtime_class_name, preemption_policy, .. } = spec;
-    for name in [node_name, scheduler_name, priority_class_name, runtime_class_name, preemption_policy] {
+    let PodSpec {
+        node_name,
+        scheduler_name,
+        priority_class_name,
+        runtime_class_name,
+        preemption_policy,
+        ..
+    } = spec;
+    for name in [
+        node_name,
+        scheduler_name,
+        priority_class_name,
+        runtime_class_name,
+        preemption_policy,
+    ] {
         name.clear();
     }
-    (spec.node_selector, spec.scheduling_gates, spec.resource_claims) = <_>::default();
+    (
+        spec.node_selector,
+        spec.scheduling_gates,
+        spec.resource_claims,
+    ) = <_>::default();
     (spec.resources, spec.overhead, spec.priority) = <_>::default();
     let pod_anti_affinity = std::mem::take(&mut spec.affinity.pod_anti_affinity);
-    spec.affinity = Affinity { pod_anti_affinity, ..Affinity::default() };
+    spec.affinity = Affinity {
+        pod_anti_affinity,
+        ..Affinity::default()
+    };
     for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
         container.resources = <_>::default();
     }
@@ -216,7 +318,12 @@ fn relax_pod(spec: &mut PodSpec) {
 }
 
 fn relax_claim(claim: &mut PersistentVolumeClaim) {
-    (claim.spec.volume_name, claim.spec.selector, claim.status, claim.metadata.annotations) = <_>::default();
+    (
+        claim.spec.volume_name,
+        claim.spec.selector,
+        claim.status,
+        claim.metadata.annotations,
+    ) = <_>::default();
     claim.spec.storage_class_name = Some(STORAGE_CLASS.to_owned());
 }
 
@@ -226,16 +333,39 @@ fn is_zone_key(key: &str) -> bool {
 }
 
 fn named(namespace: String, name: String) -> Meta {
-    Meta { name, namespace, ..Meta::default() }
+    Meta {
+        name,
+        namespace,
+        ..Meta::default()
+    }
 }
 
 fn node(zone: &str, number: u64, topology_keys: &BTreeSet<String>) -> Node {
     let name = format!("{zone}-node-{number}");
-    let keys = topology_keys.iter().map(String::as_str).chain([HOSTNAME, ZONE]);
-    let labels = keys.map(|key| (key.to_owned(), if is_zone_key(key) { zone } else { &name }.to_owned())).collect();
-    let mut node = Node { metadata: Meta { name, labels, ..Meta::default() }, ..Node::default() };
+    let keys = topology_keys
+        .iter()
+        .map(String::as_str)
+        .chain([HOSTNAME, ZONE]);
+    let labels = keys
+        .map(|key| {
+            (
+                key.to_owned(),
+                if is_zone_key(key) { zone } else { &name }.to_owned(),
+            )
+        })
+        .collect();
+    let mut node = Node {
+        metadata: Meta {
+            name,
+            labels,
+            ..Meta::default()
+        },
+        ..Node::default()
+    };
     let amounts = [("cpu", 64), ("memory", 256 << 30), ("pods", 100_000)];
-    node.status.allocatable = amounts.map(|(name, units)| (name.to_owned(), Quantity::from_units(units))).into();
+    node.status.allocatable = amounts
+        .map(|(name, units)| (name.to_owned(), Quantity::from_units(units)))
+        .into();
     node.status.capacity.clone_from(&node.status.allocatable);
     node.status.conditions.push(Condition {
         type_: "Ready".to_owned(),

@@ -14,10 +14,16 @@ pub(crate) struct CronJob {
 
 impl CronJob {
     pub(crate) fn all(manifests: &[Manifest], base: &[Manifest]) -> Vec<Self> {
-        let earlier: HashMap<_, _> = base.iter().filter_map(|one| Some((&one.id, pod_labels(one)?))).collect();
+        let earlier: HashMap<_, _> = base
+            .iter()
+            .filter_map(|one| Some((&one.id, pod_labels(one)?)))
+            .collect();
         let jobs = manifests.iter().filter_map(|one| {
             let labels = pod_labels(one)?;
-            Some(Self { manifest: one.clone(), is_unchanged: earlier.get(&one.id) == Some(&labels) })
+            Some(Self {
+                manifest: one.clone(),
+                is_unchanged: earlier.get(&one.id) == Some(&labels),
+            })
         });
         jobs.collect()
     }
@@ -25,7 +31,8 @@ impl CronJob {
 
 /// Returns `None` unless the manifest is a CronJob that remains in the cluster.
 fn pod_labels(manifest: &Manifest) -> Option<&BTreeMap<String, String>> {
-    let is_cron_job = WorkloadKind::find(&manifest.id.group, &manifest.id.kind) == Some(WorkloadKind::CronJob);
+    let is_cron_job =
+        WorkloadKind::find(&manifest.id.group, &manifest.id.kind) == Some(WorkloadKind::CronJob);
     manifest
         .templates()
         .next()

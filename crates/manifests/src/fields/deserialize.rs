@@ -18,22 +18,30 @@ pub(super) fn from_value<'de, S: DeserializeSeed<'de>>(
     seed: S,
 ) -> Result<S::Value, InvalidField> {
     let mut track = Track::new();
-    let result = deserialize_erased(serde_path_to_error::Deserializer::new(Lenient(value), &mut track), seed);
-    result.map_err(|error| to_invalid_field(path, &track.path(), &without_value(&error.to_string())))
+    let result = deserialize_erased(
+        serde_path_to_error::Deserializer::new(Lenient(value), &mut track),
+        seed,
+    );
+    result
+        .map_err(|error| to_invalid_field(path, &track.path(), &without_value(&error.to_string())))
 }
 
 fn to_invalid_field(start: &Path, rest: &serde_path_to_error::Path, message: &str) -> InvalidField {
     let mut path = start.clone();
-    path.0.extend(rest.iter().filter_map(|segment| match segment {
-        Segment::Seq { index } => Some(Step::Index(*index)),
-        Segment::Map { key } => Some(Step::Key(key.clone())),
-        Segment::Enum { .. } | Segment::Unknown => None,
-    }));
+    path.0
+        .extend(rest.iter().filter_map(|segment| match segment {
+            Segment::Seq { index } => Some(Step::Index(*index)),
+            Segment::Map { key } => Some(Step::Key(key.clone())),
+            Segment::Enum { .. } | Segment::Unknown => None,
+        }));
     let problem = match message.rsplit_once(", expected ") {
         Some((found, expected)) => format!("{found}, expected {}", without_rust_terms(expected)),
         None => message.to_owned(),
     };
-    InvalidField { path, problem: problem.replace(['\n', '\r'], " ") }
+    InvalidField {
+        path,
+        problem: problem.replace(['\n', '\r'], " "),
+    }
 }
 
 fn without_rust_terms(expected: &str) -> &str {
@@ -74,9 +82,13 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
-            Value::Array(items) => visitor.visit_seq(SeqDeserializer::<_, Error>::new(items.iter().map(Lenient))),
+            Value::Array(items) => {
+                visitor.visit_seq(SeqDeserializer::<_, Error>::new(items.iter().map(Lenient)))
+            }
             Value::Object(fields) => {
-                let entries = fields.iter().map(|(key, value)| (key.as_str(), Lenient(value)));
+                let entries = fields
+                    .iter()
+                    .map(|(key, value)| (key.as_str(), Lenient(value)));
                 visitor.visit_map(MapDeserializer::<_, Error>::new(entries))
             }
             scalar => scalar.deserialize_any(visitor),
@@ -84,7 +96,11 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.0.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.0.is_null() {
+            visitor.visit_none()
+        } else {
+            visitor.visit_some(self)
+        }
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -117,13 +133,21 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         match self.0 {
-            Value::Array(items) if !items.is_empty() => Err(Error::invalid_type(Unexpected::Seq, &"a map")),
-            Value::Array(_) => visitor.visit_map(MapDeserializer::new(std::iter::empty::<(&str, Self)>())),
+            Value::Array(items) if !items.is_empty() => {
+                Err(Error::invalid_type(Unexpected::Seq, &"a map"))
+            }
+            Value::Array(_) => {
+                visitor.visit_map(MapDeserializer::new(std::iter::empty::<(&str, Self)>()))
+            }
             _ => self.deserialize_any(visitor),
         }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         visitor.visit_newtype_struct(self)
     }
 

@@ -4,7 +4,9 @@ use std::fmt;
 
 use belay_snapshot::parsing::full_yaml;
 use serde::Deserializer;
-use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor};
+use serde::de::{
+    DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
+};
 
 /// A path such as `spec.containers[0].name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,11 +20,14 @@ pub(super) enum Step {
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().enumerate().try_for_each(|(position, step)| match step {
-            Step::Key(key) if position == 0 => write!(f, "{}", key.escape_debug()),
-            Step::Key(key) => write!(f, ".{}", key.escape_debug()),
-            Step::Index(index) => write!(f, "[{index}]"),
-        })
+        self.0
+            .iter()
+            .enumerate()
+            .try_for_each(|(position, step)| match step {
+                Step::Key(key) if position == 0 => write!(f, "{}", key.escape_debug()),
+                Step::Key(key) => write!(f, ".{}", key.escape_debug()),
+                Step::Index(index) => write!(f, "[{index}]"),
+            })
     }
 }
 
@@ -33,7 +38,9 @@ impl Path {
 
     /// Returns the 1-based line of the field in `text`, or 1 if the text does not contain the field.
     pub(crate) fn line_in(&self, text: &str) -> u64 {
-        full_yaml::read(text, FailAt(&self.0)).err().map_or(1, |error| error.line)
+        full_yaml::read(text, FailAt(&self.0))
+            .err()
+            .map_or(1, |error| error.line)
     }
 }
 
@@ -56,7 +63,9 @@ impl<'de> Visitor<'de> for FailAt<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let [Step::Key(wanted), rest @ ..] = self.0 else { return Err(A::Error::invalid_type(Unexpected::Map, &self)) };
+        let [Step::Key(wanted), rest @ ..] = self.0 else {
+            return Err(A::Error::invalid_type(Unexpected::Map, &self));
+        };
         while let Some(key) = map.next_key::<String>()? {
             if key == *wanted {
                 map.next_value_seed(FailAt(rest))?;

@@ -29,9 +29,13 @@ pub(super) struct Schema(&'static Value);
 
 impl Schema {
     pub(super) fn of_kind(api_version: &str, kind: &str) -> Option<Self> {
-        let equivalent = EQUIVALENT_VERSIONS.iter().find(|(old, _)| *old == api_version);
+        let equivalent = EQUIVALENT_VERSIONS
+            .iter()
+            .find(|(old, _)| *old == api_version);
         let api_version = equivalent.map_or(api_version, |(_, current)| *current);
-        SCHEMAS["kinds"].get(format!("{api_version} {kind}")).map(Self::resolve)
+        SCHEMAS["kinds"]
+            .get(format!("{api_version} {kind}"))
+            .map(Self::resolve)
     }
 
     /// Returns the schema of a type that one of the kinds contains, such as `io.k8s.api.core.v1.PodSpec`.
@@ -55,7 +59,10 @@ impl Schema {
 
     pub(super) fn fields(self) -> impl Iterator<Item = (&'static str, Self)> {
         let fields = self.0.get("properties").and_then(Value::as_object);
-        fields.into_iter().flatten().map(|(name, schema)| (name.as_str(), Self::resolve(schema)))
+        fields
+            .into_iter()
+            .flatten()
+            .map(|(name, schema)| (name.as_str(), Self::resolve(schema)))
     }
 
     /// Returns the schema of a list's items.

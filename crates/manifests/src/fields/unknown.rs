@@ -48,18 +48,33 @@ fn distance(first: &str, second: &str) -> usize {
 pub(super) fn find_typo(object: &Value, path: &Path, name: &str, found: &mut Vec<UnknownField>) {
     // Short names, such as `cpu` and `gpu`, can differ in one letter and both be valid.
     let max_edits = usize::from(name.len() > 4);
-    let is_typo = |key: &&String| key.len().abs_diff(name.len()) <= max_edits && distance(key, name) <= max_edits;
-    let Some(key) = object.as_object().and_then(|fields| fields.keys().find(is_typo)) else { return };
+    let is_typo = |key: &&String| {
+        key.len().abs_diff(name.len()) <= max_edits && distance(key, name) <= max_edits
+    };
+    let Some(key) = object
+        .as_object()
+        .and_then(|fields| fields.keys().find(is_typo))
+    else {
+        return;
+    };
     let mut path = path.clone();
     path.0.push(Step::Key(key.clone()));
     if should_record(found, &path) {
-        found.push(UnknownField { path, suggestion: format!("did you mean {name}?") });
+        found.push(UnknownField {
+            path,
+            suggestion: format!("did you mean {name}?"),
+        });
     }
 }
 
 /// Records the fields in `value` that `schema` does not have.
 pub(super) fn find_all(value: &Value, path: &Path, schema: Schema, found: &mut Vec<UnknownField>) {
-    Search { path: path.clone(), ancestors: Vec::new(), found }.visit(value, schema);
+    Search {
+        path: path.clone(),
+        ancestors: Vec::new(),
+        found,
+    }
+    .visit(value, schema);
 }
 
 struct Search<'a> {
@@ -86,7 +101,9 @@ impl Search<'_> {
                 self.ancestors.push((self.path.0.len(), schema));
                 for (name, field) in fields.iter().filter(|(name, _)| name.as_str() != STATUS) {
                     match schema.field(name) {
-                        Some(field_schema) => self.visit_child(Step::Key(name.clone()), field, field_schema),
+                        Some(field_schema) => {
+                            self.visit_child(Step::Key(name.clone()), field, field_schema)
+                        }
                         None => self.record(name, schema),
                     }
                 }
@@ -114,8 +131,11 @@ impl Search<'_> {
 
     fn suggest(&self, name: &str, parent: Schema) -> String {
         let valid_names: Vec<&str> = parent.fields().map(|(valid, _)| valid).collect();
-        let (edits, nearest) =
-            valid_names.iter().map(|valid| (distance(name, valid), *valid)).min().unwrap_or_default();
+        let (edits, nearest) = valid_names
+            .iter()
+            .map(|valid| (distance(name, valid), *valid))
+            .min()
+            .unwrap_or_default();
         if edits <= 1 {
             return format!("did you mean {nearest}?");
         }
@@ -125,7 +145,9 @@ impl Search<'_> {
         match valid_names.iter().find(|valid| valid.starts_with(name)) {
             Some(completed) => format!("did you mean {completed}?"),
             None if edits <= name.len() / 3 => format!("did you mean {nearest}?"),
-            None if valid_names.len() <= MAX_LISTED_FIELDS => format!("the valid names are {}", valid_names.join(", ")),
+            None if valid_names.len() <= MAX_LISTED_FIELDS => {
+                format!("the valid names are {}", valid_names.join(", "))
+            }
             None => format!("the nearest valid name is {nearest}"),
         }
     }
@@ -133,14 +155,21 @@ impl Search<'_> {
     /// Returns the path of the nearest object that has a field with this name.
     fn valid_position(&self, name: &str) -> Option<String> {
         (1..=MAX_LEVELS).find_map(|levels| {
-            self.ancestors.iter().rev().take(levels + 1).enumerate().find_map(|(levels_up, (length, ancestor))| {
-                let below = path_to_parent(*ancestor, name, levels - levels_up)?;
-                let ancestor_path = Path(self.path.0.iter().take(*length).cloned().collect());
-                Some(match format!("{ancestor_path}{below}").trim_start_matches('.') {
-                    "" => "the top level".to_owned(),
-                    position => position.to_owned(),
+            self.ancestors
+                .iter()
+                .rev()
+                .take(levels + 1)
+                .enumerate()
+                .find_map(|(levels_up, (length, ancestor))| {
+                    let below = path_to_parent(*ancestor, name, levels - levels_up)?;
+                    let ancestor_path = Path(self.path.0.iter().take(*length).cloned().collect());
+                    Some(
+                        match format!("{ancestor_path}{below}").trim_start_matches('.') {
+                            "" => "the top level".to_owned(),
+                            position => position.to_owned(),
+                        },
+                    )
                 })
-            })
         })
     }
 }
@@ -150,8 +179,14 @@ fn path_to_parent(schema: Schema, name: &str, levels: usize) -> Option<String> {
     if levels == 0 {
         return schema.field(name).map(|_| String::new());
     }
-    schema.fields().filter(|(field_name, _)| *field_name != STATUS).find_map(|(field_name, field)| {
-        let (object, brackets) = field.items().map_or((field, ""), |item| (item, "[]"));
-        Some(format!(".{field_name}{brackets}{}", path_to_parent(object, name, levels - 1)?))
-    })
+    schema
+        .fields()
+        .filter(|(field_name, _)| *field_name != STATUS)
+        .find_map(|(field_name, field)| {
+            let (object, brackets) = field.items().map_or((field, ""), |item| (item, "[]"));
+            Some(format!(
+                ".{field_name}{brackets}{}",
+                path_to_parent(object, name, levels - 1)?
+            ))
+        })
 }

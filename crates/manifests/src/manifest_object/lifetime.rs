@@ -22,7 +22,9 @@ impl Lifetime {
         let hook = text("helm.sh/hook").or_else(|| text("argocd.argoproj.io/hook"));
         let is_temporary = hook.is_some_and(|events| {
             matches!(kind, "Pod" | "Job")
-                || !["install", "upgrade", "Sync"].iter().any(|event| events.contains(event))
+                || !["install", "upgrade", "Sync"]
+                    .iter()
+                    .any(|event| events.contains(event))
                 || has("helm.sh/hook-delete-policy", "hook-succeeded")
         });
         let is_kept = hook.is_some()

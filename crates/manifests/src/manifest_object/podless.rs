@@ -36,45 +36,92 @@ const GROUPS: &str = "
 
 /// The kinds that create no pods, in API groups that also have other kinds.
 const KINDS: &[(&str, &str)] = &[
-    ("", "Binding ComponentStatus Config Endpoints PodTemplate Secret Service ServiceAccount"),
+    (
+        "",
+        "Binding ComponentStatus Config Endpoints PodTemplate Secret Service ServiceAccount",
+    ),
     ("apps", "ControllerRevision"),
     ("extensions", "Ingress NetworkPolicy PodSecurityPolicy"),
-    ("argoproj.io", "AnalysisTemplate AppProject ClusterAnalysisTemplate ClusterWorkflowTemplate WorkflowTemplate"),
+    (
+        "argoproj.io",
+        "AnalysisTemplate AppProject ClusterAnalysisTemplate ClusterWorkflowTemplate WorkflowTemplate",
+    ),
     ("barmancloud.cnpg.io", "ObjectStore"),
     ("bitnami.com", "SealedSecret"),
     ("eventing.knative.dev", "EventPolicy EventType Trigger"),
-    ("fluentbit.fluent.io", "ClusterFilter ClusterFluentBitConfig ClusterInput ClusterOutput ClusterParser"),
+    (
+        "fluentbit.fluent.io",
+        "ClusterFilter ClusterFluentBitConfig ClusterInput ClusterOutput ClusterParser",
+    ),
     (
         "grafana.integreatly.org",
         "GrafanaAlertRuleGroup GrafanaContactPoint GrafanaDashboard GrafanaDatasource GrafanaFolder \
          GrafanaNotificationPolicy",
     ),
-    ("kafka.strimzi.io", "KafkaConnector KafkaRebalance KafkaTopic KafkaUser"),
-    ("keda.sh", "ClusterTriggerAuthentication TriggerAuthentication"),
+    (
+        "kafka.strimzi.io",
+        "KafkaConnector KafkaRebalance KafkaTopic KafkaUser",
+    ),
+    (
+        "keda.sh",
+        "ClusterTriggerAuthentication TriggerAuthentication",
+    ),
     ("kubeflow.org", "PodDefault"),
-    ("logging.banzaicloud.io", "ClusterFlow ClusterOutput Flow Output"),
-    ("monitoring.coreos.com", "AlertmanagerConfig PodMonitor Probe PrometheusRule ScrapeConfig ServiceMonitor"),
-    ("monitoring.grafana.com", "LogsInstance MetricsInstance PodLogs"),
+    (
+        "logging.banzaicloud.io",
+        "ClusterFlow ClusterOutput Flow Output",
+    ),
+    (
+        "monitoring.coreos.com",
+        "AlertmanagerConfig PodMonitor Probe PrometheusRule ScrapeConfig ServiceMonitor",
+    ),
+    (
+        "monitoring.grafana.com",
+        "LogsInstance MetricsInstance PodLogs",
+    ),
     ("opentelemetry.io", "Instrumentation"),
     (
         "operator.victoriametrics.com",
         "VMAlertmanagerConfig VMNodeScrape VMPodScrape VMProbe VMRule VMScrapeConfig VMServiceScrape VMStaticScrape \
          VMUser",
     ),
-    ("postgresql.cnpg.io", "Backup ClusterImageCatalog Database ImageCatalog Publication ScheduledBackup Subscription"),
-    ("rabbitmq.com", "Binding Exchange Permission Policy Queue User Vhost"),
+    (
+        "postgresql.cnpg.io",
+        "Backup ClusterImageCatalog Database ImageCatalog Publication ScheduledBackup Subscription",
+    ),
+    (
+        "rabbitmq.com",
+        "Binding Exchange Permission Policy Queue User Vhost",
+    ),
     ("serving.knative.dev", "DomainMapping Route"),
-    ("serving.kserve.io", "ClusterServingRuntime ClusterStorageContainer ServingRuntime"),
+    (
+        "serving.kserve.io",
+        "ClusterServingRuntime ClusterStorageContainer ServingRuntime",
+    ),
     ("tekton.dev", "ClusterTask Pipeline StepAction Task"),
-    ("trainer.kubeflow.org", "ClusterTrainingRuntime TrainingRuntime"),
-    ("triggers.tekton.dev", "ClusterTriggerBinding Trigger TriggerBinding TriggerTemplate"),
-    ("velero.io", "BackupStorageLocation Schedule VolumeSnapshotLocation"),
+    (
+        "trainer.kubeflow.org",
+        "ClusterTrainingRuntime TrainingRuntime",
+    ),
+    (
+        "triggers.tekton.dev",
+        "ClusterTriggerBinding Trigger TriggerBinding TriggerTemplate",
+    ),
+    (
+        "velero.io",
+        "BackupStorageLocation Schedule VolumeSnapshotLocation",
+    ),
 ];
 
 /// Returns whether objects of this kind are known to create no pods.
 pub(crate) fn is_podless(group: &str, kind: &str) -> bool {
-    let matches_group =
-        |pattern: &str| pattern.strip_prefix('*').map_or(pattern == group, |suffix| group.ends_with(suffix));
-    KINDS.iter().any(|(known, kinds)| *known == group && kinds.split(' ').any(|podless| podless == kind))
+    let matches_group = |pattern: &str| {
+        pattern
+            .strip_prefix('*')
+            .map_or(pattern == group, |suffix| group.ends_with(suffix))
+    };
+    KINDS
+        .iter()
+        .any(|(known, kinds)| *known == group && kinds.split(' ').any(|podless| podless == kind))
         || GROUPS.split_ascii_whitespace().any(matches_group)
 }

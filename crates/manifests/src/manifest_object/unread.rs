@@ -22,20 +22,27 @@ pub(crate) fn unread_kind(group: &str, kind: &str) -> Omission {
             | "rbac.authorization.k8s.io",
             _,
         ) => Omission::Irrelevant,
-        ("kustomize.config.k8s.io", _) | ("", "Kustomization") => Omission::File(UnreadFile::Kustomization),
+        ("kustomize.config.k8s.io", _) | ("", "Kustomization") => {
+            Omission::File(UnreadFile::Kustomization)
+        }
         ("helm.toolkit.fluxcd.io" | "helm.fluxcd.io", "HelmRelease")
         | ("helm.cattle.io", "HelmChart" | "HelmChartConfig") => Omission::HelmRelease,
         ("template.openshift.io" | "", "Template") => Omission::File(UnreadFile::Template),
         _ if kind.starts_with("ENC[") => Omission::Encrypted,
         ("kustomize.toolkit.fluxcd.io", "Kustomization") => Omission::FluxKustomization,
         ("argoproj.io", "Application" | "ApplicationSet") => Omission::Application,
-        (_, "DaemonSet" | "Deployment" | "HorizontalPodAutoscaler" | "PodDisruptionBudget" | "StatefulSet")
-            if group.ends_with(".k8s.io") =>
-        {
-            Omission::UnknownKind
-        }
+        (
+            _,
+            "DaemonSet"
+            | "Deployment"
+            | "HorizontalPodAutoscaler"
+            | "PodDisruptionBudget"
+            | "StatefulSet",
+        ) if group.ends_with(".k8s.io") => Omission::UnknownKind,
         // Only the groups of custom kinds contain a dot. `Config` is the file of a tool, such as Skaffold.
-        _ if group.contains('.') || matches!(kind, "Config" | "PodSecurityPolicy") => Omission::OtherKind,
+        _ if group.contains('.') || matches!(kind, "Config" | "PodSecurityPolicy") => {
+            Omission::OtherKind
+        }
         _ => Omission::UnknownKind,
     }
 }

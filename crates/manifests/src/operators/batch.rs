@@ -22,14 +22,24 @@ pub(super) fn replicated_job(scope: &Scope<'_>) -> Result<Template, InvalidField
     let mut template = Template::read_embedded(&job.get("spec.template"), &[])?;
     template.unsupported_setting = find_annotation(&scope.object, EXCLUSIVE_TOPOLOGY)
         .or_else(|| find_annotation(&job, EXCLUSIVE_TOPOLOGY))
-        .or_else(|| scope.spec.key("volumeClaimPolicies").is_set().then(|| "spec.volumeClaimPolicies".to_owned()));
+        .or_else(|| {
+            scope
+                .spec
+                .key("volumeClaimPolicies")
+                .is_set()
+                .then(|| "spec.volumeClaimPolicies".to_owned())
+        });
     Ok(template)
 }
 
 /// Returns the replicas of an MPIJob, which defaults to one launcher and no workers
 /// (`pkg/apis/kubeflow/v2beta1/default.go` in mpi-operator).
 pub(super) fn mpi_replicas(scope: &Scope<'_>) -> Result<u64, InvalidField> {
-    Ok(scope.item.get("replicas").count()?.unwrap_or(u64::from(scope.role == "launcher")))
+    Ok(scope
+        .item
+        .get("replicas")
+        .count()?
+        .unwrap_or(u64::from(scope.role == "launcher")))
 }
 
 /// Returns a task's pod with the settings of its Job (`createJobPod` in Volcano's `pkg/controllers/job/`).
@@ -37,18 +47,30 @@ pub(super) fn volcano_task(scope: &Scope<'_>) -> Result<Template, InvalidField> 
     let mut template = Template::read_embedded(&scope.item.get("template"), &[])?;
     let spec = &mut template.spec;
     if spec.scheduler_name.is_empty() {
-        spec.scheduler_name = scope.spec.get("schedulerName").parse()?.unwrap_or_else(|| "volcano".to_owned());
+        spec.scheduler_name = scope
+            .spec
+            .get("schedulerName")
+            .parse()?
+            .unwrap_or_else(|| "volcano".to_owned());
     }
     if spec.priority_class_name.is_empty() {
         spec.priority_class_name = scope.spec.get("priorityClassName").text()?;
     }
-    for (index, volume) in scope.spec.get("volumes").at_most(MAX_JOB_VOLUMES)?.items()?.iter().enumerate() {
+    for (index, volume) in scope
+        .spec
+        .get("volumes")
+        .at_most(MAX_JOB_VOLUMES)?
+        .items()?
+        .iter()
+        .enumerate()
+    {
         let new_claim = volume.get("volumeClaim");
         if let Some(name) = volume.get("volumeClaimName").parse()? {
             template.add_claim_volume(name);
         } else if new_claim.is_set() {
             let name = format!("{}-pvc-{index}", scope.name);
-            let claim_spec = new_claim.read::<api::PersistentVolumeClaimSpec, PersistentVolumeClaimSpec>()?;
+            let claim_spec =
+                new_claim.read::<api::PersistentVolumeClaimSpec, PersistentVolumeClaimSpec>()?;
             template.shared_claims.push(claim(name.clone(), claim_spec));
             template.add_claim_volume(name);
         }

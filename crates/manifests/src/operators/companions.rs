@@ -29,7 +29,10 @@ pub(crate) enum CompanionKind {
 fn companion(kind: CompanionKind, name: String, selector: &[(&str, &str)]) -> Companion {
     Companion {
         name,
-        selector: selector.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        selector: selector
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), value.to_owned()))
+            .collect(),
         kind,
     }
 }
@@ -40,9 +43,18 @@ fn service(name: String, selector: &[(&str, &str)]) -> Companion {
 
 impl OperatorKind {
     /// Returns the companions of an object. The Services of batch jobs only provide DNS names, so they are omitted.
-    pub(crate) fn companions(&self, object: &Field<'_>, name: &str) -> Result<Vec<Companion>, InvalidField> {
+    pub(crate) fn companions(
+        &self,
+        object: &Field<'_>,
+        name: &str,
+    ) -> Result<Vec<Companion>, InvalidField> {
         // All objects of a kind in a namespace share Prometheus Operator's governing Service.
-        let operated = |program: &str| vec![service(format!("{program}-operated"), &[(APP_NAME, program)])];
+        let operated = |program: &str| {
+            vec![service(
+                format!("{program}-operated"),
+                &[(APP_NAME, program)],
+            )]
+        };
         Ok(match self.kind {
             "Cluster" => postgres(&object.get("spec"), name)?,
             "Pooler" => vec![service(name.to_owned(), &[(POOLER_NAME, name)])],
@@ -51,7 +63,10 @@ impl OperatorKind {
             "Alertmanager" => operated("alertmanager"),
             "ThanosRuler" => operated("thanos-ruler"),
             "RayCluster" | "RayService" => {
-                vec![service(format!("{name}-head-svc"), &[(RAY_CLUSTER, name), RAY_HEAD_LABEL])]
+                vec![service(
+                    format!("{name}-head-svc"),
+                    &[(RAY_CLUSTER, name), RAY_HEAD_LABEL],
+                )]
             }
             "LeaderWorkerSet" => vec![service(name.to_owned(), &[(LEADER_WORKER_SET_NAME, name)])],
             _ => Vec::new(),
@@ -65,14 +80,27 @@ fn postgres(spec: &Field<'_>, name: &str) -> Result<Vec<Companion>, InvalidField
     let instances: i32 = spec.get("instances").parse()?.unwrap_or(1);
     let is_enabled = spec.get("enablePDB").parse()? != Some(false);
     let window = spec.get("nodeMaintenanceWindow");
-    let is_in_maintenance = window.get("inProgress").is_true()? && window.get("reusePVC").parse()? != Some(false);
+    let is_in_maintenance =
+        window.get("inProgress").is_true()? && window.get("reusePVC").parse()? != Some(false);
     let budget = |is_created: bool, count: i32| CompanionKind::Budget {
         min_available: (is_enabled && is_created).then_some(count),
     };
-    let [primary, replicas] = [PRIMARY, REPLICA].map(|role| [(CNPG_CLUSTER, name), (ROLE_LABEL, role)]);
+    let [primary, replicas] =
+        [PRIMARY, REPLICA].map(|role| [(CNPG_CLUSTER, name), (ROLE_LABEL, role)]);
     Ok(vec![
-        companion(budget(instances > 1 || !is_in_maintenance, 1), format!("{name}-primary"), &primary),
-        companion(budget(instances > 2 && !is_in_maintenance, instances.saturating_sub(2)), name.to_owned(), &replicas),
+        companion(
+            budget(instances > 1 || !is_in_maintenance, 1),
+            format!("{name}-primary"),
+            &primary,
+        ),
+        companion(
+            budget(
+                instances > 2 && !is_in_maintenance,
+                instances.saturating_sub(2),
+            ),
+            name.to_owned(),
+            &replicas,
+        ),
         service(format!("{name}-rw"), &primary),
         service(format!("{name}-ro"), &replicas),
         service(format!("{name}-r"), &[(CNPG_CLUSTER, name), INSTANCE_LABEL]),

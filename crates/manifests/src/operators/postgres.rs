@@ -2,8 +2,8 @@
 
 use belay_core::labels::{CNPG_CLUSTER, CNPG_POD_ROLE, HOSTNAME};
 use belay_objects::{
-    Affinity, ContainerResources, LabelSelector, NodeAffinity, PersistentVolumeClaimSpec, Pod, PodAffinity, PodTerm,
-    PreferredPodTerm,
+    Affinity, ContainerResources, LabelSelector, NodeAffinity, PersistentVolumeClaimSpec, Pod,
+    PodAffinity, PodTerm, PreferredPodTerm,
 };
 use k8s_openapi::api::core::v1 as api;
 
@@ -21,36 +21,71 @@ pub(super) const REPLICA: &str = "replica";
 const ROLE_LABELS: [&str; 2] = [ROLE_LABEL, "role"];
 
 pub(crate) fn is_primary(pod: &Pod) -> bool {
-    ROLE_LABELS.iter().any(|key| pod.metadata.label(key) == Some(PRIMARY))
+    ROLE_LABELS
+        .iter()
+        .any(|key| pod.metadata.label(key) == Some(PRIMARY))
 }
 
 /// Makes one of a Cluster's `pods` the primary: the one that is the `running` primary, or otherwise the first.
 pub(crate) fn assign_roles(pods: &mut [Pod], running: &[Pod]) {
     let position = |name: &str| pods.iter().position(|pod| pod.metadata.name == name);
-    let current = running.iter().find(|pod| is_primary(pod)).and_then(|pod| position(&pod.metadata.name));
+    let current = running
+        .iter()
+        .find(|pod| is_primary(pod))
+        .and_then(|pod| position(&pod.metadata.name));
     // After a failover, the primary can have a higher number. It then takes the place of a missing instance.
-    let missing = || pods.iter().position(|pod| running.iter().all(|old| old.metadata.name != pod.metadata.name));
+    let missing = || {
+        pods.iter().position(|pod| {
+            running
+                .iter()
+                .all(|old| old.metadata.name != pod.metadata.name)
+        })
+    };
     let primary = current.or_else(missing).unwrap_or(0);
-    let instances = pods.iter_mut().filter(|pod| pod.metadata.label(INSTANCE_LABEL.0) == Some(INSTANCE_LABEL.1));
+    let instances = pods
+        .iter_mut()
+        .filter(|pod| pod.metadata.label(INSTANCE_LABEL.0) == Some(INSTANCE_LABEL.1));
     for (index, pod) in instances.enumerate() {
         let role = if index == primary { PRIMARY } else { REPLICA };
-        pod.metadata.labels.extend(ROLE_LABELS.map(|key| (key.to_owned(), role.to_owned())));
+        pod.metadata
+            .labels
+            .extend(ROLE_LABELS.map(|key| (key.to_owned(), role.to_owned())));
     }
 }
 
 pub(super) fn instance(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     let (spec, placement) = (&scope.spec, scope.spec.get("affinity"));
-    let mut template =
-        Template::read_spec_fields(spec, &["priorityClassName", "schedulerName", "topologySpreadConstraints"])?;
-    template.merge(Template::read_spec_fields(&placement, &["nodeSelector", "tolerations"])?);
+    let mut template = Template::read_spec_fields(
+        spec,
+        &[
+            "priorityClassName",
+            "schedulerName",
+            "topologySpreadConstraints",
+        ],
+    )?;
+    template.merge(Template::read_spec_fields(
+        &placement,
+        &["nodeSelector", "tolerations"],
+    )?);
     template.spec.affinity = affinity(&placement, scope.name)?;
-    let resources = spec.get("resources").read::<api::ResourceRequirements, ContainerResources>()?;
-    template.spec.containers.push(container("postgres", resources));
+    let resources = spec
+        .get("resources")
+        .read::<api::ResourceRequirements, ContainerResources>()?;
+    template
+        .spec
+        .containers
+        .push(container("postgres", resources));
     template.add_metadata(&spec.get("inheritedMetadata"))?;
 
-    let mut volumes = vec![("pgdata".to_owned(), spec.get("storage")), ("wal".to_owned(), spec.get("walStorage"))];
+    let mut volumes = vec![
+        ("pgdata".to_owned(), spec.get("storage")),
+        ("wal".to_owned(), spec.get("walStorage")),
+    ];
     for tablespace in spec.get("tablespaces").items()? {
-        volumes.push((format!("tbs-{}", tablespace.get("name").text()?), tablespace.get("storage")));
+        volumes.push((
+            format!("tbs-{}", tablespace.get("name").text()?),
+            tablespace.get("storage"),
+        ));
     }
     for (name, storage) in volumes.into_iter().filter(|(_, storage)| storage.is_set()) {
         template.add_ephemeral_volume(name, claim_spec(&storage)?);
@@ -60,31 +95,51 @@ pub(super) fn instance(scope: &Scope<'_>) -> Result<Template, InvalidField> {
 
 /// Returns the user's affinity, and the anti-affinity between the instances, which is preferred by default.
 fn affinity(placement: &Field<'_>, cluster_name: &str) -> Result<Affinity, InvalidField> {
-    let node_affinity = placement.get("nodeAffinity").read::<api::NodeAffinity, NodeAffinity>()?;
-    let pod_affinity = placement.get("additionalPodAffinity").read::<api::PodAffinity, PodAffinity>()?;
-    let mut pod_anti_affinity =
-        placement.get("additionalPodAntiAffinity").read::<api::PodAntiAffinity, PodAffinity>()?;
+    let node_affinity = placement
+        .get("nodeAffinity")
+        .read::<api::NodeAffinity, NodeAffinity>()?;
+    let pod_affinity = placement
+        .get("additionalPodAffinity")
+        .read::<api::PodAffinity, PodAffinity>()?;
+    let mut pod_anti_affinity = placement
+        .get("additionalPodAntiAffinity")
+        .read::<api::PodAntiAffinity, PodAffinity>()?;
     if placement.get("enablePodAntiAffinity").parse::<bool>()? != Some(false) {
         let labels = [(CNPG_CLUSTER, cluster_name), INSTANCE_LABEL];
-        let match_labels = labels.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let match_labels = labels
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect();
         let key = Some(placement.get("topologyKey").text()?).filter(|key| !key.is_empty());
         let term = PodTerm {
-            label_selector: Some(LabelSelector { match_labels, ..LabelSelector::default() }),
+            label_selector: Some(LabelSelector {
+                match_labels,
+                ..LabelSelector::default()
+            }),
             topology_key: key.unwrap_or_else(|| HOSTNAME.to_owned()),
             ..PodTerm::default()
         };
         if placement.get("podAntiAffinityType").text()? == "required" {
             pod_anti_affinity.required.push(term);
         } else {
-            pod_anti_affinity.preferred.push(PreferredPodTerm { weight: 100, pod_affinity_term: term });
+            pod_anti_affinity.preferred.push(PreferredPodTerm {
+                weight: 100,
+                pod_affinity_term: term,
+            });
         }
     }
-    Ok(Affinity { node_affinity, pod_affinity, pod_anti_affinity })
+    Ok(Affinity {
+        node_affinity,
+        pod_affinity,
+        pod_anti_affinity,
+    })
 }
 
 /// Returns the claim for a storage configuration, whose `size` and `storageClass` override its `pvcTemplate`.
 fn claim_spec(storage: &Field<'_>) -> Result<PersistentVolumeClaimSpec, InvalidField> {
-    let mut spec = storage.get("pvcTemplate").read::<api::PersistentVolumeClaimSpec, PersistentVolumeClaimSpec>()?;
+    let mut spec = storage
+        .get("pvcTemplate")
+        .read::<api::PersistentVolumeClaimSpec, PersistentVolumeClaimSpec>()?;
     if let Some(size) = storage.get("size").parse()? {
         spec.resources.requests.insert("storage".to_owned(), size);
     }
@@ -102,10 +157,21 @@ fn claim_spec(storage: &Field<'_>) -> Result<PersistentVolumeClaimSpec, InvalidF
 pub(super) fn pooler(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     const MAIN: &str = "pgbouncer";
     let mut template = Template::read_embedded(&scope.spec.get("template"), &[])?;
-    if template.spec.containers.iter().all(|existing| existing.name != MAIN) {
-        template.spec.containers.push(container(MAIN, ContainerResources::default()));
+    if template
+        .spec
+        .containers
+        .iter()
+        .all(|existing| existing.name != MAIN)
+    {
+        template
+            .spec
+            .containers
+            .push(container(MAIN, ContainerResources::default()));
     }
     template.assume_security_contexts();
-    template.labels.insert(CNPG_CLUSTER.to_owned(), scope.spec.get("cluster.name").text()?);
+    template.labels.insert(
+        CNPG_CLUSTER.to_owned(),
+        scope.spec.get("cluster.name").text()?,
+    );
     Ok(template)
 }

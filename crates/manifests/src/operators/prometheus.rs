@@ -25,7 +25,12 @@ const POD_FIELDS: &[&str] = &[
 const DEFAULT_MEMORY: Quantity = Quantity::from_units(200 << 20);
 
 pub(super) fn server(scope: &Scope<'_>) -> Result<Template, InvalidField> {
-    pod(&scope.spec, "prometheus", None, format!("prometheus-{}-db", scope.name))
+    pod(
+        &scope.spec,
+        "prometheus",
+        None,
+        format!("prometheus-{}-db", scope.name),
+    )
 }
 
 /// Returns an agent's pod, or an empty template if the agent runs as a DaemonSet.
@@ -33,15 +38,30 @@ pub(super) fn agent(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     if scope.spec.get("mode").text()? == "DaemonSet" {
         return Ok(Template::default());
     }
-    pod(&scope.spec, "prometheus", None, format!("prom-agent-{}-db", scope.name))
+    pod(
+        &scope.spec,
+        "prometheus",
+        None,
+        format!("prom-agent-{}-db", scope.name),
+    )
 }
 
 pub(super) fn alertmanager(scope: &Scope<'_>) -> Result<Template, InvalidField> {
-    pod(&scope.spec, "alertmanager", Some(DEFAULT_MEMORY), format!("alertmanager-{}-db", scope.name))
+    pod(
+        &scope.spec,
+        "alertmanager",
+        Some(DEFAULT_MEMORY),
+        format!("alertmanager-{}-db", scope.name),
+    )
 }
 
 pub(super) fn thanos_ruler(scope: &Scope<'_>) -> Result<Template, InvalidField> {
-    pod(&scope.spec, "thanos-ruler", Some(DEFAULT_MEMORY), format!("thanos-ruler-{}-data", scope.name))
+    pod(
+        &scope.spec,
+        "thanos-ruler",
+        Some(DEFAULT_MEMORY),
+        format!("thanos-ruler-{}-data", scope.name),
+    )
 }
 
 fn pod(
@@ -50,17 +70,29 @@ fn pod(
     default_memory: Option<Quantity>,
     volume_name: String,
 ) -> Result<Template, InvalidField> {
-    let read_resources = |path: &str| spec.get(path).read::<api::ResourceRequirements, ContainerResources>();
+    let read_resources = |path: &str| {
+        spec.get(path)
+            .read::<api::ResourceRequirements, ContainerResources>()
+    };
     let mut main = read_resources("resources")?;
     if let Some(memory) = default_memory {
         main.requests.entry("memory".to_owned()).or_insert(memory);
     }
     // The defaults of the operator's `--config-reloader-*` flags (`cmd/operator/main.go`).
-    let reloader = ContainerResources { requests: resources(10, 50), limits: resources(10, 50) };
+    let reloader = ContainerResources {
+        requests: resources(10, 50),
+        limits: resources(10, 50),
+    };
     let mut template = Template::default();
-    template.spec.containers = vec![container(container_name, main), container("config-reloader", reloader)];
+    template.spec.containers = vec![
+        container(container_name, main),
+        container("config-reloader", reloader),
+    ];
     if spec.get("thanos").is_set() {
-        template.spec.containers.push(container("thanos-sidecar", read_resources("thanos.resources")?));
+        template.spec.containers.push(container(
+            "thanos-sidecar",
+            read_resources("thanos.resources")?,
+        ));
     }
     template.merge(Template::read_spec_fields(spec, POD_FIELDS)?);
     template.assume_security_contexts();
@@ -76,13 +108,21 @@ fn add_spread_constraints(template: &mut Template, spec: &Field<'_>) -> Result<(
     const OBJECT_LABELS: [&str; 2] = [APP_NAME, APP_INSTANCE];
     for field in spec.get("topologySpreadConstraints").items()? {
         let mut value = field.value.clone();
-        let extra = value.as_object_mut().and_then(|fields| fields.remove(EXTRA_FIELD));
-        let mut constraint = field.with_value(&value).read::<api::TopologySpreadConstraint, SpreadConstraint>()?;
+        let extra = value
+            .as_object_mut()
+            .and_then(|fields| fields.remove(EXTRA_FIELD));
+        let mut constraint = field
+            .with_value(&value)
+            .read::<api::TopologySpreadConstraint, SpreadConstraint>()?;
         if let Some(extra) = extra {
             constraint.label_selector.get_or_insert_default();
-            constraint.match_label_keys.extend(OBJECT_LABELS.map(str::to_owned));
+            constraint
+                .match_label_keys
+                .extend(OBJECT_LABELS.map(str::to_owned));
             if extra == "OnShard" {
-                constraint.match_label_keys.push(PROMETHEUS_SHARD.to_owned());
+                constraint
+                    .match_label_keys
+                    .push(PROMETHEUS_SHARD.to_owned());
             }
         }
         template.spec.topology_spread_constraints.push(constraint);
@@ -91,22 +131,37 @@ fn add_spread_constraints(template: &mut Template, spec: &Field<'_>) -> Result<(
 }
 
 /// Adds the data volume. `emptyDir` has precedence over `ephemeral`, and that over `volumeClaimTemplate`.
-fn add_storage(template: &mut Template, storage: &Field<'_>, volume_name: String) -> Result<(), InvalidField> {
-    let (ephemeral, claim_template) = (storage.get("ephemeral"), storage.get("volumeClaimTemplate"));
+fn add_storage(
+    template: &mut Template,
+    storage: &Field<'_>,
+    volume_name: String,
+) -> Result<(), InvalidField> {
+    let (ephemeral, claim_template) =
+        (storage.get("ephemeral"), storage.get("volumeClaimTemplate"));
     if storage.get("emptyDir").is_set() {
         return Ok(());
     }
     if ephemeral.is_set() {
         ephemeral.check::<api::EphemeralVolumeSource>();
-        let spec = ephemeral.get("volumeClaimTemplate.spec").parse()?.unwrap_or_default();
+        let spec = ephemeral
+            .get("volumeClaimTemplate.spec")
+            .parse()?
+            .unwrap_or_default();
         template.add_ephemeral_volume(volume_name, spec);
     } else if claim_template.is_set() {
         claim_template.check::<api::PersistentVolumeClaim>();
-        let mut spec: PersistentVolumeClaimSpec = claim_template.get("spec").parse()?.unwrap_or_default();
+        let mut spec: PersistentVolumeClaimSpec =
+            claim_template.get("spec").parse()?.unwrap_or_default();
         if spec.access_modes.is_empty() {
             spec.access_modes.push("ReadWriteOnce".to_owned());
         }
-        template.claim_templates.push(claim(claim_template.get("metadata.name").parse()?.unwrap_or(volume_name), spec));
+        template.claim_templates.push(claim(
+            claim_template
+                .get("metadata.name")
+                .parse()?
+                .unwrap_or(volume_name),
+            spec,
+        ));
     }
     Ok(())
 }

@@ -9,7 +9,12 @@ use crate::workload::{Template, container, resources};
 
 /// Returns 0 for a RayJob that uses an existing cluster, and otherwise 1.
 pub(super) fn head_count(scope: &Scope<'_>) -> Result<u64, InvalidField> {
-    Ok(scope.object.get("spec.clusterSelector").entries()?.is_empty().into())
+    Ok(scope
+        .object
+        .get("spec.clusterSelector")
+        .entries()?
+        .is_empty()
+        .into())
 }
 
 /// Returns the head pod with its sidecars (`BuildAutoscalerContainer` in `common/pod.go`).
@@ -21,8 +26,14 @@ pub(super) fn head(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     if scope.spec.get("enableInTreeAutoscaling").is_true()? {
         let field = scope.spec.get("autoscalerOptions.resources");
         field.check::<api::ResourceRequirements>();
-        let default = || ContainerResources { requests: resources(500, 512), limits: resources(500, 512) };
-        template.spec.containers.push(container("autoscaler", field.parse()?.unwrap_or_else(default)));
+        let default = || ContainerResources {
+            requests: resources(500, 512),
+            limits: resources(500, 512),
+        };
+        template.spec.containers.push(container(
+            "autoscaler",
+            field.parse()?.unwrap_or_else(default),
+        ));
     }
     if scope.object.get("spec.submissionMode").text()? == "SidecarMode" {
         template.spec.containers.push(default_submitter());
@@ -36,13 +47,25 @@ pub(super) fn worker_replicas(scope: &Scope<'_>) -> Result<u64, InvalidField> {
     if head_count(scope)? == 0 || group.get("suspend").is_true()? {
         return Ok(0);
     }
-    let (min, max) = (group.get("minReplicas").count()?, group.get("maxReplicas").count()?);
-    Ok(group.get("replicas").count()?.max(min).unwrap_or(0).min(max.unwrap_or(u64::MAX)))
+    let (min, max) = (
+        group.get("minReplicas").count()?,
+        group.get("maxReplicas").count()?,
+    );
+    Ok(group
+        .get("replicas")
+        .count()?
+        .max(min)
+        .unwrap_or(0)
+        .min(max.unwrap_or(u64::MAX)))
 }
 
 /// Returns 1 if a RayJob is submitted by a Kubernetes Job, which is the default.
 pub(super) fn submitter_count(scope: &Scope<'_>) -> Result<u64, InvalidField> {
-    Ok(matches!(scope.spec.get("submissionMode").text()?.as_str(), "" | "K8sJobMode").into())
+    Ok(matches!(
+        scope.spec.get("submissionMode").text()?.as_str(),
+        "" | "K8sJobMode"
+    )
+    .into())
 }
 
 /// Returns the pod that submits a RayJob (`GetSubmitterTemplate` in `common/job.go`).
@@ -56,5 +79,11 @@ pub(super) fn submitter(scope: &Scope<'_>) -> Result<Template, InvalidField> {
 }
 
 fn default_submitter() -> Container {
-    container("ray-job-submitter", ContainerResources { requests: resources(500, 200), limits: resources(1000, 1024) })
+    container(
+        "ray-job-submitter",
+        ContainerResources {
+            requests: resources(500, 200),
+            limits: resources(1000, 1024),
+        },
+    )
 }

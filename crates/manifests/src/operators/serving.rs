@@ -7,12 +7,18 @@ use crate::fields::InvalidField;
 use crate::workload::{Template, container};
 
 /// Give each group or subgroup of a LeaderWorkerSet a dedicated topology domain.
-const EXCLUSIVE_TOPOLOGY: &[&str] =
-    &["leaderworkerset.sigs.k8s.io/exclusive-topology", "leaderworkerset.sigs.k8s.io/subgroup-exclusive-topology"];
+const EXCLUSIVE_TOPOLOGY: &[&str] = &[
+    "leaderworkerset.sigs.k8s.io/exclusive-topology",
+    "leaderworkerset.sigs.k8s.io/subgroup-exclusive-topology",
+];
 
 /// The fields that a Knative revision adds to a pod spec.
-const REVISION_FIELDS: &[&str] =
-    &["containerConcurrency", "idleTimeoutSeconds", "responseStartTimeoutSeconds", "timeoutSeconds"];
+const REVISION_FIELDS: &[&str] = &[
+    "containerConcurrency",
+    "idleTimeoutSeconds",
+    "responseStartTimeoutSeconds",
+    "timeoutSeconds",
+];
 
 /// The annotations that raise the number of pods with which a Knative revision starts.
 const SCALE_ANNOTATIONS: [&str; 4] = [
@@ -24,14 +30,23 @@ const SCALE_ANNOTATIONS: [&str; 4] = [
 
 /// Returns the size of a LeaderWorkerSet's group without its leader.
 pub(super) fn workers_per_group(scope: &Scope<'_>) -> Result<u64, InvalidField> {
-    Ok(scope.spec.get("leaderWorkerTemplate.size").count()?.unwrap_or(1).saturating_sub(1))
+    Ok(scope
+        .spec
+        .get("leaderWorkerTemplate.size")
+        .count()?
+        .unwrap_or(1)
+        .saturating_sub(1))
 }
 
 /// Returns a LeaderWorkerSet's leader or worker. The leader defaults to the workers' template.
 pub(super) fn group_member(scope: &Scope<'_>) -> Result<Template, InvalidField> {
     let group = scope.spec.get("leaderWorkerTemplate");
     let worker = group.get("workerTemplate");
-    let field = if scope.role == "leader" { group.get("leaderTemplate").or(worker) } else { worker };
+    let field = if scope.role == "leader" {
+        group.get("leaderTemplate").or(worker)
+    } else {
+        worker
+    };
     let mut template = Template::read_embedded(&field, &[])?;
     template.add_claim_templates(&group.get("volumeClaimTemplates"))?;
     template.unsupported_setting = find_annotation(&scope.object, EXCLUSIVE_TOPOLOGY);
@@ -53,7 +68,13 @@ pub(super) fn knative_revision(scope: &Scope<'_>) -> Result<Template, InvalidFie
     let mut template = Template::read_embedded(&scope.spec.get("template"), REVISION_FIELDS)?;
     if template.has_containers() {
         let requests = [("cpu".to_owned(), Quantity::from_milli(25))].into();
-        let sidecar = container("queue-proxy", ContainerResources { requests, ..ContainerResources::default() });
+        let sidecar = container(
+            "queue-proxy",
+            ContainerResources {
+                requests,
+                ..ContainerResources::default()
+            },
+        );
         template.spec.containers.push(sidecar);
     }
     Ok(template)

@@ -1,10 +1,13 @@
 //! The custom kinds whose pods are counted.
 
 use belay_core::labels::{
-    APP_INSTANCE, APP_NAME, CNPG_CLUSTER, CNPG_POD_ROLE, JOB_COMPLETION_INDEX, MANAGED_BY, PROMETHEUS_SHARD,
+    APP_INSTANCE, APP_NAME, CNPG_CLUSTER, CNPG_POD_ROLE, JOB_COMPLETION_INDEX, MANAGED_BY,
+    PROMETHEUS_SHARD,
 };
 
-use super::{Count, Each, OperatorKind, PodSource, Role, batch, postgres, prometheus, ray, serving, spark};
+use super::{
+    Count, Each, OperatorKind, PodSource, Role, batch, postgres, prometheus, ray, serving, spark,
+};
 use crate::workload::WorkloadKind;
 
 pub(super) const RAY_CLUSTER: &str = "ray.io/cluster";
@@ -13,13 +16,23 @@ pub(super) const LEADER_WORKER_SET_NAME: &str = "leaderworkerset.sigs.k8s.io/nam
 pub(super) const POOLER_NAME: &str = "cnpg.io/poolerName";
 
 pub(super) const KINDS: &[OperatorKind] = &[
-    OperatorKind { group: "ray.io", kind: "RayCluster", roles: &[RAY_HEAD, RAY_WORKERS] },
+    OperatorKind {
+        group: "ray.io",
+        kind: "RayCluster",
+        roles: &[RAY_HEAD, RAY_WORKERS],
+    },
     OperatorKind {
         group: "ray.io",
         kind: "RayJob",
         roles: &[
-            Role { spec: "spec.rayClusterSpec", ..RAY_HEAD },
-            Role { spec: "spec.rayClusterSpec", ..RAY_WORKERS },
+            Role {
+                spec: "spec.rayClusterSpec",
+                ..RAY_HEAD
+            },
+            Role {
+                spec: "spec.rayClusterSpec",
+                ..RAY_WORKERS
+            },
             RAY_SUBMITTER,
         ],
     },
@@ -27,33 +40,120 @@ pub(super) const KINDS: &[OperatorKind] = &[
         group: "ray.io",
         kind: "RayService",
         roles: &[
-            Role { spec: "spec.rayClusterConfig", ..RAY_HEAD },
-            Role { spec: "spec.rayClusterConfig", ..RAY_WORKERS },
+            Role {
+                spec: "spec.rayClusterConfig",
+                ..RAY_HEAD
+            },
+            Role {
+                spec: "spec.rayClusterConfig",
+                ..RAY_WORKERS
+            },
         ],
     },
-    OperatorKind { group: "jobset.x-k8s.io", kind: "JobSet", roles: &[REPLICATED_JOBS] },
-    OperatorKind { group: "leaderworkerset.x-k8s.io", kind: "LeaderWorkerSet", roles: &[LEADERS, WORKERS] },
-    OperatorKind { group: "kubeflow.org", kind: "JAXJob", roles: &[training("jaxReplicaSpecs")] },
-    OperatorKind { group: "kubeflow.org", kind: "MPIJob", roles: &[MPI_REPLICAS] },
-    OperatorKind { group: "kubeflow.org", kind: "MXJob", roles: &[training("mxReplicaSpecs")] },
-    OperatorKind { group: "kubeflow.org", kind: "PaddleJob", roles: &[training("paddleReplicaSpecs")] },
-    OperatorKind { group: "kubeflow.org", kind: "PyTorchJob", roles: &[training("pytorchReplicaSpecs")] },
-    OperatorKind { group: "kubeflow.org", kind: "TFJob", roles: &[training("tfReplicaSpecs")] },
-    OperatorKind { group: "kubeflow.org", kind: "XGBoostJob", roles: &[training("xgbReplicaSpecs")] },
-    OperatorKind { group: "batch.volcano.sh", kind: "Job", roles: &[VOLCANO_TASKS] },
-    OperatorKind { group: "sparkoperator.k8s.io", kind: "SparkApplication", roles: &[SPARK_DRIVER, SPARK_EXECUTORS] },
+    OperatorKind {
+        group: "jobset.x-k8s.io",
+        kind: "JobSet",
+        roles: &[REPLICATED_JOBS],
+    },
+    OperatorKind {
+        group: "leaderworkerset.x-k8s.io",
+        kind: "LeaderWorkerSet",
+        roles: &[LEADERS, WORKERS],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "JAXJob",
+        roles: &[training("jaxReplicaSpecs")],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "MPIJob",
+        roles: &[MPI_REPLICAS],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "MXJob",
+        roles: &[training("mxReplicaSpecs")],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "PaddleJob",
+        roles: &[training("paddleReplicaSpecs")],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "PyTorchJob",
+        roles: &[training("pytorchReplicaSpecs")],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "TFJob",
+        roles: &[training("tfReplicaSpecs")],
+    },
+    OperatorKind {
+        group: "kubeflow.org",
+        kind: "XGBoostJob",
+        roles: &[training("xgbReplicaSpecs")],
+    },
+    OperatorKind {
+        group: "batch.volcano.sh",
+        kind: "Job",
+        roles: &[VOLCANO_TASKS],
+    },
+    OperatorKind {
+        group: "sparkoperator.k8s.io",
+        kind: "SparkApplication",
+        roles: &[SPARK_DRIVER, SPARK_EXECUTORS],
+    },
     OperatorKind {
         group: "sparkoperator.k8s.io",
         kind: "ScheduledSparkApplication",
-        roles: &[Role { spec: "spec.template", ..SPARK_DRIVER }, Role { spec: "spec.template", ..SPARK_EXECUTORS }],
+        roles: &[
+            Role {
+                spec: "spec.template",
+                ..SPARK_DRIVER
+            },
+            Role {
+                spec: "spec.template",
+                ..SPARK_EXECUTORS
+            },
+        ],
     },
-    OperatorKind { group: "serving.knative.dev", kind: "Service", roles: &[KNATIVE_REVISION] },
-    OperatorKind { group: "monitoring.coreos.com", kind: "Prometheus", roles: &[PROMETHEUS] },
-    OperatorKind { group: "monitoring.coreos.com", kind: "PrometheusAgent", roles: &[PROMETHEUS_AGENT] },
-    OperatorKind { group: "monitoring.coreos.com", kind: "Alertmanager", roles: &[ALERTMANAGER] },
-    OperatorKind { group: "monitoring.coreos.com", kind: "ThanosRuler", roles: &[THANOS_RULER] },
-    OperatorKind { group: "postgresql.cnpg.io", kind: "Cluster", roles: &[POSTGRES_INSTANCES] },
-    OperatorKind { group: "postgresql.cnpg.io", kind: "Pooler", roles: &[POSTGRES_POOLER] },
+    OperatorKind {
+        group: "serving.knative.dev",
+        kind: "Service",
+        roles: &[KNATIVE_REVISION],
+    },
+    OperatorKind {
+        group: "monitoring.coreos.com",
+        kind: "Prometheus",
+        roles: &[PROMETHEUS],
+    },
+    OperatorKind {
+        group: "monitoring.coreos.com",
+        kind: "PrometheusAgent",
+        roles: &[PROMETHEUS_AGENT],
+    },
+    OperatorKind {
+        group: "monitoring.coreos.com",
+        kind: "Alertmanager",
+        roles: &[ALERTMANAGER],
+    },
+    OperatorKind {
+        group: "monitoring.coreos.com",
+        kind: "ThanosRuler",
+        roles: &[THANOS_RULER],
+    },
+    OperatorKind {
+        group: "postgresql.cnpg.io",
+        kind: "Cluster",
+        roles: &[POSTGRES_INSTANCES],
+    },
+    OperatorKind {
+        group: "postgresql.cnpg.io",
+        kind: "Pooler",
+        roles: &[POSTGRES_POOLER],
+    },
 ];
 
 /// One pod with a random name, from `spec.template`.
@@ -73,12 +173,20 @@ const RAY_HEAD: Role = Role {
     each: Each::Named("head"),
     replicas: Count::Computed(ray::head_count),
     pod: PodSource::Built(ray::head),
-    labels: &[(RAY_CLUSTER, "{name}"), ("ray.io/group", "headgroup"), ("ray.io/is-ray-node", "yes"), RAY_HEAD_LABEL],
+    labels: &[
+        (RAY_CLUSTER, "{name}"),
+        ("ray.io/group", "headgroup"),
+        ("ray.io/is-ray-node", "yes"),
+        RAY_HEAD_LABEL,
+    ],
     ..ONE_POD
 };
 
 const RAY_WORKERS: Role = Role {
-    each: Each::Item { list: "workerGroupSpecs", name: "groupName" },
+    each: Each::Item {
+        list: "workerGroupSpecs",
+        name: "groupName",
+    },
     copies: Count::Computed(ray::worker_replicas),
     replicas: Count::Field("numOfHosts", 1),
     labels: &[
@@ -101,7 +209,10 @@ const RAY_SUBMITTER: Role = Role {
 
 /// Source: JobSet, `api/jobset/v1alpha2/jobset_types.go`.
 const REPLICATED_JOBS: Role = Role {
-    each: Each::Item { list: "replicatedJobs", name: "name" },
+    each: Each::Item {
+        list: "replicatedJobs",
+        name: "name",
+    },
     copies: Count::Field("replicas", 1),
     replicas: Count::Computed(batch::replicated_job_pods),
     pod: PodSource::Built(batch::replicated_job),
@@ -168,28 +279,44 @@ const fn training(map: &'static str) -> Role {
 const MPI_REPLICAS: Role = Role {
     each: Each::Entry("mpiReplicaSpecs"),
     replicas: Count::Computed(batch::mpi_replicas),
-    labels: &[("training.kubeflow.org/job-name", "{name}"), ("training.kubeflow.org/job-role", "{role}")],
+    labels: &[
+        ("training.kubeflow.org/job-name", "{name}"),
+        ("training.kubeflow.org/job-role", "{role}"),
+    ],
     ..ONE_POD
 };
 
 const VOLCANO_TASKS: Role = Role {
-    each: Each::Item { list: "tasks", name: "name" },
+    each: Each::Item {
+        list: "tasks",
+        name: "name",
+    },
     replicas: Count::Field("replicas", 0),
     pod: PodSource::Built(batch::volcano_task),
     name: "{name}-{role}-{ordinal}",
-    labels: &[("volcano.sh/job-name", "{name}"), ("volcano.sh/task-spec", "{role}")],
+    labels: &[
+        ("volcano.sh/job-name", "{name}"),
+        ("volcano.sh/task-spec", "{role}"),
+    ],
     ..ONE_POD
 };
 
 const SPARK_DRIVER: Role = Role {
     each: Each::Named("driver"),
     pod: PodSource::Built(spark::pod),
-    labels: &[("spark-app-name", "{name}"), ("spark-role", "{role}"), ("sparkoperator.k8s.io/app-name", "{name}")],
+    labels: &[
+        ("spark-app-name", "{name}"),
+        ("spark-role", "{role}"),
+        ("sparkoperator.k8s.io/app-name", "{name}"),
+    ],
     ..ONE_POD
 };
 
-const SPARK_EXECUTORS: Role =
-    Role { each: Each::Named("executor"), replicas: Count::Computed(spark::executor_count), ..SPARK_DRIVER };
+const SPARK_EXECUTORS: Role = Role {
+    each: Each::Named("executor"),
+    replicas: Count::Computed(spark::executor_count),
+    ..SPARK_DRIVER
+};
 
 const KNATIVE_REVISION: Role = Role {
     replicas: Count::Computed(serving::knative_replicas),

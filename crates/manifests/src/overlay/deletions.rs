@@ -13,7 +13,12 @@ const PRUNED: &str = "the budget is assumed to be deleted. kubectl apply and Arg
 impl Merger {
     pub(super) fn delete(&mut self, manifest: &Manifest) {
         let id = &manifest.id;
-        let mut affected = self.related.objects.get(id).map(|object| subjects(id, object)).unwrap_or_default();
+        let mut affected = self
+            .related
+            .objects
+            .get(id)
+            .map(|object| subjects(id, object))
+            .unwrap_or_default();
         if let Some(object) = self.existing.remove(id) {
             affected.extend(self.protected_by(&object));
             if let Object::PodDisruptionBudget(_) = object {
@@ -32,8 +37,13 @@ impl Merger {
     pub(super) fn delete_workload(&mut self, id: &ManifestId) {
         self.related.remove(id);
         for pod in self.pods.remove(id).into_iter().flatten() {
-            if let Some(set) = pod.metadata.controller().filter(|owner| owner.kind == RelatedKind::ReplicaSet.name()) {
-                self.related.remove(&id_of(RelatedKind::ReplicaSet, &id.namespace, &set.name));
+            if let Some(set) = pod
+                .metadata
+                .controller()
+                .filter(|owner| owner.kind == RelatedKind::ReplicaSet.name())
+            {
+                self.related
+                    .remove(&id_of(RelatedKind::ReplicaSet, &id.namespace, &set.name));
             }
             self.rollout.deleted.push(pod);
         }
@@ -41,10 +51,17 @@ impl Merger {
 
     /// Returns the workloads that a budget selects. This only locates the source of a finding.
     fn protected_by(&self, object: &Object) -> Vec<String> {
-        let Object::PodDisruptionBudget(budget) = object else { return Vec::new() };
-        let is_selected = |pod: &Pod| {
-            pod.metadata.namespace == budget.metadata.namespace && budget.spec.selects(&pod.metadata.labels)
+        let Object::PodDisruptionBudget(budget) = object else {
+            return Vec::new();
         };
-        self.pods.iter().filter(|(_, pods)| pods.first().is_some_and(is_selected)).map(|(id, _)| id.path()).collect()
+        let is_selected = |pod: &Pod| {
+            pod.metadata.namespace == budget.metadata.namespace
+                && budget.spec.selects(&pod.metadata.labels)
+        };
+        self.pods
+            .iter()
+            .filter(|(_, pods)| pods.first().is_some_and(is_selected))
+            .map(|(id, _)| id.path())
+            .collect()
     }
 }

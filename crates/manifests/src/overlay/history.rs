@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use belay_objects::{AppliedFields, Pod, PodSpec, SpecField, TemplateBody, WorkloadTemplate, WorkloadTemplateMeta};
+use belay_objects::{
+    AppliedFields, Pod, PodSpec, SpecField, TemplateBody, WorkloadTemplate, WorkloadTemplateMeta,
+};
 
 use super::merge::Editor;
 use super::template::{ADDED_TOLERATIONS, is_controller_label, without_defaults};
@@ -27,8 +29,9 @@ impl History {
     pub(super) fn restore(&self, pod: &mut Pod, running: &Pod, source: Option<&WorkloadTemplate>) {
         let mut edited = without_defaults(&running.spec);
         pod.spec = without_defaults(&pod.spec);
-        let (declared, annotations) = if let Some((source, spec)) =
-            source.filter(|_| !self.is_from_operator).and_then(|one| Some((one, one.pod_spec()?)))
+        let (declared, annotations) = if let Some((source, spec)) = source
+            .filter(|_| !self.is_from_operator)
+            .and_then(|one| Some((one, one.pod_spec()?)))
         {
             let declared = without_defaults(spec);
             if !self.was_paused {
@@ -47,7 +50,10 @@ impl History {
             }
             (without_defaults(&base.spec), &base.annotations.0)
         } else {
-            (self.estimate(&edited, source.and_then(WorkloadTemplate::pod_spec)), &running.metadata.annotations.0)
+            (
+                self.estimate(&edited, source.and_then(WorkloadTemplate::pod_spec)),
+                &running.metadata.annotations.0,
+            )
         };
         Editor::Admission.merge(&mut pod.spec, &declared, &edited);
         let mut added = running.metadata.annotations.0.clone();
@@ -58,8 +64,17 @@ impl History {
     /// Gives `pod` the labels that were added to a `running` pod, such as the label of a database's primary.
     pub(super) fn restore_labels(&self, pod: &mut Pod, running: &BTreeMap<String, String>) {
         // A selector requires labels, so a template without them is not in the input.
-        let templates = [Some(&self.template.metadata.labels), self.base.as_ref().map(|base| &base.labels)];
-        let Some(declared) = templates.into_iter().flatten().find(|labels| !labels.is_empty()) else { return };
+        let templates = [
+            Some(&self.template.metadata.labels),
+            self.base.as_ref().map(|base| &base.labels),
+        ];
+        let Some(declared) = templates
+            .into_iter()
+            .flatten()
+            .find(|labels| !labels.is_empty())
+        else {
+            return;
+        };
         let mut added = running.clone();
         added.retain(|key, _| !is_controller_label(key));
         Editor::Admission.map(&mut pod.metadata.labels, declared, &added);
@@ -70,7 +85,10 @@ impl History {
 
     /// Returns the part of the cluster's template that came from a manifest.
     fn last_applied(&self, declared: &PodSpec) -> PodSpec {
-        let mut spec = self.base.as_ref().map_or_else(|| declared.clone(), |base| without_defaults(&base.spec));
+        let mut spec = self
+            .base
+            .as_ref()
+            .map_or_else(|| declared.clone(), |base| without_defaults(&base.spec));
         macro_rules! keep_applied {
             ($($name:ident: $field:ident),*) => {
                 $(match self.applied.has(SpecField::$name) {
@@ -103,14 +121,21 @@ impl History {
         let mut spec = running.clone();
         (spec.scheduler_name, spec.security_context) = <_>::default();
         if let Some(known) = source {
-            (spec.tolerations, spec.node_selector) = (known.tolerations.clone(), known.node_selector.clone());
+            (spec.tolerations, spec.node_selector) =
+                (known.tolerations.clone(), known.node_selector.clone());
         } else if let TemplateBody::Handover(known) = &self.template.spec {
-            (spec.tolerations, spec.node_selector) = (known.tolerations.clone(), known.node_selector.clone());
+            (spec.tolerations, spec.node_selector) =
+                (known.tolerations.clone(), known.node_selector.clone());
         } else {
             // The admission plugin ExtendedResourceToleration uses the names of resources as keys.
-            let is_resource =
-                |key: &String| running.containers.iter().any(|one| one.resources.limits.contains_key(key));
-            spec.tolerations.retain(|one| !is_resource(&one.key) && !ADDED_TOLERATIONS.contains(&&*one.key));
+            let is_resource = |key: &String| {
+                running
+                    .containers
+                    .iter()
+                    .any(|one| one.resources.limits.contains_key(key))
+            };
+            spec.tolerations
+                .retain(|one| !is_resource(&one.key) && !ADDED_TOLERATIONS.contains(&&*one.key));
         }
         for containers in [&mut spec.containers, &mut spec.init_containers] {
             containers.retain(|container| !self.template.lacks_container(&container.name));
@@ -118,7 +143,8 @@ impl History {
                 container.security_context = None;
             }
         }
-        spec.volumes.retain(|volume| !self.template.lacks_volume(&volume.name));
+        spec.volumes
+            .retain(|volume| !self.template.lacks_volume(&volume.name));
         spec
     }
 }

@@ -21,22 +21,49 @@ impl Editor {
         }
         // The selector and the tolerations of the old RuntimeClass do not apply to another one.
         if self == Self::Client || new.runtime_class_name == old.runtime_class_name {
-            self.map(&mut new.node_selector, &old.node_selector, &edited.node_selector);
+            self.map(
+                &mut new.node_selector,
+                &old.node_selector,
+                &edited.node_selector,
+            );
             self.list(&mut new.tolerations, &old.tolerations, &edited.tolerations);
         }
-        values!(affinity.node_affinity, affinity.pod_affinity, affinity.pod_anti_affinity, topology_spread_constraints);
-        values!(scheduler_name, priority_class_name, runtime_class_name, security_context, host_users, resources);
+        values!(
+            affinity.node_affinity,
+            affinity.pod_affinity,
+            affinity.pod_anti_affinity,
+            topology_spread_constraints
+        );
+        values!(
+            scheduler_name,
+            priority_class_name,
+            runtime_class_name,
+            security_context,
+            host_users,
+            resources
+        );
         values!(termination_grace_period_seconds, active_deadline_seconds);
         if edited.scheduling_gates.is_empty() {
             values!(scheduling_gates);
         }
         self.containers(&mut new.containers, &old.containers, &edited.containers);
-        self.containers(&mut new.init_containers, &old.init_containers, &edited.init_containers);
+        self.containers(
+            &mut new.init_containers,
+            &old.init_containers,
+            &edited.init_containers,
+        );
         // A claim can belong to one pod.
-        for volume in
-            edited.volumes.iter().filter(|one| one.persistent_volume_claim.is_none() && one.ephemeral.is_none())
+        for volume in edited
+            .volumes
+            .iter()
+            .filter(|one| one.persistent_volume_claim.is_none() && one.ephemeral.is_none())
         {
-            if old.volumes.iter().chain(&new.volumes).all(|own| own.name != volume.name) {
+            if old
+                .volumes
+                .iter()
+                .chain(&new.volumes)
+                .all(|own| own.name != volume.name)
+            {
                 new.volumes.push(volume.clone());
             }
         }
@@ -44,18 +71,33 @@ impl Editor {
 
     fn containers(self, new: &mut Vec<Container>, old: &[Container], edited: &[Container]) {
         for edited in edited {
-            match (new.iter_mut().find(|one| one.name == edited.name), old.iter().find(|one| one.name == edited.name)) {
+            match (
+                new.iter_mut().find(|one| one.name == edited.name),
+                old.iter().find(|one| one.name == edited.name),
+            ) {
                 (None, None) => new.push(edited.clone()),
                 (Some(new), Some(old)) => {
                     if self == Self::Client {
-                        self.map(&mut new.resources.requests, &old.resources.requests, &edited.resources.requests);
-                        self.map(&mut new.resources.limits, &old.resources.limits, &edited.resources.limits);
+                        self.map(
+                            &mut new.resources.requests,
+                            &old.resources.requests,
+                            &edited.resources.requests,
+                        );
+                        self.map(
+                            &mut new.resources.limits,
+                            &old.resources.limits,
+                            &edited.resources.limits,
+                        );
                     } else {
                         // A pod's requests default to its limits, so its amounts cannot be merged separately.
                         self.value(&mut new.resources, &old.resources, &edited.resources);
                     }
                     self.value(&mut new.lifecycle, &old.lifecycle, &edited.lifecycle);
-                    self.value(&mut new.security_context, &old.security_context, &edited.security_context);
+                    self.value(
+                        &mut new.security_context,
+                        &old.security_context,
+                        &edited.security_context,
+                    );
                 }
                 (None, Some(_)) | (Some(_), None) => {}
             }
@@ -75,7 +117,10 @@ impl Editor {
     /// Admission appends items to a list, but applying a manifest replaces the list.
     fn list<T: Clone + PartialEq>(self, new: &mut Vec<T>, old: &Vec<T>, edited: &Vec<T>) {
         self.value(new, old, edited);
-        for item in edited.iter().filter(|item| self == Self::Admission && !old.contains(item)) {
+        for item in edited
+            .iter()
+            .filter(|item| self == Self::Admission && !old.contains(item))
+        {
             if !new.contains(item) {
                 new.push(item.clone());
             }

@@ -17,25 +17,41 @@ pub(super) fn misplaced<'a>(
     cluster: &Cluster,
 ) -> Result<Option<Warning>, Cause> {
     let missing = missing.filter(|id| id.namespace == "default" || assumed == Some(&id.namespace));
-    let missing: BTreeMap<(&str, &str), &ManifestId> = missing.map(|id| ((&*id.kind, &*id.name), id)).collect();
+    let missing: BTreeMap<(&str, &str), &ManifestId> =
+        missing.map(|id| ((&*id.kind, &*id.name), id)).collect();
     if missing.is_empty() {
         return Ok(None);
     }
     let mut found = BTreeSet::new();
     let mut observe = |kind: &str, namespace: &str, name: &str| {
-        let id = missing.get(&(kind, name)).filter(|id| id.namespace != namespace);
+        let id = missing
+            .get(&(kind, name))
+            .filter(|id| id.namespace != namespace);
         found.extend(id.map(|id| (id.to_string(), namespace.to_owned())));
     };
-    for kind in [RelatedKind::Deployment, RelatedKind::StatefulSet, RelatedKind::Rollout] {
+    for kind in [
+        RelatedKind::Deployment,
+        RelatedKind::StatefulSet,
+        RelatedKind::Rollout,
+    ] {
         for workload in cluster.related.workloads(kind) {
-            observe(kind.name(), &workload.metadata.namespace, &workload.metadata.name);
+            observe(
+                kind.name(),
+                &workload.metadata.namespace,
+                &workload.metadata.name,
+            );
         }
     }
-    for object in cluster.select(|kind, _, _| matches!(kind, Kind::DaemonSet | Kind::PodDisruptionBudget))? {
+    for object in
+        cluster.select(|kind, _, _| matches!(kind, Kind::DaemonSet | Kind::PodDisruptionBudget))?
+    {
         let metadata = object.metadata();
         observe(object.kind().name(), &metadata.namespace, &metadata.name);
         // A custom resource is not in the input, but its budget is.
-        metadata.owner_references.iter().for_each(|owner| observe(&owner.kind, &metadata.namespace, &owner.name));
+        metadata
+            .owner_references
+            .iter()
+            .for_each(|owner| observe(&owner.kind, &metadata.namespace, &owner.name));
     }
     Ok((!found.is_empty()).then(|| {
         let objects = found.iter().map(|(id, namespace)| format!("{id} (exists in {namespace})"));

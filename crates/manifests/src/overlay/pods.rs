@@ -16,28 +16,44 @@ const UNKNOWN_TEMPLATE: &str = "the input lacks the template of the running pods
     added to them. Pass --base, or run `belay snapshot` again";
 
 /// Groups the pods that count as replicas. A detached pod has already been replaced.
-pub(super) fn by_workload(pods: Vec<Pod>, related: &RelatedObjects) -> BTreeMap<ManifestId, Vec<Pod>> {
+pub(super) fn by_workload(
+    pods: Vec<Pod>,
+    related: &RelatedObjects,
+) -> BTreeMap<ManifestId, Vec<Pod>> {
     let mut groups: BTreeMap<ManifestId, Vec<Pod>> = BTreeMap::new();
     for pod in pods {
         let meta = &pod.metadata;
-        let is_active = meta.deletion_timestamp.is_none() && !PodPhase::parse(Some(&pod.status.phase)).is_finished();
+        let is_active = meta.deletion_timestamp.is_none()
+            && !PodPhase::parse(Some(&pod.status.phase)).is_finished();
         if !is_active || meta.pod_controller() == Controller::Detached {
             continue;
         }
         let WorkloadRef { group, kind, name } =
-            related.set_owners.workload_of(meta).unwrap_or(WorkloadRef { group: "", kind: "Pod", name: &meta.name });
-        groups.entry(ManifestId::new((group, kind), &meta.namespace, name)).or_default().push(pod);
+            related.set_owners.workload_of(meta).unwrap_or(WorkloadRef {
+                group: "",
+                kind: "Pod",
+                name: &meta.name,
+            });
+        groups
+            .entry(ManifestId::new((group, kind), &meta.namespace, name))
+            .or_default()
+            .push(pod);
     }
     groups
 }
 
 /// Returns the labels that all pods have.
 pub(super) fn shared_labels(pods: &[Pod]) -> BTreeMap<String, String> {
-    let mut shared = pods.first().map(|pod| pod.metadata.labels.clone()).unwrap_or_default();
+    let mut shared = pods
+        .first()
+        .map(|pod| pod.metadata.labels.clone())
+        .unwrap_or_default();
     // Only one pod has the role of the primary.
     shared.retain(|key, value| {
         !matches!(&**value, "primary" | "master" | "leader")
-            && pods.iter().all(|pod| pod.metadata.label(key) == Some(value))
+            && pods
+                .iter()
+                .all(|pod| pod.metadata.label(key) == Some(value))
     });
     shared
 }
@@ -46,8 +62,13 @@ pub(super) fn shared_labels(pods: &[Pod]) -> BTreeMap<String, String> {
 pub(super) fn size(pod: &Pod) -> i64 {
     let amounts = pod.spec.containers.iter().flat_map(|container| {
         let resources = &container.resources;
-        let amount =
-            |name: &str| resources.requests.get(name).or(resources.limits.get(name)).map_or(0, |amount| amount.milli());
+        let amount = |name: &str| {
+            resources
+                .requests
+                .get(name)
+                .or(resources.limits.get(name))
+                .map_or(0, |amount| amount.milli())
+        };
         [amount("cpu"), amount("memory") >> 32]
     });
     amounts.fold(0, i64::saturating_add)
@@ -74,7 +95,11 @@ impl Merger {
         }
         let history = self.take_history(manifest, workload);
         let (first, shared) = (running.first().cloned(), shared_labels(&running));
-        let positions: HashMap<&str, usize> = desired.iter().map(|pod| &*pod.metadata.name).zip(0..).collect();
+        let positions: HashMap<&str, usize> = desired
+            .iter()
+            .map(|pod| &*pod.metadata.name)
+            .zip(0..)
+            .collect();
         let mut predecessors: Vec<Option<Pod>> = vec![None; desired.len()];
         let mut others = Vec::new();
         for pod in running {
@@ -88,8 +113,14 @@ impl Merger {
         let (mut kept, mut created, mut deleted) = (None, Vec::new(), Vec::new());
         for (mut pod, predecessor) in desired.into_iter().zip(predecessors) {
             let has_identity = workload.kind == "StatefulSet";
-            let predecessor = predecessor.or_else(|| if has_identity { None } else { others.next() });
-            history.restore_labels(&mut pod, predecessor.as_ref().map_or(&shared, |old| &old.metadata.labels));
+            let predecessor =
+                predecessor.or_else(|| if has_identity { None } else { others.next() });
+            history.restore_labels(
+                &mut pod,
+                predecessor
+                    .as_ref()
+                    .map_or(&shared, |old| &old.metadata.labels),
+            );
             if let Some(old) = predecessor.as_ref().or(first.as_ref()) {
                 let source = self.related.template_of(old);
                 history.restore(&mut pod, old, source);
@@ -102,40 +133,69 @@ impl Merger {
                     kept.get_or_insert(old.metadata);
                 }
                 Some(old) => {
-                    if self.related.spec(workload).is_some_and(|spec| spec.update_strategy.type_ == "OnDelete") {
+                    if self
+                        .related
+                        .spec(workload)
+                        .is_some_and(|spec| spec.update_strategy.type_ == "OnDelete")
+                    {
                         self.assume(workload, "the update strategy is OnDelete, and the forecast assumes that you have deleted the old pods");
                     }
                     created.push(NewPod::replacing(&old, pod));
                     deleted.push(old);
                 }
-                None => created.push(NewPod { pod, ..NewPod::default() }),
+                None => created.push(NewPod {
+                    pod,
+                    ..NewPod::default()
+                }),
             }
         }
         deleted.extend(others);
-        if created.is_empty() && deleted.is_empty() && self.related.replicas(workload) == Some(replicas as u64) {
+        if created.is_empty()
+            && deleted.is_empty()
+            && self.related.replicas(workload) == Some(replicas as u64)
+        {
             return;
         }
 
-        let sample = kept.clone().or_else(|| Some(created.first()?.pod.metadata.clone())).unwrap_or_default();
-        let revision = REVISION_LABELS.iter().find_map(|key| sample.labels.get_key_value(*key));
+        let sample = kept
+            .clone()
+            .or_else(|| Some(created.first()?.pod.metadata.clone()))
+            .unwrap_or_default();
+        let revision = REVISION_LABELS
+            .iter()
+            .find_map(|key| sample.labels.get_key_value(*key));
         let current = kept.as_ref().and_then(Meta::controller);
-        let owner = self.related.complete_rollout(workload, replicas, revision.map_or("", |(_, hash)| hash), current);
+        let owner = self.related.complete_rollout(
+            workload,
+            replicas,
+            revision.map_or("", |(_, hash)| hash),
+            current,
+        );
         for NewPod { pod, .. } in &mut created {
-            pod.metadata.labels.extend(revision.map(|(key, hash)| (key.clone(), hash.clone())));
+            pod.metadata
+                .labels
+                .extend(revision.map(|(key, hash)| (key.clone(), hash.clone())));
             pod.metadata.owner_references = owner.iter().cloned().collect();
         }
-        if created.iter().any(|new| !new.pod.spec.resource_claims.is_empty()) {
+        if created
+            .iter()
+            .any(|new| !new.pod.spec.resource_claims.is_empty())
+        {
             self.assume(
                 workload,
                 "the forecast does not track the devices of new pods, so it can be wrong about free devices",
             );
         }
         if !created.is_empty() || !deleted.is_empty() {
-            let sizes =
-                created.iter().map(|new| size(&new.pod)).chain(deleted.iter().map(|old| size(old).saturating_neg()));
+            let sizes = created
+                .iter()
+                .map(|new| size(&new.pod))
+                .chain(deleted.iter().map(|old| size(old).saturating_neg()));
             let change = self.change(manifest);
             change.subjects.push(workload.path());
-            change.growth = change.growth.max((!created.is_empty()).then(|| sizes.fold(0, i64::saturating_add)));
+            change.growth = change
+                .growth
+                .max((!created.is_empty()).then(|| sizes.fold(0, i64::saturating_add)));
         }
         self.rollout.created.extend(created);
         self.rollout.deleted.extend(deleted);

@@ -16,8 +16,13 @@ fn pod(name: &str, node: &str, cost: &str) -> Value {
 }
 
 /// Applies a Deployment with these fields to one with three replicas.
-fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Cluster), InvalidManifest> {
-    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "main"}]}});
+fn apply(
+    pods: &[Value],
+    fields: &str,
+    pod_spec: &str,
+) -> Result<(Overlay, Cluster), InvalidManifest> {
+    let template =
+        json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "main"}]}});
     let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "web"},
         "spec": {"replicas": 3, "template": template}});
     let manifest = format!(
@@ -25,33 +30,71 @@ fn apply(pods: &[Value], fields: &str, pod_spec: &str) -> Result<(Overlay, Clust
          template: {{metadata: {{labels: {{app: web}}}}, spec: {pod_spec}}}\n"
     );
     let dir = TempDir::new();
-    let dump = Source::from(dir.write("cluster.json", &json!([pods, &[deployment]].concat()).to_string()));
+    let dump = Source::from(dir.write(
+        "cluster.json",
+        &json!([pods, &[deployment]].concat()).to_string(),
+    ));
     let mut cluster = Cluster::read_with_related(&[dump], &Progress::default()).unwrap();
-    let manifests =
-        Manifests::read_for(Purpose::Forecast, &[Source::from(dir.write("web.yaml", &manifest))], &mut <_>::default())
-            .unwrap();
-    Ok((ChangeSet::new(manifests, None, "shop", &[])?.apply_to(&mut cluster).unwrap(), cluster))
+    let manifests = Manifests::read_for(
+        Purpose::Forecast,
+        &[Source::from(dir.write("web.yaml", &manifest))],
+        &mut <_>::default(),
+    )
+    .unwrap();
+    Ok((
+        ChangeSet::new(manifests, None, "shop", &[])?
+            .apply_to(&mut cluster)
+            .unwrap(),
+        cluster,
+    ))
 }
 
 fn pods(costs: [&str; 3]) -> Vec<Value> {
-    vec![pod("a", "node-1", costs[0]), pod("b", "node-1", costs[1]), pod("c", "node-2", costs[2])]
+    vec![
+        pod("a", "node-1", costs[0]),
+        pod("b", "node-1", costs[1]),
+        pod("c", "node-2", costs[2]),
+    ]
 }
 
 #[test]
 fn scale_down_deletes_the_lowest_cost_before_a_pod_that_shares_its_node() {
-    for (costs, expected) in [(["0", "0", "0"], "node-1"), (["100", "100", "-100"], "node-2")] {
+    for (costs, expected) in [
+        (["0", "0", "0"], "node-1"),
+        (["100", "100", "-100"], "node-2"),
+    ] {
         let (Overlay { rollout, .. }, _) = apply(&pods(costs), "replicas: 2", SPEC).unwrap();
-        let nodes: Vec<&str> = rollout.deleted.iter().map(|pod| pod.spec.node_name.as_str()).collect();
-        assert_eq!((nodes, rollout.created.len()), (vec![expected], 0), "{costs:?}");
+        let nodes: Vec<&str> = rollout
+            .deleted
+            .iter()
+            .map(|pod| pod.spec.node_name.as_str())
+            .collect();
+        assert_eq!(
+            (nodes, rollout.created.len()),
+            (vec![expected], 0),
+            "{costs:?}"
+        );
     }
 }
 
 #[test]
 fn replica_count_is_read_as_fit_reads_it() {
-    for (fields, expected) in [("replicas: 01", 1), ("replicas: '2'", 2), ("paused: false", 3)] {
+    for (fields, expected) in [
+        ("replicas: 01", 1),
+        ("replicas: '2'", 2),
+        ("paused: false", 3),
+    ] {
         let (Overlay { rollout, .. }, cluster) = apply(&pods(["0"; 3]), fields, SPEC).unwrap();
-        let counts: Vec<u32> = cluster.related.workloads(RelatedKind::Deployment).map(|one| one.replicas()).collect();
-        assert_eq!((counts, rollout.deleted.len()), (vec![expected], 3 - expected as usize), "{fields}");
+        let counts: Vec<u32> = cluster
+            .related
+            .workloads(RelatedKind::Deployment)
+            .map(|one| one.replicas())
+            .collect();
+        assert_eq!(
+            (counts, rollout.deleted.len()),
+            (vec![expected], 3 - expected as usize),
+            "{fields}"
+        );
     }
 }
 
@@ -61,8 +104,16 @@ fn detached_pod_is_not_a_replica() {
     detached["metadata"]["labels"]["belay.dev/detached"] = "true".into();
     detached["metadata"]["ownerReferences"] =
         json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "controller": true}]);
-    let (overlay, _) = apply(&[pods(["0"; 3]), vec![detached]].concat(), "replicas: 3", SPEC).unwrap();
-    assert!(overlay.rollout.deleted.is_empty() && overlay.changes.is_empty(), "{overlay:?}");
+    let (overlay, _) = apply(
+        &[pods(["0"; 3]), vec![detached]].concat(),
+        "replicas: 3",
+        SPEC,
+    )
+    .unwrap();
+    assert!(
+        overlay.rollout.deleted.is_empty() && overlay.changes.is_empty(),
+        "{overlay:?}"
+    );
 }
 
 #[test]
@@ -73,12 +124,26 @@ fn changed_hook_replaces_the_pods() {
     }
     for (hook, replaced) in [("{sleep: {seconds: 9}}", 0), ("{httpGet: {port: 80}}", 3)] {
         let spec = format!("{{containers: [{{name: main, lifecycle: {{preStop: {hook}}}}}]}}");
-        assert_eq!(apply(&running, "replicas: 3", &spec).unwrap().0.rollout.created.len(), replaced, "{hook}");
+        assert_eq!(
+            apply(&running, "replicas: 3", &spec)
+                .unwrap()
+                .0
+                .rollout
+                .created
+                .len(),
+            replaced,
+            "{hook}"
+        );
     }
 }
 
 #[test]
 fn invalid_field_that_only_a_forecast_reads_is_rejected() {
-    let error = apply(&pods(["0"; 3]), "minReadySeconds: soon", SPEC).unwrap_err().to_string();
-    assert!(error.contains("Deployment shop/web: spec.minReadySeconds: invalid type"), "{error}");
+    let error = apply(&pods(["0"; 3]), "minReadySeconds: soon", SPEC)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("Deployment shop/web: spec.minReadySeconds: invalid type"),
+        "{error}"
+    );
 }

@@ -16,10 +16,23 @@ use super::template::{is_same, is_same_for_operator};
 
 impl Merger {
     /// Sets the replica count of each workload manifest. Returns the bounds of the other workloads.
-    pub(super) fn resolve_replicas(&mut self, manifests: &mut [Manifest]) -> BTreeMap<ManifestId, Bounds> {
+    pub(super) fn resolve_replicas(
+        &mut self,
+        manifests: &mut [Manifest],
+    ) -> BTreeMap<ManifestId, Bounds> {
         let mut autoscalers = self.related.autoscalers();
-        for Manifest { id, content, fields, .. } in manifests.iter_mut().filter(|manifest| manifest.related.is_some()) {
-            let Content::Workload(sets) = content else { continue };
+        for Manifest {
+            id,
+            content,
+            fields,
+            ..
+        } in manifests
+            .iter_mut()
+            .filter(|manifest| manifest.related.is_some())
+        {
+            let Content::Workload(sets) = content else {
+                continue;
+            };
             let bounds = autoscalers.remove(id);
             let running = self.pods.get(id).map(|pods| pods.len() as u64);
             let mut count = self.related.replicas(id).or(running).unwrap_or(1);
@@ -63,17 +76,27 @@ impl Merger {
             .filter(is_scaled_to_zero)
             .map(|manifest| ((manifest.id.clone(), manifest.id.clone()), Vec::new()))
             .collect();
-        for (owners, pod) in applied.owners.take().into_iter().flatten().zip(std::mem::take(&mut applied.pods)) {
+        for (owners, pod) in applied
+            .owners
+            .take()
+            .into_iter()
+            .flatten()
+            .zip(std::mem::take(&mut applied.pods))
+        {
             desired.entry(owners).or_default().push(pod);
         }
-        let populated: BTreeSet<&ManifestId> = desired.keys().map(|(_, workload)| workload).collect();
-        for manifest in
-            manifests.iter().filter(|one| one.related.is_none() && matches!(one.content, Content::Workload(_)))
+        let populated: BTreeSet<&ManifestId> =
+            desired.keys().map(|(_, workload)| workload).collect();
+        for manifest in manifests
+            .iter()
+            .filter(|one| one.related.is_none() && matches!(one.content, Content::Workload(_)))
         {
             // An operator deletes the workloads of removed shards and replicas.
             let mut known = workloads(manifest);
             known.extend(self.base.get(&manifest.id).into_iter().flat_map(workloads));
-            known.retain(|workload| !populated.contains(workload) && self.pods.contains_key(workload));
+            known.retain(|workload| {
+                !populated.contains(workload) && self.pods.contains_key(workload)
+            });
             for workload in known {
                 self.delete_workload(&workload);
                 self.change(&manifest.id);
@@ -81,12 +104,27 @@ impl Merger {
         }
         for ((manifest, workload), mut pods) in desired {
             if WorkloadKind::find(&manifest.group, &manifest.kind).is_none() {
-                self.assume(&manifest, "Belay approximates the pods, budgets and Services that the operator creates");
+                self.assume(
+                    &manifest,
+                    "Belay approximates the pods, budgets and Services that the operator creates",
+                );
                 let pods = self.with_operator_labels(&workload, pods);
                 self.roll_out(&manifest, &workload, pods, is_same_for_operator);
-            } else if self.related.spec(&workload).is_some_and(|spec| spec.paused == Some(true)) {
-                self.assume(&manifest, "the rollout is paused, so the running pods keep their template");
-                if let Some(sample) = self.pods.get(&workload).and_then(|running| running.first()).map(Pod::recreated) {
+            } else if self
+                .related
+                .spec(&workload)
+                .is_some_and(|spec| spec.paused == Some(true))
+            {
+                self.assume(
+                    &manifest,
+                    "the rollout is paused, so the running pods keep their template",
+                );
+                if let Some(sample) = self
+                    .pods
+                    .get(&workload)
+                    .and_then(|running| running.first())
+                    .map(Pod::recreated)
+                {
                     for pod in &mut pods {
                         pod.spec.clone_from(&sample.spec);
                     }
@@ -99,21 +137,40 @@ impl Merger {
     }
 
     /// Scales the workloads whose autoscaler is in the manifests without them. A running pod stands for the template.
-    pub(super) fn scale_workloads(&mut self, autoscalers: BTreeMap<ManifestId, Bounds>) -> Result<(), LimitExceeded> {
+    pub(super) fn scale_workloads(
+        &mut self,
+        autoscalers: BTreeMap<ManifestId, Bounds>,
+    ) -> Result<(), LimitExceeded> {
         for (workload, bounds) in autoscalers {
-            let running = self.pods.get(&workload).filter(|_| self.changes.contains_key(&bounds.autoscaler));
-            let Some((sample, count)) = running.and_then(|pods| Some((pods.first()?.clone(), pods.len() as u64)))
+            let running = self
+                .pods
+                .get(&workload)
+                .filter(|_| self.changes.contains_key(&bounds.autoscaler));
+            let Some((sample, count)) =
+                running.and_then(|pods| Some((pods.first()?.clone(), pods.len() as u64)))
             else {
                 continue;
             };
-            let count = self.autoscale(&workload, &bounds, self.related.replicas(&workload).unwrap_or(count));
+            let count = self.autoscale(
+                &workload,
+                &bounds,
+                self.related.replicas(&workload).unwrap_or(count),
+            );
             let pods = count.saturating_add(self.rollout.created.len() as u64);
             if pods > MAX_MANIFEST_PODS {
-                return Err(LimitExceeded::Pods { workload: workload.to_string(), pods });
+                return Err(LimitExceeded::Pods {
+                    workload: workload.to_string(),
+                    pods,
+                });
             }
-            let infix = if workload.kind == "StatefulSet" { "" } else { "-new" };
-            let pods =
-                (0..count).map(|index| self.copy_pod(&sample, format!("{}{infix}-{index}", workload.name))).collect();
+            let infix = if workload.kind == "StatefulSet" {
+                ""
+            } else {
+                "-new"
+            };
+            let pods = (0..count)
+                .map(|index| self.copy_pod(&sample, format!("{}{infix}-{index}", workload.name)))
+                .collect();
             self.roll_out(&bounds.autoscaler, &workload, pods, |_, _| true);
         }
         Ok(())
@@ -122,23 +179,40 @@ impl Merger {
     /// Returns another pod like `sample`, and creates the claims that are named after the pod.
     fn copy_pod(&mut self, sample: &Pod, name: String) -> Pod {
         let mut pod = sample.recreated();
-        let Meta { namespace, name: old_name, .. } = &sample.metadata;
+        let Meta {
+            namespace,
+            name: old_name,
+            ..
+        } = &sample.metadata;
         for volume in &mut pod.spec.volumes {
             let [old, new] = match &mut volume.persistent_volume_claim {
                 Some(source) if source.claim_name.ends_with(old_name) => {
                     let new = format!("{}-{name}", volume.name);
                     [std::mem::replace(&mut source.claim_name, new.clone()), new]
                 }
-                None if volume.ephemeral.is_some() => [old_name, &name].map(|pod| format!("{pod}-{}", volume.name)),
+                None if volume.ephemeral.is_some() => {
+                    [old_name, &name].map(|pod| format!("{pod}-{}", volume.name))
+                }
                 _ => continue,
             };
             let claim = |name: &str| {
-                self.existing.get(&ManifestId::new(("", Kind::PersistentVolumeClaim.name()), namespace, name))
+                self.existing.get(&ManifestId::new(
+                    ("", Kind::PersistentVolumeClaim.name()),
+                    namespace,
+                    name,
+                ))
             };
             if let (Some(Object::PersistentVolumeClaim(claim)), None) = (claim(&old), claim(&new)) {
-                let metadata = Meta { namespace: namespace.clone(), name: new, ..Meta::default() };
-                let mut claim =
-                    PersistentVolumeClaim { metadata, spec: claim.spec.clone(), ..PersistentVolumeClaim::default() };
+                let metadata = Meta {
+                    namespace: namespace.clone(),
+                    name: new,
+                    ..Meta::default()
+                };
+                let mut claim = PersistentVolumeClaim {
+                    metadata,
+                    spec: claim.spec.clone(),
+                    ..PersistentVolumeClaim::default()
+                };
                 claim.spec.volume_name.clear();
                 self.rollout.objects.push(claim.into());
             }

@@ -3,7 +3,10 @@
 use super::{TEMPLATE, applied, object, warning_lines};
 
 fn deployment(pod_spec: &str) -> String {
-    object("apps/v1 Deployment", &format!("template: {{spec: {{{pod_spec}}}}}"))
+    object(
+        "apps/v1 Deployment",
+        &format!("template: {{spec: {{{pod_spec}}}}}"),
+    )
 }
 
 fn container(fields: &str) -> String {
@@ -20,32 +23,89 @@ fn unknown_field_is_reported_with_path_and_suggestion() {
             "Deployment shop/web has an unknown field: spec.template.spec.containers[0].resources.request (did you \
              mean requests?).",
         ),
-        (container("resources: {Requests: {cpu: 3}}"), "resources.Requests (did you mean requests?)"),
-        (container("resources: {cpu: 3}"), "resources.cpu (the valid names are claims, limits, requests)"),
-        (container("requests: {cpu: 3}"), "requests (belongs in spec.template.spec.containers[0].resources)"),
-        (container("nodeSelector: {disk: ssd}"), "containers[0].nodeSelector (belongs in spec.template.spec)"),
-        (container("favoriteColor: red"), "favoriteColor (the nearest valid name is "),
-        (with_main("nodeselector: {disk: ssd}"), "spec.template.spec.nodeselector (did you mean nodeSelector?)"),
+        (
+            container("resources: {Requests: {cpu: 3}}"),
+            "resources.Requests (did you mean requests?)",
+        ),
+        (
+            container("resources: {cpu: 3}"),
+            "resources.cpu (the valid names are claims, limits, requests)",
+        ),
+        (
+            container("requests: {cpu: 3}"),
+            "requests (belongs in spec.template.spec.containers[0].resources)",
+        ),
+        (
+            container("nodeSelector: {disk: ssd}"),
+            "containers[0].nodeSelector (belongs in spec.template.spec)",
+        ),
+        (
+            container("favoriteColor: red"),
+            "favoriteColor (the nearest valid name is ",
+        ),
+        (
+            with_main("nodeselector: {disk: ssd}"),
+            "spec.template.spec.nodeselector (did you mean nodeSelector?)",
+        ),
         (
             with_main("affinity: {nodeAffinity: {requiredDuringScheduling: {}}}"),
             "(did you mean requiredDuringSchedulingIgnoredDuringExecution?)",
         ),
         (
-            object("apps/v1 Deployment", &format!("nodeSelector: {{disk: ssd}}, {TEMPLATE}")),
+            object(
+                "apps/v1 Deployment",
+                &format!("nodeSelector: {{disk: ssd}}, {TEMPLATE}"),
+            ),
             "spec.nodeSelector (belongs in spec.template.spec)",
         ),
-        (object("apps/v1 Deployment", &format!("replica: 3, {TEMPLATE}")), "spec.replica (did you mean replicas?)"),
-        (object("argoproj.io/v1alpha1 Rollout", &format!("replica: 3, {TEMPLATE}")), "spec.replica (did you mean"),
-        (object("argoproj.io/v1alpha1 Rollout", slip), "containers[0].resource (did you mean resources?)"),
-        (object("apps/v1 DaemonSet", slip), "containers[0].resource (did you mean resources?)"),
-        (object("extensions/v1beta1 DaemonSet", slip), "containers[0].resource (did you mean resources?)"),
         (
-            object("batch/v1beta1 CronJob", &format!("jobTemplate: {{spec: {{{slip}}}}}")),
+            object("apps/v1 Deployment", &format!("replica: 3, {TEMPLATE}")),
+            "spec.replica (did you mean replicas?)",
+        ),
+        (
+            object(
+                "argoproj.io/v1alpha1 Rollout",
+                &format!("replica: 3, {TEMPLATE}"),
+            ),
+            "spec.replica (did you mean",
+        ),
+        (
+            object("argoproj.io/v1alpha1 Rollout", slip),
+            "containers[0].resource (did you mean resources?)",
+        ),
+        (
+            object("apps/v1 DaemonSet", slip),
+            "containers[0].resource (did you mean resources?)",
+        ),
+        (
+            object("extensions/v1beta1 DaemonSet", slip),
+            "containers[0].resource (did you mean resources?)",
+        ),
+        (
+            object(
+                "batch/v1beta1 CronJob",
+                &format!("jobTemplate: {{spec: {{{slip}}}}}"),
+            ),
             "spec.jobTemplate.spec.template",
         ),
-        (object("ray.io/v1 RayCluster", &format!("headGroupSpec: {{{slip}}}")), "spec.headGroupSpec.template.spec"),
-        (object("monitoring.coreos.com/v1 Prometheus", "resources: {limit: {}}"), "spec.resources.limit (did you mean"),
-        (object("postgresql.cnpg.io/v1 Cluster", "instance: 3"), "spec.instance (did you mean instances?)"),
+        (
+            object(
+                "ray.io/v1 RayCluster",
+                &format!("headGroupSpec: {{{slip}}}"),
+            ),
+            "spec.headGroupSpec.template.spec",
+        ),
+        (
+            object(
+                "monitoring.coreos.com/v1 Prometheus",
+                "resources: {limit: {}}",
+            ),
+            "spec.resources.limit (did you mean",
+        ),
+        (
+            object("postgresql.cnpg.io/v1 Cluster", "instance: 3"),
+            "spec.instance (did you mean instances?)",
+        ),
     ];
     for (text, expected) in table {
         let applied = applied(&text).unwrap();
@@ -54,22 +114,35 @@ fn unknown_field_is_reported_with_path_and_suggestion() {
             matches!(&*warnings, [only] if only.starts_with("UnknownField") && only.contains(expected)),
             "{text}{warnings:?}"
         );
-        assert!(matches!(&*applied.workloads, [only] if only.unknown_because.is_some()), "{text}");
+        assert!(
+            matches!(&*applied.workloads, [only] if only.unknown_because.is_some()),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn unknown_field_in_dependency_affects_only_pods_that_use_it() {
     let devices = "devices: {requests: [{name: gpu, count: 8, exactly: {deviceClassName: web}}]}";
-    let valid_claim = object("resource.k8s.io/v1 ResourceClaim", &devices.replace("count: 8, ", ""));
+    let valid_claim = object(
+        "resource.k8s.io/v1 ResourceClaim",
+        &devices.replace("count: 8, ", ""),
+    );
     let table = [
         (
-            object("resource.k8s.io/v1 ResourceClaimTemplate", &format!("spec: {{{devices}}}")),
+            object(
+                "resource.k8s.io/v1 ResourceClaimTemplate",
+                &format!("spec: {{{devices}}}"),
+            ),
             "resourceClaims: [{name: gpu, resourceClaimTemplateName: web}]",
             "requests[0].count (belongs in spec.spec.devices.requests[0].exactly)",
         ),
         (
-            [valid_claim, object("resource.k8s.io/v1 DeviceClass", "selector: []")].concat(),
+            [
+                valid_claim,
+                object("resource.k8s.io/v1 DeviceClass", "selector: []"),
+            ]
+            .concat(),
             "resourceClaims: [{name: gpu, resourceClaimName: web}]",
             "DeviceClass web has the unknown field spec.selector",
         ),
@@ -90,8 +163,16 @@ fn unknown_field_in_dependency_affects_only_pods_that_use_it() {
     for (dependency, usage, expected) in table {
         let user = deployment(&format!("containers: [{{name: main}}], {usage}"));
         let other = object("apps/v1 ReplicaSet", TEMPLATE);
-        let workloads = applied(&[user, other, dependency].concat()).unwrap().workloads;
-        assert!(workloads[0].unknown_because.as_ref().is_some_and(|text| text.contains(expected)), "{workloads:?}");
+        let workloads = applied(&[user, other, dependency].concat())
+            .unwrap()
+            .workloads;
+        assert!(
+            workloads[0]
+                .unknown_because
+                .as_ref()
+                .is_some_and(|text| text.contains(expected)),
+            "{workloads:?}"
+        );
         assert_eq!(workloads[1].unknown_because, None);
     }
 }
@@ -128,15 +209,25 @@ spec:
 status: {removedField: 1}
 ";
     let request = "devices: {requests: [{name: gpu, deviceClassName: gpu, count: 2}]}";
-    let config = "devices: {config: [{opaque: {driver: gpu, parameters: {kind: GpuConfig, any: 1}}}]}";
+    let config =
+        "devices: {config: [{opaque: {driver: gpu, parameters: {kind: GpuConfig, any: 1}}}]}";
     let table = [
         exported.to_owned(),
         object("resource.k8s.io/v1beta1 ResourceClaim", request),
         object("resource.k8s.io/v1alpha3 ResourceClaim", request),
         object("resource.k8s.io/v1 ResourceClaim", config),
-        object("apps/v1beta1 Deployment", &format!("rollbackTo: {{revision: 1}}, {TEMPLATE}")),
-        object("argoproj.io/v1alpha1 Rollout", &format!("strategy: {{canary: {{}}}}, {TEMPLATE}")),
-        object("autoscaling/v2beta1 HorizontalPodAutoscaler", "metrics: [{resource: {targetAverageUtilization: 50}}]"),
+        object(
+            "apps/v1beta1 Deployment",
+            &format!("rollbackTo: {{revision: 1}}, {TEMPLATE}"),
+        ),
+        object(
+            "argoproj.io/v1alpha1 Rollout",
+            &format!("strategy: {{canary: {{}}}}, {TEMPLATE}"),
+        ),
+        object(
+            "autoscaling/v2beta1 HorizontalPodAutoscaler",
+            "metrics: [{resource: {targetAverageUtilization: 50}}]",
+        ),
     ];
     for text in table {
         assert_eq!(warning_lines(&applied(&text).unwrap()), [""; 0], "{text}");
@@ -144,7 +235,10 @@ status: {removedField: 1}
     let pods = applied(exported).unwrap().pods;
     let sidecar = &pods[0].spec.containers[1];
     assert_eq!(sidecar.name, "sidecar");
-    assert!(sidecar.resources.requests.keys().eq(["memory"]), "{sidecar:?}");
+    assert!(
+        sidecar.resources.requests.keys().eq(["memory"]),
+        "{sidecar:?}"
+    );
 }
 
 #[test]
@@ -171,12 +265,21 @@ fn invalid_value_is_reported_with_field_and_line() {
             pod("ports: [{containerPort: &p http, hostPort: *p}]"),
             "spec.containers[1].ports[0].containerPort of Pod web",
         ),
-        (deployment("containers: [{Name: main}]"), "unknown field spec.template.spec.containers[0].Name (did you mean"),
+        (
+            deployment("containers: [{Name: main}]"),
+            "unknown field spec.template.spec.containers[0].Name (did you mean",
+        ),
         (
             object("ray.io/v1 RayCluster", "workerGroupSpecs: {}"),
             "spec.workerGroupSpecs of RayCluster web: expected a list",
         ),
-        (object("sparkoperator.k8s.io/v1beta2 SparkApplication", "driver: {memory: 1.5g}"), "spec.driver.memory of"),
+        (
+            object(
+                "sparkoperator.k8s.io/v1beta2 SparkApplication",
+                "driver: {memory: 1.5g}",
+            ),
+            "spec.driver.memory of",
+        ),
     ];
     for (text, expected) in table {
         let error = applied(&text).unwrap_err();
@@ -198,7 +301,10 @@ fn error_has_the_line_but_no_value() {
     ];
     for text in table {
         let error = applied(&text).unwrap_err();
-        assert!(error.contains("web.yaml, line ") && !error.contains("planted"), "{error}");
+        assert!(
+            error.contains("web.yaml, line ") && !error.contains("planted"),
+            "{error}"
+        );
     }
 }
 
@@ -209,17 +315,35 @@ fn value_can_continue_on_unindented_lines() {
             "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}}}\nspec:\n  containers:\n  - name: a\n    args: VALUE"
         )
     };
-    let other = "apiVersion: example.com/v1\nkind: Settings\nmetadata: {name: a}\nspec:\n  args: VALUE".to_owned();
-    let values = ["[a\n]", "[\n\"a\",\nb\n]", "['{\n  \"a\": 1\n}']", "[\"a\n<p>\"]", "['a\nerror: b']", "['a\nb: c']"];
+    let other =
+        "apiVersion: example.com/v1\nkind: Settings\nmetadata: {name: a}\nspec:\n  args: VALUE"
+            .to_owned();
+    let values = [
+        "[a\n]",
+        "[\n\"a\",\nb\n]",
+        "['{\n  \"a\": 1\n}']",
+        "[\"a\n<p>\"]",
+        "['a\nerror: b']",
+        "['a\nb: c']",
+    ];
     for (first, pods) in [(pod("a"), 2), (other, 1)] {
-        let items = [&first, &pod("b")].map(|item| format!("- {}\n", item.replace('\n', "\n  "))).concat();
+        let items = [&first, &pod("b")]
+            .map(|item| format!("- {}\n", item.replace('\n', "\n  ")))
+            .concat();
         let layouts = [
             format!("{first}\n---\n{}\n", pod("b")),
             format!("apiVersion: v1\nkind: List\nitems:\n{items}"),
             format!("apiVersion: v1\nitems:\n{items}kind: List\n"),
         ];
-        for text in layouts.iter().flat_map(|layout| values.map(|value| layout.replace("VALUE", value))) {
-            assert_eq!(applied(&text).map(|applied| applied.pods.len()), Ok(pods), "{text}");
+        for text in layouts
+            .iter()
+            .flat_map(|layout| values.map(|value| layout.replace("VALUE", value)))
+        {
+            assert_eq!(
+                applied(&text).map(|applied| applied.pods.len()),
+                Ok(pods),
+                "{text}"
+            );
             for stray in ["error: forbidden\n", "Warning: deprecated\n", "]\n"] {
                 assert!(applied(&format!("{text}{stray}")).is_err(), "{text}{stray}");
             }

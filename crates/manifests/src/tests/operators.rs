@@ -19,8 +19,16 @@ const LEADER_WORKER_SET: &str = "leaderworkerset.x-k8s.io/v1 LeaderWorkerSet";
 /// Applies an object that must give no warning. `POD` is a pod template with one container that requests 1 CPU.
 fn apply(version_and_kind: &str, spec: &str) -> Applied {
     let pod = "{spec: {containers: [{name: main, resources: {requests: {cpu: 1}}}]}}";
-    let applied = applied(&object(version_and_kind, &spec.replace("POD", pod).replace('\n', ""))).unwrap();
-    assert_eq!(warning_lines(&applied), [""; 0], "{version_and_kind} {spec}");
+    let applied = applied(&object(
+        version_and_kind,
+        &spec.replace("POD", pod).replace('\n', ""),
+    ))
+    .unwrap();
+    assert_eq!(
+        warning_lines(&applied),
+        [""; 0],
+        "{version_and_kind} {spec}"
+    );
     applied
 }
 
@@ -84,16 +92,29 @@ fn each_kind_has_pods_for_each_role() {
     ];
     for (version_and_kind, spec, expected) in table {
         let workloads = apply(version_and_kind, spec).workloads;
-        let roles =
-            workloads.iter().map(|set| format!("{}={}", set.role.as_deref().unwrap_or_default(), set.pods.len()));
-        assert_eq!(roles.collect::<Vec<_>>().join(" "), expected, "{version_and_kind} {spec}");
+        let roles = workloads.iter().map(|set| {
+            format!(
+                "{}={}",
+                set.role.as_deref().unwrap_or_default(),
+                set.pods.len()
+            )
+        });
+        assert_eq!(
+            roles.collect::<Vec<_>>().join(" "),
+            expected,
+            "{version_and_kind} {spec}"
+        );
     }
 }
 
 /// Returns the millicores and mebibytes that a pod's containers request.
 fn requests(pod: &Pod) -> (i64, i64) {
     let total = |resource: &str| -> i64 {
-        let amounts = pod.spec.containers.iter().filter_map(|container| container.resources.requests.get(resource));
+        let amounts = pod
+            .spec
+            .containers
+            .iter()
+            .filter_map(|container| container.resources.requests.get(resource));
         amounts.copied().map(Quantity::milli).sum()
     };
     (total("cpu"), (total("memory") / 1000) >> 20)
@@ -103,20 +124,60 @@ fn requests(pod: &Pod) -> (i64, i64) {
 fn last_pod_has_requests_that_operator_computes() {
     let table = [
         (SPARK, "", (1000, 1024 + 384)),
-        (SPARK, "executor: {cores: 4, memory: 10g}", (4000, 10240 + 1024)),
-        (SPARK, "type: Python, executor: {cores: 4, coreRequest: 500m, memory: 10g}", (500, 10240 + 4096)),
-        (SPARK, "memoryOverheadFactor: '0.5', executor: {memory: 2048m}", (1000, 3072)),
-        (SPARK, "executor: {memory: 2g, memoryOverhead: '100'}", (1000, 2148)),
-        (SPARK, "sparkConf: {spark.memory.offHeap.enabled: 'true', spark.memory.offHeap.size: 1g}", (1000, 2432)),
-        ("ray.io/v1 RayCluster", "enableInTreeAutoscaling: true, headGroupSpec: {template: POD}", (1500, 512)),
+        (
+            SPARK,
+            "executor: {cores: 4, memory: 10g}",
+            (4000, 10240 + 1024),
+        ),
+        (
+            SPARK,
+            "type: Python, executor: {cores: 4, coreRequest: 500m, memory: 10g}",
+            (500, 10240 + 4096),
+        ),
+        (
+            SPARK,
+            "memoryOverheadFactor: '0.5', executor: {memory: 2048m}",
+            (1000, 3072),
+        ),
+        (
+            SPARK,
+            "executor: {memory: 2g, memoryOverhead: '100'}",
+            (1000, 2148),
+        ),
+        (
+            SPARK,
+            "sparkConf: {spark.memory.offHeap.enabled: 'true', spark.memory.offHeap.size: 1g}",
+            (1000, 2432),
+        ),
+        (
+            "ray.io/v1 RayCluster",
+            "enableInTreeAutoscaling: true, headGroupSpec: {template: POD}",
+            (1500, 512),
+        ),
         ("serving.knative.dev/v1 Service", "template: POD", (1025, 0)),
-        (PROMETHEUS, "resources: {requests: {cpu: 1}}, thanos: {resources: {requests: {cpu: 2}}}", (3010, 50)),
-        (PROMETHEUS, "containers: [{name: config-reloader, resources: {requests: {cpu: 5m}}}]", (5, 50)),
+        (
+            PROMETHEUS,
+            "resources: {requests: {cpu: 1}}, thanos: {resources: {requests: {cpu: 2}}}",
+            (3010, 50),
+        ),
+        (
+            PROMETHEUS,
+            "containers: [{name: config-reloader, resources: {requests: {cpu: 5m}}}]",
+            (5, 50),
+        ),
         ("monitoring.coreos.com/v1 Alertmanager", "", (10, 250)),
-        (POSTGRES, "resources: {requests: {cpu: 2, memory: 1Gi}}", (2000, 1024)),
+        (
+            POSTGRES,
+            "resources: {requests: {cpu: 2, memory: 1Gi}}",
+            (2000, 1024),
+        ),
     ];
     for (version_and_kind, spec, expected) in table {
-        assert_eq!(requests(apply(version_and_kind, spec).pods.last().unwrap()), expected, "{version_and_kind} {spec}");
+        assert_eq!(
+            requests(apply(version_and_kind, spec).pods.last().unwrap()),
+            expected,
+            "{version_and_kind} {spec}"
+        );
     }
 }
 
@@ -129,8 +190,18 @@ fn pods_have_real_names_and_claims() {
             "prometheus-web-0 prometheus-web-shard-1-0",
             "db-prometheus-web-0 db-prometheus-web-shard-1-0",
         ),
-        (PROMETHEUS, "storage: {emptyDir: {}, volumeClaimTemplate: {}}", "prometheus-web-0", ""),
-        (POSTGRES, "storage: {size: 1Gi}, walStorage: {size: 1Gi}", "web-1", "web-1-pgdata web-1-wal"),
+        (
+            PROMETHEUS,
+            "storage: {emptyDir: {}, volumeClaimTemplate: {}}",
+            "prometheus-web-0",
+            "",
+        ),
+        (
+            POSTGRES,
+            "storage: {size: 1Gi}, walStorage: {size: 1Gi}",
+            "web-1",
+            "web-1-pgdata web-1-wal",
+        ),
         (
             LEADER_WORKER_SET,
             "replicas: 2, leaderWorkerTemplate: {size: 2, workerTemplate: POD}",
@@ -146,8 +217,16 @@ fn pods_have_real_names_and_claims() {
     ];
     for (version_and_kind, spec, expected_names, expected_claims) in table {
         let (query, objects) = apply(version_and_kind, spec).into_query();
-        let names: Vec<_> = query.workloads.into_iter().flat_map(|set| set.pods).filter_map(|(_, real)| real).collect();
-        let claims: Vec<_> = objects.into_objects().map(|claim| claim.metadata().name.clone()).collect();
+        let names: Vec<_> = query
+            .workloads
+            .into_iter()
+            .flat_map(|set| set.pods)
+            .filter_map(|(_, real)| real)
+            .collect();
+        let claims: Vec<_> = objects
+            .into_objects()
+            .map(|claim| claim.metadata().name.clone())
+            .collect();
         assert_eq!(names.join(" "), expected_names);
         assert_eq!(claims.join(" "), expected_claims);
     }
@@ -155,32 +234,71 @@ fn pods_have_real_names_and_claims() {
 
 #[test]
 fn pods_have_placement_rules_of_their_kind() {
-    let postgres =
-        apply(POSTGRES, "affinity: {podAntiAffinityType: required, nodeSelector: {disk: ssd}}").pods.remove(0);
-    let selector = postgres.spec.affinity.pod_anti_affinity.required[0].label_selector.as_ref().unwrap();
+    let postgres = apply(
+        POSTGRES,
+        "affinity: {podAntiAffinityType: required, nodeSelector: {disk: ssd}}",
+    )
+    .pods
+    .remove(0);
+    let selector = postgres.spec.affinity.pod_anti_affinity.required[0]
+        .label_selector
+        .as_ref()
+        .unwrap();
     assert_eq!(selector.match_labels, postgres.metadata.labels);
     assert_eq!(postgres.spec.node_selector["disk"], "ssd");
 
-    let executor =
-        apply(SPARK, "nodeSelector: {a: b}, executor: {gpu: {name: nvidia.com/gpu, quantity: 2}}").pods.remove(1);
-    assert_eq!(executor.spec.containers[0].resources.limits["nvidia.com/gpu"], Quantity::from_units(2));
+    let executor = apply(
+        SPARK,
+        "nodeSelector: {a: b}, executor: {gpu: {name: nvidia.com/gpu, quantity: 2}}",
+    )
+    .pods
+    .remove(1);
+    assert_eq!(
+        executor.spec.containers[0].resources.limits["nvidia.com/gpu"],
+        Quantity::from_units(2)
+    );
     assert_eq!(executor.spec.node_selector["a"], "b");
 
-    let task = apply("batch.volcano.sh/v1alpha1 Job", "tasks: [{replicas: 1, template: POD}]").pods.remove(0);
+    let task = apply(
+        "batch.volcano.sh/v1alpha1 Job",
+        "tasks: [{replicas: 1, template: POD}]",
+    )
+    .pods
+    .remove(0);
     assert_eq!(task.spec.scheduler_name, "volcano");
 }
 
 #[test]
 fn setting_that_is_not_simulated_makes_pods_unknown() {
     let annotations = "annotations: {alpha.jobset.sigs.k8s.io/exclusive-topology: rack}";
-    let job_set = format!("replicatedJobs: [{{template: {{metadata: {{{annotations}}}, spec: {{template: POD}}}}}}]");
+    let job_set = format!(
+        "replicatedJobs: [{{template: {{metadata: {{{annotations}}}, spec: {{template: POD}}}}}}]"
+    );
     let table = [
-        ("jobset.x-k8s.io/v1alpha2 JobSet", job_set.as_str(), "exclusive-topology"),
-        (SPARK, "sparkConf: {spark.kubernetes.driver.podTemplateFile: a.yaml}", "podTemplateFile"),
-        ("ray.io/v1 RayCluster", "headGroupSpec: {template: POD}, workerGroups: [{template: POD}]", "unknown field"),
+        (
+            "jobset.x-k8s.io/v1alpha2 JobSet",
+            job_set.as_str(),
+            "exclusive-topology",
+        ),
+        (
+            SPARK,
+            "sparkConf: {spark.kubernetes.driver.podTemplateFile: a.yaml}",
+            "podTemplateFile",
+        ),
+        (
+            "ray.io/v1 RayCluster",
+            "headGroupSpec: {template: POD}, workerGroups: [{template: POD}]",
+            "unknown field",
+        ),
     ];
     for (version_and_kind, spec, expected) in table {
         let workloads = apply(version_and_kind, spec).workloads;
-        assert!(workloads[0].unknown_because.as_ref().is_some_and(|text| text.contains(expected)), "{workloads:?}");
+        assert!(
+            workloads[0]
+                .unknown_because
+                .as_ref()
+                .is_some_and(|text| text.contains(expected)),
+            "{workloads:?}"
+        );
     }
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use belay_objects::{
     Affinity, Annotations, Container, ContainerResources, EphemeralVolume, PersistentVolumeClaim,
-    PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Quantity, Resources, SecurityContext, Volume,
+    PersistentVolumeClaimSpec, PodSpec, PvcVolumeSource, Quantity, Resources, SecurityContext,
+    Volume,
 };
 use k8s_openapi::api::core::v1 as api;
 use serde::Deserialize;
@@ -51,7 +52,11 @@ impl Template {
     /// Reads the `metadata` and `spec` of a pod or pod template, without checking for unknown fields.
     pub(crate) fn read(field: &Field<'_>) -> Result<Self, InvalidField> {
         let RawTemplate { metadata, spec } = field.parse()?.unwrap_or_default();
-        Ok(Self { labels: metadata.labels, annotations: metadata.annotations, ..Self::new(spec, &field.get("spec"))? })
+        Ok(Self {
+            labels: metadata.labels,
+            annotations: metadata.annotations,
+            ..Self::new(spec, &field.get("spec"))?
+        })
     }
 
     /// Reads a pod template and records its unknown fields.
@@ -61,23 +66,39 @@ impl Template {
     }
 
     /// Reads a pod template of a custom kind, whose operator can add container names and accept `extra_spec_fields`.
-    pub(crate) fn read_embedded(field: &Field<'_>, extra_spec_fields: &[&str]) -> Result<Self, InvalidField> {
+    pub(crate) fn read_embedded(
+        field: &Field<'_>,
+        extra_spec_fields: &[&str],
+    ) -> Result<Self, InvalidField> {
         let mut value = field.value.clone();
         if let Some(spec) = value.get_mut("spec").and_then(Value::as_object_mut) {
             spec.retain(|name, _| !extra_spec_fields.contains(&name.as_str()));
-            let lists = spec.iter_mut().filter(|(name, _)| matches!(name.as_str(), "containers" | "initContainers"));
+            let lists = spec
+                .iter_mut()
+                .filter(|(name, _)| matches!(name.as_str(), "containers" | "initContainers"));
             let containers = lists.filter_map(|(_, list)| list.as_array_mut()).flatten();
             for (index, fields) in containers.filter_map(Value::as_object_mut).enumerate() {
-                fields.entry("name").or_insert_with(|| format!("container-{index}").into());
+                fields
+                    .entry("name")
+                    .or_insert_with(|| format!("container-{index}").into());
             }
         }
         Self::read_checked(&field.with_value(&value))
     }
 
     /// Reads the fields of a pod spec that a custom kind has under the same `names`.
-    pub(crate) fn read_spec_fields(field: &Field<'_>, names: &[&str]) -> Result<Self, InvalidField> {
-        let values = names.iter().map(|name| ((*name).to_owned(), field.get(name).value.clone()));
-        let value = Value::Object(values.filter(|(_, value)| !value.is_null()).collect::<Map<_, _>>());
+    pub(crate) fn read_spec_fields(
+        field: &Field<'_>,
+        names: &[&str],
+    ) -> Result<Self, InvalidField> {
+        let values = names
+            .iter()
+            .map(|name| ((*name).to_owned(), field.get(name).value.clone()));
+        let value = Value::Object(
+            values
+                .filter(|(_, value)| !value.is_null())
+                .collect::<Map<_, _>>(),
+        );
         let selected = field.with_value(&value);
         Self::new(selected.read::<api::PodSpec, PodSpec>()?, &selected)
     }
@@ -94,7 +115,13 @@ impl Template {
         }
         let has_pod_group = field.key("schedulingGroup").key("podGroupName").is_set();
         let service_account = field.key("serviceAccountName").text()?;
-        Ok(Self { spec, ephemeral, service_account, has_pod_group, ..Self::default() })
+        Ok(Self {
+            spec,
+            ephemeral,
+            service_account,
+            has_pod_group,
+            ..Self::default()
+        })
     }
 
     pub(crate) fn has_containers(&self) -> bool {
@@ -103,9 +130,17 @@ impl Template {
 
     /// Gives the pod and its containers the security contexts that they lack, for an operator that sets its own.
     pub(crate) fn assume_security_contexts(&mut self) {
-        let PodSpec { containers, init_containers, security_context, .. } = &mut self.spec;
-        for context in
-            containers.iter_mut().chain(init_containers).map(|one| &mut one.security_context).chain([security_context])
+        let PodSpec {
+            containers,
+            init_containers,
+            security_context,
+            ..
+        } = &mut self.spec;
+        for context in containers
+            .iter_mut()
+            .chain(init_containers)
+            .map(|one| &mut one.security_context)
+            .chain([security_context])
         {
             context.get_or_insert_with(|| Box::new(SecurityContext::restricted()));
         }
@@ -116,7 +151,8 @@ impl Template {
         let (spec, new) = (&mut self.spec, other.spec);
         spec.node_selector.extend(new.node_selector);
         spec.tolerations.extend(new.tolerations);
-        spec.topology_spread_constraints.extend(new.topology_spread_constraints);
+        spec.topology_spread_constraints
+            .extend(new.topology_spread_constraints);
         spec.init_containers.extend(new.init_containers);
         spec.volumes.extend(new.volumes);
         spec.host_network |= new.host_network;
@@ -133,7 +169,12 @@ impl Template {
         // Operators add a few containers, so only those need to be searched.
         let own_count = spec.containers.len();
         for added in new.containers {
-            match spec.containers.iter().take(own_count).position(|own| own.name == added.name) {
+            match spec
+                .containers
+                .iter()
+                .take(own_count)
+                .position(|own| own.name == added.name)
+            {
                 Some(index) => {
                     let own = &mut spec.containers[index];
                     own.resources.requests.extend(added.resources.requests);
@@ -147,7 +188,10 @@ impl Template {
 
     /// Adds the labels and annotations in the `labels` and `annotations` of `field`.
     pub(crate) fn add_metadata(&mut self, field: &Field<'_>) -> Result<(), InvalidField> {
-        let RawMeta { labels, annotations } = field.parse()?.unwrap_or_default();
+        let RawMeta {
+            labels,
+            annotations,
+        } = field.parse()?.unwrap_or_default();
         self.labels.extend(labels);
         self.annotations.0.extend(annotations.0);
         Ok(())
@@ -158,7 +202,8 @@ impl Template {
         for item in list.items()? {
             item.check::<api::PersistentVolumeClaim>();
             if let Some(name) = item.get("metadata.name").parse()? {
-                self.claim_templates.push(claim(name, item.get("spec").parse()?.unwrap_or_default()));
+                self.claim_templates
+                    .push(claim(name, item.get("spec").parse()?.unwrap_or_default()));
             }
         }
         Ok(())
@@ -166,7 +211,11 @@ impl Template {
 
     /// Adds a volume for which each pod gets a new PersistentVolumeClaim.
     pub(crate) fn add_ephemeral_volume(&mut self, name: String, spec: PersistentVolumeClaimSpec) {
-        self.spec.volumes.push(Volume { name: name.clone(), ephemeral: Some(EphemeralVolume {}), ..Volume::default() });
+        self.spec.volumes.push(Volume {
+            name: name.clone(),
+            ephemeral: Some(EphemeralVolume {}),
+            ..Volume::default()
+        });
         self.ephemeral.push(claim(name, spec));
     }
 
@@ -181,7 +230,10 @@ impl Template {
 }
 
 pub(crate) fn claim(name: String, spec: PersistentVolumeClaimSpec) -> PersistentVolumeClaim {
-    let mut claim = PersistentVolumeClaim { spec, ..PersistentVolumeClaim::default() };
+    let mut claim = PersistentVolumeClaim {
+        spec,
+        ..PersistentVolumeClaim::default()
+    };
     claim.metadata.name = name;
     claim
 }
@@ -198,6 +250,9 @@ pub(crate) fn container(name: &str, resources: ContainerResources) -> Container 
 
 /// Returns an amount of CPU and memory.
 pub(crate) fn resources(millicores: i64, mebibytes: i64) -> Resources {
-    let (cpu, memory) = (Quantity::from_milli(millicores), Quantity::from_units(mebibytes << 20));
+    let (cpu, memory) = (
+        Quantity::from_milli(millicores),
+        Quantity::from_units(mebibytes << 20),
+    );
     Resources::from([("cpu".to_owned(), cpu), ("memory".to_owned(), memory)])
 }

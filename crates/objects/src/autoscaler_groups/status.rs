@@ -24,17 +24,29 @@ impl AutoscalerGroup {
     /// Parses a status in either format.
     pub fn from_status(status: &str) -> Vec<Self> {
         let indent = |line: &str| line.len() - line.trim_start().len();
-        let mut lines = status.lines().skip_while(|line| !line.contains("odeGroups")).peekable();
+        let mut lines = status
+            .lines()
+            .skip_while(|line| !line.contains("odeGroups"))
+            .peekable();
         let mut entries = vec![Entry::default()];
         while let Some(line) = lines.next() {
             // An error is free text, which can contain the keys and continue on further lines.
-            let Some(("errorCode" | "errorMessage", start)) = line.trim_start().split_once(':') else {
+            let Some(("errorCode" | "errorMessage", start)) = line.trim_start().split_once(':')
+            else {
                 read_words(line, &mut entries);
                 continue;
             };
-            let rest = std::iter::from_fn(|| lines.next_if(|next| next.is_empty() || indent(next) > indent(line)));
-            let words: Vec<&str> = std::iter::once(start).chain(rest).flat_map(str::split_whitespace).collect();
-            let text = words.join(" ").trim_matches(['\'', '"', '|', '>', '-', ' ', '.']).to_owned();
+            let rest = std::iter::from_fn(|| {
+                lines.next_if(|next| next.is_empty() || indent(next) > indent(line))
+            });
+            let words: Vec<&str> = std::iter::once(start)
+                .chain(rest)
+                .flat_map(str::split_whitespace)
+                .collect();
+            let text = words
+                .join(" ")
+                .trim_matches(['\'', '"', '|', '>', '-', ' ', '.'])
+                .to_owned();
             if let Some(entry) = entries.last_mut().filter(|_| !text.is_empty()) {
                 entry.error.push(text);
             }
@@ -62,26 +74,41 @@ impl AutoscalerGroup {
             let unregistered = Some(group.long_unregistered).filter(|count| *count > 0);
             [
                 Some(format!("- name: {}\n  health:\n", group.name)),
-                group.is_unhealthy.then(|| "    status: Unhealthy\n".to_owned()),
-                unregistered.map(|count| format!("    nodeCounts:\n      longUnregistered: {count}\n")),
-                group.target_size.map(|size| format!("    cloudProviderTarget: {size}\n")),
+                group
+                    .is_unhealthy
+                    .then(|| "    status: Unhealthy\n".to_owned()),
+                unregistered
+                    .map(|count| format!("    nodeCounts:\n      longUnregistered: {count}\n")),
+                group
+                    .target_size
+                    .map(|size| format!("    cloudProviderTarget: {size}\n")),
                 Some(format!("    minSize: {}\n", group.min_size)),
                 group.max_size.map(|size| format!("    maxSize: {size}\n")),
-                group.backoff.is_some().then(|| "  scaleUp:\n    status: Backoff\n".to_owned()),
+                group
+                    .backoff
+                    .is_some()
+                    .then(|| "  scaleUp:\n    status: Backoff\n".to_owned()),
             ]
         });
-        std::iter::once("nodeGroups:\n".to_owned()).chain(lines.flatten()).collect()
+        std::iter::once("nodeGroups:\n".to_owned())
+            .chain(lines.flatten())
+            .collect()
     }
 }
 
 /// Returns whether the autoscaler has stopped for all groups (`core/static_autoscaler.go`, `IsClusterHealthy`).
 fn is_cluster_unhealthy(status: &str) -> bool {
-    status.lines().take_while(|line| !line.contains("odeGroups")).flat_map(words).any(|word| word == "Unhealthy")
+    status
+        .lines()
+        .take_while(|line| !line.contains("odeGroups"))
+        .flat_map(words)
+        .any(|word| word == "Unhealthy")
 }
 
 fn words(line: &str) -> impl Iterator<Item = &str> {
     let is_separator = |letter: char| letter.is_whitespace() || "(){},=\"'".contains(letter);
-    line.split(is_separator).filter(|word| !matches!(*word, "" | ":"))
+    line.split(is_separator)
+        .filter(|word| !matches!(*word, "" | ":"))
 }
 
 /// Reads a line as a sequence of keys and values.
@@ -89,7 +116,11 @@ fn read_words<'a>(line: &'a str, entries: &mut Vec<Entry<'a>>) {
     let mut words = words(line);
     while let Some((word, entry)) = words.next().zip(entries.last_mut()) {
         let key = word.trim_end_matches(':');
-        match (key, KEYS.iter().position(|known| known.eq_ignore_ascii_case(key))) {
+        match (
+            key,
+            KEYS.iter()
+                .position(|known| known.eq_ignore_ascii_case(key)),
+        ) {
             ("Backoff", _) => entry.is_in_backoff = true,
             ("Unhealthy", _) => entry.is_unhealthy = true,
             ("longUnregistered", _) => entry.long_unregistered = words.next(),

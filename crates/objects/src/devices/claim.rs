@@ -14,7 +14,11 @@ pub struct ResourceClaim {
     pub metadata: Meta,
     #[serde(default, deserialize_with = "or_default")]
     pub spec: ResourceClaimSpec,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub status: ResourceClaimStatus,
 }
 
@@ -41,9 +45,17 @@ pub struct ResourceClaimSpec {
 /// `spec.devices` of a ResourceClaim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeviceClaim {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub requests: Vec<DeviceRequest>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub constraints: Vec<DeviceConstraint>,
 }
 
@@ -71,9 +83,20 @@ struct AnyVersionRequest {
 }
 
 impl From<AnyVersionRequest> for DeviceRequest {
-    fn from(AnyVersionRequest { name, exactly, first_available, beside }: AnyVersionRequest) -> Self {
+    fn from(
+        AnyVersionRequest {
+            name,
+            exactly,
+            first_available,
+            beside,
+        }: AnyVersionRequest,
+    ) -> Self {
         let exactly = exactly.or_else(|| (!beside.device_class_name.is_empty()).then_some(beside));
-        Self { name, exactly, first_available }
+        Self {
+            name,
+            exactly,
+            first_available,
+        }
     }
 }
 
@@ -81,23 +104,47 @@ impl From<AnyVersionRequest> for DeviceRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ExactDeviceRequest {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub device_class_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub selectors: Vec<DeviceSelector>,
     /// `All` or `ExactCount`. Empty means `ExactCount`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub allocation_mode: String,
     /// 0 means 1.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub count: i64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub admin_access: Option<bool>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub tolerations: Vec<DeviceToleration>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub capacity: Option<CapacityRequirements>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub derived_attributes: Vec<DeviceDerivedAttribute>,
 }
 
@@ -106,35 +153,67 @@ pub struct ExactDeviceRequest {
 #[serde(rename_all = "camelCase")]
 pub struct DeviceSubRequest {
     pub name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub device_class_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub selectors: Vec<DeviceSelector>,
     /// `All` or `ExactCount`. Empty means `ExactCount`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub allocation_mode: String,
     /// 0 means 1.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub count: i64,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub tolerations: Vec<DeviceToleration>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub capacity: Option<CapacityRequirements>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub derived_attributes: Vec<DeviceDerivedAttribute>,
 }
 
 /// `capacity` of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CapacityRequirements {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub requests: BTreeMap<String, Quantity>,
 }
 
 /// An attribute that a request computes. Only its presence matters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeviceDerivedAttribute {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
 }
 
@@ -142,15 +221,31 @@ pub struct DeviceDerivedAttribute {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeviceToleration {
     /// Empty matches all keys.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub key: String,
     /// Empty means `Equal`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub operator: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub value: String,
     /// Empty matches all effects.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub effect: String,
 }
 
@@ -159,7 +254,11 @@ pub struct DeviceToleration {
 #[serde(rename_all = "camelCase")]
 pub struct DeviceConstraint {
     /// Empty means all requests.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub requests: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub match_attribute: Option<String>,
@@ -172,7 +271,11 @@ pub struct DeviceConstraint {
 pub struct ResourceClaimStatus {
     #[serde(default, skip_serializing_if = "is_default")]
     pub allocation: Option<AllocationResult>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub reserved_for: Vec<ResourceClaimConsumerReference>,
 }
 
@@ -181,13 +284,29 @@ pub struct ResourceClaimStatus {
 #[serde(rename_all = "camelCase")]
 pub struct ResourceClaimConsumerReference {
     /// Empty for pods.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub api_group: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub resource: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub uid: String,
 }
 
@@ -195,7 +314,11 @@ pub struct ResourceClaimConsumerReference {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AllocationResult {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub devices: DeviceAllocationResult,
     /// The nodes that can use the devices. `None` means all nodes.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -205,7 +328,11 @@ pub struct AllocationResult {
 /// `devices` of an allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeviceAllocationResult {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub results: Vec<DeviceRequestAllocationResult>,
 }
 
@@ -214,19 +341,43 @@ pub struct DeviceAllocationResult {
 #[serde(rename_all = "camelCase")]
 pub struct DeviceRequestAllocationResult {
     /// The request name, or `REQUEST/SUBREQUEST` for a `firstAvailable` alternative.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub request: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub driver: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub pool: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub device: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub admin_access: bool,
     /// Set if this is a share of a device that allows multiple allocations.
     #[serde(default, rename = "shareID", skip_serializing_if = "is_default")]
     pub share_id: Option<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub consumed_capacity: BTreeMap<String, Quantity>,
 }

@@ -17,7 +17,9 @@ use crate::or_default;
 pub(super) const MAX_SLICE_DEVICES: usize = 100_000;
 
 /// Deserializes `spec.devices`.
-pub(super) fn of_any_version<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SharedVec<Device>, D::Error> {
+pub(super) fn of_any_version<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<SharedVec<Device>, D::Error> {
     let DeviceList(devices) = or_default(deserializer)?;
     Ok(devices.into())
 }
@@ -73,9 +75,15 @@ impl<'de> Visitor<'de> for DeviceVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Device, A::Error> {
         let mut basic = None;
-        let device = Device::deserialize(MapAccessDeserializer::new(WithoutBasic { map, basic: &mut basic }))?;
+        let device = Device::deserialize(MapAccessDeserializer::new(WithoutBasic {
+            map,
+            basic: &mut basic,
+        }))?;
         Ok(match basic {
-            Some(basic) => Device { name: device.name, ..basic },
+            Some(basic) => Device {
+                name: device.name,
+                ..basic
+            },
             None => device,
         })
     }
@@ -90,10 +98,15 @@ struct WithoutBasic<'a, A> {
 impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutBasic<'_, A> {
     type Error = A::Error;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, A::Error> {
         while let Some(key) = self.map.next_key::<String>()? {
             if key != "basic" {
-                return seed.deserialize(StringDeserializer::<A::Error>::new(key)).map(Some);
+                return seed
+                    .deserialize(StringDeserializer::<A::Error>::new(key))
+                    .map(Some);
             }
             *self.basic = self.map.next_value()?;
         }

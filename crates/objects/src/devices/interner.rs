@@ -8,7 +8,9 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use super::shared::{Entry, SharedMap, SharedVec};
-use super::{Counter, Device, DeviceAttribute, DeviceCapacity, DeviceCounterConsumption, ResourceSlice};
+use super::{
+    Counter, Device, DeviceAttribute, DeviceCapacity, DeviceCounterConsumption, ResourceSlice,
+};
 
 /// The distinct attributes, capacities and counters of the slices that were interned.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +24,12 @@ pub struct DeviceInterner {
 impl DeviceInterner {
     /// Returns an equal slice that shares memory with the slices that were interned earlier.
     pub fn intern(&mut self, mut slice: ResourceSlice) -> ResourceSlice {
-        slice.spec.devices = slice.spec.devices.iter().map(|device| self.intern_device(device)).collect();
+        slice.spec.devices = slice
+            .spec
+            .devices
+            .iter()
+            .map(|device| self.intern_device(device))
+            .collect();
         for set in &mut slice.spec.shared_counters {
             set.counters = self.counters.intern(&set.counters);
         }
@@ -30,13 +37,23 @@ impl DeviceInterner {
     }
 
     fn intern_device(&mut self, device: &Device) -> Device {
-        let Self { attributes, capacities, counters, consumptions } = self;
+        let Self {
+            attributes,
+            capacities,
+            counters,
+            consumptions,
+        } = self;
         let consumes_counters = get_or_insert(consumptions, &device.consumes_counters, || {
-            let with_shared_counters = |consumption: &DeviceCounterConsumption| DeviceCounterConsumption {
-                counters: counters.intern(&consumption.counters),
-                ..consumption.clone()
-            };
-            device.consumes_counters.iter().map(with_shared_counters).collect()
+            let with_shared_counters =
+                |consumption: &DeviceCounterConsumption| DeviceCounterConsumption {
+                    counters: counters.intern(&consumption.counters),
+                    ..consumption.clone()
+                };
+            device
+                .consumes_counters
+                .iter()
+                .map(with_shared_counters)
+                .collect()
         });
         Device {
             attributes: attributes.intern(&device.attributes),
@@ -58,10 +75,19 @@ struct MapInterner<V> {
 
 impl<V: Clone + Eq + Hash> MapInterner<V> {
     fn intern(&mut self, map: &SharedMap<V>) -> SharedMap<V> {
-        let Self { maps, entries, last } = self;
+        let Self {
+            maps,
+            entries,
+            last,
+        } = self;
         if *last != *map {
             *last = get_or_insert(maps, map, || {
-                SharedMap(map.0.iter().map(|entry| get_or_insert(entries, entry, || Arc::clone(entry))).collect())
+                SharedMap(
+                    map.0
+                        .iter()
+                        .map(|entry| get_or_insert(entries, entry, || Arc::clone(entry)))
+                        .collect(),
+                )
             });
         }
         last.clone()
@@ -69,7 +95,11 @@ impl<V: Clone + Eq + Hash> MapInterner<V> {
 }
 
 /// Returns the element of `known` that equals `value`. If there is none, adds the result of `copy`.
-fn get_or_insert<T: Clone + Eq + Hash>(known: &mut HashSet<T>, value: &T, copy: impl FnOnce() -> T) -> T {
+fn get_or_insert<T: Clone + Eq + Hash>(
+    known: &mut HashSet<T>,
+    value: &T,
+    copy: impl FnOnce() -> T,
+) -> T {
     if let Some(existing) = known.get(value) {
         return existing.clone();
     }

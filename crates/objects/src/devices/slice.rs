@@ -20,20 +20,44 @@ pub struct ResourceSlice {
 #[serde(rename_all = "camelCase")]
 pub struct ResourceSliceSpec {
     pub driver: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub pool: ResourcePool,
     /// Empty if the devices are not local to one node.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_name: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub node_selector: Option<NodeSelector>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub all_nodes: bool,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub per_device_node_selection: bool,
-    #[serde(default, deserialize_with = "of_any_version", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "of_any_version",
+        skip_serializing_if = "is_default"
+    )]
     pub devices: SharedVec<Device>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub shared_counters: Vec<CounterSet>,
 }
 
@@ -41,9 +65,17 @@ pub struct ResourceSliceSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourcePool {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub generation: i64,
     /// The number of slices in this generation.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -53,30 +85,70 @@ pub struct ResourcePool {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Device {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub attributes: SharedMap<DeviceAttribute>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub capacity: SharedMap<DeviceCapacity>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub consumes_counters: SharedVec<DeviceCounterConsumption>,
     /// Only set in a slice with `perDeviceNodeSelection`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_name: String,
     /// Only set in a slice with `perDeviceNodeSelection`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub node_selector: Option<NodeSelector>,
     /// Only set in a slice with `perDeviceNodeSelection`.
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub all_nodes: bool,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub taints: Vec<DeviceTaint>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub binds_to_node: bool,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub binding_conditions: Vec<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub allow_multiple_allocations: bool,
     /// Not an API field. Set for a device that its driver hides and that is known only from an allocation. It holds the
     /// selectors of that allocation, which are assumed to match. Other selectors that fail to evaluate do not match.
@@ -106,13 +178,29 @@ pub struct DeviceAttribute {
     pub string: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub version: Option<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub ints: Vec<i64>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub bools: Vec<bool>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub strings: Vec<String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub versions: Vec<String>,
 }
 
@@ -132,7 +220,11 @@ pub struct DeviceCapacity {
 pub struct CapacityRequestPolicy {
     #[serde(default, skip_serializing_if = "is_default")]
     pub default: Option<Quantity>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub valid_values: Vec<Quantity>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub valid_range: Option<CapacityRequestPolicyRange>,
@@ -153,7 +245,11 @@ pub struct CapacityRequestPolicyRange {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CounterSet {
     pub name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub counters: SharedMap<Counter>,
 }
 
@@ -168,9 +264,17 @@ pub struct Counter {
 #[serde(rename_all = "camelCase")]
 pub struct DeviceCounterConsumption {
     pub counter_set: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub counters: SharedMap<Counter>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub compatibility_groups: Vec<String>,
 }
 
@@ -178,7 +282,11 @@ pub struct DeviceCounterConsumption {
 pub struct DeviceTaint {
     #[serde(default, deserialize_with = "or_default")]
     pub key: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub value: String,
     #[serde(default, deserialize_with = "or_default")]
     pub effect: String,

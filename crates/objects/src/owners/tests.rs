@@ -5,8 +5,10 @@ use super::*;
 fn meta(name: &str, labels: &Value, owner: Option<(&str, &str)>) -> Meta {
     let owners =
         owner.map(|(kind, name)| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "controller": true}]));
-    serde_json::from_value(json!({"namespace": "shop", "name": name, "labels": labels, "ownerReferences": owners}))
-        .unwrap()
+    serde_json::from_value(
+        json!({"namespace": "shop", "name": name, "labels": labels, "ownerReferences": owners}),
+    )
+    .unwrap()
 }
 
 #[test]
@@ -17,9 +19,19 @@ fn replica_set_in_the_input_takes_precedence_over_its_name() {
     assert!(sets.add(&meta("orphan-5d8f", &none, None)));
     let table = [
         ("ReplicaSet", "adopted-5d8f", &hash, "apps Deployment api"),
-        ("ReplicaSet", "orphan-5d8f", &hash, "apps ReplicaSet orphan-5d8f"),
+        (
+            "ReplicaSet",
+            "orphan-5d8f",
+            &hash,
+            "apps ReplicaSet orphan-5d8f",
+        ),
         ("ReplicaSet", "web-5d8f", &hash, "apps Deployment web"),
-        ("ReplicaSet", "web-77c", &json!({"rollouts-pod-template-hash": "77c"}), "argoproj.io Rollout web"),
+        (
+            "ReplicaSet",
+            "web-77c",
+            &json!({"rollouts-pod-template-hash": "77c"}),
+            "argoproj.io Rollout web",
+        ),
         ("ReplicaSet", "n042", &hash, "apps Deployment n042"),
         ("ReplicaSet", "web", &none, "apps ReplicaSet web"),
         // A detached pod keeps its hash.

@@ -14,16 +14,39 @@ fn selector(terms: &[Value]) -> NodeSelector {
 #[test]
 fn label_is_required_only_if_every_term_lists_its_values() {
     let labels = |requirements: &[_]| term("matchExpressions", requirements);
-    let (host, ssd, nvme) = (("host", "In", "a"), ("disk", "In", "ssd"), ("disk", "In", "nvme"));
+    let (host, ssd, nvme) = (
+        ("host", "In", "a"),
+        ("disk", "In", "ssd"),
+        ("disk", "In", "nvme"),
+    );
     for (terms, expected) in [
         (vec![], json!({})),
-        (vec![labels(&[("host", "In", "a,b"), ("host", "In", "a,c")])], json!({"host": ["a"]})),
-        (vec![labels(&[host, ssd])], json!({"host": ["a"], "disk": ["ssd"]})),
-        (vec![labels(&[host, ssd]), labels(&[nvme, host])], json!({"host": ["a"], "disk": ["nvme", "ssd"]})),
-        (vec![labels(&[host, ssd]), labels(&[ssd])], json!({"disk": ["ssd"]})),
-        (vec![labels(&[host]), labels(&[("host", "NotIn", "a")])], json!({})),
+        (
+            vec![labels(&[("host", "In", "a,b"), ("host", "In", "a,c")])],
+            json!({"host": ["a"]}),
+        ),
+        (
+            vec![labels(&[host, ssd])],
+            json!({"host": ["a"], "disk": ["ssd"]}),
+        ),
+        (
+            vec![labels(&[host, ssd]), labels(&[nvme, host])],
+            json!({"host": ["a"], "disk": ["nvme", "ssd"]}),
+        ),
+        (
+            vec![labels(&[host, ssd]), labels(&[ssd])],
+            json!({"disk": ["ssd"]}),
+        ),
+        (
+            vec![labels(&[host]), labels(&[("host", "NotIn", "a")])],
+            json!({}),
+        ),
     ] {
-        assert_eq!(json!(selector(&terms).required_labels()), expected, "{terms:?}");
+        assert_eq!(
+            json!(selector(&terms).required_labels()),
+            expected,
+            "{terms:?}"
+        );
     }
 }
 
@@ -37,6 +60,10 @@ fn name_is_required_only_if_every_term_specifies_it() {
         (vec![name("In", "a"), name("In", "b")], false),
         (vec![name("NotIn", "a")], false),
     ] {
-        assert_eq!(selector(&terms).required_name() == Some("a"), expected, "{terms:?}");
+        assert_eq!(
+            selector(&terms).required_name() == Some("a"),
+            expected,
+            "{terms:?}"
+        );
     }
 }

@@ -2,7 +2,9 @@
 
 use serde::Deserialize;
 
-use super::{Container, ContainerResources, Lifecycle, Port, Present, RestartRule, SecurityContext};
+use super::{
+    Container, ContainerResources, Lifecycle, Port, Present, RestartRule, SecurityContext,
+};
 use crate::autoscaler_flags::{CommandLine, EnvVar};
 use crate::{or_default, service_references};
 
@@ -47,7 +49,11 @@ impl From<FullContainer> for Container {
         let (image, args) = command_line.autoscaler().unwrap_or_default();
         let services = service_references::find(
             full.env.iter().flatten().filter_map(EnvVar::literal),
-            full.command.iter().chain(&full.args).flatten().map(String::as_str),
+            full.command
+                .iter()
+                .chain(&full.args)
+                .flatten()
+                .map(String::as_str),
         );
         let FullContainer {
             name,

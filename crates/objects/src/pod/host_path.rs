@@ -41,6 +41,11 @@ struct FullHostPath {
 
 impl From<FullHostPath> for HostPath {
     fn from(FullHostPath { path, is_system }: FullHostPath) -> Self {
-        Self { is_system: is_system || SYSTEM_DIRECTORIES.iter().any(|one| Path::new(&path).starts_with(one)) }
+        Self {
+            is_system: is_system
+                || SYSTEM_DIRECTORIES
+                    .iter()
+                    .any(|one| Path::new(&path).starts_with(one)),
+        }
     }
 }

@@ -18,10 +18,18 @@ impl Lifecycle {
     /// Returns how the container stops. `serves` is whether it has a port or a readiness probe.
     pub(crate) fn stop(&self, serves: bool) -> pre_stop::Container {
         match self.pre_stop {
-            Some(Hook { sleeps: Some(sleeps) }) => pre_stop::Container { serves, sleeps },
+            Some(Hook {
+                sleeps: Some(sleeps),
+            }) => pre_stop::Container { serves, sleeps },
             // Such a snapshot also omits probes or ports, so the hook is the best evidence that the container serves.
-            Some(Hook { sleeps: None }) => pre_stop::Container { serves: true, sleeps: true },
-            None => pre_stop::Container { serves, sleeps: false },
+            Some(Hook { sleeps: None }) => pre_stop::Container {
+                serves: true,
+                sleeps: true,
+            },
+            None => pre_stop::Container {
+                serves,
+                sleeps: false,
+            },
         }
     }
 }
@@ -58,10 +66,26 @@ struct Exec {
 }
 
 impl From<FullHook> for Hook {
-    fn from(FullHook { sleeps, sleep, exec, http_get, tcp_socket }: FullHook) -> Self {
-        let has_action = sleep.is_some() || exec.is_some() || http_get.is_some() || tcp_socket.is_some();
-        let command = exec.iter().flat_map(|exec| &exec.command).flatten().map(String::as_str);
-        let derived = has_action.then(|| pre_stop::sleeps(sleep.and_then(|sleep| sleep.seconds), command));
-        Self { sleeps: derived.or(sleeps) }
+    fn from(
+        FullHook {
+            sleeps,
+            sleep,
+            exec,
+            http_get,
+            tcp_socket,
+        }: FullHook,
+    ) -> Self {
+        let has_action =
+            sleep.is_some() || exec.is_some() || http_get.is_some() || tcp_socket.is_some();
+        let command = exec
+            .iter()
+            .flat_map(|exec| &exec.command)
+            .flatten()
+            .map(String::as_str);
+        let derived =
+            has_action.then(|| pre_stop::sleeps(sleep.and_then(|sleep| sleep.seconds), command));
+        Self {
+            sleeps: derived.or(sleeps),
+        }
     }
 }

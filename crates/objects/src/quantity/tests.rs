@@ -26,7 +26,10 @@ fn parse_matches_kubernetes() {
         ("1000001n", Some(2)),
         ("1e-3", Some(1)),
         ("0.0001", Some(1)),
-        ("99999999999999999999999999999999999999999999", Some(i64::MAX)),
+        (
+            "99999999999999999999999999999999999999999999",
+            Some(i64::MAX),
+        ),
         ("", None),
         ("m", None),
         (".", None),
@@ -38,7 +41,11 @@ fn parse_matches_kubernetes() {
         ("1e", None),
     ];
     for (text, expected) in table {
-        assert_eq!(Quantity::parse(text).ok().map(Quantity::milli), expected, "{text:?}");
+        assert_eq!(
+            Quantity::parse(text).ok().map(Quantity::milli),
+            expected,
+            "{text:?}"
+        );
     }
 }
 

@@ -2,7 +2,8 @@ use super::*;
 
 /// Returns whether a pod in `shop` refers to the Service `shop/db`.
 fn refers_to_db(found: &[ServiceDigest]) -> bool {
-    found.contains(&ServiceDigest::local("db")) || found.contains(&ServiceDigest::qualified("db", "shop"))
+    found.contains(&ServiceDigest::local("db"))
+        || found.contains(&ServiceDigest::qualified("db", "shop"))
 }
 
 #[test]
@@ -46,7 +47,11 @@ fn variable_refers_to_a_service_only_by_its_whole_host_name() {
         ("NO_PROXY", "localhost,db.shop", false),
     ];
     for (name, value, expected) in table {
-        assert_eq!(refers_to_db(&find([(name, value)].into_iter(), [].into_iter())), expected, "{name}={value}");
+        assert_eq!(
+            refers_to_db(&find([(name, value)].into_iter(), [].into_iter())),
+            expected,
+            "{name}={value}"
+        );
     }
 }
 
@@ -61,6 +66,10 @@ fn flag_applies_only_to_its_own_value() {
         (&["flask", "db", "upgrade"], false),
     ];
     for (arguments, expected) in table {
-        assert_eq!(refers_to_db(&find([].into_iter(), arguments.iter().copied())), expected, "{arguments:?}");
+        assert_eq!(
+            refers_to_db(&find([].into_iter(), arguments.iter().copied())),
+            expected,
+            "{arguments:?}"
+        );
     }
 }

@@ -33,7 +33,14 @@ fn size_and_architecture_follow_from_name() {
     for (name, cpus, gibibytes, gpus, arch) in table {
         assert_eq!(
             (Size::from_name(name), architecture(name)),
-            (Some(Size { cpus, gibibytes, gpus }), Some(arch)),
+            (
+                Some(Size {
+                    cpus,
+                    gibibytes,
+                    gpus
+                }),
+                Some(arch)
+            ),
             "{name}"
         );
     }
@@ -41,8 +48,22 @@ fn size_and_architecture_follow_from_name() {
 
 #[test]
 fn irregular_names_have_no_size() {
-    let aws = ["", "m5.metal", "c4.8xlarge", "p5.48xlarge", "m5.0xlarge", "m5.99999999999xlarge"];
-    let others = ["Standard_E8-4s_v5", "Standard_E64s_v3", "Standard_DS11_v2", "e2-medium", "c-4x-amd64-linux", "cx21"];
+    let aws = [
+        "",
+        "m5.metal",
+        "c4.8xlarge",
+        "p5.48xlarge",
+        "m5.0xlarge",
+        "m5.99999999999xlarge",
+    ];
+    let others = [
+        "Standard_E8-4s_v5",
+        "Standard_E64s_v3",
+        "Standard_DS11_v2",
+        "e2-medium",
+        "c-4x-amd64-linux",
+        "cx21",
+    ];
     for name in aws.into_iter().chain(others) {
         assert_eq!(Size::from_name(name), None, "{name}");
     }
@@ -50,12 +71,22 @@ fn irregular_names_have_no_size() {
 
 #[test]
 fn architecture_is_known_without_a_size() {
-    for (name, arch) in [("p6e-gb200.36xlarge", "arm64"), ("p6-b200.48xlarge", "amd64")] {
-        assert_eq!((Size::from_name(name), architecture(name)), (None, Some(arch)), "{name}");
+    for (name, arch) in [
+        ("p6e-gb200.36xlarge", "arm64"),
+        ("p6-b200.48xlarge", "amd64"),
+    ] {
+        assert_eq!(
+            (Size::from_name(name), architecture(name)),
+            (None, Some(arch)),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn name_without_cpus_or_memory_has_no_size() {
-    assert_eq!(["custom-0-1024", "n2-custom-2-0"].map(Size::from_name), [None, None]);
+    assert_eq!(
+        ["custom-0-1024", "n2-custom-2-0"].map(Size::from_name),
+        [None, None]
+    );
 }

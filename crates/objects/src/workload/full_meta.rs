@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use belay_core::annotations::{
-    ACCEPT_FINDINGS, DEPLOYMENT_REVISION, HANDOVER, KEDA_PAUSED, KEDA_PAUSED_REPLICAS, ROLLOUT_REVISION,
+    ACCEPT_FINDINGS, DEPLOYMENT_REVISION, HANDOVER, KEDA_PAUSED, KEDA_PAUSED_REPLICAS,
+    ROLLOUT_REVISION,
 };
 use belay_core::managers::{ARGO_CD_TRACKING_ID, CONFIG_SYNC, HELM_RELEASE_NAME};
 use jiff::Timestamp;
@@ -34,7 +35,12 @@ const READ_KEYS: [&str; 10] = [
 ];
 
 /// The field managers that apply manifests without server-side apply.
-const APPLIERS: [&str; 4] = ["argocd-controller", "helm", "helm-controller", "kubectl-client-side-apply"];
+const APPLIERS: [&str; 4] = [
+    "argocd-controller",
+    "helm",
+    "helm-controller",
+    "kubectl-client-side-apply",
+];
 
 /// `metadata` as it appears in the API or in a snapshot.
 #[derive(Default, Deserialize)]
@@ -67,7 +73,9 @@ struct ReadAnnotations(BTreeMap<String, String>);
 
 impl<'de> Deserialize<'de> for ReadAnnotations {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(RetainedKeys(&READ_KEYS)).map(Self)
+        deserializer
+            .deserialize_map(RetainedKeys(&READ_KEYS))
+            .map(Self)
     }
 }
 
@@ -85,15 +93,24 @@ impl ManagedFields {
     }
 
     fn is_from_manifest(&self) -> bool {
-        self.is_server_side() || self.manager.as_deref().is_some_and(|name| APPLIERS.contains(&name))
+        self.is_server_side()
+            || self
+                .manager
+                .as_deref()
+                .is_some_and(|name| APPLIERS.contains(&name))
     }
 }
 
 impl FullMeta {
     /// Returns the fields that came from a manifest. Of the annotations, it has only the [`SETTINGS`].
     pub(crate) fn take_applied(&mut self) -> AppliedFields {
-        let appliers = || self.managed_fields.iter().filter(|entry| entry.is_from_manifest());
-        let is_server_side = appliers().any(|entry| entry.fields.spec.contains(&SpecField::Template))
+        let appliers = || {
+            self.managed_fields
+                .iter()
+                .filter(|entry| entry.is_from_manifest())
+        };
+        let is_server_side = appliers()
+            .any(|entry| entry.fields.spec.contains(&SpecField::Template))
             && appliers().all(ManagedFields::is_server_side);
         let mut applied = AppliedFields {
             is_server_side: is_server_side || self.applied_server_side,
@@ -101,18 +118,34 @@ impl FullMeta {
             labels: take(&mut self.applied_labels),
             spec: take(&mut self.applied_fields),
         };
-        let last_applied = self.annotations.0.get(LAST_APPLIED).and_then(|json| serde_json::from_str(json).ok());
-        let managers = self.managed_fields.drain(..).filter(ManagedFields::is_from_manifest).map(|entry| entry.fields);
+        let last_applied = self
+            .annotations
+            .0
+            .get(LAST_APPLIED)
+            .and_then(|json| serde_json::from_str(json).ok());
+        let managers = self
+            .managed_fields
+            .drain(..)
+            .filter(ManagedFields::is_from_manifest)
+            .map(|entry| entry.fields);
         let (complete, partial): (Vec<_>, Vec<_>) =
             managers.partition(|fields| fields.spec.contains(&SpecField::Template));
         // A manager without the pod template applies another manifest, so its fields remain.
-        let (own, foreign) = if complete.is_empty() { (partial, Vec::new()) } else { (complete, partial) };
+        let (own, foreign) = if complete.is_empty() {
+            (partial, Vec::new())
+        } else {
+            (complete, partial)
+        };
         for fields in own {
             applied.union_with(fields);
         }
-        applied.spec.retain(|field| foreign.iter().all(|other| !other.spec.contains(field)));
+        applied
+            .spec
+            .retain(|field| foreign.iter().all(|other| !other.spec.contains(field)));
         applied.union_with(last_applied.unwrap_or_default());
-        applied.annotations.retain(|key| SETTINGS.contains(&&**key) && self.annotations.0.contains_key(key));
+        applied
+            .annotations
+            .retain(|key| SETTINGS.contains(&&**key) && self.annotations.0.contains_key(key));
         applied.labels.retain(|key| self.labels.contains_key(key));
         applied
     }

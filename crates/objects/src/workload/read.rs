@@ -43,15 +43,28 @@ struct Parts {
 
 impl From<HandoverSpec> for Parts {
     fn from(mut spec: HandoverSpec) -> Self {
-        let containers = spec.containers.iter_mut().map(|container| Named { name: take(&mut container.name) });
+        let containers = spec.containers.iter_mut().map(|container| Named {
+            name: take(&mut container.name),
+        });
         let containers = containers.chain(take(&mut spec.init_containers)).collect();
-        let volumes = spec.volumes.iter_mut().map(|volume| Named { name: take(&mut volume.name) }).collect();
-        spec.volumes.retain(|volume| volume.persistent_volume_claim.is_some());
+        let volumes = spec
+            .volumes
+            .iter_mut()
+            .map(|volume| Named {
+                name: take(&mut volume.name),
+            })
+            .collect();
+        spec.volumes
+            .retain(|volume| volume.persistent_volume_claim.is_some());
         let affinity = &mut spec.affinity;
         affinity.node_affinity.preferred.clear();
         affinity.pod_affinity.preferred.clear();
         affinity.pod_anti_affinity = <_>::default();
-        Self { containers, volumes, body: TemplateBody::Handover(Box::new(spec)) }
+        Self {
+            containers,
+            volumes,
+            body: TemplateBody::Handover(Box::new(spec)),
+        }
     }
 }
 
@@ -59,8 +72,18 @@ impl From<PodSpec> for Parts {
     fn from(spec: PodSpec) -> Self {
         let containers = spec.containers.iter().chain(&spec.init_containers);
         Self {
-            containers: containers.map(|container| Named { name: container.name.clone() }).collect(),
-            volumes: spec.volumes.iter().map(|volume| Named { name: volume.name.clone() }).collect(),
+            containers: containers
+                .map(|container| Named {
+                    name: container.name.clone(),
+                })
+                .collect(),
+            volumes: spec
+                .volumes
+                .iter()
+                .map(|volume| Named {
+                    name: volume.name.clone(),
+                })
+                .collect(),
             body: TemplateBody::Pod(Box::new(spec)),
         }
     }
@@ -68,22 +91,40 @@ impl From<PodSpec> for Parts {
 
 impl<S: Into<Parts>> FullTemplate<S> {
     fn into_template(self) -> WorkloadTemplate {
-        let Self { metadata, mut containers, mut volumes, spec } = self;
+        let Self {
+            metadata,
+            mut containers,
+            mut volumes,
+            spec,
+        } = self;
         let mut body = TemplateBody::Omitted;
         if let Some(parts) = spec.map(Into::<Parts>::into) {
             // In a snapshot, the containers in a Deployment's template have no names.
-            if parts.containers.first().is_some_and(|first| !first.name.is_empty()) {
+            if parts
+                .containers
+                .first()
+                .is_some_and(|first| !first.name.is_empty())
+            {
                 (containers, volumes) = (Some(parts.containers), Some(parts.volumes));
             }
             body = parts.body;
         }
-        WorkloadTemplate { metadata: metadata.unwrap_or_default(), containers, volumes, spec: body }
+        WorkloadTemplate {
+            metadata: metadata.unwrap_or_default(),
+            containers,
+            volumes,
+            spec: body,
+        }
     }
 }
 
 impl<S: Into<Parts>> FullWorkload<S> {
     fn into_workload(self) -> Workload {
-        let Self { mut metadata, spec, status } = self;
+        let Self {
+            mut metadata,
+            spec,
+            status,
+        } = self;
         Workload {
             generation: metadata.generation,
             applied: metadata.take_applied(),
@@ -106,7 +147,10 @@ impl<S: Into<Parts>> FullWorkload<S> {
 
 impl Workload {
     /// Reads a workload of this kind.
-    pub(crate) fn read<'de, D: Deserializer<'de>>(kind: RelatedKind, from: D) -> Result<Self, D::Error> {
+    pub(crate) fn read<'de, D: Deserializer<'de>>(
+        kind: RelatedKind,
+        from: D,
+    ) -> Result<Self, D::Error> {
         if matches!(kind, RelatedKind::Deployment | RelatedKind::Rollout) {
             return Ok(FullWorkload::<HandoverSpec>::deserialize(from)?.into_workload());
         }
@@ -119,8 +163,8 @@ impl Workload {
     fn drop_handover_fields(&mut self, kind: RelatedKind) {
         let (spec, status) = (&mut self.spec, take(&mut self.status));
         // After an update is reverted, the revisions are equal, although pods can still be from the reverted template.
-        let has_other_pods =
-            status.current_revision != status.update_revision || status.updated_replicas < status.replicas;
+        let has_other_pods = status.current_revision != status.update_revision
+            || status.updated_replicas < status.replicas;
         let is_updating = !status.update_revision.is_empty() && has_other_pods;
         self.generation = None;
         if kind == RelatedKind::StatefulSet {
@@ -129,9 +173,15 @@ impl Workload {
             spec.selector = <_>::default();
         }
         if kind == RelatedKind::ReplicaSet {
-            let metadata = WorkloadTemplateMeta { labels: <_>::default(), ..take(&mut spec.template.metadata) };
-            spec.template =
-                WorkloadTemplate { metadata, spec: take(&mut spec.template.spec), ..WorkloadTemplate::default() };
+            let metadata = WorkloadTemplateMeta {
+                labels: <_>::default(),
+                ..take(&mut spec.template.metadata)
+            };
+            spec.template = WorkloadTemplate {
+                metadata,
+                spec: take(&mut spec.template.spec),
+                ..WorkloadTemplate::default()
+            };
             self.status.conditions = status.conditions;
         } else if kind == RelatedKind::StatefulSet && is_updating {
             self.status.update_revision = status.update_revision;
@@ -152,7 +202,11 @@ impl<'de> Deserialize<'de> for Workload {
         }
         let object = Value::deserialize(deserializer)?;
         let WithStatus { status } = WithStatus::deserialize(&object).map_err(D::Error::custom)?;
-        let kind = if status.update_revision.is_empty() { RelatedKind::Deployment } else { RelatedKind::StatefulSet };
+        let kind = if status.update_revision.is_empty() {
+            RelatedKind::Deployment
+        } else {
+            RelatedKind::StatefulSet
+        };
         Self::read(kind, &object).map_err(D::Error::custom)
     }
 }

@@ -29,7 +29,9 @@ pub struct WorkloadTemplate {
 impl WorkloadTemplate {
     /// Returns the complete pod spec, if it is known.
     pub fn pod_spec(&self) -> Option<&PodSpec> {
-        let TemplateBody::Pod(spec) = &self.spec else { return None };
+        let TemplateBody::Pod(spec) = &self.spec else {
+            return None;
+        };
         (!spec.containers.is_empty()).then_some(spec)
     }
 
@@ -59,10 +61,18 @@ pub struct Named {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WorkloadTemplateMeta {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub labels: BTreeMap<String, String>,
     /// Only [`RESTART`], and the keys that affect an eviction or its findings.
-    #[serde(default, deserialize_with = "retained_annotations", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "retained_annotations",
+        skip_serializing_if = "is_default"
+    )]
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -70,14 +80,20 @@ impl WorkloadTemplateMeta {
     pub const RETAINED_KEYS: [&str; 4] = [RESTART, ACCEPT_FINDINGS, DO_NOT_DISRUPT, SAFE_TO_EVICT];
 }
 
-fn retained_annotations<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
+fn retained_annotations<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, String>, D::Error> {
     struct Retained(BTreeMap<String, String>);
     impl<'de> Deserialize<'de> for Retained {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            deserializer.deserialize_map(RetainedKeys(&WorkloadTemplateMeta::RETAINED_KEYS)).map(Self)
+            deserializer
+                .deserialize_map(RetainedKeys(&WorkloadTemplateMeta::RETAINED_KEYS))
+                .map(Self)
         }
     }
-    Ok(Option::<Retained>::deserialize(deserializer)?.map(|retained| retained.0).unwrap_or_default())
+    Ok(Option::<Retained>::deserialize(deserializer)?
+        .map(|retained| retained.0)
+        .unwrap_or_default())
 }
 
 /// What is retained of a template's `spec`.
@@ -97,23 +113,55 @@ pub enum TemplateBody {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverSpec {
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub node_selector: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub affinity: Affinity,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub tolerations: Vec<Toleration>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub topology_spread_constraints: Vec<SpreadConstraint>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub containers: Vec<TemplateContainer>,
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
     pub(super) init_containers: Vec<Named>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub volumes: Vec<TemplateVolume>,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub readiness_gates: Vec<Present>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub termination_grace_period_seconds: Option<i64>,
@@ -123,14 +171,17 @@ impl HandoverSpec {
     /// Returns whether a serving container can stop as soon as the pod is deleted.
     pub fn lacks_pre_stop_delay(&self) -> bool {
         let containers = self.containers.iter();
-        pre_stop::lacks_delay(
-            containers.map(|it| it.lifecycle.stop(!it.ports.is_empty() || it.readiness_probe.is_some())),
-        )
+        pre_stop::lacks_delay(containers.map(|it| {
+            it.lifecycle
+                .stop(!it.ports.is_empty() || it.readiness_probe.is_some())
+        }))
     }
 
     /// Returns the names of the PersistentVolumeClaims that the pod mounts.
     pub fn claims(&self) -> impl Iterator<Item = &str> {
-        self.volumes.iter().filter_map(|volume| Some(&*volume.persistent_volume_claim.as_ref()?.claim_name))
+        self.volumes
+            .iter()
+            .filter_map(|volume| Some(&*volume.persistent_volume_claim.as_ref()?.claim_name))
     }
 }
 
@@ -140,9 +191,17 @@ pub struct TemplateContainer {
     /// Reading moves it to [`WorkloadTemplate::containers`].
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
     pub(super) name: String,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub lifecycle: Lifecycle,
-    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    #[serde(
+        default,
+        deserialize_with = "or_default",
+        skip_serializing_if = "is_default"
+    )]
     pub ports: Vec<Present>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub readiness_probe: Option<Probe>,

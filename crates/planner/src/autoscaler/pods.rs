@@ -21,36 +21,66 @@ impl<'a> PodRules<'a> {
     }
 
     pub(super) fn exhausted_budget(&self, pod: &Pod) -> Option<&'a PodBudget> {
-        self.cluster.pod_budgets.selecting(pod.shape).find(|budget| budget.status.is_exhausted)
+        self.cluster
+            .pod_budgets
+            .selecting(pod.shape)
+            .find(|budget| budget.status.is_exhausted)
     }
 
     /// Returns why a pod blocks scale-down, and the fix if there is one.
-    pub(super) fn describe(&self, id: PodId, blocker: Blocker, settings: &Settings) -> (String, Option<String>) {
+    pub(super) fn describe(
+        &self,
+        id: PodId,
+        blocker: Blocker,
+        settings: &Settings,
+    ) -> (String, Option<String>) {
         let (cluster, pod) = (self.cluster, &self.cluster.pods[id]);
         let kind = cluster.text(pod.drain.controller_kind);
         let (problem, fix) = match blocker {
             Blocker::ControllerNotFound => (
-                format!("has a custom {kind} as its controller, which Cluster Autoscaler mistakes for a deleted one"),
-                flags::advice(cluster.autoscaler.host, "skip-nodes-with-custom-controller-pods", "false"),
+                format!(
+                    "has a custom {kind} as its controller, which Cluster Autoscaler mistakes for a deleted one"
+                ),
+                flags::advice(
+                    cluster.autoscaler.host,
+                    "skip-nodes-with-custom-controller-pods",
+                    "false",
+                ),
             ),
-            Blocker::OnCompletion => ("has safe-to-evict: \"on-completion\" and has not finished".to_owned(), None),
+            Blocker::OnCompletion => (
+                "has safe-to-evict: \"on-completion\" and has not finished".to_owned(),
+                None,
+            ),
             Blocker::NotReplicated if kind.is_empty() => (
                 "has no controller to recreate it".to_owned(),
-                Some(format!("Run the pod in a Deployment or Job, or set {SAFE_TO_EVICT}: \"true\" if it can be lost")),
+                Some(format!(
+                    "Run the pod in a Deployment or Job, or set {SAFE_TO_EVICT}: \"true\" if it can be lost"
+                )),
             ),
             Blocker::NotReplicated => {
-                let flag = ", or --skip-nodes-with-custom-controller-pods=false on Cluster Autoscaler";
-                let flag = if cluster.autoscaler.host == Host::User { flag } else { "" };
+                let flag =
+                    ", or --skip-nodes-with-custom-controller-pods=false on Cluster Autoscaler";
+                let flag = if cluster.autoscaler.host == Host::User {
+                    flag
+                } else {
+                    ""
+                };
                 (
                     format!("has a controller of the custom kind {kind}"),
-                    Some(format!("Set {SAFE_TO_EVICT}: \"true\" on the pod through its {kind}{flag}")),
+                    Some(format!(
+                        "Set {SAFE_TO_EVICT}: \"true\" on the pod through its {kind}{flag}"
+                    )),
                 )
             }
             Blocker::SystemPod => {
-                let age_limit =
-                    settings.system_pod_timeout.map(|timeout| format!(", and blocks until it is {timeout:#} old"));
+                let age_limit = settings
+                    .system_pod_timeout
+                    .map(|timeout| format!(", and blocks until it is {timeout:#} old"));
                 (
-                    format!("is a kube-system pod without a PodDisruptionBudget{}", age_limit.unwrap_or_default()),
+                    format!(
+                        "is a kube-system pod without a PodDisruptionBudget{}",
+                        age_limit.unwrap_or_default()
+                    ),
                     Some("Add a PodDisruptionBudget with maxUnavailable: 1 for the pod".to_owned()),
                 )
             }
@@ -79,11 +109,20 @@ impl<'a> PodRules<'a> {
 
     fn describe_budget(&self, pod: &Pod) -> (String, Option<String>) {
         let (cluster, budget) = (self.cluster, self.exhausted_budget(pod));
-        let (namespace, name) = (cluster.text(pod.namespace), budget.map_or(Name::NONE, |budget| budget.name));
-        let (name, cause) = (cluster.text(name), budget.and_then(|budget| budget.cause.as_ref()));
-        let because = cause.map(|cause| format!(": {}", cause.because)).unwrap_or_default();
-        let problem =
-            format!("is selected by PodDisruptionBudget {namespace}/{name}, which allows no disruption{because}");
+        let (namespace, name) = (
+            cluster.text(pod.namespace),
+            budget.map_or(Name::NONE, |budget| budget.name),
+        );
+        let (name, cause) = (
+            cluster.text(name),
+            budget.and_then(|budget| budget.cause.as_ref()),
+        );
+        let because = cause
+            .map(|cause| format!(": {}", cause.because))
+            .unwrap_or_default();
+        let problem = format!(
+            "is selected by PodDisruptionBudget {namespace}/{name}, which allows no disruption{because}"
+        );
         (problem, cause.map(|cause| cause.fix.clone()))
     }
 }

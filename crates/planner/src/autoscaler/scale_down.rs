@@ -21,12 +21,28 @@ use super::utilization::Utilization;
 
 const NAME: &str = "ClusterAutoscaler";
 
-fn keeps(reason: &'static str, message: impl Into<String>, fix: Option<String>) -> AutoscalerVerdict {
-    AutoscalerVerdict { name: NAME, removes: false, reason: Some(reason), message: message.into(), fix }
+fn keeps(
+    reason: &'static str,
+    message: impl Into<String>,
+    fix: Option<String>,
+) -> AutoscalerVerdict {
+    AutoscalerVerdict {
+        name: NAME,
+        removes: false,
+        reason: Some(reason),
+        message: message.into(),
+        fix,
+    }
 }
 
 fn removes(message: impl Into<String>) -> AutoscalerVerdict {
-    AutoscalerVerdict { name: NAME, removes: true, reason: None, message: message.into(), fix: None }
+    AutoscalerVerdict {
+        name: NAME,
+        removes: true,
+        reason: None,
+        message: message.into(),
+        fix: None,
+    }
 }
 
 fn min_size_reached(size: &MinSize) -> AutoscalerVerdict {
@@ -65,8 +81,9 @@ pub(super) fn verdicts(
     let settings = cluster.autoscaler.settings();
     let mut planner = Planner::new(cluster, &settings);
     let nodes = cluster.autoscaler.nodes.iter();
-    let mut candidates: Vec<Candidate<'_>> =
-        nodes.map(|(id, scaled)| planner.candidate(*id, *scaled, &settings)).collect();
+    let mut candidates: Vec<Candidate<'_>> = nodes
+        .map(|(id, scaled)| planner.candidate(*id, *scaled, &settings))
+        .collect();
     // Cluster Autoscaler removes empty nodes first. Its order is otherwise arbitrary, so assume the target's choice, and
     // then the least utilized. Pods are placed on the first node that fits, so starting with the last node avoids moving
     // them repeatedly.
@@ -89,7 +106,8 @@ pub(super) fn verdicts(
 
 impl<'a> Planner<'a> {
     fn new(cluster: &'a Cluster, settings: &Settings) -> Self {
-        let is_expendable = |pod: &PodId| cluster.pods[*pod].priority < settings.drainability.expendable_below;
+        let is_expendable =
+            |pod: &PodId| cluster.pods[*pod].priority < settings.drainability.expendable_below;
         let mut min_sizes: HashMap<NodeId, Vec<usize>> = HashMap::new();
         for (index, size) in cluster.min_sizes.iter().enumerate() {
             for node in &size.nodes {
@@ -101,21 +119,41 @@ impl<'a> Planner<'a> {
             rules: PodRules::new(cluster),
             simulation: ScaleDown::new(cluster, cluster.pods.ids().filter(is_expendable)),
             min_sizes,
-            remaining: cluster.min_sizes.iter().map(|size| size.nodes.len()).collect(),
+            remaining: cluster
+                .min_sizes
+                .iter()
+                .map(|size| size.nodes.len())
+                .collect(),
         }
     }
 
     fn candidate(&self, id: NodeId, scaled: ScaledNode, settings: &'a Settings) -> Candidate<'a> {
         let pods = self.cluster.nodes[id].pods.iter();
-        let pods: Vec<_> = pods.map(|pod| (*pod, self.cluster.drainability(*pod, &settings.drainability))).collect();
+        let pods: Vec<_> = pods
+            .map(|pod| {
+                (
+                    *pod,
+                    self.cluster.drainability(*pod, &settings.drainability),
+                )
+            })
+            .collect();
         let moving = pods.iter().filter(|(pod, drainability)| {
             use Drainability::{Blocked, Evictable, OldSystemPod, SafeToEvict};
-            matches!(drainability, Blocked(_) | Evictable | OldSystemPod | SafeToEvict)
-                && self.cluster.pods[*pod].is_movable
+            matches!(
+                drainability,
+                Blocked(_) | Evictable | OldSystemPod | SafeToEvict
+            ) && self.cluster.pods[*pod].is_movable
         });
         let moving = moving.map(|(pod, _)| *pod).collect();
         let utilization = Utilization::of(self.cluster, id, &pods, settings);
-        Candidate { id, scaled, settings, pods, moving, utilization }
+        Candidate {
+            id,
+            scaled,
+            settings,
+            pods,
+            moving,
+            utilization,
+        }
     }
 
     /// Applies the conditions that do not depend on individual pods.
@@ -127,19 +165,26 @@ impl<'a> Planner<'a> {
         }
         if !settings.is_scale_down_enabled {
             let fix = "Remove --scale-down-enabled=false from Cluster Autoscaler".to_owned();
-            return Some(keeps("ScaleDownDisabled", "scale-down is disabled (--scale-down-enabled=false)", Some(fix)));
+            return Some(keeps(
+                "ScaleDownDisabled",
+                "scale-down is disabled (--scale-down-enabled=false)",
+                Some(fix),
+            ));
         }
         match candidate.scaled.membership {
             Membership::NotListed => {
                 let group = node.pool.map_or("", |pool| cluster.pool_name(pool));
-                let message = format!("Cluster Autoscaler's status does not list node group {group}");
+                let message =
+                    format!("Cluster Autoscaler's status does not list node group {group}");
                 return Some(keeps(
                     "NotAutoscaled",
                     message,
                     Some(format!("Enable autoscaling for node group {group}")),
                 ));
             }
-            Membership::Listed(index) if cluster.min_sizes[index].nodes.len() <= cluster.min_sizes[index].min => {
+            Membership::Listed(index)
+                if cluster.min_sizes[index].nodes.len() <= cluster.min_sizes[index].min =>
+            {
                 return Some(min_size_reached(&cluster.min_sizes[index]));
             }
             Membership::Listed(_) | Membership::Unknown => {}
@@ -151,14 +196,22 @@ impl<'a> Planner<'a> {
         }
         if !node.is_ready && !settings.removes_unready_nodes {
             let message = "the node is not ready, and scale-down of unready nodes is disabled";
-            let fix = "Remove --scale-down-unready-enabled=false from Cluster Autoscaler".to_owned();
+            let fix =
+                "Remove --scale-down-unready-enabled=false from Cluster Autoscaler".to_owned();
             return Some(keeps("ScaleDownUnreadyDisabled", message, Some(fix)));
         }
-        candidate.utilization.is_above_threshold(settings).then(|| self.not_underutilized(candidate))
+        candidate
+            .utilization
+            .is_above_threshold(settings)
+            .then(|| self.not_underutilized(candidate))
     }
 
     fn not_underutilized(&self, candidate: &Candidate<'_>) -> AutoscalerVerdict {
-        let Candidate { settings, utilization, .. } = candidate;
+        let Candidate {
+            settings,
+            utilization,
+            ..
+        } = candidate;
         let (flag, threshold) = utilization.threshold(settings);
         // Rounding up keeps the percentage above the threshold. The offset compensates for floating-point error.
         let percent = (utilization.ratio * 100.0 - 1e-9).ceil();
@@ -169,32 +222,52 @@ impl<'a> Planner<'a> {
         } else {
             format!("--{flag}={threshold}")
         };
-        let message = format!("{percent}% of the node's {resource} is requested, which is above {limit}");
-        let fix = flags::advice(host, flag, &(percent / 100.0).to_string()).filter(|_| percent < 100.0);
-        let ignoring = Settings { ignores_daemon_sets: true, ..**settings };
-        if !Utilization::of(self.cluster, candidate.id, &candidate.pods, &ignoring).is_above_threshold(settings) {
+        let message =
+            format!("{percent}% of the node's {resource} is requested, which is above {limit}");
+        let fix =
+            flags::advice(host, flag, &(percent / 100.0).to_string()).filter(|_| percent < 100.0);
+        let ignoring = Settings {
+            ignores_daemon_sets: true,
+            ..**settings
+        };
+        if !Utilization::of(self.cluster, candidate.id, &candidate.pods, &ignoring)
+            .is_above_threshold(settings)
+        {
             let fix = flags::advice(host, IGNORE_DAEMON_SETS, "true").or(fix);
-            return keeps("NotUnderutilized", format!("{message} only because of DaemonSet pods"), fix);
+            return keeps(
+                "NotUnderutilized",
+                format!("{message} only because of DaemonSet pods"),
+                fix,
+            );
         }
         keeps("NotUnderutilized", message, fix)
     }
 
     fn blocking_pod(&mut self, candidate: &Candidate<'_>) -> Option<AutoscalerVerdict> {
         let cluster = self.cluster;
-        let blockers = candidate.pods.iter().filter_map(|(pod, drainability)| match drainability {
-            Drainability::Blocked(blocker) => Some((*pod, *blocker)),
-            _ => None,
-        });
+        let blockers = candidate
+            .pods
+            .iter()
+            .filter_map(|(pod, drainability)| match drainability {
+                Drainability::Blocked(blocker) => Some((*pod, *blocker)),
+                _ => None,
+            });
         let blockers: Vec<(PodId, Blocker)> = blockers.collect();
         let lacks_only_hint = |(pod, blocker): &(PodId, Blocker)| {
             let pod = &cluster.pods[*pod];
-            matches!(blocker, Blocker::NotReplicated | Blocker::LocalStorage | Blocker::SystemPod)
-                && pod.drain.safe_to_evict.is_none()
+            matches!(
+                blocker,
+                Blocker::NotReplicated | Blocker::LocalStorage | Blocker::SystemPod
+            ) && pod.drain.safe_to_evict.is_none()
                 && self.rules.exhausted_budget(pod).is_none()
         };
         // Report a pod that a hint cannot unblock, if there is one.
-        let first = blockers.iter().min_by_key(|one| (lacks_only_hint(one), cluster.pod_name(one.0)))?;
-        let (mut message, mut fix) = self.rules.describe(first.0, first.1, &candidate.settings.drainability);
+        let first = blockers
+            .iter()
+            .min_by_key(|one| (lacks_only_hint(one), cluster.pod_name(one.0)))?;
+        let (mut message, mut fix) =
+            self.rules
+                .describe(first.0, first.1, &candidate.settings.drainability);
         match blockers.len() - 1 {
             0 => {}
             1 => message += "; 1 more pod also blocks scale-down",
@@ -224,19 +297,32 @@ impl<'a> Planner<'a> {
         let cluster = self.cluster;
         let budgets = |pod: &PodId| Some((*pod, cluster.pods[*pod].blocked_by.as_ref()?.len()));
         let (message, fix) = match candidate.moving.iter().find_map(budgets)? {
-            (pod, 1) => self.rules.describe(pod, Blocker::Budget, &candidate.settings.drainability),
+            (pod, 1) => self
+                .rules
+                .describe(pod, Blocker::Budget, &candidate.settings.drainability),
             (pod, count) => (
-                format!("pod {} is selected by {count} PodDisruptionBudgets", cluster.pod_name(pod)),
+                format!(
+                    "pod {} is selected by {count} PodDisruptionBudgets",
+                    cluster.pod_name(pod)
+                ),
                 Some("Let only one PodDisruptionBudget select the pod".to_owned()),
             ),
         };
-        Some(keeps(Blocker::Budget.name(), format!("the drain fails on every attempt, because {message}"), fix))
+        Some(keeps(
+            Blocker::Budget.name(),
+            format!("the drain fails on every attempt, because {message}"),
+            fix,
+        ))
     }
 
     /// Returns a minimum size that the removals so far have reached.
     fn reached_min_size(&self, node: NodeId) -> Option<&'a MinSize> {
         let sizes = &self.cluster.min_sizes;
-        let index = self.min_sizes.get(&node)?.iter().find(|index| self.remaining[**index] <= sizes[**index].min)?;
+        let index = self
+            .min_sizes
+            .get(&node)?
+            .iter()
+            .find(|index| self.remaining[**index] <= sizes[**index].min)?;
         Some(&sizes[*index])
     }
 
@@ -252,11 +338,19 @@ impl<'a> Planner<'a> {
         if let Err(Stranded { pod, explanation }) = self.simulation.remove(id, &candidate.moving) {
             let origin = match cluster.pods[pod].node {
                 Some(node) if node == id => String::new(),
-                Some(node) => format!(", which moves here when node {} is removed,", cluster.node_name(node)),
+                Some(node) => format!(
+                    ", which moves here when node {} is removed,",
+                    cluster.node_name(node)
+                ),
                 None => ", which is pending,".to_owned(),
             };
-            let explanation = explanation.map(|text| format!(": {text}")).unwrap_or_default();
-            let message = format!("pod {}{origin} fits on no other remaining node{explanation}", cluster.pod_name(pod));
+            let explanation = explanation
+                .map(|text| format!(": {text}"))
+                .unwrap_or_default();
+            let message = format!(
+                "pod {}{origin} fits on no other remaining node{explanation}",
+                cluster.pod_name(pod)
+            );
             return keeps("NoPlaceToMovePods", message, None);
         }
         for index in self.min_sizes.get(&id).into_iter().flatten() {
@@ -264,9 +358,15 @@ impl<'a> Planner<'a> {
         }
         let settings = candidate.settings;
         let mut message = if cluster.nodes[id].is_ready {
-            format!("the node is removed after it has been unneeded for {:#}", settings.unneeded_time)
+            format!(
+                "the node is removed after it has been unneeded for {:#}",
+                settings.unneeded_time
+            )
         } else {
-            format!("the node is not ready, and is removed after it has been unneeded for {:#}", settings.unready_time)
+            format!(
+                "the node is not ready, and is removed after it has been unneeded for {:#}",
+                settings.unready_time
+            )
         };
         if candidate.scaled.membership == Membership::Unknown {
             message += ", unless its group is at its minimum size";

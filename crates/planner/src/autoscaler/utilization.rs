@@ -10,7 +10,12 @@ use belay_simulate::model::{Cluster, Resource};
 use super::flags::{GPU_THRESHOLD, THRESHOLD};
 
 /// On a node with one of these resources, only that resource counts.
-const GPU_RESOURCES: [&str; 4] = [GPU, "amd.com/gpu", "habana.ai/gaudi", "microsoft.com/directx"];
+const GPU_RESOURCES: [&str; 4] = [
+    GPU,
+    "amd.com/gpu",
+    "habana.ai/gaudi",
+    "microsoft.com/directx",
+];
 
 /// A node's most requested resource.
 #[derive(Clone, Copy, Debug)]
@@ -22,26 +27,46 @@ pub(super) struct Utilization<'a> {
 }
 
 impl<'a> Utilization<'a> {
-    pub(super) fn of(cluster: &'a Cluster, node: NodeId, pods: &[(PodId, Drainability)], settings: &Settings) -> Self {
+    pub(super) fn of(
+        cluster: &'a Cluster,
+        node: NodeId,
+        pods: &[(PodId, Drainability)],
+        settings: &Settings,
+    ) -> Self {
         let allocatable = &cluster.allocatables[node];
         let name = |index: usize| cluster.text(cluster.resources[index]);
-        let is_advertised =
-            |index: usize| allocatable[index] > 0 && !is_class_backed(allocatable, Resource(index as u16));
-        let gpu = (0..allocatable.len()).find(|index| is_advertised(*index) && GPU_RESOURCES.contains(&name(*index)));
+        let is_advertised = |index: usize| {
+            allocatable[index] > 0 && !is_class_backed(allocatable, Resource(index as u16))
+        };
+        let gpu = (0..allocatable.len())
+            .find(|index| is_advertised(*index) && GPU_RESOURCES.contains(&name(*index)));
         // On a node with ResourceSlices, only devices count.
-        if let Some(pool) =
-            cluster.autoscaler.device_pools.get(&node).filter(|_| gpu.is_none() && settings.counts_devices)
+        if let Some(pool) = cluster
+            .autoscaler
+            .device_pools
+            .get(&node)
+            .filter(|_| gpu.is_none() && settings.counts_devices)
         {
-            return Self { resource: &pool.driver, ratio: pool.utilization, is_gpu: pool.driver == "gpu.nvidia.com" };
+            return Self {
+                resource: &pool.driver,
+                ratio: pool.utilization,
+                is_gpu: pool.driver == "gpu.nvidia.com",
+            };
         }
         let of_resource = |index: usize| {
             let (mut requested, mut available) = (0_i64, allocatable[index]);
             for (pod, drainability) in pods {
                 let pod = &cluster.pods[*pod];
-                let request = cluster.shape(pod).requests.iter().find(|(resource, _)| usize::from(resource.0) == index);
+                let request = cluster
+                    .shape(pod)
+                    .requests
+                    .iter()
+                    .find(|(resource, _)| usize::from(resource.0) == index);
                 let amount = request.map_or(0, |(_, amount)| *amount);
                 match drainability {
-                    Drainability::Finished | Drainability::Expendable | Drainability::LongTerminating => {}
+                    Drainability::Finished
+                    | Drainability::Expendable
+                    | Drainability::LongTerminating => {}
                     _ if (pod.drain.is_daemon && settings.ignores_daemon_sets)
                         || (pod.drain.is_mirror && settings.ignores_mirror_pods) =>
                     {
@@ -50,16 +75,28 @@ impl<'a> Utilization<'a> {
                     _ => requested = requested.saturating_add(amount),
                 }
             }
-            Self { resource: name(index), ratio: requested as f64 / available.max(1) as f64, is_gpu: gpu.is_some() }
+            Self {
+                resource: name(index),
+                ratio: requested as f64 / available.max(1) as f64,
+                is_gpu: gpu.is_some(),
+            }
         };
         // Resources 0 and 1 are CPU and memory.
         let [first, second] = gpu.map_or([0, 1], |gpu| [gpu, gpu]).map(of_resource);
-        if first.ratio >= second.ratio { first } else { second }
+        if first.ratio >= second.ratio {
+            first
+        } else {
+            second
+        }
     }
 
     /// Returns the name and value of the threshold flag that applies.
     pub(super) fn threshold(&self, settings: &Settings) -> (&'static str, f64) {
-        if self.is_gpu { (GPU_THRESHOLD, settings.gpu_threshold) } else { (THRESHOLD, settings.threshold) }
+        if self.is_gpu {
+            (GPU_THRESHOLD, settings.gpu_threshold)
+        } else {
+            (THRESHOLD, settings.threshold)
+        }
     }
 
     pub(super) fn is_above_threshold(&self, settings: &Settings) -> bool {

@@ -20,11 +20,20 @@ pub(crate) struct Blocker {
 
 impl Blocker {
     pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, object: None, message: message.into(), fix: None, until: None }
+        Self {
+            reason,
+            object: None,
+            message: message.into(),
+            fix: None,
+            until: None,
+        }
     }
 
     pub(super) fn by(self, object: BlockingObject) -> Self {
-        Self { object: Some(object), ..self }
+        Self {
+            object: Some(object),
+            ..self
+        }
     }
 
     pub(super) fn fix(self, change: impl Into<String>) -> Self {
@@ -32,15 +41,24 @@ impl Blocker {
     }
 
     pub(super) fn optional_fix(self, change: Option<String>) -> Self {
-        Self { fix: change.map(Fix::Change), ..self }
+        Self {
+            fix: change.map(Fix::Change),
+            ..self
+        }
     }
 
     pub(super) fn repair(self, repair: impl Into<String>) -> Self {
-        Self { fix: Some(Fix::Repair(repair.into())), ..self }
+        Self {
+            fix: Some(Fix::Repair(repair.into())),
+            ..self
+        }
     }
 
     pub(super) fn until(self, time: Timestamp) -> Self {
-        Self { until: Some(time), ..self }
+        Self {
+            until: Some(time),
+            ..self
+        }
     }
 
     pub(crate) fn without_fix(self) -> Self {
@@ -49,13 +67,19 @@ impl Blocker {
 
     /// States that the blocker only applies after `event`, such as `the last step`.
     pub(crate) fn after(self, event: &str) -> Self {
-        Self { message: format!("after {event}, {}", self.message), ..self }
+        Self {
+            message: format!("after {event}, {}", self.message),
+            ..self
+        }
     }
 
     /// Returns whether the blocker is a rule about the node or its pods that only Belay has.
     pub(crate) fn is_unknown_to_karpenter(&self) -> bool {
         use Reason::{Dedicated, NotRecreated, ReplacementRejected, TemplateChanged};
-        matches!(self.reason, Dedicated | NotRecreated | ReplacementRejected | TemplateChanged)
+        matches!(
+            self.reason,
+            Dedicated | NotRecreated | ReplacementRejected | TemplateChanged
+        )
     }
 
     /// Returns whether the blocker is a disruption budget or a minimum size.

@@ -27,12 +27,25 @@ pub(crate) fn diagnosis(
     let cluster = context.cluster;
     if cluster.nodes.is_empty() {
         let is_known = cluster.read_kinds.contains(&Kind::Node) || cluster.read_kinds.is_empty();
-        return vec![if is_known { "The cluster has no nodes." } else { "The input contains no nodes." }.to_owned()];
+        return vec![
+            if is_known {
+                "The cluster has no nodes."
+            } else {
+                "The input contains no nodes."
+            }
+            .to_owned(),
+        ];
     }
     if !cluster.read_kinds.contains(&Kind::Pod) {
         return vec!["The input contains no pods, so no node can be evaluated.".to_owned()];
     }
-    let mut sentences = assess(cluster, Answer::Plan { evicts_pods: !commands.is_empty() }).gaps;
+    let mut sentences = assess(
+        cluster,
+        Answer::Plan {
+            evicts_pods: !commands.is_empty(),
+        },
+    )
+    .gaps;
     sentences.extend(caveats::unowned_pods(context, commands));
     sentences.extend(caveats::unmatched_options(cluster, context.options));
     sentences.extend(excluded::few_candidates(context, &candidates.excluded));
@@ -66,9 +79,20 @@ fn karpenter_failure_sentences(failures: KarpenterFailures) -> impl Iterator<Ite
             "Pods or budgets changed during its 15-second validation. Increase consolidateAfter to skip nodes whose \
              pods change often",
         ),
-        (failures.failed_launches, "gave up waiting for", "replacement node", "Check Karpenter's log for the cause"),
+        (
+            failures.failed_launches,
+            "gave up waiting for",
+            "replacement node",
+            "Check Karpenter's log for the cause",
+        ),
     ];
-    table.into_iter().filter(|(count, ..)| *count > 0).map(|(count, verb, noun, advice)| {
-        format!("Since it started, Karpenter {verb} {}. {advice}.", counted(count as usize, noun))
-    })
+    table
+        .into_iter()
+        .filter(|(count, ..)| *count > 0)
+        .map(|(count, verb, noun, advice)| {
+            format!(
+                "Since it started, Karpenter {verb} {}. {advice}.",
+                counted(count as usize, noun)
+            )
+        })
 }

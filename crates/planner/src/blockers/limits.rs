@@ -8,8 +8,14 @@ use crate::budget::Limit;
 use crate::context::PlanContext;
 
 /// Returns the first limit that allows no removal, among those that apply to these candidates.
-pub(super) fn first_exhausted<'a>(context: &'a PlanContext<'_>, set: &[usize]) -> Option<&'a Limit> {
-    context.limits_for(set).into_iter().find(|limit| limit.left == 0)
+pub(super) fn first_exhausted<'a>(
+    context: &'a PlanContext<'_>,
+    set: &[usize],
+) -> Option<&'a Limit> {
+    context
+        .limits_for(set)
+        .into_iter()
+        .find(|limit| limit.left == 0)
 }
 
 /// Describes a limit that allows no removal.
@@ -22,7 +28,9 @@ pub(super) fn exhausted(cluster: &Cluster, limit: &Limit) -> Blocker {
 /// Describes a limit that stops the autoscaler from removing empty nodes now.
 pub(super) fn exhausted_for_empty_nodes(cluster: &Cluster, limit: &Limit) -> Blocker {
     blocker(cluster, limit, |pool, because| {
-        format!("the disruption budgets of NodePool {pool} block removal of empty nodes ({because})")
+        format!(
+            "the disruption budgets of NodePool {pool} block removal of empty nodes ({because})"
+        )
     })
 }
 
@@ -30,8 +38,10 @@ pub(super) fn exhausted_for_empty_nodes(cluster: &Cluster, limit: &Limit) -> Blo
 pub(super) fn freeze(cluster: &Cluster, limit: &Limit) -> Option<Blocker> {
     let until = limit.opens_at?;
     Some(
-        blocker(cluster, limit, |pool, because| format!("NodePool {pool} allows no removal now: {because}"))
-            .until(until),
+        blocker(cluster, limit, |pool, because| {
+            format!("NodePool {pool} allows no removal now: {because}")
+        })
+        .until(until),
     )
 }
 
@@ -39,8 +49,11 @@ fn blocker(cluster: &Cluster, limit: &Limit, message: fn(&str, &str) -> String) 
     let pool = cluster.pool_name(limit.pool);
     let blocker = match limit.min_size(cluster) {
         Some(size) => Blocker::new(Reason::MinSize, &size.message).optional_fix(size.fix.clone()),
-        None => Blocker::new(Reason::DisruptionBudget, message(pool, &limit.because(cluster)))
-            .optional_fix(limit.fix(cluster)),
+        None => Blocker::new(
+            Reason::DisruptionBudget,
+            message(pool, &limit.because(cluster)),
+        )
+        .optional_fix(limit.fix(cluster)),
     };
     blocker.by(BlockingObject::PoolBudget(pool.to_owned()))
 }
@@ -49,19 +62,31 @@ fn blocker(cluster: &Cluster, limit: &Limit, message: fn(&str, &str) -> String) 
 pub(super) fn too_small(cluster: &Cluster, limit: &Limit, affected: &str) -> String {
     let advice = match limit.fix(cluster) {
         Some(fix) => format!(" {fix}."),
-        None if limit.left == 1 => " Nodes can only be merged while the budgets allow at least 2 removals.".to_owned(),
+        None if limit.left == 1 => {
+            " Nodes can only be merged while the budgets allow at least 2 removals.".to_owned()
+        }
         None => String::new(),
     };
     format!(
         "The disruption budgets of pool {} allow {}: {}. This affects {affected}.{advice}",
         cluster.pool_name(limit.pool),
-        if limit.left == 0 { "no removals now" } else { "only one removal at a time" },
+        if limit.left == 0 {
+            "no removals now"
+        } else {
+            "only one removal at a time"
+        },
         limit.because(cluster),
     )
 }
 
 /// Explains how each limit was computed, after the name of its pool.
 pub(crate) fn explain_by_pool(cluster: &Cluster, limits: &[&Limit]) -> String {
-    let explain = |limit: &&Limit| format!("{}: {}", cluster.pool_name(limit.pool), limit.because(cluster));
+    let explain = |limit: &&Limit| {
+        format!(
+            "{}: {}",
+            cluster.pool_name(limit.pool),
+            limit.because(cluster)
+        )
+    };
     limits.iter().map(explain).collect::<Vec<_>>().join("; ")
 }

@@ -37,10 +37,26 @@ impl<'a> Blockers<'a> {
         horizon: Horizon,
         nodes: &'a NodePartition,
     ) -> Self {
-        let query = |reason| BudgetQuery { cluster, options, reason, horizon };
-        let excluded = nodes.excluded.iter().map(|(node, blocker)| (*node, Eligibility::Excluded(blocker)));
-        let empty = nodes.empty.iter().enumerate().map(|(index, one)| (one.node, Eligibility::Empty(index)));
-        let in_use = nodes.in_use.iter().enumerate().map(|(index, one)| (one.node, Eligibility::InUse(index)));
+        let query = |reason| BudgetQuery {
+            cluster,
+            options,
+            reason,
+            horizon,
+        };
+        let excluded = nodes
+            .excluded
+            .iter()
+            .map(|(node, blocker)| (*node, Eligibility::Excluded(blocker)));
+        let empty = nodes
+            .empty
+            .iter()
+            .enumerate()
+            .map(|(index, one)| (one.node, Eligibility::Empty(index)));
+        let in_use = nodes
+            .in_use
+            .iter()
+            .enumerate()
+            .map(|(index, one)| (one.node, Eligibility::InUse(index)));
         Self {
             horizon,
             empty: PlanContext::for_budgets(query(EMPTY), &nodes.empty),
@@ -51,13 +67,23 @@ impl<'a> Blockers<'a> {
 
     /// Returns what blocks removal of the node on its own. Without a simulator, it finds no obstacles, and omits each
     /// fix that might not be enough.
-    pub(crate) fn of(&self, node: NodeId, simulator: Option<&mut Simulator<'_>>) -> Option<Blocker> {
+    pub(crate) fn of(
+        &self,
+        node: NodeId,
+        simulator: Option<&mut Simulator<'_>>,
+    ) -> Option<Blocker> {
         if let Eligibility::Excluded(blocker) = *self.nodes.get(&node)? {
             let is_worth_advising = match blocker.fix {
-                Some(Fix::Change(_)) => simulator.is_some_and(|it| would_help(it, node, Assumption::NodeIsCandidate)),
+                Some(Fix::Change(_)) => {
+                    simulator.is_some_and(|it| would_help(it, node, Assumption::NodeIsCandidate))
+                }
                 Some(Fix::Repair(_) | Fix::LowerMinSavings) | None => true,
             };
-            return Some(if is_worth_advising { blocker.clone() } else { blocker.clone().without_fix() });
+            return Some(if is_worth_advising {
+                blocker.clone()
+            } else {
+                blocker.clone().without_fix()
+            });
         }
         let obstacle = simulator.and_then(|simulator| self.obstacle(node, simulator));
         match (obstacle, self.limit(node)) {
@@ -84,7 +110,9 @@ impl<'a> Blockers<'a> {
 
     /// Returns why the candidate's pods have no cheaper place.
     pub(crate) fn obstacle(&self, node: NodeId, simulator: &mut Simulator<'_>) -> Option<Blocker> {
-        let Eligibility::InUse(index) = *self.nodes.get(&node)? else { return None };
+        let Eligibility::InUse(index) = *self.nodes.get(&node)? else {
+            return None;
+        };
         obstacles::of_candidate(&self.in_use, simulator, index)
     }
 }

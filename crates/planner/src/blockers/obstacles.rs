@@ -20,15 +20,28 @@ pub(super) fn of_candidate(
 ) -> Option<Blocker> {
     let mut refusal = Command::simulate(context, simulator, &[candidate]).err()?;
     // The largest pod fails first, but more capacity would not help a pinned pod. A NodePool could launch a node for it.
-    if let Refusal::Pod(Failure { cause: Cause::NoPlace, pod, .. }) = &mut refusal
-        && context.cluster.pools.iter().all(|pool| pool.kind == PoolKind::NodeGroup)
+    if let Refusal::Pod(Failure {
+        cause: Cause::NoPlace,
+        pod,
+        ..
+    }) = &mut refusal
+        && context
+            .cluster
+            .pools
+            .iter()
+            .all(|pool| pool.kind == PoolKind::NodeGroup)
     {
-        *pod = simulator.pinned_pod(context.candidates[candidate].node).unwrap_or(*pod);
+        *pod = simulator
+            .pinned_pod(context.candidates[candidate].node)
+            .unwrap_or(*pod);
     }
     let obstacle = obstacle(context, &[candidate], refusal, simulator);
     let candidate = &context.candidates[candidate];
     let pool = context.cluster.pool_name(candidate.pool);
-    let is_auto_mode = context.cluster.pools[candidate.pool].object.as_ref().is_some_and(|one| one.is_eks_auto_mode());
+    let is_auto_mode = context.cluster.pools[candidate.pool]
+        .object
+        .as_ref()
+        .is_some_and(|one| one.is_eks_auto_mode());
     let fix = match (refusal, obstacle.reason) {
         (_, Reason::NotCheaper | Reason::SeveralNewNodes) if simulator.is_kept_by_preferences(candidate.node) => {
             let setting = if is_auto_mode { "" } else { ", or set Karpenter's PREFERENCE_POLICY to Ignore" };
@@ -72,16 +85,27 @@ pub(crate) fn obstacle(
     simulator: &mut Simulator<'_>,
 ) -> Obstacle {
     let cluster = context.cluster;
-    let nodes: Vec<NodeId> = set.iter().map(|candidate| context.candidates[*candidate].node).collect();
+    let nodes: Vec<NodeId> = set
+        .iter()
+        .map(|candidate| context.candidates[*candidate].node)
+        .collect();
     let names = context.names(set).into_iter().map(str::to_owned).collect();
     // If all pods fit with new nodes, explain why the first pod on a new node does not fit on the remaining nodes.
     let mut needs_new_node = |words: &str| match simulator.first_on_new_node(&nodes) {
         Some((pod, why)) => {
-            format!("{words}; pod {} needs a new node because {}", cluster.pod_name(pod), why.message)
+            format!(
+                "{words}; pod {} needs a new node because {}",
+                cluster.pod_name(pod),
+                why.message
+            )
         }
         None => words.to_owned(),
     };
-    let the_nodes = if nodes.len() == 1 { "the node" } else { "the nodes" };
+    let the_nodes = if nodes.len() == 1 {
+        "the node"
+    } else {
+        "the nodes"
+    };
     let (pod, reason, message) = match refusal {
         Refusal::Pod(failure) => match failure.cause {
             Cause::NoPlace => {
@@ -89,15 +113,21 @@ pub(crate) fn obstacle(
                 (Some(failure.pod), why.reason, why.message)
             }
             Cause::NotStarted(node) => {
-                let words = format!("the pod only fits on node {}, which is not initialized", cluster.node_name(node));
+                let words = format!(
+                    "the pod only fits on node {}, which is not initialized",
+                    cluster.node_name(node)
+                );
                 (Some(failure.pod), Reason::Resources, words)
             }
-            Cause::SecondNode => {
-                (None, Reason::SeveralNewNodes, needs_new_node("more than one replacement node would be needed"))
-            }
+            Cause::SecondNode => (
+                None,
+                Reason::SeveralNewNodes,
+                needs_new_node("more than one replacement node would be needed"),
+            ),
         },
         Refusal::Price(NoReplacement::NotCheaper) => {
-            let words = format!("the replacement would not be cheaper than {the_nodes} being removed");
+            let words =
+                format!("the replacement would not be cheaper than {the_nodes} being removed");
             (None, Reason::NotCheaper, needs_new_node(&words))
         }
         Refusal::Price(NoReplacement::OwnType) => {
@@ -107,7 +137,9 @@ pub(crate) fn obstacle(
         Refusal::Price(NoReplacement::UnknownPrice) => (
             None,
             Reason::NotCheaper,
-            needs_new_node(&format!("the price of the replacement or of {the_nodes} being removed is unknown")),
+            needs_new_node(&format!(
+                "the price of the replacement or of {the_nodes} being removed is unknown"
+            )),
         ),
         Refusal::Price(NoReplacement::SpotToSpot) => {
             let words = "replacing a spot node with another needs Karpenter's SpotToSpotConsolidation feature gate";
@@ -117,12 +149,13 @@ pub(crate) fn obstacle(
             let words = "spot-to-spot consolidation needs at least 15 cheaper instance types, and fewer are suitable";
             (None, Reason::NotCheaper, needs_new_node(words))
         }
-        Refusal::Price(NoReplacement::NoSavings) => {
-            (None, Reason::NotCheaper, format!("removing {the_nodes} would not lower the cost"))
-        }
+        Refusal::Price(NoReplacement::NoSavings) => (
+            None,
+            Reason::NotCheaper,
+            format!("removing {the_nodes} would not lower the cost"),
+        ),
         Refusal::NotWorthDisruption => {
-            let words =
-                "the savings are too small for the pods that would be disrupted (consolidationPolicy: Balanced)";
+            let words = "the savings are too small for the pods that would be disrupted (consolidationPolicy: Balanced)";
             (None, Reason::Policy, words.to_owned())
         }
         Refusal::NoPoolIsReady => {
@@ -130,5 +163,10 @@ pub(crate) fn obstacle(
             (None, Reason::NoInstanceType, words.to_owned())
         }
     };
-    Obstacle { nodes: names, pod: pod.map(|pod| cluster.pod_name(pod)), reason, message }
+    Obstacle {
+        nodes: names,
+        pod: pod.map(|pod| cluster.pod_name(pod)),
+        reason,
+        message,
+    }
 }

@@ -22,10 +22,23 @@ pub(crate) struct NodePartition {
 impl NodePartition {
     /// Splits the nodes of the selected pools.
     pub(crate) fn of(cluster: &Cluster, options: &PlanOptions) -> Self {
-        let Candidates { eligible, excluded, mut blocked_empty } = candidates::find(cluster, options);
-        let mut nodes = Self { in_use: eligible, ..Self::default() };
-        let has_empty_node = excluded.iter().any(|(_, blocker)| blocker.reason == Reason::Empty);
-        let awaited = if has_empty_node { Simulator::new(cluster).nodes_for_unplaced_pods() } else { HashMap::new() };
+        let Candidates {
+            eligible,
+            excluded,
+            mut blocked_empty,
+        } = candidates::find(cluster, options);
+        let mut nodes = Self {
+            in_use: eligible,
+            ..Self::default()
+        };
+        let has_empty_node = excluded
+            .iter()
+            .any(|(_, blocker)| blocker.reason == Reason::Empty);
+        let awaited = if has_empty_node {
+            Simulator::new(cluster).nodes_for_unplaced_pods()
+        } else {
+            HashMap::new()
+        };
         for (id, blocker) in excluded {
             if blocker.reason != Reason::Empty {
                 nodes.excluded.push((id, blocker));
@@ -34,31 +47,55 @@ impl NodePartition {
             } else if has_movable_pod(cluster, id) {
                 nodes.in_use.push(Candidate::new(cluster, id));
             } else if let Some(pod) = awaited.get(&id) {
-                let message = format!("the node is empty, but pod {} is waiting for a node", cluster.pod_name(*pod));
-                nodes.excluded.push((id, Blocker::new(Reason::Nominated, message)));
+                let message = format!(
+                    "the node is empty, but pod {} is waiting for a node",
+                    cluster.pod_name(*pod)
+                );
+                nodes
+                    .excluded
+                    .push((id, Blocker::new(Reason::Nominated, message)));
             } else {
                 nodes.empty.push(Candidate::new(cluster, id));
             }
         }
         // If a minimum size keeps some empty nodes, the cheapest healthy ones remain.
         let key = |candidate: &Candidate| {
-            (cluster.nodes[candidate.node].health.is_not_ready, candidate.price.unwrap_or_default())
+            (
+                cluster.nodes[candidate.node].health.is_not_ready,
+                candidate.price.unwrap_or_default(),
+            )
         };
-        nodes.empty.sort_by(|one, other| key(other).partial_cmp(&key(one)).unwrap_or(std::cmp::Ordering::Equal));
+        nodes.empty.sort_by(|one, other| {
+            key(other)
+                .partial_cmp(&key(one))
+                .unwrap_or(std::cmp::Ordering::Equal)
+        });
         nodes
     }
 
     /// Treats all of these nodes as candidates.
-    pub(crate) fn without_exclusions(cluster: &Cluster, nodes: impl Iterator<Item = NodeId>) -> Self {
+    pub(crate) fn without_exclusions(
+        cluster: &Cluster,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> Self {
         let candidates = nodes.map(|node| Candidate::new(cluster, node));
-        let (in_use, empty) = candidates.partition(|candidate| has_movable_pod(cluster, candidate.node));
-        Self { empty, in_use, excluded: Vec::new() }
+        let (in_use, empty) =
+            candidates.partition(|candidate| has_movable_pod(cluster, candidate.node));
+        Self {
+            empty,
+            in_use,
+            excluded: Vec::new(),
+        }
     }
 
     /// Selects the nodes that an autoscaler treats as empty.
     pub(super) fn of_empty_nodes(cluster: &Cluster, candidates: &Candidates) -> Self {
         let mut nodes = Self::default();
-        for (id, _) in candidates.excluded.iter().filter(|(_, blocker)| blocker.reason == Reason::Empty) {
+        for (id, _) in candidates
+            .excluded
+            .iter()
+            .filter(|(_, blocker)| blocker.reason == Reason::Empty)
+        {
             match candidates.blocked_empty.get(id) {
                 Some(blocker) => nodes.excluded.push((*id, blocker.clone())),
                 None => nodes.empty.push(Candidate::new(cluster, *id)),
@@ -74,5 +111,8 @@ impl NodePartition {
 }
 
 pub(super) fn has_movable_pod(cluster: &Cluster, node: NodeId) -> bool {
-    cluster.nodes[node].pods.iter().any(|pod| cluster.pods[*pod].is_movable)
+    cluster.nodes[node]
+        .pods
+        .iter()
+        .any(|pod| cluster.pods[*pod].is_movable)
 }

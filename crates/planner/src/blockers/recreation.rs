@@ -11,11 +11,17 @@ use super::blocker::{Blocker, BlockingObject};
 /// Returns one blocker for each pod of the node that may not return.
 pub(super) fn of_node(cluster: &Cluster, options: &PlanOptions, node: &Node) -> Vec<Blocker> {
     // This search is the model of Karpenter.
-    if options.search == Search::Prefixes && !options.is_executed && !options.is_part_of_full_search {
+    if options.search == Search::Prefixes && !options.is_executed && !options.is_part_of_full_search
+    {
         return Vec::new();
     }
-    let moved = node.pods.iter().filter(|pod| cluster.pods[**pod].is_movable);
-    let mut blockers: Vec<Blocker> = moved.filter_map(|pod| of_pod(cluster, *pod, options.is_executed)).collect();
+    let moved = node
+        .pods
+        .iter()
+        .filter(|pod| cluster.pods[**pod].is_movable);
+    let mut blockers: Vec<Blocker> = moved
+        .filter_map(|pod| of_pod(cluster, *pod, options.is_executed))
+        .collect();
     blockers.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
     blockers
 }

@@ -24,15 +24,27 @@ pub(crate) fn explain(
     let blockers = Blockers::new(cluster, options, Horizon::Eventually, &nodes);
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(PlacementLimits::from(options));
-    let excluded = nodes.excluded.iter().map(|(node, _)| *node).filter(|node| is_worker(&cluster.nodes[*node]));
-    let mut remaining: Vec<(NodeId, Blocker)> =
-        excluded.filter_map(|node| Some((node, blockers.of(node, has_time().then_some(&mut simulator))?))).collect();
+    let excluded = nodes
+        .excluded
+        .iter()
+        .map(|(node, _)| *node)
+        .filter(|node| is_worker(&cluster.nodes[*node]));
+    let mut remaining: Vec<(NodeId, Blocker)> = excluded
+        .filter_map(|node| {
+            Some((
+                node,
+                blockers.of(node, has_time().then_some(&mut simulator))?,
+            ))
+        })
+        .collect();
     for node in nodes.candidates().map(|candidate| candidate.node) {
         let blocker = match has_time().then(|| blockers.of(node, Some(&mut simulator))) {
             None => Blocker::new(Reason::NotSearched, "the search timed out"),
             Some(None) => too_little_savings(options),
             // The pod may only arrive on the node in a step.
-            Some(Some(obstacle)) if has_steps && !obstacle.is_limit() => obstacle.after("the last step"),
+            Some(Some(obstacle)) if has_steps && !obstacle.is_limit() => {
+                obstacle.after("the last step")
+            }
             Some(Some(blocker)) => blocker,
         };
         remaining.push((node, blocker));
@@ -43,12 +55,22 @@ pub(crate) fn explain(
 
 /// Keeps every node, because the input cannot be searched.
 pub(crate) fn not_searched(cluster: &Cluster, why: &str) -> Vec<(NodeId, Blocker)> {
-    cluster.nodes.ids().map(|node| (node, Blocker::new(Reason::NotSearched, why))).collect()
+    cluster
+        .nodes
+        .ids()
+        .map(|node| (node, Blocker::new(Reason::NotSearched, why)))
+        .collect()
 }
 
 /// Replaces node IDs, which are only valid in one model of the cluster, with names.
-pub(crate) fn by_name(cluster: &Cluster, remaining: Vec<(NodeId, Blocker)>) -> HashMap<String, Blocker> {
-    remaining.into_iter().map(|(node, blocker)| (cluster.node_name(node).to_owned(), blocker)).collect()
+pub(crate) fn by_name(
+    cluster: &Cluster,
+    remaining: Vec<(NodeId, Blocker)>,
+) -> HashMap<String, Blocker> {
+    remaining
+        .into_iter()
+        .map(|(node, blocker)| (cluster.node_name(node).to_owned(), blocker))
+        .collect()
 }
 
 /// Explains why the search kept a node that can be removed.
@@ -57,6 +79,12 @@ fn too_little_savings(options: &PlanOptions) -> Blocker {
     if minimum == MinSavings::default() {
         return Blocker::new(Reason::NotCheaper, "removing the node would save nothing");
     }
-    let message = format!("removing the node would save less than the minimum of {}", minimum.describe());
-    Blocker { fix: Some(Fix::LowerMinSavings), ..Blocker::new(Reason::NotCheaper, message) }
+    let message = format!(
+        "removing the node would save less than the minimum of {}",
+        minimum.describe()
+    );
+    Blocker {
+        fix: Some(Fix::LowerMinSavings),
+        ..Blocker::new(Reason::NotCheaper, message)
+    }
 }

@@ -19,11 +19,18 @@ pub(super) enum Assumption {
 }
 
 /// Returns whether the node's pods would then fit on the other nodes, or on a cheaper new node.
-pub(super) fn would_help(simulator: &mut Simulator<'_>, node: NodeId, assumption: Assumption) -> bool {
+pub(super) fn would_help(
+    simulator: &mut Simulator<'_>,
+    node: NodeId,
+    assumption: Assumption,
+) -> bool {
     let cluster = simulator.cluster;
-    let spot_to_spot = cluster.options.spot_to_spot || assumption == Assumption::SpotToSpotIsEnabled;
+    let spot_to_spot =
+        cluster.options.spot_to_spot || assumption == Assumption::SpotToSpotIsEnabled;
     let is_cheaper = |fit: Fit| {
-        fit.new_node.is_none_or(|new| replace_with_gate(cluster, &[node], &new, false, spot_to_spot).is_ok())
+        fit.new_node.is_none_or(|new| {
+            replace_with_gate(cluster, &[node], &new, false, spot_to_spot).is_ok()
+        })
     };
     simulator.simulate_removal(&[node]).is_ok_and(is_cheaper)
 }
@@ -45,13 +52,21 @@ pub(super) fn sole_blockers<'a>(
     let mut groups: BTreeMap<(Reason, &BlockingObject), Vec<&(NodeId, Blocker)>> = BTreeMap::new();
     for entry @ (_, blocker) in excluded {
         if let Some(object) = &blocker.object {
-            groups.entry((blocker.reason, object)).or_default().push(entry);
+            groups
+                .entry((blocker.reason, object))
+                .or_default()
+                .push(entry);
         }
     }
     groups.into_values().filter_map(|group| {
         let (_, first) = *group.first()?;
-        let (_, decisive) =
-            *group.iter().find(|(node, _)| would_help(simulator, *node, Assumption::NodeIsCandidate))?;
-        Some(SoleBlocker { nodes: group.iter().map(|(node, _)| *node).collect(), first, decisive })
+        let (_, decisive) = *group
+            .iter()
+            .find(|(node, _)| would_help(simulator, *node, Assumption::NodeIsCandidate))?;
+        Some(SoleBlocker {
+            nodes: group.iter().map(|(node, _)| *node).collect(),
+            first,
+            decisive,
+        })
     })
 }

@@ -17,15 +17,22 @@ pub fn eviction_pause(
     options: &PlanOptions,
     nodes: &[String],
 ) -> Result<Option<String>, InvalidCommand> {
-    let leaving = cluster
-        .nodes
-        .iter_enumerated()
-        .filter(|(_, node)| !node.is_deleting && nodes.iter().any(|name| name == cluster.text(node.name)));
-    let leaving: Vec<(NodeId, PoolId)> = leaving.filter_map(|(id, node)| Some((id, node.pool?))).collect();
-    leaving.iter().try_for_each(|(_, pool)| check_handed_over(cluster, options, *pool))?;
+    let leaving = cluster.nodes.iter_enumerated().filter(|(_, node)| {
+        !node.is_deleting && nodes.iter().any(|name| name == cluster.text(node.name))
+    });
+    let leaving: Vec<(NodeId, PoolId)> = leaving
+        .filter_map(|(id, node)| Some((id, node.pool?)))
+        .collect();
+    leaving
+        .iter()
+        .try_for_each(|(_, pool)| check_handed_over(cluster, options, *pool))?;
     let mut pause = None;
     for limit in Budgets::new(cluster, UNDERUTILIZED, options).limits() {
-        let counted = || leaving.iter().filter(|(node, pool)| limit.applies_to(cluster, *pool, *node));
+        let counted = || {
+            leaving
+                .iter()
+                .filter(|(node, pool)| limit.applies_to(cluster, *pool, *node))
+        };
         let message = || {
             format!(
                 "the disruption budgets no longer allow removing these nodes ({})",
@@ -41,7 +48,11 @@ pub fn eviction_pause(
             return Err(ValidationFailure::NoBudget.because(message()));
         }
         // A node that is not ready already uses the budget.
-        if counted().filter(|(node, _)| cluster.nodes[*node].is_ready).count() > limit.left as usize {
+        if counted()
+            .filter(|(node, _)| cluster.nodes[*node].is_ready)
+            .count()
+            > limit.left as usize
+        {
             pause = Some(message());
         }
     }

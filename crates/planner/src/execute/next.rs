@@ -56,11 +56,15 @@ impl NextStep {
         let names = removal.new_node_names(cluster);
         let moves = named_moves(cluster, slice::from_ref(removal), &names);
         let mut needs = needs.into_iter();
-        let new_nodes = removal.new_nodes.iter().zip(names).map(|(node, name)| PlannedNode {
-            name,
-            node_pool: node.pool_name(cluster).to_owned(),
-            needs: needs.next(),
-        });
+        let new_nodes = removal
+            .new_nodes
+            .iter()
+            .zip(names)
+            .map(|(node, name)| PlannedNode {
+                name,
+                node_pool: node.pool_name(cluster).to_owned(),
+                needs: needs.next(),
+            });
         Self {
             nodes: removal.node_names(cluster),
             node_pools: removal.pool_names(cluster),
@@ -83,40 +87,98 @@ pub struct PlannedNode {
 /// Returns a step that can start now and that passes [`validate`] or [`place`].
 ///
 /// `has_time` receives `true` during the last search, so that the caller can reserve time for it.
-pub fn next_step(query: &StepQuery<'_>, has_time: &mut dyn FnMut(bool) -> bool) -> Option<NextStep> {
+pub fn next_step(
+    query: &StepQuery<'_>,
+    has_time: &mut dyn FnMut(bool) -> bool,
+) -> Option<NextStep> {
     // In `PlanOptions`, an empty list would mean all pools.
     if query.pools.is_empty() {
         return None;
     }
     let uses_optimizer = query.can_steer && query.plan_options.search == Search::Full;
-    let move_cost = if uses_optimizer { move_cost(query.cluster, query.pools, query.recent_evictions) } else { 0.0 };
-    if uses_optimizer && let Some(step) = optimized_step(query, move_cost, &mut || has_time(false)) {
+    let move_cost = if uses_optimizer {
+        move_cost(query.cluster, query.pools, query.recent_evictions)
+    } else {
+        0.0
+    };
+    if uses_optimizer && let Some(step) = optimized_step(query, move_cost, &mut || has_time(false))
+    {
         return Some(step);
     }
     // If the optimizer timed out, the commands get the time that is reserved for the last search.
     let is_late = uses_optimizer && !has_time(false);
     let mut has_time_left = |is_last: bool| has_time(is_last || is_late);
     let is_wanted = |removal: &Removal| is_wanted_command(query, move_cost, removal);
-    let removal = choose_command(query.cluster, query.plan_options, query.pools, &is_wanted, &mut has_time_left)?;
+    let removal = choose_command(
+        query.cluster,
+        query.plan_options,
+        query.pools,
+        &is_wanted,
+        &mut has_time_left,
+    )?;
     Some(NextStep::new(query.cluster, &removal, Vec::new()))
 }
 
-fn optimized_step(query: &StepQuery<'_>, move_cost: f64, has_time: &mut dyn FnMut() -> bool) -> Option<NextStep> {
+fn optimized_step(
+    query: &StepQuery<'_>,
+    move_cost: f64,
+    has_time: &mut dyn FnMut() -> bool,
+) -> Option<NextStep> {
     let cluster = query.cluster;
-    let options = PlanOptions { node_pools: query.pools.to_vec(), is_executed: true, ..query.plan_options.clone() };
-    let full_pools = cluster.offers.templates.iter().filter(|template| exceeds_limits(template));
-    let mut closed_pools: Vec<&str> = full_pools.map(|template| cluster.pool_name(template.pool)).collect();
+    let options = PlanOptions {
+        node_pools: query.pools.to_vec(),
+        is_executed: true,
+        ..query.plan_options.clone()
+    };
+    let full_pools = cluster
+        .offers
+        .templates
+        .iter()
+        .filter(|template| exceeds_limits(template));
+    let mut closed_pools: Vec<&str> = full_pools
+        .map(|template| cluster.pool_name(template.pool))
+        .collect();
     closed_pools.extend(query.paused_pools.iter().map(String::as_str));
     let project = || Projection::new(query.builder.clone(), query.now, query.options.clone()).0;
-    let (removal, needs) = first_step(cluster, &options, &closed_pools, move_cost, &project, has_time)?;
+    let (removal, needs) = first_step(
+        cluster,
+        &options,
+        &closed_pools,
+        move_cost,
+        &project,
+        has_time,
+    )?;
     let step = NextStep::new(cluster, &removal, needs);
     let is_valid = if step.new_nodes.is_empty() {
         // A tight packing is only found with the planned moves.
-        let moves: Vec<_> = step.moves.iter().map(|one| (one.pod.clone(), one.to.clone())).collect();
-        place(cluster, &options, &StartedStep { nodes: &step.nodes, node_claims: &[], moves: &moves }).is_ok()
+        let moves: Vec<_> = step
+            .moves
+            .iter()
+            .map(|one| (one.pod.clone(), one.to.clone()))
+            .collect();
+        place(
+            cluster,
+            &options,
+            &StartedStep {
+                nodes: &step.nodes,
+                node_claims: &[],
+                moves: &moves,
+            },
+        )
+        .is_ok()
     } else {
-        let pools = step.new_nodes.iter().map(|node| node.node_pool.clone()).collect();
-        validate(cluster, &options, &step.nodes, &ExpectedReplacement::PlannedNodesIn(pools)).is_ok()
+        let pools = step
+            .new_nodes
+            .iter()
+            .map(|node| node.node_pool.clone())
+            .collect();
+        validate(
+            cluster,
+            &options,
+            &step.nodes,
+            &ExpectedReplacement::PlannedNodesIn(pools),
+        )
+        .is_ok()
     };
     is_valid.then_some(step)
 }
@@ -126,11 +188,20 @@ fn optimized_step(query: &StepQuery<'_>, move_cost: f64, has_time: &mut dyn FnMu
 fn is_wanted_command(query: &StepQuery<'_>, move_cost: f64, removal: &Removal) -> bool {
     let cluster = query.cluster;
     let only_deletes = removal.new_nodes.is_empty();
-    let is_paused = |node: &NewNode| query.paused_pools.iter().any(|pool| pool == node.pool_name(cluster));
+    let is_paused = |node: &NewNode| {
+        query
+            .paused_pools
+            .iter()
+            .any(|pool| pool == node.pool_name(cluster))
+    };
     let saves_enough = match removal.savings(cluster).zip(removal.price(cluster)) {
         Some((savings, price)) => {
             let is_worth_moves = only_deletes || savings >= move_cost * removal.moves.len() as f64;
-            is_worth_moves && query.plan_options.effective_min_savings().is_met(savings, price)
+            is_worth_moves
+                && query
+                    .plan_options
+                    .effective_min_savings()
+                    .is_met(savings, price)
         }
         None => only_deletes,
     };

@@ -24,7 +24,10 @@ impl OtherSteps {
             Object::Node(node) if self.reserved_nodes.contains(&node.metadata.name) => {
                 // Pods can tolerate a taint, and a change of the node's resources would also change its instance type.
                 for key in [Annotations::RESERVED, DO_NOT_DISRUPT] {
-                    node.metadata.annotations.0.insert(key.to_owned(), "true".to_owned());
+                    node.metadata
+                        .annotations
+                        .0
+                        .insert(key.to_owned(), "true".to_owned());
                 }
             }
             Object::Pod(pod) if !self.moves.is_empty() => {

@@ -15,7 +15,11 @@ use crate::lanes::{self, search};
 
 /// Returns the options of Karpenter's search, which knows nothing of Belay's settings.
 pub(super) fn own_options(options: &PlanOptions) -> PlanOptions {
-    PlanOptions { search: Search::Prefixes, node_pools: options.node_pools.clone(), ..PlanOptions::default() }
+    PlanOptions {
+        search: Search::Prefixes,
+        node_pools: options.node_pools.clone(),
+        ..PlanOptions::default()
+    }
 }
 
 /// Returns the verdicts. A node that the target keeps is kept by Karpenter for the same reason. A node that the target
@@ -36,12 +40,17 @@ pub(super) fn verdicts(
         let node = &cluster.nodes[*id];
         node.is_managed
             && is_worker(node)
-            && node.pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodePool)
+            && node
+                .pool
+                .is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodePool)
     };
     let mut verdicts: BTreeMap<NodeId, AutoscalerVerdict> = BTreeMap::new();
     let mut removed = removed.to_vec();
     for id in cluster.nodes.ids().filter(is_karpenter_node) {
-        let Some(why) = kept.get(cluster.node_name(id)).filter(|why| why.reason != Reason::NotSearched) else {
+        let Some(why) = kept
+            .get(cluster.node_name(id))
+            .filter(|why| why.reason != Reason::NotSearched)
+        else {
             continue;
         };
         // Karpenter knows none of these rules.
@@ -49,26 +58,50 @@ pub(super) fn verdicts(
             removed.push(id);
             continue;
         }
-        let is_leaving = cluster.nodes[id].is_deleting && !cluster.nodes[id].is_stuck_deleting(cluster.now);
-        verdicts.insert(id, if is_leaving { removes(why.message.clone()) } else { keeps(cluster, why.clone()) });
+        let is_leaving =
+            cluster.nodes[id].is_deleting && !cluster.nodes[id].is_stuck_deleting(cluster.now);
+        verdicts.insert(
+            id,
+            if is_leaving {
+                removes(why.message.clone())
+            } else {
+                keeps(cluster, why.clone())
+            },
+        );
     }
-    let nodes = NodePartition::without_exclusions(cluster, removed.into_iter().filter(is_karpenter_node));
+    let nodes =
+        NodePartition::without_exclusions(cluster, removed.into_iter().filter(is_karpenter_node));
     let own = own_options(options);
     let blockers = Blockers::new(cluster, &own, Horizon::Eventually, &nodes);
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(PlacementLimits::from(&own));
-    let best_prefix = if nodes.in_use.is_empty() { BTreeSet::new() } else { best_prefix(&own, &mut simulator) };
-    for (how, candidates) in
-        [("the node is empty", &nodes.empty), ("the node's pods have a cheaper place", &nodes.in_use)]
-    {
+    let best_prefix = if nodes.in_use.is_empty() {
+        BTreeSet::new()
+    } else {
+        best_prefix(&own, &mut simulator)
+    };
+    for (how, candidates) in [
+        ("the node is empty", &nodes.empty),
+        ("the node's pods have a cheaper place", &nodes.in_use),
+    ] {
         for candidate in candidates {
             let node = candidate.node;
-            let is_executed = options.execute_node_pools.iter().any(|name| name == cluster.pool_name(candidate.pool));
-            let limit = blockers.limit(node).map(|limit| if is_executed { limit.without_fix() } else { limit });
+            let is_executed = options
+                .execute_node_pools
+                .iter()
+                .any(|name| name == cluster.pool_name(candidate.pool));
+            let limit = blockers.limit(node).map(|limit| {
+                if is_executed {
+                    limit.without_fix()
+                } else {
+                    limit
+                }
+            });
             // While nodes are within `consolidateAfter`, they accept no pods, so a simulation would not show the outcome.
             let needs_simulation = !cluster.nodes[node].is_settling && !best_prefix.contains(&node);
             let at_the_end = remaining.map(|nodes| nodes.get(cluster.node_name(node)));
-            let at_the_end = at_the_end.filter(|kept| kept.is_none_or(|why| !why.is_unknown_to_karpenter()));
+            let at_the_end =
+                at_the_end.filter(|kept| kept.is_none_or(|why| !why.is_unknown_to_karpenter()));
             let is_uncertain = needs_simulation && at_the_end.is_none_or(|kept| kept.is_some());
             if is_uncertain && limit.is_none() && !has_time() {
                 verdicts.insert(node, AutoscalerVerdict::timed_out("Karpenter"));
@@ -76,7 +109,13 @@ pub(super) fn verdicts(
             }
             let blocker = limit
                 .or_else(|| is_uncertain.then(|| blockers.obstacle(node, &mut simulator))?)
-                .or_else(|| Some(at_the_end??.clone().after("Karpenter has removed other nodes")));
+                .or_else(|| {
+                    Some(
+                        at_the_end??
+                            .clone()
+                            .after("Karpenter has removed other nodes"),
+                    )
+                });
             let verdict = match (blocker, waits.get(&node)) {
                 (Some(blocker), _) => keeps(cluster, blocker),
                 (None, Some(wait)) => removes(format!("{how}, but {}", wait.message)),
@@ -92,21 +131,52 @@ pub(super) fn verdicts(
 fn best_prefix(options: &PlanOptions, simulator: &mut Simulator<'_>) -> BTreeSet<NodeId> {
     let cluster = simulator.cluster;
     let candidates = NodePartition::of(cluster, options).in_use;
-    let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Eventually };
+    let query = BudgetQuery {
+        cluster,
+        options,
+        reason: UNDERUTILIZED,
+        horizon: Horizon::Eventually,
+    };
     let context = PlanContext::for_budgets(query, &candidates);
     let mut lanes = lanes::lanes(&context);
     lanes.truncate(1);
     // The binary search over at most 101 nodes takes 7 simulations.
     let mut simulations = 0..7;
-    search(&context, &mut lanes, simulator, &mut || simulations.next().is_some());
-    lanes.iter().flat_map(|lane| &lane.found).flat_map(|command| command.nodes(&context)).collect()
+    search(&context, &mut lanes, simulator, &mut || {
+        simulations.next().is_some()
+    });
+    lanes
+        .iter()
+        .flat_map(|lane| &lane.found)
+        .flat_map(|command| command.nodes(&context))
+        .collect()
 }
 
 fn removes(message: String) -> AutoscalerVerdict {
-    AutoscalerVerdict { name: "Karpenter", removes: true, reason: None, message, fix: None }
+    AutoscalerVerdict {
+        name: "Karpenter",
+        removes: true,
+        reason: None,
+        message,
+        fix: None,
+    }
 }
 
-fn keeps(cluster: &Cluster, Blocker { reason, message, fix, .. }: Blocker) -> AutoscalerVerdict {
+fn keeps(
+    cluster: &Cluster,
+    Blocker {
+        reason,
+        message,
+        fix,
+        ..
+    }: Blocker,
+) -> AutoscalerVerdict {
     let fix = fix.map(|fix| fix.describe(cluster.options.setting_style));
-    AutoscalerVerdict { name: "Karpenter", removes: false, reason: Some(reason.as_str()), message, fix }
+    AutoscalerVerdict {
+        name: "Karpenter",
+        removes: false,
+        reason: Some(reason.as_str()),
+        message,
+        fix,
+    }
 }

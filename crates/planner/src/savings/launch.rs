@@ -41,7 +41,12 @@ impl Steps {
                 let first_new = names.len();
                 for new_node in &removal.new_nodes {
                     let (launch, report) = self.launch(cluster, new_node).unzip();
-                    names.push(launch.as_ref().map(|launch| launch.name.clone()).unwrap_or_default());
+                    names.push(
+                        launch
+                            .as_ref()
+                            .map(|launch| launch.name.clone())
+                            .unwrap_or_default(),
+                    );
                     changes.launched.extend(launch);
                     new_nodes.extend(report);
                 }
@@ -54,13 +59,18 @@ impl Steps {
                 }
                 changes.removed.extend(&removal.nodes);
             }
-            let mut nodes: Vec<String> = removals.iter().flat_map(|removal| removal.node_names(cluster)).collect();
+            let mut nodes: Vec<String> = removals
+                .iter()
+                .flat_map(|removal| removal.node_names(cluster))
+                .collect();
             nodes.sort_unstable();
             self.list.push(Step {
                 nodes,
                 new_nodes,
                 moves: named_moves(cluster, removals, &names),
-                savings_per_hour: HourlyPrice::new(removals.iter().filter_map(|one| one.savings(cluster)).sum()),
+                savings_per_hour: HourlyPrice::new(
+                    removals.iter().filter_map(|one| one.savings(cluster)).sum(),
+                ),
             });
         }
         changes
@@ -68,34 +78,58 @@ impl Steps {
 
     /// Returns the changes that launch these nodes after the steps so far, or `None` if one of them has no offer.
     pub(super) fn preview(&self, cluster: &Cluster, nodes: &[NewNode]) -> Option<Changes> {
-        let mut steps = Self { launched: self.launched.clone(), ..Self::default() };
-        let launched = nodes.iter().map(|node| Some(steps.launch(cluster, node)?.0)).collect::<Option<_>>()?;
-        Some(Changes { launched, ..Changes::default() })
+        let mut steps = Self {
+            launched: self.launched.clone(),
+            ..Self::default()
+        };
+        let launched = nodes
+            .iter()
+            .map(|node| Some(steps.launch(cluster, node)?.0))
+            .collect::<Option<_>>()?;
+        Some(Changes {
+            launched,
+            ..Changes::default()
+        })
     }
 
     /// Returns the last step that moves each pod, and the step that launches each node, by name.
     pub(super) fn positions(&self) -> HashMap<&str, usize> {
         let mut positions = HashMap::new();
         for (index, step) in self.list.iter().enumerate() {
-            let names = step.moves.iter().map(|one| &*one.pod).chain(step.new_nodes.iter().map(|node| &*node.name));
+            let names = step
+                .moves
+                .iter()
+                .map(|one| &*one.pod)
+                .chain(step.new_nodes.iter().map(|node| &*node.name));
             positions.extend(names.map(|name| (name, index)));
         }
         positions
     }
 
     /// Changes the destination of each pod's last move, and returns the changes to the cluster.
-    pub(super) fn redirect(&mut self, cluster: &Cluster, destinations: &[(PodId, NodeId)]) -> Changes {
-        let moved: Vec<_> =
-            destinations.iter().map(|(pod, node)| (*pod, cluster.node_name(*node).to_owned())).collect();
-        let mut by_name: HashMap<String, &String> =
-            moved.iter().map(|(pod, to)| (cluster.pod_name(*pod), to)).collect();
+    pub(super) fn redirect(
+        &mut self,
+        cluster: &Cluster,
+        destinations: &[(PodId, NodeId)],
+    ) -> Changes {
+        let moved: Vec<_> = destinations
+            .iter()
+            .map(|(pod, node)| (*pod, cluster.node_name(*node).to_owned()))
+            .collect();
+        let mut by_name: HashMap<String, &String> = moved
+            .iter()
+            .map(|(pod, to)| (cluster.pod_name(*pod), to))
+            .collect();
         for one in self.list.iter_mut().rev().flat_map(|step| &mut step.moves) {
             if let Some(to) = by_name.remove(&one.pod) {
                 one.to.clone_from(to);
                 self.filled_later.insert(to.clone());
             }
         }
-        Changes { moved, ..Changes::default() }
+        Changes {
+            moved,
+            ..Changes::default()
+        }
     }
 
     pub(super) fn finish(mut self) -> Vec<Step> {
@@ -110,7 +144,11 @@ impl Steps {
     /// Chooses the cheapest offer of the cheapest type, preferably in the zone of a removed node. Later steps are
     /// simulated with that zone, so the report lists no other.
     fn launch(&mut self, cluster: &Cluster, node: &NewNode) -> Option<(Launch, NewNodeReport)> {
-        let NewNode { replacement, overheads, replaces: removed } = node;
+        let NewNode {
+            replacement,
+            overheads,
+            replaces: removed,
+        } = node;
         let (names, type_id) = (&cluster.names, *replacement.types.first()?);
         let template = &cluster.offers.templates[replacement.template as usize];
         let instance_type = &cluster.offers.types[type_id as usize];
@@ -121,30 +159,52 @@ impl Steps {
             zones.is_some_and(|zones| removed_zones.any(|zone| zones.allows(names, zone)))
         };
         let offers = instance_type.offers_for(cluster, &replacement.requirements);
-        let cheapest = offers.filter(|offer| offer.price.is_some_and(|price| price <= replacement.price));
+        let cheapest =
+            offers.filter(|offer| offer.price.is_some_and(|price| price <= replacement.price));
         let offer = cheapest.min_by_key(|offer| !is_in_removed_zone(offer))?;
         let mut requirements = replacement.requirements.clone();
         requirements.add_all(names, &instance_type.requirements);
         requirements.add_all(names, &offer.requirements);
-        let listed = requirements.iter().filter(|(key, values)| values.is_listed() && Some(*key) != cluster.host);
-        let mut labels: BTreeMap<String, String> =
-            listed.filter_map(|(key, values)| Some((cluster.text(key).to_owned(), values.any_value(names)?))).collect();
-        labels.insert(INSTANCE_TYPE.to_owned(), cluster.text(instance_type.name).to_owned());
+        let listed = requirements
+            .iter()
+            .filter(|(key, values)| values.is_listed() && Some(*key) != cluster.host);
+        let mut labels: BTreeMap<String, String> = listed
+            .filter_map(|(key, values)| {
+                Some((cluster.text(key).to_owned(), values.any_value(names)?))
+            })
+            .collect();
+        labels.insert(
+            INSTANCE_TYPE.to_owned(),
+            cluster.text(instance_type.name).to_owned(),
+        );
         // The kubelet and CSI drivers add other keys for the same values, which volumes select.
         let similar = &cluster.nodes[*removed.first()?];
-        for (alias, key) in cluster.offers.normalized.iter().filter(|(alias, _)| similar.label(**alias).is_some()) {
+        for (alias, key) in cluster
+            .offers
+            .normalized
+            .iter()
+            .filter(|(alias, _)| similar.label(**alias).is_some())
+        {
             if let Some(value) = labels.get(cluster.text(*key)).cloned() {
                 labels.insert(cluster.text(*alias).to_owned(), value);
             }
         }
         let mut placement = replacement.requirements.clone();
         for key in [ZONE, CAPACITY_TYPE] {
-            if let Some((key, value)) = names.find(key).zip(labels.get(key).and_then(|value| names.find(value))) {
+            if let Some((key, value)) = names
+                .find(key)
+                .zip(labels.get(key).and_then(|value| names.find(value)))
+            {
                 placement.add(names, key, &Requirement::one_of(vec![value]));
             }
         }
-        let types = replacement.types.iter().map(|id| &cluster.offers.types[*id as usize]);
-        let types = types.filter(|one| one.offers_for(cluster, &placement).next().is_some()).take(MAX_TYPES);
+        let types = replacement
+            .types
+            .iter()
+            .map(|id| &cluster.offers.types[*id as usize]);
+        let types = types
+            .filter(|one| one.offers_for(cluster, &placement).next().is_some())
+            .take(MAX_TYPES);
         let pool = cluster.pool_name(template.pool);
         let number = self.launched.entry(pool.to_owned()).or_default();
         *number += 1;
@@ -156,8 +216,10 @@ impl Steps {
             capacity_types: labels.get(CAPACITY_TYPE).into_iter().cloned().collect(),
         };
         let (_, overhead) = overheads.iter().find(|(id, _)| *id == type_id)?;
-        let daemons =
-            template.overheads[*overhead as usize].pods.iter().filter(|(_, outcome)| outcome.uses_resources());
+        let daemons = template.overheads[*overhead as usize]
+            .pods
+            .iter()
+            .filter(|(_, outcome)| outcome.uses_resources());
         let launch = Launch {
             name: report.name.clone(),
             pool: template.pool,

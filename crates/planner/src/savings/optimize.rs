@@ -57,23 +57,42 @@ pub(super) fn optimize(
     let mut candidates = NodePartition::of(cluster, options).in_use;
     candidates.retain(|candidate| is_optimizable(cluster, candidate));
     let mut translation = Translation::new(cluster, options, &candidates);
-    let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Eventually };
+    let query = BudgetQuery {
+        cluster,
+        options,
+        reason: UNDERUTILIZED,
+        horizon: Horizon::Eventually,
+    };
     translation.add_budgets(query, &candidates, candidates.len());
     if keeps_redundancy {
-        Replicas::of(cluster).redundant().for_each(|pods| translation.keep_apart(pods));
+        Replicas::of(cluster)
+            .redundant()
+            .for_each(|pods| translation.keep_apart(pods));
     }
     let steps = belay_packing::solve(&translation.problem, 1.0, has_time);
-    let cost: f64 = candidates.iter().filter_map(|candidate| candidate.price).sum();
+    let cost: f64 = candidates
+        .iter()
+        .filter_map(|candidate| candidate.price)
+        .sum();
     if steps.is_empty() || translation.savings(&steps) < cost * MIN_SHARE {
         return Optimized::default();
     }
     let orders = order::best_first(cluster, &translation, &steps);
-    validate::validate(cluster, projection, earlier, options.min_savings, &translation, &steps, &orders)
+    validate::validate(
+        cluster,
+        projection,
+        earlier,
+        options.min_savings,
+        &translation,
+        &steps,
+        &orders,
+    )
 }
 
 fn is_optimizable(cluster: &Cluster, candidate: &Candidate) -> bool {
     let pool = &cluster.pools[candidate.pool];
-    pool.policy() != Policy::Balanced && !(cluster.offers.is_no_pool_ready && pool.kind == PoolKind::NodePool)
+    pool.policy() != Policy::Balanced
+        && !(cluster.offers.is_no_pool_ready && pool.kind == PoolKind::NodePool)
 }
 
 /// Estimates the savings if the candidates could be removed, regardless of budgets. The `removed` nodes accept no pods.
@@ -86,13 +105,30 @@ pub(super) fn estimate(
 ) -> f64 {
     let mut translation = Translation::new(cluster, options, candidates);
     for candidate in removed {
-        translation.problem.nodes[candidate.node.index()].free.fill(0);
+        translation.problem.nodes[candidate.node.index()]
+            .free
+            .fill(0);
     }
-    translation.savings(&belay_packing::solve(&translation.problem, ESTIMATE_EFFORT, has_time))
+    translation.savings(&belay_packing::solve(
+        &translation.problem,
+        ESTIMATE_EFFORT,
+        has_time,
+    ))
 }
 
 /// Returns the hourly savings that justify moving one pod.
 pub(super) fn move_cost(cluster: &Cluster) -> f64 {
-    let cost: f64 = cluster.nodes.iter().filter(|node| super::is_worker(node)).filter_map(|node| node.price).sum();
-    MOVE_COST_SHARE * cost / cluster.pods.iter().filter(|pod| pod.is_movable).count().max(1) as f64
+    let cost: f64 = cluster
+        .nodes
+        .iter()
+        .filter(|node| super::is_worker(node))
+        .filter_map(|node| node.price)
+        .sum();
+    MOVE_COST_SHARE * cost
+        / cluster
+            .pods
+            .iter()
+            .filter(|pod| pod.is_movable)
+            .count()
+            .max(1) as f64
 }

@@ -32,7 +32,10 @@ impl Replicas {
 
     /// Returns the pods of each workload that runs on several nodes.
     pub(super) fn redundant(&self) -> impl Iterator<Item = &[(PodId, NodeId)]> {
-        self.0.values().map(Vec::as_slice).filter(|pods| spans(pods, Some))
+        self.0
+            .values()
+            .map(Vec::as_slice)
+            .filter(|pods| spans(pods, Some))
     }
 
     /// Returns the workloads that run on several nodes here, and on one node `after` the steps.
@@ -48,8 +51,10 @@ impl Replicas {
 
 /// Returns the workload of a ready replica. The pods of a Job do not stand in for each other.
 fn workload(pod: &Pod) -> Option<Workload> {
-    let is_replica =
-        matches!(pod.eviction.controller, Controller::ReplicaSet | Controller::StatefulSet | Controller::Custom);
+    let is_replica = matches!(
+        pod.eviction.controller,
+        Controller::ReplicaSet | Controller::StatefulSet | Controller::Custom
+    );
     let is_ready = !pod.drain.is_unready && !pod.drain.is_finished && !pod.is_terminating;
     (is_replica && is_ready && pod.workload.is_some()).then(|| workload_key(pod))
 }
@@ -61,5 +66,7 @@ fn workload_key(pod: &Pod) -> Workload {
 /// Returns whether the pods run in several domains, such as nodes or zones.
 fn spans<T: PartialEq>(pods: &[(PodId, NodeId)], domain: impl Fn(NodeId) -> Option<T>) -> bool {
     let mut domains = pods.iter().filter_map(|(_, node)| domain(*node));
-    domains.next().is_some_and(|first| domains.any(|other| other != first))
+    domains
+        .next()
+        .is_some_and(|first| domains.any(|other| other != first))
 }

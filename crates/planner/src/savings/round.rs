@@ -31,17 +31,38 @@ pub(super) enum Effort {
 }
 
 /// Returns steps that remove empty nodes, each as a list of removals.
-pub(super) fn remove_empty(cluster: &Cluster, options: &PlanOptions, empty: &[Candidate]) -> Vec<Vec<Removal>> {
-    let query = BudgetQuery { cluster, options, reason: EMPTY, horizon: Horizon::Eventually };
+pub(super) fn remove_empty(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    empty: &[Candidate],
+) -> Vec<Vec<Removal>> {
+    let query = BudgetQuery {
+        cluster,
+        options,
+        reason: EMPTY,
+        horizon: Horizon::Eventually,
+    };
     let context = PlanContext::for_budgets(query, empty);
     let mut round = Round::new(&context, query);
     for (index, candidate) in empty.iter().enumerate() {
-        if candidate.price.is_some_and(|price| MinSavings::default().is_met(price, price)) && round.reserve(&[index]) {
-            round.push(Removal { nodes: vec![candidate.node], moves: Vec::new(), new_nodes: Vec::new() });
+        if candidate
+            .price
+            .is_some_and(|price| MinSavings::default().is_met(price, price))
+            && round.reserve(&[index])
+        {
+            round.push(Removal {
+                nodes: vec![candidate.node],
+                moves: Vec::new(),
+                new_nodes: Vec::new(),
+            });
         }
     }
     let saves_enough = |step: &Vec<Removal>| {
-        let price = step.iter().flat_map(|one| &one.nodes).filter_map(|node| cluster.nodes[*node].price).sum();
+        let price = step
+            .iter()
+            .flat_map(|one| &one.nodes)
+            .filter_map(|node| cluster.nodes[*node].price)
+            .sum();
         options.effective_min_savings().is_met(price, price)
     };
     round.steps.into_iter().take_while(saves_enough).collect()
@@ -55,7 +76,12 @@ pub(super) fn commands(
     effort: &mut Effort,
     has_time: &mut dyn FnMut() -> bool,
 ) -> Vec<Vec<Removal>> {
-    let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Eventually };
+    let query = BudgetQuery {
+        cluster,
+        options,
+        reason: UNDERUTILIZED,
+        horizon: Horizon::Eventually,
+    };
     let context = PlanContext::for_budgets(query, candidates);
     let mut round = Round::new(&context, query);
     let mut simulator = Simulator::new(cluster);
@@ -63,11 +89,20 @@ pub(super) fn commands(
     let is_large = candidates.len() > LARGE && options.search == Search::Full;
     if *effort == Effort::Sets || !is_large {
         let saved = round.add_best_sets(&mut simulator, has_time);
-        let cost: f64 = candidates.iter().filter_map(|candidate| candidate.price).sum();
-        *effort = if saved < cost * MIN_SHARE_FOR_SETS { Effort::SingleNodes } else { Effort::Sets };
+        let cost: f64 = candidates
+            .iter()
+            .filter_map(|candidate| candidate.price)
+            .sum();
+        *effort = if saved < cost * MIN_SHARE_FOR_SETS {
+            Effort::SingleNodes
+        } else {
+            Effort::Sets
+        };
     }
     // The best set can save too little although a single node saves enough.
-    if is_large || (round.steps.is_empty() && options.effective_min_savings() != MinSavings::default()) {
+    if is_large
+        || (round.steps.is_empty() && options.effective_min_savings() != MinSavings::default())
+    {
         round.add_single_nodes(&mut simulator, false, has_time);
         // Replacing single nodes comes last, because later rounds could have merged them.
         if *effort == Effort::SingleNodes {
@@ -96,7 +131,10 @@ struct Round<'a> {
 
 impl<'a> Round<'a> {
     fn new(context: &'a PlanContext<'a>, query: BudgetQuery<'a>) -> Self {
-        let (none, remaining) = (context.cluster.selection.none(), context.budgets.remaining());
+        let (none, remaining) = (
+            context.cluster.selection.none(),
+            context.budgets.remaining(),
+        );
         let (steps, limited_templates) = (Vec::new(), Vec::new());
         Self {
             context,
@@ -113,7 +151,9 @@ impl<'a> Round<'a> {
 
     fn saves_enough(&self, set: &[usize], savings: Option<f64>) -> bool {
         let minimum = self.context.options.effective_min_savings();
-        savings.zip(self.context.price(set)).is_some_and(|(savings, price)| minimum.is_met(savings, price))
+        savings
+            .zip(self.context.price(set))
+            .is_some_and(|(savings, price)| minimum.is_met(savings, price))
     }
 
     /// Charges the candidates to the budgets of the last step, or otherwise of a new step. Returns false if the budgets
@@ -125,7 +165,10 @@ impl<'a> Round<'a> {
             }
             return true;
         }
-        let mut next = self.next.get_or_insert_with(|| Budgets::without(self.query, &self.removed).remaining()).clone();
+        let mut next = self
+            .next
+            .get_or_insert_with(|| Budgets::without(self.query, &self.removed).remaining())
+            .clone();
         let is_allowed = next.take_all(self.context, set);
         if is_allowed {
             self.remaining = next;
@@ -147,15 +190,24 @@ impl<'a> Round<'a> {
             }
         }
         let templates = &self.context.cluster.offers.templates;
-        let template = removal.new_nodes.first().map(|node| node.replacement.template);
+        let template = removal
+            .new_nodes
+            .first()
+            .map(|node| node.replacement.template);
         self.launched += removal.new_nodes.len();
-        self.limited_templates.extend(template.filter(|template| templates[*template as usize].has_limits()));
-        self.steps.last_mut().into_iter().zip([removal]).for_each(|(step, removal)| step.push(removal));
+        self.limited_templates
+            .extend(template.filter(|template| templates[*template as usize].has_limits()));
+        self.steps
+            .last_mut()
+            .into_iter()
+            .zip([removal])
+            .for_each(|(step, removal)| step.push(removal));
     }
 
     /// Adds a command that is valid after the earlier ones, if it saves money and the budgets allow it.
     fn add(&mut self, simulator: &mut Simulator<'_>, command: &Command) -> bool {
-        let may_exceed_limits = |replacement: &Replacement| self.limited_templates.contains(&replacement.template);
+        let may_exceed_limits =
+            |replacement: &Replacement| self.limited_templates.contains(&replacement.template);
         if !self.saves_enough(&command.set, command.savings)
             || command.replacement.as_ref().is_some_and(may_exceed_limits)
             || !self.reserve(&command.set)
@@ -169,7 +221,11 @@ impl<'a> Round<'a> {
     }
 
     /// Adds the commands of an ordinary plan, and returns their savings.
-    fn add_best_sets(&mut self, simulator: &mut Simulator<'_>, has_time: &mut dyn FnMut() -> bool) -> f64 {
+    fn add_best_sets(
+        &mut self,
+        simulator: &mut Simulator<'_>,
+        has_time: &mut dyn FnMut() -> bool,
+    ) -> f64 {
         let mut commands = best_commands(self.context, simulator, has_time);
         simulator.reset();
         // Karpenter searches again after each command.
@@ -177,7 +233,10 @@ impl<'a> Round<'a> {
             commands.truncate(1);
         }
         // Each command is only known to be valid after all earlier ones.
-        commands.into_iter().map_while(|command| command.savings.filter(|_| self.add(simulator, &command))).sum()
+        commands
+            .into_iter()
+            .map_while(|command| command.savings.filter(|_| self.add(simulator, &command)))
+            .sum()
     }
 
     fn add_single_nodes(
@@ -190,7 +249,9 @@ impl<'a> Round<'a> {
         limits.only_deletes |= !may_replace;
         simulator.set_limits(limits);
         for (index, candidate) in self.context.candidates.iter().enumerate() {
-            if self.changed.contains(candidate.node) || !self.context.budgets.remaining().allows(self.context, index) {
+            if self.changed.contains(candidate.node)
+                || !self.context.budgets.remaining().allows(self.context, index)
+            {
                 continue;
             }
             if !has_time() {

@@ -61,7 +61,11 @@ pub(super) struct Start<'a> {
 
 impl Start<'_> {
     /// Returns the best outcome and the lower bound. Once `has_time` returns false, it must keep doing so.
-    pub(super) fn search(&self, options: &PlanOptions, has_time: &mut dyn FnMut() -> bool) -> (Outcome, LowerBound) {
+    pub(super) fn search(
+        &self,
+        options: &PlanOptions,
+        has_time: &mut dyn FnMut() -> bool,
+    ) -> (Outcome, LowerBound) {
         let cluster = self.model();
         let bound = lower_bound(&cluster, options);
         if self.is_small() || options.search == Search::Prefixes {
@@ -77,7 +81,12 @@ impl Start<'_> {
     }
 
     /// Tries the other strategies on a small cluster.
-    fn improve(&self, commands: Outcome, options: &PlanOptions, has_time: &mut dyn FnMut() -> bool) -> Outcome {
+    fn improve(
+        &self,
+        commands: Outcome,
+        options: &PlanOptions,
+        has_time: &mut dyn FnMut() -> bool,
+    ) -> Outcome {
         if options.search == Search::Prefixes {
             return commands;
         }
@@ -87,13 +96,21 @@ impl Start<'_> {
             best = self.challenge(best, options, Optimizer::AfterCommands, has_time);
         }
         if options.min_savings == MinSavings::default() && has_time() {
-            let prefixes = PlanOptions { search: Search::Prefixes, is_part_of_full_search: true, ..options.clone() };
+            let prefixes = PlanOptions {
+                search: Search::Prefixes,
+                is_part_of_full_search: true,
+                ..options.clone()
+            };
             let karpenter = self.run(self.model(), &prefixes, Optimizer::Never, has_time);
             if karpenter.cost() < best.cost() - EPSILON {
                 best = karpenter;
             }
         }
-        if best.collapsed > 0 { self.challenge(best, options, Optimizer::WithRedundancy, has_time) } else { best }
+        if best.collapsed > 0 {
+            self.challenge(best, options, Optimizer::WithRedundancy, has_time)
+        } else {
+            best
+        }
     }
 
     /// Runs another strategy, and returns the better outcome. At the same cost, redundancy decides, then the number of
@@ -114,20 +131,32 @@ impl Start<'_> {
             (other.collapsed, other.move_count(), other.delay() + EPSILON)
                 < (best.collapsed, best.move_count(), best.delay())
         } else {
-            saved > move_cost(self.current) * other.move_count().saturating_sub(best.move_count()) as f64
+            saved
+                > move_cost(self.current)
+                    * other.move_count().saturating_sub(best.move_count()) as f64
         };
         if is_better { other } else { best }
     }
 
     fn model(&self) -> Cluster {
-        let mut cluster = self.projection.model(self.current.now, self.current.options.clone());
+        let mut cluster = self
+            .projection
+            .model(self.current.now, self.current.options.clone());
         prepare(&mut cluster);
         cluster
     }
 
     /// Returns where Karpenter's own search ends, or `None` if the cluster is too large to repeat that search.
-    pub(super) fn karpenter_alone(&self, options: &PlanOptions, has_time: &mut dyn FnMut() -> bool) -> Option<Outcome> {
-        let has_node_pool = self.current.pools.iter().any(|pool| pool.kind == PoolKind::NodePool);
+    pub(super) fn karpenter_alone(
+        &self,
+        options: &PlanOptions,
+        has_time: &mut dyn FnMut() -> bool,
+    ) -> Option<Outcome> {
+        let has_node_pool = self
+            .current
+            .pools
+            .iter()
+            .any(|pool| pool.kind == PoolKind::NodePool);
         (has_node_pool && self.is_small() && has_time())
             .then(|| self.run(self.model(), options, Optimizer::Never, has_time))
             .filter(|_| has_time())
@@ -146,7 +175,11 @@ impl Start<'_> {
     ) -> Outcome {
         let mut projection = Cow::Borrowed(&self.projection);
         let (mut steps, mut effort) = (Steps::default(), Effort::Sets);
-        let mut optimizations = if optimizer == Optimizer::Never { 0 } else { MAX_OPTIMIZATIONS };
+        let mut optimizations = if optimizer == Optimizer::Never {
+            0
+        } else {
+            MAX_OPTIMIZATIONS
+        };
         loop {
             let nodes = NodePartition::of(&cluster, options);
             let mut round = round::remove_empty(&cluster, options, &nodes.empty);
@@ -154,9 +187,16 @@ impl Start<'_> {
                 round = round::commands(&cluster, options, &nodes.in_use, &mut effort, has_time);
             }
             if round.is_empty() && optimizations > 0 && has_time() {
-                let result =
-                    optimize(&cluster, &projection, &steps, options, optimizer == Optimizer::WithRedundancy, has_time);
-                let may_find_more = !result.steps.is_empty() && (result.is_partial || self.is_small());
+                let result = optimize(
+                    &cluster,
+                    &projection,
+                    &steps,
+                    options,
+                    optimizer == Optimizer::WithRedundancy,
+                    has_time,
+                );
+                let may_find_more =
+                    !result.steps.is_empty() && (result.is_partial || self.is_small());
                 optimizations = if may_find_more { optimizations - 1 } else { 0 };
                 if !result.steps.is_empty() && !result.is_partial && cluster.nodes.len() > HUGE {
                     effort = Effort::SingleNodes;
@@ -184,13 +224,22 @@ impl Start<'_> {
             cluster = projection.to_mut().apply(cluster, &changes);
             prepare(&mut cluster);
         }
-        Outcome { steps: steps.finish(), collapsed: self.replicas.collapsed(&Replicas::of(&cluster)).len(), cluster }
+        Outcome {
+            steps: steps.finish(),
+            collapsed: self.replicas.collapsed(&Replicas::of(&cluster)).len(),
+            cluster,
+        }
     }
 }
 
 impl Outcome {
     fn cost(&self) -> f64 {
-        self.cluster.nodes.iter().filter(|node| is_worker(node)).filter_map(|node| node.price).sum()
+        self.cluster
+            .nodes
+            .iter()
+            .filter(|node| is_worker(node))
+            .filter_map(|node| node.price)
+            .sum()
     }
 
     /// Returns the sum of each step's savings times the moves that it takes to get them.

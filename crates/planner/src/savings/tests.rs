@@ -21,7 +21,9 @@ fn run(scene: &Scene) -> Savings {
 }
 
 fn run_with(scene: &Scene, options: &PlanOptions) -> Savings {
-    savings(scene.builder(), now(), &scene.options, options, &mut || true)
+    savings(scene.builder(), now(), &scene.options, options, &mut || {
+        true
+    })
 }
 
 /// Creates a pool with these disruption settings, and nodes `n1` and so on with one pod each.
@@ -32,13 +34,20 @@ fn pool(disruption: &Value, nodes: usize, cpu: &str) -> Scene {
         .pool("a", &json!({"spec": {"disruption": disruption}}));
     (1..=nodes).fold(scene, |scene, number| {
         let node = format!("n{number}");
-        scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, cpu, &json!({}))
+        scene
+            .node(&node, "a", &json!({}))
+            .pod(&format!("web-{number}"), &node, cpu, &json!({}))
     })
 }
 
 fn warning(savings: &Savings, reason: WarningReason) -> &str {
-    let warning = savings.warnings.iter().find(|warning| warning.reason == reason);
-    &warning.unwrap_or_else(|| panic!("no {reason:?} in {:#?}", savings.warnings)).message
+    let warning = savings
+        .warnings
+        .iter()
+        .find(|warning| warning.reason == reason);
+    &warning
+        .unwrap_or_else(|| panic!("no {reason:?} in {:#?}", savings.warnings))
+        .message
 }
 
 #[track_caller]
@@ -48,17 +57,38 @@ fn assert_contains(text: &str, expected: &str) {
 
 #[test]
 fn total_is_reached_in_steps_that_fit_the_shrinking_budget() {
-    for (search, nodes) in [(Search::Full, 12), (Search::Prefixes, 12), (Search::Full, 70)] {
+    for (search, nodes) in [
+        (Search::Full, 12),
+        (Search::Prefixes, 12),
+        (Search::Full, 70),
+    ] {
         let scene = pool(&json!({"budgets": [{"nodes": "10%"}]}), nodes, "50m");
-        let target = run_with(&scene, &PlanOptions { search, ..PlanOptions::default() }).target;
+        let target = run_with(
+            &scene,
+            &PlanOptions {
+                search,
+                ..PlanOptions::default()
+            },
+        )
+        .target;
         assert_eq!(
             (target.nodes, target.cost_per_hour.after),
-            (Change { now: nodes, after: 1 }, HourlyPrice::new(0.1))
+            (
+                Change {
+                    now: nodes,
+                    after: 1
+                },
+                HourlyPrice::new(0.1)
+            )
         );
         assert_eq!(target.pod_moves, nodes - 1, "no pod moves twice");
         let mut left = nodes;
         for step in &target.steps {
-            assert!(step.nodes.len() <= left.div_ceil(10), "{:?} of {left} nodes", step.nodes);
+            assert!(
+                step.nodes.len() <= left.div_ceil(10),
+                "{:?} of {left} nodes",
+                step.nodes
+            );
             left -= step.nodes.len();
         }
     }
@@ -67,18 +97,44 @@ fn total_is_reached_in_steps_that_fit_the_shrinking_budget() {
 #[test]
 fn empty_node_is_removed_instead_of_receiving_pods() {
     let savings = run(&pool(&json!({}), 1, "1").node("spare", "a", &json!({})));
-    assert_eq!(savings.target.steps.iter().map(|step| &step.nodes[..]).collect::<Vec<_>>(), [["spare"]]);
+    assert_eq!(
+        savings
+            .target
+            .steps
+            .iter()
+            .map(|step| &step.nodes[..])
+            .collect::<Vec<_>>(),
+        [["spare"]]
+    );
     assert_eq!(savings.target.pod_moves, 0);
-    let verdicts = savings.nodes.iter().map(|node| (node.verdict, node.autoscaler.as_ref().map(|one| one.removes)));
-    assert_eq!(verdicts.collect::<Vec<_>>(), [(PlanVerdict::Keep, Some(false)), (PlanVerdict::Remove, Some(true))]);
-    assert_contains(warning(&savings, WarningReason::LostRedundancy), "single worker");
+    let verdicts = savings.nodes.iter().map(|node| {
+        (
+            node.verdict,
+            node.autoscaler.as_ref().map(|one| one.removes),
+        )
+    });
+    assert_eq!(
+        verdicts.collect::<Vec<_>>(),
+        [
+            (PlanVerdict::Keep, Some(false)),
+            (PlanVerdict::Remove, Some(true))
+        ]
+    );
+    assert_contains(
+        warning(&savings, WarningReason::LostRedundancy),
+        "single worker",
+    );
 }
 
 #[test]
 fn empty_node_remains_if_a_waiting_pod_needs_it() {
-    let draining = json!({"spec": {"taints": [{"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}]}});
+    let draining =
+        json!({"spec": {"taints": [{"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}]}});
     let scene = || pool(&json!({}), 1, "3").node("spare", "a", &json!({}));
-    for scene in [scene().change("n1", &draining), scene().pending("job", 1, "2", &json!({}))] {
+    for scene in [
+        scene().change("n1", &draining),
+        scene().pending("job", 1, "2", &json!({})),
+    ] {
         assert_eq!(run(&scene).nodes[1].reason, Some(Reason::Nominated));
     }
 }
@@ -86,20 +142,47 @@ fn empty_node_remains_if_a_waiting_pod_needs_it() {
 #[test]
 fn karpenter_keeps_the_nodes_of_an_execute_pool() {
     let budgets = json!({"consolidateAfter": "13h", "budgets": [{"nodes": "0", "reasons": ["Underutilized"]}]});
-    let options = PlanOptions { execute_node_pools: vec!["a".to_owned()], ..PlanOptions::default() };
+    let options = PlanOptions {
+        execute_node_pools: vec!["a".to_owned()],
+        ..PlanOptions::default()
+    };
     let node = run_with(&pool(&budgets, 2, "1"), &options).nodes.remove(0);
-    assert_eq!((node.verdict, node.autoscaler.unwrap().reason), (PlanVerdict::Remove, Some("DisruptionBudget")));
+    assert_eq!(
+        (node.verdict, node.autoscaler.unwrap().reason),
+        (PlanVerdict::Remove, Some("DisruptionBudget"))
+    );
 }
 
 #[test]
 fn later_step_uses_a_new_node_and_respects_its_daemon_set() {
     // The budget allows one node at a time. A new node has 8 cores, of which the DaemonSet uses 1.
-    let scene = pool(&json!({"budgets": [{"nodes": "1"}]}), 4, "2500m").daemon_set("agent", "1", &json!({}));
-    let target = run(&scene.offer("m4", 4, 0.1, &["a"]).offer("m8", 8, 0.09, &["a", "b"])).target;
-    assert_eq!((target.nodes.after, target.cost_per_hour.after), (2, HourlyPrice::new(0.18)), "{target:#?}");
-    let new_nodes: Vec<_> =
-        target.steps.iter().flat_map(|step| &step.new_nodes).map(|new| (&*new.name, &new.zones[..])).collect();
-    assert_eq!(new_nodes, [("a (new 1)", &["a".to_owned()][..]), ("a (new 2)", &["a".to_owned()][..])]);
+    let scene = pool(&json!({"budgets": [{"nodes": "1"}]}), 4, "2500m").daemon_set(
+        "agent",
+        "1",
+        &json!({}),
+    );
+    let target = run(&scene
+        .offer("m4", 4, 0.1, &["a"])
+        .offer("m8", 8, 0.09, &["a", "b"]))
+    .target;
+    assert_eq!(
+        (target.nodes.after, target.cost_per_hour.after),
+        (2, HourlyPrice::new(0.18)),
+        "{target:#?}"
+    );
+    let new_nodes: Vec<_> = target
+        .steps
+        .iter()
+        .flat_map(|step| &step.new_nodes)
+        .map(|new| (&*new.name, &new.zones[..]))
+        .collect();
+    assert_eq!(
+        new_nodes,
+        [
+            ("a (new 1)", &["a".to_owned()][..]),
+            ("a (new 2)", &["a".to_owned()][..])
+        ]
+    );
 }
 
 #[test]
@@ -107,17 +190,32 @@ fn temporary_conditions_are_skipped_and_their_end_is_reported() {
     let nightly = json!({"budgets": [{"nodes": "2"}, {"nodes": "0", "schedule": "0 7 * * *", "duration": "20h"}]});
     let annotated = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "14h"}}});
     let cases = [
-        (pool(&nightly, 2, "1"), r#"schedule "0 7 * * *" until 2026-12-25 03:00 UTC"#),
-        (pool(&json!({"consolidateAfter": "13h"}), 2, "1"), "ends at 2026-12-24 13:00 UTC"),
-        (pool(&json!({}), 2, "1").change("web-1", &annotated).change("web-2", &annotated), "2026-12-24 14:00 UTC"),
+        (
+            pool(&nightly, 2, "1"),
+            r#"schedule "0 7 * * *" until 2026-12-25 03:00 UTC"#,
+        ),
+        (
+            pool(&json!({"consolidateAfter": "13h"}), 2, "1"),
+            "ends at 2026-12-24 13:00 UTC",
+        ),
+        (
+            pool(&json!({}), 2, "1")
+                .change("web-1", &annotated)
+                .change("web-2", &annotated),
+            "2026-12-24 14:00 UTC",
+        ),
     ];
     for (scene, expected) in cases {
         let savings = run(&scene);
         assert_eq!(savings.target.nodes.after, 1, "{expected}");
         assert_contains(warning(&savings, WarningReason::NotYet), expected);
     }
-    let weekend = json!({"budgets": [{"nodes": "0", "schedule": "0 0 * * sat", "duration": "48h"}]});
-    assert_contains(warning(&run(&pool(&weekend, 2, "1")), WarningReason::NoActiveBudget), "2026-12-26 00:00 UTC");
+    let weekend =
+        json!({"budgets": [{"nodes": "0", "schedule": "0 0 * * sat", "duration": "48h"}]});
+    assert_contains(
+        warning(&run(&pool(&weekend, 2, "1")), WarningReason::NoActiveBudget),
+        "2026-12-26 00:00 UTC",
+    );
 }
 
 #[test]
@@ -125,7 +223,9 @@ fn permanent_blockers_name_the_root_cause_and_its_fix() {
     let two = || pool(&json!({}), 2, "1");
     let budget = |spec: Value, status: Value| {
         let selector = json!({"spec": {"selector": {"matchLabels": {"app": "web"}}}});
-        two().change("none", &selector).change("none", &json!({"spec": spec, "status": status}))
+        two()
+            .change("none", &selector)
+            .change("none", &json!({"spec": spec, "status": status}))
     };
     let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     let not_ready = json!({"spec": {"taints": [{"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}]},
@@ -135,24 +235,60 @@ fn permanent_blockers_name_the_root_cause_and_its_fix() {
     let always = json!({"budgets": [{"nodes": "0", "schedule": "@daily", "duration": "24h"}]});
     let failed = json!({"conditions": [{"type": "DisruptionAllowed", "status": "False", "reason": "SyncFailed"}]});
     let cases = [
-        (pool(&json!({"budgets": [{"nodes": "0"}]}), 2, "1"), "0 of 2 nodes", "spec.disruption.budgets"),
+        (
+            pool(&json!({"budgets": [{"nodes": "0"}]}), 2, "1"),
+            "0 of 2 nodes",
+            "spec.disruption.budgets",
+        ),
         (pool(&always, 2, "1"), "@daily", "spec.disruption.budgets"),
-        (one_at_a_time().change("n3", &not_ready), "n3 has been NotReady since 2026-12-20 08:00 UTC", "delete node n3"),
-        (one_at_a_time().change("n3", &stuck), "n3 has been stuck deleting since 2026-12-20", "deletion of node n3"),
-        (pool(&json!({"consolidationPolicy": "WhenEmpty"}), 2, "1"), "runs shop/web-1", "WhenEmptyOrUnderutilized"),
-        (pool(&json!({"consolidateAfter": "Never"}), 2, "1"), "consolidateAfter: Never", "such as 10m"),
+        (
+            one_at_a_time().change("n3", &not_ready),
+            "n3 has been NotReady since 2026-12-20 08:00 UTC",
+            "delete node n3",
+        ),
+        (
+            one_at_a_time().change("n3", &stuck),
+            "n3 has been stuck deleting since 2026-12-20",
+            "deletion of node n3",
+        ),
+        (
+            pool(&json!({"consolidationPolicy": "WhenEmpty"}), 2, "1"),
+            "runs shop/web-1",
+            "WhenEmptyOrUnderutilized",
+        ),
+        (
+            pool(&json!({"consolidateAfter": "Never"}), 2, "1"),
+            "consolidateAfter: Never",
+            "such as 10m",
+        ),
         (
             budget(json!({"maxUnavailable": 1}), json!({})).change("web-2", &unready),
             "1 of its 2 pods is not ready (shop/web-2), which uses up maxUnavailable: 1",
             "why pod shop/web-2 is not ready",
         ),
-        (budget(json!({"minAvailable": 2}), json!({})), "minAvailable: 2 and selects 2 pods", "Add a replica"),
-        (budget(json!({"minAvailable": "60%"}), json!({})), "minAvailable: 60%", "maxUnavailable: 1"),
-        (budget(json!({"maxUnavailable": 1}), failed), "SyncFailed", "integer minAvailable"),
+        (
+            budget(json!({"minAvailable": 2}), json!({})),
+            "minAvailable: 2 and selects 2 pods",
+            "Add a replica",
+        ),
+        (
+            budget(json!({"minAvailable": "60%"}), json!({})),
+            "minAvailable: 60%",
+            "maxUnavailable: 1",
+        ),
+        (
+            budget(json!({"maxUnavailable": 1}), failed),
+            "SyncFailed",
+            "integer minAvailable",
+        ),
     ];
     for (scene, cause, fix) in cases {
         let savings = run(&scene);
-        assert!(savings.target.steps.is_empty(), "{cause}: {:#?}", savings.target);
+        assert!(
+            savings.target.steps.is_empty(),
+            "{cause}: {:#?}",
+            savings.target
+        );
         assert_contains(&savings.blockers[0].message, cause);
         assert_contains(&savings.blockers[0].fix, fix);
     }
@@ -161,11 +297,21 @@ fn permanent_blockers_name_the_root_cause_and_its_fix() {
 #[test]
 fn blockers_are_ordered_by_money_and_omit_changes_that_would_not_help() {
     let annotated = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
-    let priced = |price: &str| json!({"metadata": {"labels": {"eks-node-viewer/instance-price": price}}});
+    let priced =
+        |price: &str| json!({"metadata": {"labels": {"eks-node-viewer/instance-price": price}}});
     let scene = |cpu| {
-        pool(&json!({}), 2, cpu).change("web-1", &annotated).change("n2", &annotated).change("n2", &priced("0.5"))
+        pool(&json!({}), 2, cpu)
+            .change("web-1", &annotated)
+            .change("n2", &annotated)
+            .change("n2", &priced("0.5"))
     };
-    let nodes = |savings: Savings| savings.blockers.into_iter().flat_map(|blocker| blocker.nodes).collect::<Vec<_>>();
+    let nodes = |savings: Savings| {
+        savings
+            .blockers
+            .into_iter()
+            .flat_map(|blocker| blocker.nodes)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(nodes(run(&scene("1"))), ["n2", "n1"]);
     assert_eq!(nodes(run(&scene("3").offer("m4", 4, 0.1, &["a"]))), [""; 0]);
 }
@@ -187,20 +333,51 @@ fn node_that_never_initialized_is_reported_with_its_taint() {
 #[test]
 fn thin_input_gets_a_warning() {
     let two = || pool(&json!({}), 2, "1");
-    let in_both = |overrides: Value| two().change("web-1", &overrides).change("web-2", &overrides);
+    let in_both = |overrides: Value| {
+        two()
+            .change("web-1", &overrides)
+            .change("web-2", &overrides)
+    };
     let without_status = json!({"status": null});
     let cases = [
-        (two().without(&["Namespace"]), WarningReason::PartialInput, "only contains pods from shop", 1),
-        (in_both(json!({"metadata": {"namespace": "openshift-dns"}})), WarningReason::PartialInput, "must-gather", 1),
-        (two().without(&["Pod"]), WarningReason::PartialInput, "no pods", 2),
-        (in_both(json!({"spec": {"nodeName": ""}})), WarningReason::PartialInput, "no pod in the input runs", 2),
         (
-            two().change("n1", &without_status).change("n2", &without_status),
+            two().without(&["Namespace"]),
+            WarningReason::PartialInput,
+            "only contains pods from shop",
+            1,
+        ),
+        (
+            in_both(json!({"metadata": {"namespace": "openshift-dns"}})),
+            WarningReason::PartialInput,
+            "must-gather",
+            1,
+        ),
+        (
+            two().without(&["Pod"]),
+            WarningReason::PartialInput,
+            "no pods",
+            2,
+        ),
+        (
+            in_both(json!({"spec": {"nodeName": ""}})),
+            WarningReason::PartialInput,
+            "no pod in the input runs",
+            2,
+        ),
+        (
+            two()
+                .change("n1", &without_status)
+                .change("n2", &without_status),
             WarningReason::PartialInput,
             "allocatable",
             2,
         ),
-        (in_both(json!({"spec": {"containers": [{"name": "main"}]}})), WarningReason::NoRequests, "1 of 1 pod", 1),
+        (
+            in_both(json!({"spec": {"containers": [{"name": "main"}]}})),
+            WarningReason::NoRequests,
+            "1 of 1 pod",
+            1,
+        ),
     ];
     for (scene, reason, expected, after) in cases {
         let savings = run(&scene);
@@ -212,79 +389,155 @@ fn thin_input_gets_a_warning() {
 #[test]
 fn last_worker_of_a_cluster_without_karpenter_remains() {
     let scene = ["a", "b"].iter().fold(Scene::default(), |scene, name| {
-        scene.group_node(name, name, &json!({})).daemon_pod("agent", name, "100m", &json!({}))
+        scene
+            .group_node(name, name, &json!({}))
+            .daemon_pod("agent", name, "100m", &json!({}))
     });
     let savings = run(&scene);
     assert_eq!(savings.target.nodes, Change { now: 2, after: 1 });
     assert_eq!(savings.nodes[1].reason, Some(Reason::MinSize));
-    assert!(savings.warnings.iter().any(|warning| warning.message.contains("all nodes of node group a")));
+    assert!(
+        savings
+            .warnings
+            .iter()
+            .any(|warning| warning.message.contains("all nodes of node group a"))
+    );
 }
 
 #[test]
 fn timeout_keeps_the_steps_so_far_and_says_so() {
     let (scene, mut simulations) = (pool(&json!({"budgets": [{"nodes": "1"}]}), 6, "100m"), 0..3);
-    let savings =
-        savings(scene.builder(), now(), &scene.options, &PlanOptions::default(), &mut || simulations.next().is_some());
-    assert_contains(warning(&savings, WarningReason::SearchTimedOut), "timed out");
-    assert!((2..6).contains(&savings.target.nodes.after), "{:#?}", savings.target);
+    let savings = savings(
+        scene.builder(),
+        now(),
+        &scene.options,
+        &PlanOptions::default(),
+        &mut || simulations.next().is_some(),
+    );
+    assert_contains(
+        warning(&savings, WarningReason::SearchTimedOut),
+        "timed out",
+    );
+    assert!(
+        (2..6).contains(&savings.target.nodes.after),
+        "{:#?}",
+        savings.target
+    );
 }
 
 #[test]
 fn timeout_after_the_search_only_omits_the_estimates_of_blockers() {
     let annotated = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
-    let scene = pool(&json!({}), 2, "1").change("web-1", &annotated).change("n2", &annotated);
+    let scene = pool(&json!({}), 2, "1")
+        .change("web-1", &annotated)
+        .change("n2", &annotated);
     let run_until = |limit: usize| {
         let mut calls = 0;
-        let savings = savings(scene.builder(), now(), &scene.options, &PlanOptions::default(), &mut || {
-            calls += 1;
-            calls <= limit
-        });
+        let savings = savings(
+            scene.builder(),
+            now(),
+            &scene.options,
+            &PlanOptions::default(),
+            &mut || {
+                calls += 1;
+                calls <= limit
+            },
+        );
         (savings, calls)
     };
     let estimates = |savings: &Savings| -> Vec<Option<HourlyPrice>> {
-        savings.blockers.iter().map(|blocker| blocker.savings_per_hour).collect()
+        savings
+            .blockers
+            .iter()
+            .map(|blocker| blocker.savings_per_hour)
+            .collect()
     };
     let (complete, calls) = run_until(usize::MAX);
-    assert_eq!(estimates(&complete), [Some(HourlyPrice::new(0.1)), Some(HourlyPrice::new(0.1))]);
+    assert_eq!(
+        estimates(&complete),
+        [Some(HourlyPrice::new(0.1)), Some(HourlyPrice::new(0.1))]
+    );
     let is_interrupted = |savings: &Savings| estimates(savings) != estimates(&complete);
-    let interrupted = (0..calls).rev().map(|limit| run_until(limit).0).find(is_interrupted).unwrap();
+    let interrupted = (0..calls)
+        .rev()
+        .map(|limit| run_until(limit).0)
+        .find(is_interrupted)
+        .unwrap();
     assert_eq!(estimates(&interrupted), [Some(HourlyPrice::new(0.1)), None]);
-    assert!(interrupted.warnings.iter().all(|warning| warning.reason != WarningReason::SearchTimedOut));
+    assert!(
+        interrupted
+            .warnings
+            .iter()
+            .all(|warning| warning.reason != WarningReason::SearchTimedOut)
+    );
 }
 
 #[test]
 fn blocker_savings_exclude_nodes_that_remain_blocked_or_receive_pods() {
-    let (never, annotated) = (json!({"budgets": [{"nodes": "0"}]}), json!({"karpenter.sh/do-not-disrupt": "true"}));
+    let (never, annotated) = (
+        json!({"budgets": [{"nodes": "0"}]}),
+        json!({"karpenter.sh/do-not-disrupt": "true"}),
+    );
     let savings = |scene: Scene, reason: Reason| {
-        run(&scene).blockers.into_iter().find(|blocker| blocker.reason == reason).unwrap().savings_per_hour
+        run(&scene)
+            .blockers
+            .into_iter()
+            .find(|blocker| blocker.reason == reason)
+            .unwrap()
+            .savings_per_hour
     };
     let with_spare = pool(&never, 1, "1").node("spare", "a", &json!({}));
-    assert_eq!(savings(with_spare, Reason::DisruptionBudget), Some(HourlyPrice::new(0.1)));
-    let blocked_twice = pool(&never, 2, "1").change("n1", &json!({"metadata": {"annotations": annotated}}));
+    assert_eq!(
+        savings(with_spare, Reason::DisruptionBudget),
+        Some(HourlyPrice::new(0.1))
+    );
+    let blocked_twice =
+        pool(&never, 2, "1").change("n1", &json!({"metadata": {"annotations": annotated}}));
     assert_eq!(savings(blocked_twice, Reason::DoNotDisrupt), None);
 }
 
 #[test]
 fn minimum_savings_are_a_blocker_that_does_not_affect_karpenter() {
-    let options = PlanOptions { min_savings: "50".parse().unwrap(), ..PlanOptions::default() };
+    let options = PlanOptions {
+        min_savings: "50".parse().unwrap(),
+        ..PlanOptions::default()
+    };
     let savings = run_with(&pool(&json!({}), 2, "1"), &options);
     assert_contains(&savings.blockers[0].message, "minimum of 50 per hour");
-    assert_eq!(savings.blockers[0].savings_per_hour, Some(HourlyPrice::new(0.1)));
-    let removed = savings.nodes.iter().filter(|node| node.autoscaler.as_ref().is_some_and(|verdict| verdict.removes));
+    assert_eq!(
+        savings.blockers[0].savings_per_hour,
+        Some(HourlyPrice::new(0.1))
+    );
+    let removed = savings.nodes.iter().filter(|node| {
+        node.autoscaler
+            .as_ref()
+            .is_some_and(|verdict| verdict.removes)
+    });
     assert_eq!(removed.count(), 1, "each node is removable, but not both");
 }
 
 #[test]
 fn messages_name_flags_or_helm_values() {
-    let options = PlanOptions { min_savings: "50".parse().unwrap(), ..PlanOptions::default() };
+    let options = PlanOptions {
+        min_savings: "50".parse().unwrap(),
+        ..PlanOptions::default()
+    };
     let table = [
         (
             SettingStyle::Flag,
-            ["Lower --min-savings or consolidation.minSavings", "(--group-label)", "increase --deadline"],
+            [
+                "Lower --min-savings or consolidation.minSavings",
+                "(--group-label)",
+                "increase --deadline",
+            ],
         ),
         (
             SettingStyle::HelmValue,
-            ["Lower consolidation.minSavings", "(consolidation.groupLabel)", "increase consolidation.deadline"],
+            [
+                "Lower consolidation.minSavings",
+                "(consolidation.groupLabel)",
+                "increase consolidation.deadline",
+            ],
         ),
     ];
     for (style, [fix, label, deadline]) in table {
@@ -294,11 +547,24 @@ fn messages_name_flags_or_helm_values() {
         let finished = run_with(&scene, &options);
         assert_eq!(finished.blockers[0].fix, fix);
         assert_contains(warning(&finished, WarningReason::UnusedSetting), label);
-        let timed_out = savings(scene.builder(), now(), &scene.options, &options, &mut || false);
+        let timed_out = savings(
+            scene.builder(),
+            now(),
+            &scene.options,
+            &options,
+            &mut || false,
+        );
         assert_contains(warning(&timed_out, WarningReason::SearchTimedOut), deadline);
-        let output =
-            json!([json!(finished), json!(timed_out), json!(crate::plan(&scene.cluster(), &options, &mut || true))]);
-        assert_eq!(output.to_string().contains("--"), style == SettingStyle::Flag, "{output}");
+        let output = json!([
+            json!(finished),
+            json!(timed_out),
+            json!(crate::plan(&scene.cluster(), &options, &mut || true))
+        ]);
+        assert_eq!(
+            output.to_string().contains("--"),
+            style == SettingStyle::Flag,
+            "{output}"
+        );
     }
 }
 
@@ -307,15 +573,26 @@ fn bound_reports_whether_it_keeps_blocked_nodes() {
     let blocked = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
     let scene = || pool(&json!({}), 2, "1");
     assert!(!run(&scene()).target.bound_keeps_blocked_nodes);
-    assert!(run(&scene().change("web-1", &blocked)).target.bound_keeps_blocked_nodes);
+    assert!(
+        run(&scene().change("web-1", &blocked))
+            .target
+            .bound_keeps_blocked_nodes
+    );
 }
 
 #[test]
 fn steps_that_save_less_than_the_minimum_are_dropped() {
     let unlimited = json!({"budgets": [{"nodes": "100%"}]});
-    let empty = ["a", "b", "c"].iter().fold(pool(&unlimited, 1, "1"), |scene, name| scene.node(name, "a", &json!({})));
+    let empty = ["a", "b", "c"]
+        .iter()
+        .fold(pool(&unlimited, 1, "1"), |scene, name| {
+            scene.node(name, "a", &json!({}))
+        });
     let in_use = pool(&unlimited, 2, "1");
-    let replaceable = pool(&unlimited, 1, "1").offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.09, &["a"]);
+    let replaceable =
+        pool(&unlimited, 1, "1")
+            .offer("m4", 4, 0.1, &["a"])
+            .offer("m2", 2, 0.09, &["a"]);
     let cases = [
         (&empty, "0.3", Search::Full, "0.1000"),
         (&empty, "0.31", Search::Full, "0.4000"),
@@ -326,8 +603,20 @@ fn steps_that_save_less_than_the_minimum_are_dropped() {
         (&replaceable, "11%", Search::Full, "0.1000"),
     ];
     for (scene, minimum, search, cost) in cases {
-        let options = PlanOptions { min_savings: minimum.parse().unwrap(), search, ..PlanOptions::default() };
-        assert_eq!(run_with(scene, &options).target.cost_per_hour.after.to_string(), cost, "{minimum} with {search:?}");
+        let options = PlanOptions {
+            min_savings: minimum.parse().unwrap(),
+            search,
+            ..PlanOptions::default()
+        };
+        assert_eq!(
+            run_with(scene, &options)
+                .target
+                .cost_per_hour
+                .after
+                .to_string(),
+            cost,
+            "{minimum} with {search:?}"
+        );
     }
 }
 
@@ -337,9 +626,22 @@ fn step_launches_no_node_after_the_pool_has_exceeded_its_limits() {
     for (limit, most_launches) in [("8", 1), ("11", 2)] {
         let scene = pool(&json!({"budgets": [{"nodes": "100%"}]}), 2, "2500m")
             .change("a", &json!({"spec": {"limits": {"cpu": limit}}}));
-        let target = run(&scene.offer("m4", 4, 0.1, &["a"]).offer("m3", 3, 0.07, &["a"])).target;
-        assert_eq!(target.cost_per_hour.after, HourlyPrice::new(0.14), "limit {limit}");
-        assert!(target.steps.iter().all(|step| step.new_nodes.len() <= most_launches), "{target:#?}");
+        let target = run(&scene
+            .offer("m4", 4, 0.1, &["a"])
+            .offer("m3", 3, 0.07, &["a"]))
+        .target;
+        assert_eq!(
+            target.cost_per_hour.after,
+            HourlyPrice::new(0.14),
+            "limit {limit}"
+        );
+        assert!(
+            target
+                .steps
+                .iter()
+                .all(|step| step.new_nodes.len() <= most_launches),
+            "{target:#?}"
+        );
     }
 }
 
@@ -402,9 +704,17 @@ fn preference_is_a_blocker_only_if_the_pods_fit_without_it() {
     let spread = json!({"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {}});
     let prefers = json!({"spec": {"topologySpreadConstraints": [spread]}});
     for (cpu, expected) in [("1", true), ("3", false)] {
-        let scene =
-            pool(&json!({}), 2, cpu).offer("m4", 4, 0.1, &["a"]).change("web-1", &prefers).change("web-2", &prefers);
+        let scene = pool(&json!({}), 2, cpu)
+            .offer("m4", 4, 0.1, &["a"])
+            .change("web-1", &prefers)
+            .change("web-2", &prefers);
         let blockers = run(&scene).blockers;
-        assert_eq!(blockers.iter().any(|blocker| blocker.fix.contains("PREFERENCE_POLICY")), expected, "{blockers:?}");
+        assert_eq!(
+            blockers
+                .iter()
+                .any(|blocker| blocker.fix.contains("PREFERENCE_POLICY")),
+            expected,
+            "{blockers:?}"
+        );
     }
 }

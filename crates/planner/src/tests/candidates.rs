@@ -3,15 +3,30 @@
 use super::*;
 
 fn reason(scene: &Scene, node: &str) -> Option<Reason> {
-    scene.plan(&PlanOptions::default()).excluded.iter().find(|one| one.node == node).map(|one| one.reason)
+    scene
+        .plan(&PlanOptions::default())
+        .excluded
+        .iter()
+        .find(|one| one.node == node)
+        .map(|one| one.reason)
 }
 
 #[test]
 fn nodes_and_pods_alone_are_enough_for_a_plan() {
-    for kinds in [&["NodePool", "NodeClaim"][..], &["NodePool"], &["NodeClaim"]] {
+    for kinds in [
+        &["NodePool", "NodeClaim"][..],
+        &["NodePool"],
+        &["NodeClaim"],
+    ] {
         let plan = three_nodes().without(kinds).plan(&PlanOptions::default());
         assert_eq!(nodes(&plan), ["n1", "n2"], "without {kinds:?}");
-        assert!(kinds.iter().all(|kind| plan.unread.iter().any(|one| one.kind == *kind)), "{:?}", plan.unread);
+        assert!(
+            kinds
+                .iter()
+                .all(|kind| plan.unread.iter().any(|one| one.kind == *kind)),
+            "{:?}",
+            plan.unread
+        );
     }
 }
 
@@ -33,7 +48,11 @@ fn nomination_lasts_twenty_seconds_while_pod_is_pending() {
             "involvedObject": {"kind": "Pod", "namespace": "shop", "name": pod},
             "message": format!("Pod should schedule on: {target}"), "lastTimestamp": format!("2026-12-24T{time}Z"),
         }));
-        assert_eq!(reason(&scene, "n1"), expected.then_some(Reason::Nominated), "{pod} on {target} at {time}");
+        assert_eq!(
+            reason(&scene, "n1"),
+            expected.then_some(Reason::Nominated),
+            "{pod} on {target} at {time}"
+        );
     }
 }
 
@@ -42,7 +61,14 @@ fn consolidate_after_is_evaluated_at_plan_time() {
     for (after, expected) in [("5m", None), ("1h", Some(Reason::ConsolidateAfter))] {
         let not_yet = json!({"status": {"lastPodEventTime": "2026-12-24T11:50:00Z",
             "conditions": [{"type": "Initialized", "status": "True"}]}});
-        let scene = three_nodes().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": after}}}));
-        assert_eq!(reason(&scene.change("claim-n1", &not_yet), "n1"), expected, "{after}");
+        let scene = three_nodes().pool(
+            "a",
+            &json!({"spec": {"disruption": {"consolidateAfter": after}}}),
+        );
+        assert_eq!(
+            reason(&scene.change("claim-n1", &not_yet), "n1"),
+            expected,
+            "{after}"
+        );
     }
 }

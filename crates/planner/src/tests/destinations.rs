@@ -24,7 +24,8 @@ fn capacity_is_reserved_for_a_pending_pod_next_to_its_static_volume() {
                 "nodeAffinity": {"required": {"nodeSelectorTerms": [on_n3]}}}}));
     let removes_nodes = |scene: &Scene| scene.plan(&PlanOptions::default()).command.is_some();
     assert!(removes_nodes(&scene));
-    let mounting = json!({"spec": {"volumes": [{"name": "x", "persistentVolumeClaim": {"claimName": "x"}}]}});
+    let mounting =
+        json!({"spec": {"volumes": [{"name": "x", "persistentVolumeClaim": {"claimName": "x"}}]}});
     assert!(!removes_nodes(&scene.pending("db", 1, "3", &mounting)));
 }
 
@@ -39,8 +40,17 @@ fn no_pod_moves_to_devices_of_a_starting_node() {
             "0",
             &json!({"spec": {"containers": [{"name": "main", "resources": {"requests": gpu}}]}}),
         )
-        .group_node("new", "gpu", &json!({"metadata": {"creationTimestamp": "2026-12-24T11:58:00Z"}}))
-        .pod("web-1", "new", "1", &json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "new"}}}));
+        .group_node(
+            "new",
+            "gpu",
+            &json!({"metadata": {"creationTimestamp": "2026-12-24T11:58:00Z"}}),
+        )
+        .pod(
+            "web-1",
+            "new",
+            "1",
+            &json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "new"}}}),
+        );
     assert!(scene.plan(&PlanOptions::default()).command.is_none());
 }
 
@@ -49,9 +59,21 @@ fn non_workers_are_ignored_and_only_control_plane_nodes_receive_pods() {
     let label = |key: &str, value: &str| json!({"metadata": {"labels": {key: value}}});
     let virtual_taint = json!({"spec": {"taints": [{"key": "virtual-kubelet.io/provider", "effect": "NoSchedule"}]}});
     let table = [
-        (label("node-role.kubernetes.io/master", ""), "control plane", true),
-        (label("node-role.kubernetes.io/controlplane", "true"), "control plane", true),
-        (label("eks.amazonaws.com/compute-type", "fargate"), "Fargate", false),
+        (
+            label("node-role.kubernetes.io/master", ""),
+            "control plane",
+            true,
+        ),
+        (
+            label("node-role.kubernetes.io/controlplane", "true"),
+            "control plane",
+            true,
+        ),
+        (
+            label("eks.amazonaws.com/compute-type", "fargate"),
+            "Fargate",
+            false,
+        ),
         (label("type", "virtual-kubelet"), "virtual", false),
         (virtual_taint, "virtual", false),
     ];
@@ -59,11 +81,20 @@ fn non_workers_are_ignored_and_only_control_plane_nodes_receive_pods() {
         let mut scene = Scene::default().group_node("a", "", &json!({}));
         scene.objects[0]["metadata"]["labels"] = json!({"kubernetes.io/hostname": "a"});
         let scene = scene.change("a", &node).group_node("b", "g", &json!({}));
-        let scene = scene.pod("web-1", "b", "1", &json!({"spec": {"tolerations": [{"operator": "Exists"}]}}));
+        let scene = scene.pod(
+            "web-1",
+            "b",
+            "1",
+            &json!({"spec": {"tolerations": [{"operator": "Exists"}]}}),
+        );
         let cluster = scene.cluster();
         let first = cluster.nodes.iter().next().unwrap();
         assert!(first.ignored_because.unwrap().contains(kind), "{node}");
         assert_eq!(first.pool, None, "{node}");
-        assert_eq!(scene.plan(&PlanOptions::default()).command.is_some(), receives_pods, "{node}");
+        assert_eq!(
+            scene.plan(&PlanOptions::default()).command.is_some(),
+            receives_pods,
+            "{node}"
+        );
     }
 }

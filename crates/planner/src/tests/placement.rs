@@ -20,12 +20,25 @@ fn node_with_removal_taint_is_excluded_and_uses_budget() {
         let removal_taint = json!({"spec": {"taints": [{"key": taint, "effect": "NoSchedule"}]}});
         let one_at_a_time = json!({"spec": {"disruption": {"budgets": [{"nodes": "1"}]}}});
         let scene = two_nodes(&json!({}), &json!({})).pool("b", &one_at_a_time);
-        let scene =
-            scene.node("b1", "b", &removal_taint).node("b2", "b", &json!({})).pod("api-1", "b2", "1", &json!({}));
-        let plan = scene.plan(&PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() });
-        let excluded = plan.excluded.iter().find(|one| one.node == "b1").map(|one| one.reason);
+        let scene = scene
+            .node("b1", "b", &removal_taint)
+            .node("b2", "b", &json!({}))
+            .pod("api-1", "b2", "1", &json!({}));
+        let plan = scene.plan(&PlanOptions {
+            coverage: Coverage::NodePool,
+            ..PlanOptions::default()
+        });
+        let excluded = plan
+            .excluded
+            .iter()
+            .find(|one| one.node == "b1")
+            .map(|one| one.reason);
         assert_eq!(excluded, Some(Reason::Deleting), "{taint}");
-        assert_eq!(lane(&plan, "NodePool/b").result, LaneResult::NoBudget, "{taint}");
+        assert_eq!(
+            lane(&plan, "NodePool/b").result,
+            LaneResult::NoBudget,
+            "{taint}"
+        );
     }
 }
 
@@ -51,8 +64,14 @@ fn placement_respects_kube_scheduler_filters() {
         [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]}})
     };
     let table = [
-        ("a pod that is bound to its node by name", two_nodes(&by_name, &immovable("4")).offer("m1", 2, 0.01, &["a"])),
-        ("a volume whose zone is a label", only_elsewhere(volume(two_nodes(&disk, &immovable("4"))))),
+        (
+            "a pod that is bound to its node by name",
+            two_nodes(&by_name, &immovable("4")).offer("m1", 2, 0.01, &["a"]),
+        ),
+        (
+            "a volume whose zone is a label",
+            only_elsewhere(volume(two_nodes(&disk, &immovable("4")))),
+        ),
         ("the host port of a sidecar", {
             let mut other = sidecar.clone();
             belay_simulate::testing::merge(&mut other, &immovable("1"));
@@ -83,42 +102,83 @@ fn later_commands_see_pods_on_the_replacement() {
         .pod("db-2", "n2", "1", &apart)
         .pod("x-1", "n3", "2", &immovable);
     let plan = scene.plan(&PlanOptions::default());
-    let db_in_c = plan.command.iter().chain(&plan.further).flat_map(|command| &command.moves);
+    let db_in_c = plan
+        .command
+        .iter()
+        .chain(&plan.further)
+        .flat_map(|command| &command.moves);
     let db_in_c = db_in_c.filter(|one| one.pod.starts_with("shop/db")).count();
-    assert_eq!((plan.command.as_ref().map(|command| command.decision), db_in_c), (Some("Replace"), 1), "{plan:#?}");
+    assert_eq!(
+        (
+            plan.command.as_ref().map(|command| command.decision),
+            db_in_c
+        ),
+        (Some("Replace"), 1),
+        "{plan:#?}"
+    );
 }
 
 #[test]
 fn zone_budget_applies_to_node_group() {
     let mut scene = Scene::default();
     for name in ["n1", "n2", "n3", "n4"] {
-        scene = scene.group_node(name, "workers", &json!({})).pod(&format!("web-{name}"), name, "100m", &json!({}));
+        scene = scene.group_node(name, "workers", &json!({})).pod(
+            &format!("web-{name}"),
+            name,
+            "100m",
+            &json!({}),
+        );
     }
-    let budget = ZoneBudget { node_pool: "workers".to_owned(), zone: None, nodes: "1".to_owned() };
+    let budget = ZoneBudget {
+        node_pool: "workers".to_owned(),
+        zone: None,
+        nodes: "1".to_owned(),
+    };
     assert_eq!(nodes(&scene.plan(&PlanOptions::default())).len(), 3);
-    assert_eq!(nodes(&scene.plan(&PlanOptions { zone_budgets: vec![budget], ..PlanOptions::default() })).len(), 1);
+    assert_eq!(
+        nodes(&scene.plan(&PlanOptions {
+            zone_budgets: vec![budget],
+            ..PlanOptions::default()
+        }))
+        .len(),
+        1
+    );
 }
 
 #[test]
 fn huge_quantities_do_not_overflow() {
-    let disk =
-        json!({"status": {"allocatable": {"ephemeral-storage": "9000P"}, "capacity": {"ephemeral-storage": "9000P"}}});
-    let mut scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]);
+    let disk = json!({"status": {"allocatable": {"ephemeral-storage": "9000P"}, "capacity": {"ephemeral-storage": "9000P"}}});
+    let mut scene = Scene::default()
+        .pool("a", &json!({}))
+        .offer("m4", 4, 0.1, &["a"]);
     for number in 0..12 {
         let name = format!("n{number:02}");
-        scene = scene.node(&name, "a", &disk).pod(&format!("web-{name}"), &name, "100m", &json!({}));
+        scene =
+            scene
+                .node(&name, "a", &disk)
+                .pod(&format!("web-{name}"), &name, "100m", &json!({}));
     }
     let huge = json!({"spec": {"nodeName": "", "containers": [{"name": "main", "resources": {"requests": {"memory": "9000Pi"}}}]},
         "status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}});
-    let plan = scene.pod("huge-1", "", "1", &huge).plan(&PlanOptions::default());
-    assert_eq!((nodes(&plan).len(), plan.command.as_ref().map(|command| command.decision)), (11, Some("Delete")));
+    let plan = scene
+        .pod("huge-1", "", "1", &huge)
+        .plan(&PlanOptions::default());
+    assert_eq!(
+        (
+            nodes(&plan).len(),
+            plan.command.as_ref().map(|command| command.decision)
+        ),
+        (11, Some("Delete"))
+    );
 }
 
 #[test]
 fn anti_affinity_is_assumed_if_namespaces_are_unread() {
-    for (key, value, removed_count) in
-        [("kubernetes.io/metadata.name", "shop", 0), ("team", "x", 0), ("kubernetes.io/metadata.name", "other", 1)]
-    {
+    for (key, value, removed_count) in [
+        ("kubernetes.io/metadata.name", "shop", 0),
+        ("team", "x", 0),
+        ("kubernetes.io/metadata.name", "other", 1),
+    ] {
         let apart = json!({"spec": {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
             {"topologyKey": "kubernetes.io/hostname", "labelSelector": {}, "namespaceSelector": {"matchLabels": {key: value}}}]}}}});
         assert_eq!(
@@ -132,17 +192,31 @@ fn anti_affinity_is_assumed_if_namespaces_are_unread() {
 #[test]
 fn obstacle_reports_the_blocking_rule() {
     let scene = || two_nodes(&json!({}), &do_not_disrupt());
-    let settling = scene().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}));
+    let settling = scene().pool(
+        "a",
+        &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}),
+    );
     let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let own_pool = json!({"spec": {"nodeSelector": {"karpenter.sh/nodepool": "a"}}});
-    let full = scene().node("n3", "a", &json!({})).pod("db-2", "n3", "4", &do_not_disrupt());
+    let full = scene()
+        .node("n3", "a", &json!({}))
+        .pod("db-2", "n3", "4", &do_not_disrupt());
     let table = [
-        (scene().group_node("n2", "g", &json!({})), "fits on n2, but that node is in another pool"),
         (
-            settling.change("claim-n2", &json!({"status": {"lastPodEventTime": "2026-12-24T11:59:00Z"}})),
+            scene().group_node("n2", "g", &json!({})),
+            "fits on n2, but that node is in another pool",
+        ),
+        (
+            settling.change(
+                "claim-n2",
+                &json!({"status": {"lastPodEventTime": "2026-12-24T11:59:00Z"}}),
+            ),
             "is still within its consolidateAfter period",
         ),
-        (full.change("n2", &json!({"spec": {"unschedulable": true}})), "n2 is cordoned"),
+        (
+            full.change("n2", &json!({"spec": {"unschedulable": true}})),
+            "n2 is cordoned",
+        ),
         (
             scene()
                 .pod("db-2", "n2", "3", &json!({}))
@@ -151,20 +225,40 @@ fn obstacle_reports_the_blocking_rule() {
                 .change("web-1", &own_pool),
             "the pod requests 500m cpu",
         ),
-        (scene().change("web-1", &disk), "PersistentVolumeClaim data is missing from the input"),
+        (
+            scene().change("web-1", &disk),
+            "PersistentVolumeClaim data is missing from the input",
+        ),
     ];
     for (scene, expected) in table {
-        let plan = scene.plan(&PlanOptions { destinations: Destinations::NodePool, ..PlanOptions::default() });
-        assert!(plan.lanes[0].obstacles[0].message.contains(expected), "{expected}: {:?}", plan.lanes[0].obstacles);
+        let plan = scene.plan(&PlanOptions {
+            destinations: Destinations::NodePool,
+            ..PlanOptions::default()
+        });
+        assert!(
+            plan.lanes[0].obstacles[0].message.contains(expected),
+            "{expected}: {:?}",
+            plan.lanes[0].obstacles
+        );
     }
 }
 
 #[test]
 fn each_node_whose_replacement_is_not_cheaper_has_its_obstacle() {
-    let scene = two_nodes(&json!({}), &json!({})).pod("x-1", "n1", "3", &json!({})).pod("x-2", "n2", "3", &json!({}));
+    let scene = two_nodes(&json!({}), &json!({}))
+        .pod("x-1", "n1", "3", &json!({}))
+        .pod("x-2", "n2", "3", &json!({}));
     let plan = scene.plan(&PlanOptions::default());
-    let not_cheaper = plan.lanes[0].obstacles.iter().filter(|one| one.reason == Reason::NotCheaper);
-    assert_eq!(not_cheaper.map(|one| one.nodes.join(" ")).collect::<Vec<_>>(), ["n1", "n2"]);
+    let not_cheaper = plan.lanes[0]
+        .obstacles
+        .iter()
+        .filter(|one| one.reason == Reason::NotCheaper);
+    assert_eq!(
+        not_cheaper
+            .map(|one| one.nodes.join(" "))
+            .collect::<Vec<_>>(),
+        ["n1", "n2"]
+    );
 }
 
 #[test]
@@ -178,6 +272,10 @@ fn drained_pod_with_local_volume_blocks_no_other_node() {
         .with(json!({"kind": "PersistentVolume", "metadata": {"name": "pv"},
             "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [here]}}}}));
     for kinds in [&[][..], &["PersistentVolumeClaim"]] {
-        assert_eq!(nodes(&scene.clone().without(kinds).plan(&PlanOptions::default())), ["n1"], "without {kinds:?}");
+        assert_eq!(
+            nodes(&scene.clone().without(kinds).plan(&PlanOptions::default())),
+            ["n1"],
+            "without {kinds:?}"
+        );
     }
 }

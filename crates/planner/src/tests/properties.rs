@@ -79,10 +79,15 @@ fn best_of_all(scene: &Scene) -> Vec<String> {
     let mut simulator = Simulator::new(&cluster);
     let sets = (1_u32..1 << all_candidates.eligible.len())
         .map(|bits| (0..all_candidates.eligible.len()).filter(move |one| bits & (1 << one) != 0));
-    let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| context.budgets.remaining().take_all(&context, set));
+    let sets = sets
+        .map(Iterator::collect::<Vec<_>>)
+        .filter(|set| context.budgets.remaining().take_all(&context, set));
     let commands = sets.filter_map(|set| Command::simulate(&context, &mut simulator, &set).ok());
     let best = commands.min_by(|one, other| one.compare(other, &context));
-    best.iter().flat_map(|best| context.names(&best.set)).map(str::to_owned).collect()
+    best.iter()
+        .flat_map(|best| context.names(&best.set))
+        .map(str::to_owned)
+        .collect()
 }
 
 proptest! {

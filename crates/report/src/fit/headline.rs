@@ -8,12 +8,23 @@ use crate::page::{Page, Tone};
 use crate::words::{self, counted};
 
 pub(super) fn write(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
-    let has = |verdicts: &[Verdict]| report.pods.iter().any(|pod| verdicts.contains(&pod.verdict));
-    let stalled = report.pods.iter().filter(|pod| pod.fits && !split_pending(pod).0.is_empty()).count();
+    let has = |verdicts: &[Verdict]| {
+        report
+            .pods
+            .iter()
+            .any(|pod| verdicts.contains(&pod.verdict))
+    };
+    let stalled = report
+        .pods
+        .iter()
+        .filter(|pod| pod.fits && !split_pending(pod).0.is_empty())
+        .count();
     let caveat = caveat(report);
     let tone = if stalled > 0 || has(&[Verdict::Rejected, Verdict::DoesNotFit]) {
         Tone::Bad
-    } else if has(&[Verdict::Unknown, Verdict::Preempts, Verdict::NeedsNewNode]) || !caveat.is_empty() {
+    } else if has(&[Verdict::Unknown, Verdict::Preempts, Verdict::NeedsNewNode])
+        || !caveat.is_empty()
+    {
         Tone::Waiting
     } else {
         Tone::Good
@@ -30,24 +41,38 @@ pub(super) fn write(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
         }
         _ => {
             let (subject, verdict, rest) = for_several_pods(report, pools);
-            let rest =
-                if stalled > 0 { format!("{rest}; {stalled} cannot start until a failure is fixed") } else { rest };
+            let rest = if stalled > 0 {
+                format!("{rest}; {stalled} cannot start until a failure is fixed")
+            } else {
+                rest
+            };
             page.verdict(&subject, verdict, tone, &format!("{rest}{caveat}"));
         }
     }
 }
 
 fn has_uncounted_kinds(report: &FitReport) -> bool {
-    report.warnings.iter().any(|warning| warning.reason == WarningReason::KindNotCounted)
+    report
+        .warnings
+        .iter()
+        .any(|warning| warning.reason == WarningReason::KindNotCounted)
 }
 
 /// Returns the end of the line if a warning could change the verdicts.
 fn caveat(report: &FitReport) -> &'static str {
-    if report.warnings.iter().any(|warning| warning.reason == WarningReason::PartialInput) {
+    if report
+        .warnings
+        .iter()
+        .any(|warning| warning.reason == WarningReason::PartialInput)
+    {
         "; the input looks incomplete, see the warnings"
     } else if has_uncounted_kinds(report) {
         "; some kinds in the manifests were not counted"
-    } else if report.warnings.iter().any(|warning| warning.reason <= WarningReason::OtherScheduler) {
+    } else if report
+        .warnings
+        .iter()
+        .any(|warning| warning.reason <= WarningReason::OtherScheduler)
+    {
         "; this is uncertain, see the warnings"
     } else {
         ""
@@ -68,15 +93,30 @@ fn for_one_pod(pod: &PodFit, pools: &Pools<'_>) -> (&'static str, String) {
         Verdict::Unknown => ("cannot be checked", place),
         Verdict::Fits if pod.bound => ("is already", place),
         Verdict::Fits | Verdict::NeedsNewNode => ("fits", place),
-        Verdict::Preempts => ("fits", format!("{place} by preempting {}", counted(pod.preempts.len(), "pod"))),
+        Verdict::Preempts => (
+            "fits",
+            format!(
+                "{place} by preempting {}",
+                counted(pod.preempts.len(), "pod")
+            ),
+        ),
         Verdict::DoesNotFit => ("does not fit", place),
     }
 }
 
 /// Returns the subject, the verdict and the rest of the line.
 fn for_several_pods(report: &FitReport, pools: &Pools<'_>) -> (String, &'static str, String) {
-    let count = |verdict: Verdict| report.pods.iter().filter(|pod| pod.verdict == verdict).count();
-    let (total, placed) = (report.pods.len(), report.pods.iter().filter(|pod| pod.fits).count());
+    let count = |verdict: Verdict| {
+        report
+            .pods
+            .iter()
+            .filter(|pod| pod.verdict == verdict)
+            .count()
+    };
+    let (total, placed) = (
+        report.pods.len(),
+        report.pods.iter().filter(|pod| pod.fits).count(),
+    );
     let (subject, verdict) = match placed {
         0 if count(Verdict::Unknown) > 0 => (format!("None of {total} pods"), "is known to fit"),
         0 => (format!("None of {total} pods"), "fits"),
@@ -85,8 +125,19 @@ fn for_several_pods(report: &FitReport, pools: &Pools<'_>) -> (String, &'static 
         _ if has_uncounted_kinds(report) => (format!("{total} counted pods"), "fit"),
         _ => (format!("All {total} pods"), "fit"),
     };
-    let on_new_nodes = report.pods.iter().filter(|pod| pool_of(pod, pools).is_some()).count();
-    let new_nodes = counted(report.fresh_nodes.iter().map(|new_nodes| new_nodes.count).sum(), "new node");
+    let on_new_nodes = report
+        .pods
+        .iter()
+        .filter(|pod| pool_of(pod, pools).is_some())
+        .count();
+    let new_nodes = counted(
+        report
+            .fresh_nodes
+            .iter()
+            .map(|new_nodes| new_nodes.count)
+            .sum(),
+        "new node",
+    );
     let location = match (placed - on_new_nodes, on_new_nodes) {
         (0, 0) => String::new(),
         (_, 0) => " on existing nodes".to_owned(),
@@ -95,10 +146,16 @@ fn for_several_pods(report: &FitReport, pools: &Pools<'_>) -> (String, &'static 
     };
     let others = [
         (count(Verdict::Preempts), "by preempting other pods"),
-        (count(Verdict::Rejected), "would be rejected by the API server"),
+        (
+            count(Verdict::Rejected),
+            "would be rejected by the API server",
+        ),
         (count(Verdict::Unknown), "cannot be checked"),
     ];
-    let others = others.into_iter().filter(|(pods, _)| *pods > 0).map(|(pods, text)| format!("{pods} {text}"));
+    let others = others
+        .into_iter()
+        .filter(|(pods, _)| *pods > 0)
+        .map(|(pods, text)| format!("{pods} {text}"));
     let parts: Vec<String> = std::iter::once(location).chain(others).collect();
     (subject, verdict, parts.join("; "))
 }

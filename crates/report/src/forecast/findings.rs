@@ -66,25 +66,53 @@ enum Group {
 /// Returns one section per severity for the findings that are not accepted, and one for those that manifests remove.
 pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> {
     // Every finding of a manifest needs its line and its fix.
-    let detail = if forecast.removed.is_some() { Detail::Full } else { detail };
+    let detail = if forecast.removed.is_some() {
+        Detail::Full
+    } else {
+        detail
+    };
     let mut listed = 0;
     let section = |(severity, findings): (Severity, Vec<_>)| {
         let entries = match detail {
-            Detail::CollapsedWarnings if severity == Severity::Warning => collapse(severity, findings, &mut listed),
+            Detail::CollapsedWarnings if severity == Severity::Warning => {
+                collapse(severity, findings, &mut listed)
+            }
             Detail::Full | Detail::CollapsedWarnings => findings
                 .into_iter()
-                .map(|finding| single(finding, if forecast.input.is_assumed { Nodes::Omitted } else { Nodes::InTitle }))
+                .map(|finding| {
+                    single(
+                        finding,
+                        if forecast.input.is_assumed {
+                            Nodes::Omitted
+                        } else {
+                            Nodes::InTitle
+                        },
+                    )
+                })
                 .collect(),
             Detail::Collapsed => collapse(severity, findings, &mut listed),
         };
-        Section { title: title(severity), entries }
+        Section {
+            title: title(severity),
+            entries,
+        }
     };
     let mut sections: Vec<Section<'_>> =
-        grouped(forecast.open_findings(), |finding| finding.severity).into_iter().map(section).collect();
+        grouped(forecast.open_findings(), |finding| finding.severity)
+            .into_iter()
+            .map(section)
+            .collect();
     if detail == Detail::Collapsed {
-        let titles: usize = sections.iter().map(|section| 2 + section.entries.len()).sum();
+        let titles: usize = sections
+            .iter()
+            .map(|section| 2 + section.entries.len())
+            .sum();
         let mut lines = titles;
-        for (position, entry) in sections.iter_mut().flat_map(|section| &mut section.entries).enumerate() {
+        for (position, entry) in sections
+            .iter_mut()
+            .flat_map(|section| &mut section.entries)
+            .enumerate()
+        {
             lines += MESSAGE_LINES + entry.fix.len().max(MESSAGE_LINES);
             if lines > MAX_LINES && position >= 2 {
                 entry.message.clear();
@@ -98,44 +126,72 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
         .flatten()
         .map(|one| titled(format!("{:?}: {}", one.reason, one.workload), None))
         .collect();
-    sections.extend((!entries.is_empty()).then_some(Section { title: "Removed by the manifests", entries }));
+    sections.extend((!entries.is_empty()).then_some(Section {
+        title: "Removed by the manifests",
+        entries,
+    }));
     sections
 }
 
 /// Returns the entries of one section of the summary. `listed` counts the workloads that have their own line.
-fn collapse<'a>(severity: Severity, findings: Vec<&'a Finding>, listed: &mut usize) -> Vec<Entry<'a>> {
+fn collapse<'a>(
+    severity: Severity,
+    findings: Vec<&'a Finding>,
+    listed: &mut usize,
+) -> Vec<Entry<'a>> {
     let is_short = findings.len() <= 3;
     // A workload with several causes of downtime is listed once, with the most harmful one.
     let distinct = grouped(findings, |finding| {
-        (&finding.workload, (severity != Severity::Downtime || is_short).then_some(finding.reason))
+        (
+            &finding.workload,
+            (severity != Severity::Downtime || is_short).then_some(finding.reason),
+        )
     });
     let mut group_of = |finding: &Finding| match finding.impact.fold {
         _ if severity == Severity::Warning => Group::Reason(finding.reason),
-        fold @ (Fold::NoBudget | Fold::ShortRestart | Fold::Platform) if !is_short => Group::Folded(fold),
+        fold @ (Fold::NoBudget | Fold::ShortRestart | Fold::Platform) if !is_short => {
+            Group::Folded(fold)
+        }
         fold if *listed < MAX_LISTED || fold == Fold::Never => {
             *listed += 1;
             Group::Listed(*listed)
         }
         _ => Group::Reason(finding.reason),
     };
-    let firsts = distinct.into_iter().filter_map(|(_, group)| group.first().copied());
-    let mut groups = grouped(firsts.map(|finding| (group_of(finding), finding)), |(group, _)| *group);
+    let firsts = distinct
+        .into_iter()
+        .filter_map(|(_, group)| group.first().copied());
+    let mut groups = grouped(
+        firsts.map(|finding| (group_of(finding), finding)),
+        |(group, _)| *group,
+    );
     groups.sort_by_key(|(group, _)| !matches!(group, Group::Listed(_)));
     let entry = |(group, members): (Group, Vec<(Group, _)>)| {
         let members: Vec<&Finding> = members.into_iter().map(|(_, finding)| finding).collect();
         let count = counted(members.len(), "workload");
         let first = *members.first()?;
         Some(match group {
-            Group::Folded(Fold::Platform) => {
-                titled(format!("Downtime of {count} of the platform, such as {}", name(first)), Some(first))
-            }
+            Group::Folded(Fold::Platform) => titled(
+                format!(
+                    "Downtime of {count} of the platform, such as {}",
+                    name(first)
+                ),
+                Some(first),
+            ),
             Group::Folded(Fold::NoBudget) => {
                 let names = abbreviated_list(members.iter().map(|finding| name(finding)).collect());
-                titled(format!("A PodDisruptionBudget would protect {count}: {names}"), Some(first))
+                titled(
+                    format!("A PodDisruptionBudget would protect {count}: {names}"),
+                    Some(first),
+                )
             }
-            Group::Folded(_) => {
-                titled(format!("Short restarts of {count} without a Service, such as {}", name(first)), Some(first))
-            }
+            Group::Folded(_) => titled(
+                format!(
+                    "Short restarts of {count} without a Service, such as {}",
+                    name(first)
+                ),
+                Some(first),
+            ),
             _ if members.len() == 1 => single(first, Nodes::InMessage),
             Group::Listed(_) | Group::Reason(_) => {
                 let doubt = if first.certain { "" } else { " (uncertain)" };
@@ -173,28 +229,66 @@ fn name(finding: &Finding) -> &str {
 }
 
 fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
-    Entry { title, message: String::new(), dependents: None, fix: Vec::new(), finding }
+    Entry {
+        title,
+        message: String::new(),
+        dependents: None,
+        fix: Vec::new(),
+        finding,
+    }
 }
 
 /// Describes one finding. The summary omits the nodes from the title, which must also make sense without the message.
 fn single(finding: &Finding, place: Nodes) -> Entry<'_> {
-    let Finding { reason, workload, nodes, zones, certain, message, fix, .. } = finding;
+    let Finding {
+        reason,
+        workload,
+        nodes,
+        zones,
+        certain,
+        message,
+        fix,
+        ..
+    } = finding;
     let names = abbreviated_list(nodes.iter().map(String::as_str).collect());
-    let notes: Vec<String> = extent(finding).into_iter().chain((!certain).then(|| "uncertain".to_owned())).collect();
-    let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
+    let notes: Vec<String> = extent(finding)
+        .into_iter()
+        .chain((!certain).then(|| "uncertain".to_owned()))
+        .collect();
+    let notes = if notes.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", notes.join(", "))
+    };
     let (location, message) = match (names.is_empty(), place) {
-        _ if !zones.is_empty() => {
-            (format!(" in {} {}", plural(zones.len(), "zone", "zones"), zones.join(", ")), message.clone())
-        }
+        _ if !zones.is_empty() => (
+            format!(
+                " in {} {}",
+                plural(zones.len(), "zone", "zones"),
+                zones.join(", ")
+            ),
+            message.clone(),
+        ),
         (true, _) | (_, Nodes::Omitted) => (String::new(), message.clone()),
         (false, Nodes::InTitle) => (format!(" on {names}"), message.clone()),
         (false, Nodes::InMessage) => (String::new(), format!("On {names}: {message}")),
     };
-    let source = finding.source.as_ref().map(|source| format!("{}:{}: ", source.file, source.line)).unwrap_or_default();
+    let source = finding
+        .source
+        .as_ref()
+        .map(|source| format!("{}:{}: ", source.file, source.line))
+        .unwrap_or_default();
     Entry {
         title: format!("{source}{reason:?}: {workload}{location}{notes}"),
         message,
-        dependents: dependents(finding, if matches!(place, Nodes::InMessage) { MAX_SHOWN } else { usize::MAX }),
+        dependents: dependents(
+            finding,
+            if matches!(place, Nodes::InMessage) {
+                MAX_SHOWN
+            } else {
+                usize::MAX
+            },
+        ),
         fix: fix.lines().collect(),
         finding: Some(finding),
     }
@@ -205,14 +299,28 @@ pub(crate) fn extent(Finding { impact, .. }: &Finding) -> Option<String> {
     match impact.seconds {
         _ if impact.harm == Harm::Endless => Some("does not recover".to_owned()),
         0 => None,
-        seconds if impact.times > 1 => Some(format!("about {}, {} times", duration(seconds), impact.times)),
+        seconds if impact.times > 1 => Some(format!(
+            "about {}, {} times",
+            duration(seconds),
+            impact.times
+        )),
         seconds => Some(format!("about {}", duration(seconds))),
     }
 }
 
 /// Returns the sentence that lists at most `max` dependents.
 pub(super) fn dependents(finding: &Finding, max: usize) -> Option<String> {
-    let names = list_at_most(finding.dependents.iter().map(belay_forecast::WorkloadId::path), max);
-    let limit = if finding.dependents.len() == Finding::MAX_DEPENDENTS { ", and possibly others" } else { "" };
+    let names = list_at_most(
+        finding
+            .dependents
+            .iter()
+            .map(belay_forecast::WorkloadId::path),
+        max,
+    );
+    let limit = if finding.dependents.len() == Finding::MAX_DEPENDENTS {
+        ", and possibly others"
+    } else {
+        ""
+    };
     (!names.is_empty()).then(|| format!("Probable dependents: {names}{limit}."))
 }

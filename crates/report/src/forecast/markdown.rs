@@ -16,23 +16,45 @@ const SEPARATOR: &str = "&#8203;";
 /// Returns the verdict, a summary and the warnings. The details of the findings that are not accepted are folded.
 pub fn markdown(forecast: &Forecast) -> String {
     let mut blocks = vec![
-        format!("## Belay forecast\n\n**{}**", text(&summary::overview(forecast))),
-        format!("Result for the whole cluster: {:?}. {}", forecast.result, text(&summary::headline(forecast))),
+        format!(
+            "## Belay forecast\n\n**{}**",
+            text(&summary::overview(forecast))
+        ),
+        format!(
+            "Result for the whole cluster: {:?}. {}",
+            forecast.result,
+            text(&summary::headline(forecast))
+        ),
     ];
     blocks.splice(1..1, summary::manifests(forecast));
     blocks.extend(summary::preventable(forecast).map(|line| text(&line)));
     for section in sections(forecast, Detail::Collapsed) {
         blocks.push(format!("### {}", section.title));
-        blocks.extend(section.entries.iter().map(|entry| format!("- {}", text(&entry.title))));
+        blocks.extend(
+            section
+                .entries
+                .iter()
+                .map(|entry| format!("- {}", text(&entry.title))),
+        );
     }
     blocks.push("### Warnings and assumptions".to_owned());
-    let notes = forecast.warnings.iter().map(|warning| warning.message.clone()).chain(summary::assumptions(forecast));
+    let notes = forecast
+        .warnings
+        .iter()
+        .map(|warning| warning.message.clone())
+        .chain(summary::assumptions(forecast));
     blocks.extend(notes.map(|note| format!("- {}", text(&note))));
     let details_start = blocks.len();
     if forecast.open_findings().next().is_some() {
         blocks.push("<details>\n<summary>All findings with their fixes</summary>".to_owned());
-        let entries = sections(forecast, Detail::Full).into_iter().flat_map(|section| section.entries);
-        blocks.extend(entries.filter(|one| one.finding.is_some()).map(|one| entry(&one)));
+        let entries = sections(forecast, Detail::Full)
+            .into_iter()
+            .flat_map(|section| section.entries);
+        blocks.extend(
+            entries
+                .filter(|one| one.finding.is_some())
+                .map(|one| entry(&one)),
+        );
     }
 
     let mut bytes = 0;
@@ -46,17 +68,40 @@ pub fn markdown(forecast: &Forecast) -> String {
     }
     if omitted > 0 {
         let omitted = counted(omitted, "more item");
-        blocks.push(format!("The size limit of a comment omits {omitted}. Use `-o wide` to see everything."));
+        blocks.push(format!(
+            "The size limit of a comment omits {omitted}. Use `-o wide` to see everything."
+        ));
     }
     blocks.join("\n\n") + "\n"
 }
 
-fn entry(Entry { title, message, dependents, fix, .. }: &Entry<'_>) -> String {
+fn entry(
+    Entry {
+        title,
+        message,
+        dependents,
+        fix,
+        ..
+    }: &Entry<'_>,
+) -> String {
     let message = format!("{message} {}", dependents.as_deref().unwrap_or_default());
-    let fix = fix.iter().copied().map(escape_invisible).collect::<Vec<_>>().join("\n");
-    let longest_run = fix.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
+    let fix = fix
+        .iter()
+        .copied()
+        .map(escape_invisible)
+        .collect::<Vec<_>>()
+        .join("\n");
+    let longest_run = fix
+        .split(|letter| letter != '`')
+        .map(str::len)
+        .max()
+        .unwrap_or(0);
     let fence = "`".repeat(longest_run.max(2) + 1);
-    format!("**{}**\n\n{}\n\n{fence}\n{fix}\n{fence}", text(title), text(&message))
+    format!(
+        "**{}**\n\n{}\n\n{fence}\n{fix}\n{fence}",
+        text(title),
+        text(&message)
+    )
 }
 
 /// Escapes one line of text.
@@ -66,7 +111,8 @@ fn text(raw: &str) -> String {
     for (position, letter) in raw.char_indices() {
         let (before, rest) = raw.split_at(position);
         // At the start of a line, punctuation can begin a list or a GitLab quick action.
-        let starts_block = letter.is_ascii_punctuation() && before.bytes().all(|byte| byte.is_ascii_digit());
+        let starts_block =
+            letter.is_ascii_punctuation() && before.bytes().all(|byte| byte.is_ascii_digit());
         match letter {
             '&' => escaped.push_str("&amp;"),
             '<' => escaped.push_str("&lt;"),
@@ -76,7 +122,9 @@ fn text(raw: &str) -> String {
         }
         if "@#!".contains(letter)
             || rest.starts_with("://")
-            || rest.get(..3).is_some_and(|next| next.eq_ignore_ascii_case("www"))
+            || rest
+                .get(..3)
+                .is_some_and(|next| next.eq_ignore_ascii_case("www"))
         {
             escaped.push_str(SEPARATOR);
         }

@@ -1,8 +1,8 @@
 //! Forecasts for tests.
 
 use belay_forecast::{
-    BelayState, ClientSettings, EvictionClient, Finding, FindingReason, Forecast, ForecastResult, Impact, NodeForecast,
-    NodeResult, PodForecast, PodOutcome, Severity,
+    BelayState, ClientSettings, EvictionClient, Finding, FindingReason, Forecast, ForecastResult,
+    Impact, NodeForecast, NodeResult, PodForecast, PodOutcome, Severity,
 };
 use belay_plan_types::{Warning, WarningReason};
 
@@ -28,11 +28,27 @@ pub(crate) fn finding(severity: Severity, reason: FindingReason, name: &str) -> 
     }
 }
 
-pub(crate) fn node(name: &str, result: NodeResult, start_seconds: u64, estimated_seconds: Option<u64>) -> NodeForecast {
-    NodeForecast { name: name.to_owned(), result, start_seconds, estimated_seconds, pods: Vec::new() }
+pub(crate) fn node(
+    name: &str,
+    result: NodeResult,
+    start_seconds: u64,
+    estimated_seconds: Option<u64>,
+) -> NodeForecast {
+    NodeForecast {
+        name: name.to_owned(),
+        result,
+        start_seconds,
+        estimated_seconds,
+        pods: Vec::new(),
+    }
 }
 
-pub(crate) fn pod(name: &str, outcome: PodOutcome, evicted: Option<u64>, ready: Option<u64>) -> PodForecast {
+pub(crate) fn pod(
+    name: &str,
+    outcome: PodOutcome,
+    evicted: Option<u64>,
+    ready: Option<u64>,
+) -> PodForecast {
     PodForecast {
         pod: format!("shop/{name}"),
         workload: belay_forecast::WorkloadId::deployment("shop", name),
@@ -72,11 +88,25 @@ pub(crate) fn blocked(prefix: &str) -> Forecast {
         findings: vec![
             Finding {
                 nodes: vec![named("n2")],
-                ..finding(Severity::Blocked, FindingReason::BudgetAllowsNone, &named("db"))
+                ..finding(
+                    Severity::Blocked,
+                    FindingReason::BudgetAllowsNone,
+                    &named("db"),
+                )
             },
-            Finding { certain: false, ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, &named("web")) },
+            Finding {
+                certain: false,
+                ..finding(
+                    Severity::Downtime,
+                    FindingReason::NoReplicaLeft,
+                    &named("web"),
+                )
+            },
         ],
-        warnings: vec![Warning::new(WarningReason::PartialInput, named("The input is incomplete."))],
+        warnings: vec![Warning::new(
+            WarningReason::PartialInput,
+            named("The input is incomplete."),
+        )],
         manifests: None,
         version: "0.0.0",
         input: <_>::default(),

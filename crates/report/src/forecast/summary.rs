@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use belay_core::wording::list_at_most;
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
-    BelayState, ClientSettings, EvictionClient, FindingReason, Forecast, ForecastResult, Gap, HANDOVER_ANNOTATION,
-    NodeResult, OPT_IN, PodForecast, Severity,
+    BelayState, ClientSettings, EvictionClient, FindingReason, Forecast, ForecastResult, Gap,
+    HANDOVER_ANNOTATION, NodeResult, OPT_IN, PodForecast, Severity,
 };
 use belay_plan_types::{ManifestAccount, Warning};
 
@@ -14,7 +14,10 @@ use crate::page::Tone;
 use crate::words::{abbreviated_list, counted, grouped};
 
 pub(crate) fn is_outage(forecast: &Forecast) -> bool {
-    matches!(forecast.result, ForecastResult::Recovers | ForecastResult::Degraded)
+    matches!(
+        forecast.result,
+        ForecastResult::Recovers | ForecastResult::Degraded
+    )
 }
 
 fn gap(forecast: &Forecast) -> Option<Gap> {
@@ -25,7 +28,9 @@ fn gap(forecast: &Forecast) -> Option<Gap> {
 pub(crate) fn tone(forecast: &Forecast) -> Tone {
     let has_problem = gap(forecast).is_some()
         || has_assumption(forecast)
-        || forecast.all_findings().any(|finding| finding.severity != Severity::Warning);
+        || forecast
+            .all_findings()
+            .any(|finding| finding.severity != Severity::Warning);
     match forecast.result {
         ForecastResult::Blocked | ForecastResult::Degraded => Tone::Bad,
         ForecastResult::Completes | ForecastResult::Recovers if has_problem => Tone::Waiting,
@@ -36,7 +41,9 @@ pub(crate) fn tone(forecast: &Forecast) -> Tone {
 /// Explains the result.
 pub(crate) fn headline(forecast: &Forecast) -> String {
     let doubt = match gap(forecast) {
-        Some(Gap::FailedRender(_) | Gap::Proven(_)) => "Some input was not checked, so this may be wrong. ",
+        Some(Gap::FailedRender(_) | Gap::Proven(_)) => {
+            "Some input was not checked, so this may be wrong. "
+        }
         Some(Gap::Suspected(_)) => "The input looks incomplete, so this may be wrong. ",
         None => "",
     };
@@ -46,33 +53,82 @@ pub(crate) fn headline(forecast: &Forecast) -> String {
 /// Counts the workloads by their most severe finding, and specifies the input and the pod that causes a long drain.
 pub(crate) fn overview(forecast: &Forecast) -> String {
     let workloads = grouped(forecast.open_findings(), |finding| &finding.workload);
-    let severities =
-        grouped(workloads.iter().filter_map(|(_, group)| Some(group.first()?.severity)), |severity| *severity);
-    let counts: Vec<String> =
-        severities.iter().map(|(severity, group)| format!("{} {severity:?}", group.len())).collect();
+    let severities = grouped(
+        workloads
+            .iter()
+            .filter_map(|(_, group)| Some(group.first()?.severity)),
+        |severity| *severity,
+    );
+    let counts: Vec<String> = severities
+        .iter()
+        .map(|(severity, group)| format!("{} {severity:?}", group.len()))
+        .collect();
     let accepted = forecast.findings.len() - forecast.open_findings().count();
     let mut sentences = vec![match (counts.is_empty(), forecast.removed.is_some()) {
-        (true, _) if is_unchecked(forecast) => "The check is incomplete, so it can miss findings.".to_owned(),
+        (true, _) if is_unchecked(forecast) => {
+            "The check is incomplete, so it can miss findings.".to_owned()
+        }
         (true, false) if accepted == 0 => "No findings.".to_owned(),
         (true, _) => "No new findings.".to_owned(),
         (false, false) => format!("Workloads: {}.", counts.join(", ")),
         (false, true) => format!("Workloads with new findings: {}.", counts.join(", ")),
     }];
-    let origin = if forecast.manifests.is_some() { "earlier or accepted finding" } else { "finding" };
-    let verb = if forecast.manifests.is_some() { "omitted" } else { "accepted" };
+    let origin = if forecast.manifests.is_some() {
+        "earlier or accepted finding"
+    } else {
+        "finding"
+    };
+    let verb = if forecast.manifests.is_some() {
+        "omitted"
+    } else {
+        "accepted"
+    };
     sentences.extend((accepted > 0).then(|| format!("{} {verb}.", counted(accepted, origin))));
-    let omitted = forecast.omitted.iter().filter(|finding| !finding.accepted).count();
-    let noun = if forecast.removed.is_some() { "new finding" } else { "finding" };
-    sentences.extend((omitted > 0).then(|| format!("{} outside the namespaces of -n.", counted(omitted, noun))));
+    let omitted = forecast
+        .omitted
+        .iter()
+        .filter(|finding| !finding.accepted)
+        .count();
+    let noun = if forecast.removed.is_some() {
+        "new finding"
+    } else {
+        "finding"
+    };
+    sentences.extend(
+        (omitted > 0).then(|| format!("{} outside the namespaces of -n.", counted(omitted, noun))),
+    );
     if !forecast.source.is_empty() {
-        let time = forecast.input.taken_at.map(|time| time.strftime(", taken %Y-%m-%d %H:%M UTC").to_string());
-        sentences.push(format!("Input: {}{}.", forecast.source, time.unwrap_or_default()));
+        let time = forecast
+            .input
+            .taken_at
+            .map(|time| time.strftime(", taken %Y-%m-%d %H:%M UTC").to_string());
+        sentences.push(format!(
+            "Input: {}{}.",
+            forecast.source,
+            time.unwrap_or_default()
+        ));
     }
-    sentences.extend(forecast.input.ignored.map(|count| format!("{} ignored.", counted(count, "path"))));
-    let longest = forecast.longest_wait.as_ref().filter(|_| forecast.result == ForecastResult::Completes);
+    sentences.extend(
+        forecast
+            .input
+            .ignored
+            .map(|count| format!("{} ignored.", counted(count, "path"))),
+    );
+    let longest = forecast
+        .longest_wait
+        .as_ref()
+        .filter(|_| forecast.result == ForecastResult::Completes);
     sentences.extend(longest.map(|wait| {
-        let cause = wait.busy_rule.as_ref().map(|rule| format!(", if busy rule {rule} holds it until its deadline"));
-        format!("A drain can wait {} for pod {}{}.", duration(wait.seconds), wait.pod, cause.unwrap_or_default())
+        let cause = wait
+            .busy_rule
+            .as_ref()
+            .map(|rule| format!(", if busy rule {rule} holds it until its deadline"));
+        format!(
+            "A drain can wait {} for pod {}{}.",
+            duration(wait.seconds),
+            wait.pod,
+            cause.unwrap_or_default()
+        )
     }));
     sentences.join(" ")
 }
@@ -87,14 +143,25 @@ pub(crate) fn warnings(forecast: &Forecast) -> (Option<String>, Vec<Warning>) {
     let first = forecast.input.other_client.as_ref();
     (
         first.map(|one| one.message.clone()),
-        forecast.warnings.iter().filter(|one| Some(*one) != first).cloned().collect(),
+        forecast
+            .warnings
+            .iter()
+            .filter(|one| Some(*one) != first)
+            .cloned()
+            .collect(),
     )
 }
 
 /// Counts what was done with the manifests.
 pub(crate) fn manifests(forecast: &Forecast) -> Option<String> {
-    let ManifestAccount { added, changed, unchanged, deleted, irrelevant, not_checked } =
-        forecast.manifests.as_ref()?;
+    let ManifestAccount {
+        added,
+        changed,
+        unchanged,
+        deleted,
+        irrelevant,
+        not_checked,
+    } = forecast.manifests.as_ref()?;
     Some(format!(
         "Manifests: {added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged, {irrelevant} irrelevant, \
          {} not checked.",
@@ -106,67 +173,126 @@ pub(crate) fn manifests(forecast: &Forecast) -> Option<String> {
 pub(crate) fn preventable(forecast: &Forecast) -> Option<String> {
     let count = Some(forecast.open_preventable()).filter(|count| *count > 0)?;
     let workloads = counted(count, "workload");
-    let subject = if forecast.belay == BelayState::NotInstalled { "The Belay webhook can" } else { "A handover would" };
-    Some(format!("{subject} save {workloads}: kubectl annotate deploy NAME -n NS {HANDOVER_ANNOTATION}={OPT_IN}"))
+    let subject = if forecast.belay == BelayState::NotInstalled {
+        "The Belay webhook can"
+    } else {
+        "A handover would"
+    };
+    Some(format!(
+        "{subject} save {workloads}: kubectl annotate deploy NAME -n NS {HANDOVER_ANNOTATION}={OPT_IN}"
+    ))
 }
 
 /// Suggests `belay drain` if it can replace the assumed client, and a handover would save a workload.
 pub(super) fn drain_hint(forecast: &Forecast) -> Option<&'static str> {
-    let is_kubectl = forecast.evictor.as_ref().is_some_and(|client| client.name == EvictionClient::default());
+    let is_kubectl = forecast
+        .evictor
+        .as_ref()
+        .is_some_and(|client| client.name == EvictionClient::default());
     (is_kubectl
         && forecast.belay == BelayState::NotInstalled
-        && forecast.open_findings().any(|one| one.impact.is_preventable_by_drain))
+        && forecast
+            .open_findings()
+            .any(|one| one.impact.is_preventable_by_drain))
     .then_some("To preview handovers without the webhook, run `belay drain NODE --dry-run`.")
 }
 
 /// Returns whether the result depends on something that is not modeled.
 fn has_assumption(forecast: &Forecast) -> bool {
-    forecast.all_findings().any(|finding| finding.reason.is_assumption())
+    forecast
+        .all_findings()
+        .any(|finding| finding.reason.is_assumption())
 }
 
 fn explanation(forecast: &Forecast) -> String {
     let names = |result: NodeResult| -> Vec<&str> {
-        forecast.nodes.iter().filter(|node| node.result == result).map(|node| node.name.as_str()).collect()
+        forecast
+            .nodes
+            .iter()
+            .filter(|node| node.result == result)
+            .map(|node| node.name.as_str())
+            .collect()
     };
-    let total = counted(forecast.nodes.len(), if is_outage(forecast) { "scenario" } else { "node" });
+    let total = counted(
+        forecast.nodes.len(),
+        if is_outage(forecast) {
+            "scenario"
+        } else {
+            "node"
+        },
+    );
     match forecast.result {
         ForecastResult::Completes => {
-            let time = forecast.estimated_seconds.map(|seconds| format!(" in about {}", duration(seconds)));
+            let time = forecast
+                .estimated_seconds
+                .map(|seconds| format!(" in about {}", duration(seconds)));
             let forced = match names(NodeResult::Forced).len() {
                 0 => String::new(),
                 count => format!(", {count} by force"),
             };
-            let verb = if has_assumption(forecast) { "should" } else { "will" };
+            let verb = if has_assumption(forecast) {
+                "should"
+            } else {
+                "will"
+            };
             format!("{total} {verb} drain{}{forced}", time.unwrap_or_default())
         }
         ForecastResult::Blocked => {
-            let certain = forecast.all_findings().filter(|one| one.severity == Severity::Blocked && one.certain);
-            let certain: HashSet<&str> = certain.flat_map(|finding| &finding.nodes).map(String::as_str).collect();
+            let certain = forecast
+                .all_findings()
+                .filter(|one| one.severity == Severity::Blocked && one.certain);
+            let certain: HashSet<&str> = certain
+                .flat_map(|finding| &finding.nodes)
+                .map(String::as_str)
+                .collect();
             let blocked = names(NodeResult::Blocked);
-            match blocked.iter().filter(|name| certain.contains(*name)).count() {
+            match blocked
+                .iter()
+                .filter(|name| certain.contains(*name))
+                .count()
+            {
                 0 => format!("{} of {total} may not drain", blocked.len()),
                 count if count == blocked.len() => format!("{count} of {total} will not drain"),
-                count => format!("{count} of {total} will not drain, and {} more may not", blocked.len() - count),
+                count => format!(
+                    "{count} of {total} will not drain, and {} more may not",
+                    blocked.len() - count
+                ),
             }
         }
         ForecastResult::Recovers => {
-            let verb = if has_assumption(forecast) { "should find" } else { "finds" };
+            let verb = if has_assumption(forecast) {
+                "should find"
+            } else {
+                "finds"
+            };
             format!("Every replacement pod {verb} a node in {total}")
         }
         ForecastResult::Degraded => {
             let degraded = names(NodeResult::Degraded);
             let count = degraded.len();
-            let is_stopped = forecast.all_findings().any(|finding| finding.reason == FindingReason::ControlPlaneLost);
-            let problem =
-                if is_stopped { "The control plane stops, or pods remain Pending," } else { "Pods remain Pending" };
-            format!("{problem} in {count} of {total}: {}", abbreviated_list(degraded))
+            let is_stopped = forecast
+                .all_findings()
+                .any(|finding| finding.reason == FindingReason::ControlPlaneLost);
+            let problem = if is_stopped {
+                "The control plane stops, or pods remain Pending,"
+            } else {
+                "Pods remain Pending"
+            };
+            format!(
+                "{problem} in {count} of {total}: {}",
+                abbreviated_list(degraded)
+            )
         }
     }
 }
 
 /// Lists the input that was omitted without a warning, and describes the scenario.
 pub(crate) fn assumptions(forecast: &Forecast) -> Vec<String> {
-    let omitted = forecast.manifests.iter().flat_map(|account| &account.not_checked).filter(|entry| !entry.fails_check);
+    let omitted = forecast
+        .manifests
+        .iter()
+        .flat_map(|account| &account.not_checked)
+        .filter(|entry| !entry.fails_check);
     let omitted = grouped(omitted, |entry| &entry.why).into_iter();
     omitted
         .map(|(why, entries)| format!("Not checked: {}. {why}", list_at_most(entries, 5)))
@@ -185,7 +311,9 @@ fn scenario(forecast: &Forecast) -> Vec<String> {
         ];
     };
     let belay = match forecast.belay {
-        BelayState::NotInstalled => "Belay was not found in the input, so its annotations and policies have no effect.",
+        BelayState::NotInstalled => {
+            "Belay was not found in the input, so its annotations and policies have no effect."
+        }
         BelayState::Installed => "Belay is installed, so its policies and busy rules apply.",
         BelayState::Assumed => "Belay is assumed to run with the configuration from --config.",
     };
@@ -196,7 +324,9 @@ fn describe_client(client: &ClientSettings) -> String {
     let surge = match client.surge {
         0 => "no surge nodes".to_owned(),
         1 if client.surges_in_each_zone() => "1 surge node per zone".to_owned(),
-        count if client.surges_in_each_zone() => format!("{count} surge nodes (at least 1 per zone)"),
+        count if client.surges_in_each_zone() => {
+            format!("{count} surge nodes (at least 1 per zone)")
+        }
         count => counted(count as usize, "surge node"),
     };
     let timeout = match (client.timeout_seconds.map(duration), client.forces) {
@@ -204,9 +334,15 @@ fn describe_client(client: &ClientSettings) -> String {
         (Some(time), true) => format!("removes the remaining pods after {time}"),
         (Some(time), false) => format!("gives up after {time}"),
     };
-    let parallel =
-        if client.parallel > 1 { format!(", drains {} nodes at a time,", client.parallel) } else { String::new() };
-    format!("Assumed eviction client (--evictor): {}. It adds {surge}{parallel} and {timeout}.", client.title)
+    let parallel = if client.parallel > 1 {
+        format!(", drains {} nodes at a time,", client.parallel)
+    } else {
+        String::new()
+    };
+    format!(
+        "Assumed eviction client (--evictor): {}. It adds {surge}{parallel} and {timeout}.",
+        client.title
+    )
 }
 
 /// Formats a table cell with a duration, or `-` if there is none.
@@ -216,5 +352,7 @@ pub(crate) fn optional_duration(seconds: Option<u64>) -> String {
 
 /// Returns the pod's reason as the JSON output spells it, or an empty string.
 pub(crate) fn reason(pod: &PodForecast) -> String {
-    pod.reason.map(|reason| format!("{reason:?}")).unwrap_or_default()
+    pod.reason
+        .map(|reason| format!("{reason:?}"))
+        .unwrap_or_default()
 }

@@ -1,4 +1,6 @@
-use belay_forecast::{BelayState, EvictionClient, FindingReason, Fold, ForecastResult, Impact, Severity};
+use belay_forecast::{
+    BelayState, EvictionClient, FindingReason, Fold, ForecastResult, Impact, Severity,
+};
 
 use super::sample::{blocked, finding, node};
 use super::*;
@@ -10,7 +12,10 @@ fn rendered(write: fn(&mut Page, &Forecast), forecast: &Forecast, width: Option<
 }
 
 fn complete() -> Forecast {
-    Forecast { warnings: Vec::new(), ..blocked("") }
+    Forecast {
+        warnings: Vec::new(),
+        ..blocked("")
+    }
 }
 
 #[test]
@@ -47,15 +52,41 @@ Commands
 #[test]
 fn headline_explains_each_result() {
     let table = [
-        (ForecastResult::Completes, NodeResult::Drained, "1 node will drain in about 1 min 30 s"),
-        (ForecastResult::Completes, NodeResult::Forced, "1 node will drain in about 1 min 30 s, 1 by force"),
-        (ForecastResult::Blocked, NodeResult::Blocked, "1 of 1 node may not drain"),
-        (ForecastResult::Recovers, NodeResult::Recovers, "Every replacement pod finds a node in 1 scenario"),
-        (ForecastResult::Degraded, NodeResult::Degraded, "Pods remain Pending in 1 of 1 scenario: a"),
+        (
+            ForecastResult::Completes,
+            NodeResult::Drained,
+            "1 node will drain in about 1 min 30 s",
+        ),
+        (
+            ForecastResult::Completes,
+            NodeResult::Forced,
+            "1 node will drain in about 1 min 30 s, 1 by force",
+        ),
+        (
+            ForecastResult::Blocked,
+            NodeResult::Blocked,
+            "1 of 1 node may not drain",
+        ),
+        (
+            ForecastResult::Recovers,
+            NodeResult::Recovers,
+            "Every replacement pod finds a node in 1 scenario",
+        ),
+        (
+            ForecastResult::Degraded,
+            NodeResult::Degraded,
+            "Pods remain Pending in 1 of 1 scenario: a",
+        ),
     ];
     for (result, node_result, expected) in table {
         let nodes = vec![node("a", node_result, 0, None)];
-        let forecast = Forecast { result, nodes, estimated_seconds: Some(90), findings: Vec::new(), ..complete() };
+        let forecast = Forecast {
+            result,
+            nodes,
+            estimated_seconds: Some(90),
+            findings: Vec::new(),
+            ..complete()
+        };
         assert_eq!(summary::headline(&forecast), format!("{expected}."));
     }
 }
@@ -70,20 +101,47 @@ fn result_is_good_only_without_findings_above_warning() {
     ];
     for (result, severity, expected) in table {
         let findings = vec![finding(severity, FindingReason::NoPreStop, "web")];
-        assert_eq!(summary::tone(&Forecast { result, findings, ..complete() }), expected, "{result:?} {severity:?}");
+        assert_eq!(
+            summary::tone(&Forecast {
+                result,
+                findings,
+                ..complete()
+            }),
+            expected,
+            "{result:?} {severity:?}"
+        );
     }
-    let truncated =
-        Forecast { result: ForecastResult::Completes, findings: Vec::new(), is_input_incomplete: true, ..complete() };
+    let truncated = Forecast {
+        result: ForecastResult::Completes,
+        findings: Vec::new(),
+        is_input_incomplete: true,
+        ..complete()
+    };
     assert_eq!(summary::tone(&truncated), Tone::Waiting);
 }
 
 #[test]
 fn overview_claims_no_findings_only_for_a_complete_check() {
-    let clean = || Forecast { findings: Vec::new(), ..complete() };
+    let clean = || Forecast {
+        findings: Vec::new(),
+        ..complete()
+    };
     let table = [
         (clean(), "No findings."),
-        (Forecast { is_input_incomplete: true, ..clean() }, "The check is incomplete"),
-        (Forecast { unknown_namespaces: ["shpo".to_owned()].into(), ..clean() }, "The check is incomplete"),
+        (
+            Forecast {
+                is_input_incomplete: true,
+                ..clean()
+            },
+            "The check is incomplete",
+        ),
+        (
+            Forecast {
+                unknown_namespaces: ["shpo".to_owned()].into(),
+                ..clean()
+            },
+            "The check is incomplete",
+        ),
     ];
     for (forecast, expected) in table {
         let overview = summary::overview(&forecast);
@@ -94,18 +152,42 @@ fn overview_claims_no_findings_only_for_a_complete_check() {
 #[test]
 fn assumptions_describe_the_client_and_belay() {
     let table = [
-        (1, false, BelayState::NotInstalled, "1 surge node and gives up after 15 min.", "not found"),
-        (2, true, BelayState::Assumed, "2 surge nodes and removes the remaining pods after 15 min.", "--config"),
+        (
+            1,
+            false,
+            BelayState::NotInstalled,
+            "1 surge node and gives up after 15 min.",
+            "not found",
+        ),
+        (
+            2,
+            true,
+            BelayState::Assumed,
+            "2 surge nodes and removes the remaining pods after 15 min.",
+            "--config",
+        ),
     ];
     for (surge, forces, belay, client_text, belay_text) in table {
-        let mut forecast = Forecast { belay, ..blocked("") };
+        let mut forecast = Forecast {
+            belay,
+            ..blocked("")
+        };
         let client = forecast.evictor.as_mut().unwrap();
         (client.surge, client.timeout_seconds, client.forces) = (surge, Some(900), forces);
         let lines = summary::assumptions(&forecast);
-        assert!(lines[0].ends_with(client_text) && lines[1].contains(belay_text), "{lines:?}");
+        assert!(
+            lines[0].ends_with(client_text) && lines[1].contains(belay_text),
+            "{lines:?}"
+        );
     }
-    let outage = summary::assumptions(&Forecast { evictor: None, ..blocked("") });
-    assert!(outage.len() == 2 && outage[0].starts_with("An outage"), "{outage:?}");
+    let outage = summary::assumptions(&Forecast {
+        evictor: None,
+        ..blocked("")
+    });
+    assert!(
+        outage.len() == 2 && outage[0].starts_with("An outage"),
+        "{outage:?}"
+    );
     assert!(outage[1].contains("add about 6 min"), "{outage:?}");
 }
 
@@ -119,7 +201,10 @@ fn screen_collapses_findings_but_shows_every_reason() {
     let findings = groups.into_iter().flat_map(|(severity, reason, count)| {
         (0..count).map(move |index| finding(severity, reason, &format!("w{index}")))
     });
-    let forecast = Forecast { findings: findings.collect(), ..blocked("") };
+    let forecast = Forecast {
+        findings: findings.collect(),
+        ..blocked("")
+    };
     let screen = rendered(write_screen, &forecast, None);
     for expected in [
         "- BudgetAllowsNone: Deployment/shop/w1\n    On w1-node: Message for w1.\n",
@@ -131,7 +216,12 @@ fn screen_collapses_findings_but_shows_every_reason() {
         assert!(screen.contains(expected), "{expected}\n{screen}");
     }
     assert_eq!(screen.matches("Fix:").count(), 2);
-    assert_eq!(rendered(write_wide, &forecast, None).matches("Fix (verified):").count(), 24);
+    assert_eq!(
+        rendered(write_wide, &forecast, None)
+            .matches("Fix (verified):")
+            .count(),
+        24
+    );
 }
 
 #[test]
@@ -147,31 +237,56 @@ fn screen_grows_only_by_one_line_per_distinct_command() {
         FindingReason::NoPreStop,
     ];
     for count in [1, 5, 200] {
-        let findings = reasons
-            .into_iter()
-            .flat_map(|reason| (0..count).map(move |index| finding(reason.severity(), reason, &format!("w{index}"))));
-        let screen = rendered(write_screen, &Forecast { findings: findings.collect(), ..blocked("") }, None);
+        let findings = reasons.into_iter().flat_map(|reason| {
+            (0..count).map(move |index| finding(reason.severity(), reason, &format!("w{index}")))
+        });
+        let screen = rendered(
+            write_screen,
+            &Forecast {
+                findings: findings.collect(),
+                ..blocked("")
+            },
+            None,
+        );
         let (summary, commands) = screen.split_once("\nCommands\n  # Comment\n").unwrap();
-        assert!(summary.lines().count() <= 50 && !summary.contains("kubectl scale"), "{screen}");
+        assert!(
+            summary.lines().count() <= 50 && !summary.contains("kubectl scale"),
+            "{screen}"
+        );
         assert_eq!(commands.lines().count(), count);
     }
 }
 
 #[test]
 fn screen_groups_missing_budgets_and_counts_what_a_handover_saves() {
-    let impact = Impact { fold: Fold::NoBudget, is_preventable: true, ..Impact::default() };
+    let impact = Impact {
+        fold: Fold::NoBudget,
+        is_preventable: true,
+        ..Impact::default()
+    };
     let findings = ["a", "b", "c", "d", "e"].map(|name| Finding {
         impact,
         accepted: name == "e",
         ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, name)
     });
-    let screen = rendered(write_screen, &Forecast { findings: findings.into(), ..complete() }, None);
-    for expected in
-        ["\nA handover would save 4 workloads: kubectl", "- A PodDisruptionBudget would protect 4 workloads"]
-    {
+    let screen = rendered(
+        write_screen,
+        &Forecast {
+            findings: findings.into(),
+            ..complete()
+        },
+        None,
+    );
+    for expected in [
+        "\nA handover would save 4 workloads: kubectl",
+        "- A PodDisruptionBudget would protect 4 workloads",
+    ] {
         assert!(screen.contains(expected), "{screen}");
     }
-    assert!(!screen.contains("NoReplicaLeft") && !screen.contains("deployment e"), "{screen}");
+    assert!(
+        !screen.contains("NoReplicaLeft") && !screen.contains("deployment e"),
+        "{screen}"
+    );
 }
 
 #[test]
@@ -183,9 +298,20 @@ fn screen_suggests_belay_drain_only_if_it_can_replace_kubectl() {
         ("eks", BelayState::NotInstalled, true, false),
     ];
     for (client, belay, is_preventable_by_drain, expected) in table {
-        let impact = Impact { is_preventable: true, is_preventable_by_drain, ..Impact::default() };
-        let findings = vec![Finding { impact, ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, "web") }];
-        let mut forecast = Forecast { belay, findings, ..complete() };
+        let impact = Impact {
+            is_preventable: true,
+            is_preventable_by_drain,
+            ..Impact::default()
+        };
+        let findings = vec![Finding {
+            impact,
+            ..finding(Severity::Downtime, FindingReason::NoReplicaLeft, "web")
+        }];
+        let mut forecast = Forecast {
+            belay,
+            findings,
+            ..complete()
+        };
         forecast.evictor.as_mut().unwrap().name = EvictionClient::from_flag(client).unwrap();
         let screen = rendered(write_screen, &forecast, None);
         assert_eq!(screen.contains("belay drain"), expected, "{screen}");
@@ -198,13 +324,19 @@ fn fix_is_escaped_but_never_wrapped() {
     let mut forecast = blocked("");
     forecast.findings[0].fix = format!("{command}\u{1b}");
     let text = rendered(write_screen, &forecast, Some(40));
-    assert!(text.contains(&format!("\n  {command}\\u{{1b}}\n")), "{text}");
+    assert!(
+        text.contains(&format!("\n  {command}\\u{{1b}}\n")),
+        "{text}"
+    );
 }
 
 #[test]
 fn wide_has_one_row_per_node_and_pod() {
     let text = rendered(write_wide, &blocked(""), None);
-    let rows: Vec<String> = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    let rows: Vec<String> = text
+        .lines()
+        .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+        .collect();
     for expected in [
         "n1 Drained 0 s 30 s 1",
         "n2 Blocked 30 s - 1",
@@ -218,7 +350,13 @@ fn wide_has_one_row_per_node_and_pod() {
 
 #[test]
 fn duration_has_at_most_two_units() {
-    for (seconds, expected) in [(0, "0 s"), (60, "1 min"), (61, "1 min 1 s"), (3601, "1 h"), (3900, "1 h 5 min")] {
+    for (seconds, expected) in [
+        (0, "0 s"),
+        (60, "1 min"),
+        (61, "1 min 1 s"),
+        (3601, "1 h"),
+        (3900, "1 h 5 min"),
+    ] {
         assert_eq!(duration(seconds), expected);
     }
 }
@@ -230,7 +368,11 @@ fn markdown_keeps_input_as_text() {
     let text = markdown(&sample::blocked(HOSTILE));
     // The fixes contain three backticks, so their fences have four.
     let prose: String = text.split("\n````\n").step_by(2).collect();
-    assert!(prose.contains(r"a\\n::error::&lt;b&gt;\|\[x\](http:&#8203;//h) @&#8203;team \`\`\` 5%,\\r"), "{text}");
+    assert!(
+        prose
+            .contains(r"a\\n::error::&lt;b&gt;\|\[x\](http:&#8203;//h) @&#8203;team \`\`\` 5%,\\r"),
+        "{text}"
+    );
     for markup in ["<b>", "[x]", "://", "@team", "```", "\r", "\n::"] {
         assert!(!prose.contains(markup), "{markup} in {prose}");
     }
@@ -241,18 +383,31 @@ fn markdown_fits_in_a_comment() {
     let mut forecast = sample::blocked("");
     forecast.findings = vec![forecast.findings[0].clone(); 5000];
     let text = markdown(&forecast);
-    assert!(text.len() < 65_536 && text.contains("more items"), "{}", text.len());
+    assert!(
+        text.len() < 65_536 && text.contains("more items"),
+        "{}",
+        text.len()
+    );
     let (summary, details) = text.split_once("<details>").unwrap();
-    assert!(summary.lines().count() < 20 && details.contains("\n</details>\n\nThe size limit"), "{summary}");
+    assert!(
+        summary.lines().count() < 20 && details.contains("\n</details>\n\nThe size limit"),
+        "{summary}"
+    );
 }
 
 #[test]
 fn each_open_finding_is_one_workflow_command() {
     let mut forecast = sample::blocked(HOSTILE);
-    forecast.findings[0].source = Some(belay_forecast::Location { file: "./a,b::c%\n.yaml".to_owned(), line: 7 });
+    forecast.findings[0].source = Some(belay_forecast::Location {
+        file: "./a,b::c%\n.yaml".to_owned(),
+        line: 7,
+    });
     forecast.findings[1].accepted = true;
     let text = github_annotations(&forecast);
-    let commands: Vec<_> = text.split_terminator(['\n', '\r']).map(|line| line.split("::").nth(1)).collect();
+    let commands: Vec<_> = text
+        .split_terminator(['\n', '\r'])
+        .map(|line| line.split("::").nth(1))
+        .collect();
     assert_eq!(
         commands,
         [
@@ -264,10 +419,30 @@ fn each_open_finding_is_one_workflow_command() {
 
 #[test]
 fn drain_shows_every_finding_above_warning_and_no_flag_of_forecast() {
-    for (severity, expected) in [(Severity::Downtime, 30), (Severity::DataLoss, 30), (Severity::Warning, 1)] {
-        let findings = (0..30).map(|index| finding(severity, FindingReason::NoReplicaLeft, &format!("web-{index}")));
-        let text = rendered(write_for_drain, &Forecast { findings: findings.collect(), ..complete() }, None);
+    for (severity, expected) in [
+        (Severity::Downtime, 30),
+        (Severity::DataLoss, 30),
+        (Severity::Warning, 1),
+    ] {
+        let findings = (0..30).map(|index| {
+            finding(
+                severity,
+                FindingReason::NoReplicaLeft,
+                &format!("web-{index}"),
+            )
+        });
+        let text = rendered(
+            write_for_drain,
+            &Forecast {
+                findings: findings.collect(),
+                ..complete()
+            },
+            None,
+        );
         assert_eq!(text.matches("Message for").count(), expected, "{text}");
-        assert!(!text.contains("--evictor") && !text.contains("-o wide"), "{text}");
+        assert!(
+            !text.contains("--evictor") && !text.contains("-o wide"),
+            "{text}"
+        );
     }
 }

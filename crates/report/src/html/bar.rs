@@ -73,7 +73,10 @@ pub(super) struct Bar<'a> {
 impl<'a> Bar<'a> {
     /// Creates an empty bar with these allocatable resources. If they are unknown, the pods fill the whole bar.
     pub(super) fn new(allocatable: Option<Amounts>) -> Self {
-        Self { allocatable, pieces: Vec::new() }
+        Self {
+            allocatable,
+            pieces: Vec::new(),
+        }
     }
 
     /// Adds pods that do not move. Pods that request less than the fraction `smallest` of the node are drawn as one.
@@ -87,11 +90,21 @@ impl<'a> Bar<'a> {
         };
         let (daemons, regular): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) =
             pods.iter().partition(|pod| pod.is_daemon_or_static);
-        let (small, large): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = regular.into_iter().partition(is_small);
-        self.pieces.extend(large.into_iter().map(|pod| Piece { kind: Kind::Pod(pod.name), takes: pod.takes }));
-        for (kind, pods) in [(Kind::Small(small.len()), small), (Kind::DaemonOrStatic(daemons.len()), daemons)] {
+        let (small, large): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) =
+            regular.into_iter().partition(is_small);
+        self.pieces.extend(large.into_iter().map(|pod| Piece {
+            kind: Kind::Pod(pod.name),
+            takes: pod.takes,
+        }));
+        for (kind, pods) in [
+            (Kind::Small(small.len()), small),
+            (Kind::DaemonOrStatic(daemons.len()), daemons),
+        ] {
             if !pods.is_empty() {
-                self.pieces.push(Piece { kind, takes: sum(pods.iter().map(|pod| pod.takes)) });
+                self.pieces.push(Piece {
+                    kind,
+                    takes: sum(pods.iter().map(|pod| pod.takes)),
+                });
             }
         }
         self
@@ -99,17 +112,25 @@ impl<'a> Bar<'a> {
 
     /// Adds pods that move.
     pub(super) fn with_moved(mut self, pods: &[Moved<'a>]) -> Self {
-        self.pieces.extend(pods.iter().map(|pod| Piece { kind: Kind::Moved(*pod), takes: pod.takes }));
+        self.pieces.extend(pods.iter().map(|pod| Piece {
+            kind: Kind::Moved(*pod),
+            takes: pod.takes,
+        }));
         self
     }
 
     /// Returns the segments from left to right.
     pub(super) fn segments(&self) -> Vec<Segment<'a>> {
         let (taken, allocatable) = (self.taken(), self.allocatable.unwrap_or_default());
-        let full_scale =
-            |resource: fn(Amounts) -> Quantity| resource(taken).max(resource(allocatable)).milli().max(1) as f64;
-        let (cpu, memory) = (full_scale(|amounts| amounts.cpu), full_scale(|amounts| amounts.memory));
-        let end = |amount: Quantity, scale: f64| (amount.milli() as f64 * PARTS / scale).round() as i64;
+        let full_scale = |resource: fn(Amounts) -> Quantity| {
+            resource(taken).max(resource(allocatable)).milli().max(1) as f64
+        };
+        let (cpu, memory) = (
+            full_scale(|amounts| amounts.cpu),
+            full_scale(|amounts| amounts.memory),
+        );
+        let end =
+            |amount: Quantity, scale: f64| (amount.milli() as f64 * PARTS / scale).round() as i64;
         let mut before = Amounts::default();
         let segment = |piece: &Piece<'a>| {
             let after = sum([before, piece.takes]);
@@ -123,15 +144,19 @@ impl<'a> Bar<'a> {
 
     /// Returns the requested CPU, such as `1.5 of 4 CPU`.
     pub(super) fn cpu(&self) -> String {
-        let capacity =
-            self.allocatable.map(|allocatable| format!(" of {}", cores(allocatable.cpu))).unwrap_or_default();
+        let capacity = self
+            .allocatable
+            .map(|allocatable| format!(" of {}", cores(allocatable.cpu)))
+            .unwrap_or_default();
         format!("{}{capacity} CPU", cores(self.taken().cpu))
     }
 
     /// Returns the requested memory, such as `512 MiB of 8.0 GiB`.
     pub(super) fn memory(&self) -> String {
-        let capacity =
-            self.allocatable.map(|allocatable| format!(" of {}", memory(allocatable.memory))).unwrap_or_default();
+        let capacity = self
+            .allocatable
+            .map(|allocatable| format!(" of {}", memory(allocatable.memory)))
+            .unwrap_or_default();
         format!("{}{capacity}", memory(self.taken().memory))
     }
 
@@ -159,20 +184,37 @@ impl<'a> Piece<'a> {
     fn segment(&self, by_cpu: i64, by_memory: i64) -> Segment<'a> {
         let title = |name: &str| format!("{name}: {}", amounts(self.takes));
         let (element, title, number, label) = match self.kind {
-            Kind::Moved(Moved { number, name, .. }) => {
-                ("b", name.to_owned(), Some(number), Some(without_namespace(name).into()))
-            }
+            Kind::Moved(Moved { number, name, .. }) => (
+                "b",
+                name.to_owned(),
+                Some(number),
+                Some(without_namespace(name).into()),
+            ),
             Kind::Pod(name) => ("i", title(name), None, Some(without_namespace(name).into())),
             Kind::Small(pods) => {
                 let pods = number_of(pods, "small pod", "small pods");
                 ("i", title(&pods), None, Some(pods.into()))
             }
-            Kind::DaemonOrStatic(pods) => {
-                ("s", title(&number_of(pods, "DaemonSet or static pod", "DaemonSet or static pods")), None, None)
-            }
+            Kind::DaemonOrStatic(pods) => (
+                "s",
+                title(&number_of(
+                    pods,
+                    "DaemonSet or static pod",
+                    "DaemonSet or static pods",
+                )),
+                None,
+                None,
+            ),
         };
         let label = label.filter(|_| by_cpu.max(by_memory) >= MIN_LABEL_WIDTH);
-        Segment { element, by_cpu, by_memory, title, number, label }
+        Segment {
+            element,
+            by_cpu,
+            by_memory,
+            title,
+            number,
+            label,
+        }
     }
 }
 

@@ -16,7 +16,10 @@ use crate::page::Tone;
 /// The maximum number of pods on the page, so that a browser can still open the page of a large cluster.
 const MAX_PODS: usize = 5000;
 
-const STYLE: &str = concat!(include_str!("style.css"), include_str!("forecast/style.css"));
+const STYLE: &str = concat!(
+    include_str!("style.css"),
+    include_str!("forecast/style.css")
+);
 
 /// The values that `templates/forecast.html` shows.
 #[derive(Template)]
@@ -51,7 +54,9 @@ pub fn forecast_page(forecast: &Forecast) -> askama::Result<String> {
         style_digest: sha256(STYLE),
         verdict: format!("{:?}", forecast.result),
         headline: summary::headline(forecast),
-        overview: summary::manifests(forecast).map(|counts| counts + " ").unwrap_or_default()
+        overview: summary::manifests(forecast)
+            .map(|counts| counts + " ")
+            .unwrap_or_default()
             + &summary::overview(forecast),
         preventable: summary::preventable(forecast),
         is_good: matches!(summary::tone(forecast), Tone::Good),
@@ -79,5 +84,10 @@ struct Index<'a> {
 
 /// Renders the start page of `belay forecast --serve`, which links to the results of each eviction client.
 pub fn forecast_index(forecasts: &[Forecast]) -> askama::Result<String> {
-    Index { style: STYLE, style_digest: sha256(STYLE), forecasts }.render()
+    Index {
+        style: STYLE,
+        style_digest: sha256(STYLE),
+        forecasts,
+    }
+    .render()
 }

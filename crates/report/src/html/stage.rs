@@ -63,11 +63,24 @@ pub(super) struct ChangedNode<'a> {
 impl<'a> NodeStates<'a> {
     pub(super) fn new(original: &'a [NodePicture]) -> Self {
         let entry = |node: &'a NodePicture| {
-            let about = [&node.pool, &node.zone, &node.instance_type].into_iter().flatten();
+            let about = [&node.pool, &node.zone, &node.instance_type]
+                .into_iter()
+                .flatten();
             let about = about.map(String::as_str).collect::<Vec<_>>().join(", ");
-            (&*node.name, NodeState { about, allocatable: Some(node.allocatable), pods: pods_of(node) })
+            (
+                &*node.name,
+                NodeState {
+                    about,
+                    allocatable: Some(node.allocatable),
+                    pods: pods_of(node),
+                },
+            )
         };
-        Self { original, nodes: original.iter().map(entry).collect(), changed: HashSet::new() }
+        Self {
+            original,
+            nodes: original.iter().map(entry).collect(),
+            changed: HashSet::new(),
+        }
     }
 
     /// Applies a step and returns its effects.
@@ -79,40 +92,83 @@ impl<'a> NodeStates<'a> {
         let mut by_source: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
         let mut by_target: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
         for pod_move in &moves {
-            by_source.entry(pod_move.from).or_default().push(pod_move.pod);
+            by_source
+                .entry(pod_move.from)
+                .or_default()
+                .push(pod_move.pod);
             by_target.entry(pod_move.to).or_default().push(pod_move.pod);
         }
-        let remove = |name: &'a String| self.remove(name, by_source.remove(&**name).unwrap_or_default());
+        let remove =
+            |name: &'a String| self.remove(name, by_source.remove(&**name).unwrap_or_default());
         let removed = step.nodes.iter().filter_map(remove).collect();
-        let fill =
-            |node: &'a NewNodeReport| self.receive(&node.name, by_target.remove(&*node.name).unwrap_or_default());
+        let fill = |node: &'a NewNodeReport| {
+            self.receive(
+                &node.name,
+                by_target.remove(&*node.name).unwrap_or_default(),
+            )
+        };
         let launched = step.new_nodes.iter().filter_map(fill).collect();
-        let mut destinations: Vec<ChangedNode<'a>> =
-            by_target.into_iter().filter_map(|(name, moved)| self.receive(name, moved)).collect();
+        let mut destinations: Vec<ChangedNode<'a>> = by_target
+            .into_iter()
+            .filter_map(|(name, moved)| self.receive(name, moved))
+            .collect();
         destinations.sort_by_key(|changed| std::cmp::Reverse(changed.moved.len()));
-        Change { moves, removed, launched, destinations }
+        Change {
+            moves,
+            removed,
+            launched,
+            destinations,
+        }
     }
 
     /// Returns the nodes that no step has changed.
     pub(super) fn unchanged(&self) -> impl Iterator<Item = &'a NodePicture> {
-        self.original.iter().filter(|node| !self.changed.contains(&*node.name))
+        self.original
+            .iter()
+            .filter(|node| !self.changed.contains(&*node.name))
     }
 
     fn launch(&mut self, node: &'a NewNodeReport) {
         let types = list_at_most(&node.instance_types, MAX_LISTED_TYPES);
-        let about = [types, node.zones.join(" or "), node.capacity_types.join(" or ")].join(", ");
+        let about = [
+            types,
+            node.zones.join(" or "),
+            node.capacity_types.join(" or "),
+        ]
+        .join(", ");
         // Take the size from an existing node of the cheapest instance type.
-        let has_type = |cheapest| self.original.iter().find(|other| other.instance_type.as_ref() == Some(cheapest));
-        let allocatable = node.instance_types.first().and_then(has_type).map(|other| other.allocatable);
-        self.nodes.insert(&node.name, NodeState { about, allocatable, pods: Vec::new() });
+        let has_type = |cheapest| {
+            self.original
+                .iter()
+                .find(|other| other.instance_type.as_ref() == Some(cheapest))
+        };
+        let allocatable = node
+            .instance_types
+            .first()
+            .and_then(has_type)
+            .map(|other| other.allocatable);
+        self.nodes.insert(
+            &node.name,
+            NodeState {
+                about,
+                allocatable,
+                pods: Vec::new(),
+            },
+        );
     }
 
     fn moves(&self, step: &'a Step) -> Vec<Move<'a>> {
         let sources = step.nodes.iter().filter_map(|name| self.nodes.get(&**name));
-        let sizes: HashMap<&str, Amounts> =
-            sources.flat_map(|state| &state.pods).map(|pod| (pod.name, pod.takes)).collect();
+        let sizes: HashMap<&str, Amounts> = sources
+            .flat_map(|state| &state.pods)
+            .map(|pod| (pod.name, pod.takes))
+            .collect();
         let moves = (1..).zip(&step.moves).map(|(number, pod_move)| Move {
-            pod: Moved { number, name: &pod_move.pod, takes: sizes.get(&*pod_move.pod).copied().unwrap_or_default() },
+            pod: Moved {
+                number,
+                name: &pod_move.pod,
+                takes: sizes.get(&*pod_move.pod).copied().unwrap_or_default(),
+            },
             from: &pod_move.from,
             to: &pod_move.to,
         });
@@ -120,25 +176,49 @@ impl<'a> NodeStates<'a> {
     }
 
     fn remove(&mut self, name: &'a str, moved: Vec<Moved<'a>>) -> Option<ChangedNode<'a>> {
-        let NodeState { about, allocatable, pods: mut staying } = self.nodes.remove(name)?;
+        let NodeState {
+            about,
+            allocatable,
+            pods: mut staying,
+        } = self.nodes.remove(name)?;
         self.changed.insert(name);
         staying.retain(|pod| moved.iter().all(|moved| moved.name != pod.name));
-        Some(ChangedNode { name, about, allocatable, staying, moved })
+        Some(ChangedNode {
+            name,
+            about,
+            allocatable,
+            staying,
+            moved,
+        })
     }
 
     fn receive(&mut self, name: &'a str, moved: Vec<Moved<'a>>) -> Option<ChangedNode<'a>> {
         let state = self.nodes.get_mut(name)?;
         self.changed.insert(name);
         let staying = state.pods.clone();
-        let arrived = |pod: &Moved<'a>| StayingPod { name: pod.name, takes: pod.takes, is_daemon_or_static: false };
+        let arrived = |pod: &Moved<'a>| StayingPod {
+            name: pod.name,
+            takes: pod.takes,
+            is_daemon_or_static: false,
+        };
         state.pods.extend(moved.iter().map(arrived));
-        Some(ChangedNode { name, about: state.about.clone(), allocatable: state.allocatable, staying, moved })
+        Some(ChangedNode {
+            name,
+            about: state.about.clone(),
+            allocatable: state.allocatable,
+            staying,
+            moved,
+        })
     }
 }
 
 /// Returns the pods that a node has before the first step.
 pub(super) fn pods_of(node: &NodePicture) -> Vec<StayingPod<'_>> {
     let pods = node.pods.iter();
-    pods.map(|pod| StayingPod { name: &pod.name, takes: pod.requests, is_daemon_or_static: pod.is_node_bound })
-        .collect()
+    pods.map(|pod| StayingPod {
+        name: &pod.name,
+        takes: pod.requests,
+        is_daemon_or_static: pod.is_node_bound,
+    })
+    .collect()
 }

@@ -84,7 +84,10 @@ pub(super) struct Node<'a> {
 }
 
 /// Applies all steps to `node_states` in order, and describes those that are drawn.
-pub(super) fn steps<'a>(steps: &'a [plan::Step], node_states: &mut NodeStates<'a>) -> Vec<Step<'a>> {
+pub(super) fn steps<'a>(
+    steps: &'a [plan::Step],
+    node_states: &mut NodeStates<'a>,
+) -> Vec<Step<'a>> {
     let (mut described, mut drawn) = (Vec::new(), 0);
     for (index, step) in (1..).zip(steps) {
         let change = node_states.apply(step);
@@ -119,7 +122,11 @@ impl<'a> FromIterator<Node<'a>> for Group<'a> {
         let mut nodes = nodes.into_iter().fuse();
         let shown = nodes.by_ref().take(DRAWN).collect();
         let folded = nodes.by_ref().take(MAX_FOLDED).collect();
-        Self { shown, folded, omitted: omitted(nodes.count()) }
+        Self {
+            shown,
+            folded,
+            omitted: omitted(nodes.count()),
+        }
     }
 }
 
@@ -131,23 +138,40 @@ fn title(index: usize, step: &plan::Step) -> String {
     let nodes = number_of(step.nodes.len(), "node", "nodes");
     match step.new_nodes.len() {
         0 => format!("{index}. Remove {nodes}"),
-        new => format!("{index}. Replace {nodes} with {}", number_of(new, "new node", "new nodes")),
+        new => format!(
+            "{index}. Replace {nodes} with {}",
+            number_of(new, "new node", "new nodes")
+        ),
     }
 }
 
 fn removed<'a>(node: &ChangedNode<'a>) -> Node<'a> {
-    let before = Bar::new(node.allocatable).with_moved(&node.moved).with_staying(&node.staying, SMALLEST);
+    let before = Bar::new(node.allocatable)
+        .with_moved(&node.moved)
+        .with_staying(&node.staying, SMALLEST);
     Node::new(node, "goes", "removed".to_owned(), Some(before), None)
 }
 
 fn destination<'a>(node: &ChangedNode<'a>) -> Node<'a> {
     let before = || Bar::new(node.allocatable).with_staying(&node.staying, SMALLEST);
     let tag = format!("receives {}", number_of(node.moved.len(), "pod", "pods"));
-    Node::new(node, "takes", tag, Some(before()), Some(before().with_moved(&node.moved)))
+    Node::new(
+        node,
+        "takes",
+        tag,
+        Some(before()),
+        Some(before().with_moved(&node.moved)),
+    )
 }
 
 fn added<'a>(node: &ChangedNode<'a>) -> Node<'a> {
-    Node::new(node, "comes", "new".to_owned(), None, Some(Bar::new(node.allocatable).with_moved(&node.moved)))
+    Node::new(
+        node,
+        "comes",
+        "new".to_owned(),
+        None,
+        Some(Bar::new(node.allocatable).with_moved(&node.moved)),
+    )
 }
 
 impl<'a> Node<'a> {
@@ -158,6 +182,13 @@ impl<'a> Node<'a> {
         before: Option<Bar<'a>>,
         after: Option<Bar<'a>>,
     ) -> Self {
-        Self { class, name: node.name, tag, about: node.about.clone(), before, after }
+        Self {
+            class,
+            name: node.name,
+            tag,
+            about: node.about.clone(),
+            before,
+            after,
+        }
     }
 }

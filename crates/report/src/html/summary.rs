@@ -15,14 +15,31 @@ pub(super) fn facts(savings: &Savings, nodes: &[NodePicture]) -> Vec<(String, &'
     let mut facts = Vec::new();
     if !target.steps.is_empty() {
         facts.push((saved(&target.steps), "saved a month"));
-        facts.push((number(target.pod_moves), if target.pod_moves == 1 { "pod move" } else { "pod moves" }));
+        facts.push((
+            number(target.pod_moves),
+            if target.pod_moves == 1 {
+                "pod move"
+            } else {
+                "pod moves"
+            },
+        ));
     }
     match target.steps.iter().map(|step| step.new_nodes.len()).sum() {
         0 if target.nodes.now == 0 => {}
         0 => {
-            let verdicts = savings.nodes.iter().map(|node| (&*node.name, node.verdict)).collect();
-            facts.push((utilization(nodes, &verdicts, |amounts| amounts.cpu), "of CPU requested"));
-            facts.push((utilization(nodes, &verdicts, |amounts| amounts.memory), "of memory requested"));
+            let verdicts = savings
+                .nodes
+                .iter()
+                .map(|node| (&*node.name, node.verdict))
+                .collect();
+            facts.push((
+                utilization(nodes, &verdicts, |amounts| amounts.cpu),
+                "of CPU requested",
+            ));
+            facts.push((
+                utilization(nodes, &verdicts, |amounts| amounts.memory),
+                "of memory requested",
+            ));
         }
         // Utilization is omitted if there is a new node, because its size is unknown here.
         new => facts.push((number(new), if new == 1 { "new node" } else { "new nodes" })),
@@ -36,7 +53,8 @@ fn utilization(
     verdicts: &HashMap<&str, PlanVerdict>,
     resource: fn(Amounts) -> Quantity,
 ) -> String {
-    let (mut requested, mut allocatable, mut requested_after, mut allocatable_after) = (0.0, 0.0, 0.0, 0.0);
+    let (mut requested, mut allocatable, mut requested_after, mut allocatable_after) =
+        (0.0, 0.0, 0.0, 0.0);
     for node in nodes {
         let is_removed = match verdicts.get(&*node.name) {
             Some(PlanVerdict::Ignored) => continue,
@@ -48,9 +66,20 @@ fn utilization(
         for pod in &node.pods {
             let amount = resource(pod.requests).milli() as f64;
             requested += amount;
-            requested_after += if is_removed && pod.is_node_bound { 0.0 } else { amount };
+            requested_after += if is_removed && pod.is_node_bound {
+                0.0
+            } else {
+                amount
+            };
         }
     }
-    let (before, after) = (percent(requested, allocatable), percent(requested_after, allocatable_after));
-    if before == after { format!("{before}%") } else { format!("{before}% → {after}%") }
+    let (before, after) = (
+        percent(requested, allocatable),
+        percent(requested_after, allocatable_after),
+    );
+    if before == after {
+        format!("{before}%")
+    } else {
+        format!("{before}% → {after}%")
+    }
 }

@@ -45,7 +45,11 @@ pub(super) fn cores(amount: Quantity) -> String {
 pub(super) fn memory(amount: Quantity) -> String {
     const MEBIBYTE: f64 = 1_048_576.0;
     let mebibytes = amount.milli() as f64 / 1000.0 / MEBIBYTE;
-    if mebibytes < 1024.0 { format!("{mebibytes:.0} MiB") } else { format!("{:.1} GiB", mebibytes / 1024.0) }
+    if mebibytes < 1024.0 {
+        format!("{mebibytes:.0} MiB")
+    } else {
+        format!("{:.1} GiB", mebibytes / 1024.0)
+    }
 }
 
 /// Formats CPU and memory, such as `0.25 CPU, 512 MiB`.
@@ -55,10 +59,17 @@ pub(super) fn amounts(amounts: Amounts) -> String {
 
 pub(super) fn sum(all: impl IntoIterator<Item = Amounts>) -> Amounts {
     all.into_iter()
-        .fold(Amounts::default(), |sum, one| Amounts { cpu: sum.cpu + one.cpu, memory: sum.memory + one.memory })
+        .fold(Amounts::default(), |sum, one| Amounts {
+            cpu: sum.cpu + one.cpu,
+            memory: sum.memory + one.memory,
+        })
 }
 
 /// Returns `part` as a rounded percentage of `whole`.
 pub(super) fn percent(part: f64, whole: f64) -> u64 {
-    if whole > 0.0 { (part * 100.0 / whole).round() as u64 } else { 0 }
+    if whole > 0.0 {
+        (part * 100.0 / whole).round() as u64
+    } else {
+        0
+    }
 }

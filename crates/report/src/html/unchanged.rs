@@ -30,14 +30,25 @@ pub(super) struct Row<'a> {
 
 impl<'a> Unchanged<'a> {
     pub(super) fn new(node_states: &NodeStates<'a>, verdicts: &[NodeVerdict]) -> Self {
-        let reasons: HashMap<&str, Reason> =
-            verdicts.iter().filter_map(|node| Some((&*node.name, node.reason?))).collect();
+        let reasons: HashMap<&str, Reason> = verdicts
+            .iter()
+            .filter_map(|node| Some((&*node.name, node.reason?)))
+            .collect();
         let mut pools: BTreeMap<Option<&str>, Vec<Row<'a>>> = BTreeMap::new();
         for node in node_states.unchanged() {
             let bar = Bar::new(Some(node.allocatable)).with_staying(&pods_of(node), SMALLEST);
-            let row = Row { node, reason: reasons.get(&*node.name).map_or("–", |reason| reason.as_str()), bar };
+            let row = Row {
+                node,
+                reason: reasons
+                    .get(&*node.name)
+                    .map_or("–", |reason| reason.as_str()),
+                bar,
+            };
             pools.entry(node.pool.as_deref()).or_default().push(row);
         }
-        Self { is_open: pools.values().map(Vec::len).sum::<usize>() <= UNFOLDED, pools }
+        Self {
+            is_open: pools.values().map(Vec::len).sum::<usize>() <= UNFOLDED,
+            pools,
+        }
     }
 }

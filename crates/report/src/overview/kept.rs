@@ -9,7 +9,9 @@ use super::{Finding, Outlook};
 use crate::words::{grouped, number};
 
 /// Groups kept nodes by reason, the most common reason first.
-pub(crate) fn by_reason<'a>(nodes: impl Iterator<Item = &'a NodeVerdict>) -> Vec<(&'static str, Vec<&'a NodeVerdict>)> {
+pub(crate) fn by_reason<'a>(
+    nodes: impl Iterator<Item = &'a NodeVerdict>,
+) -> Vec<(&'static str, Vec<&'a NodeVerdict>)> {
     kept_by(nodes, Reason::as_str)
 }
 
@@ -18,21 +20,30 @@ fn kept_by<'a>(
     name: fn(Reason) -> &'static str,
 ) -> Vec<(&'static str, Vec<&'a NodeVerdict>)> {
     let kept = nodes.filter(|node| node.verdict == PlanVerdict::Keep);
-    let mut groups = grouped(kept, |node| name(node.reason.unwrap_or(Reason::NotSearched)));
+    let mut groups = grouped(kept, |node| {
+        name(node.reason.unwrap_or(Reason::NotSearched))
+    });
     groups.sort_by_key(|(name, nodes)| (Reverse(nodes.len()), *name));
     groups
 }
 
 fn unlisted(savings: &Savings) -> impl Iterator<Item = &NodeVerdict> {
-    let blocked: HashSet<&String> = savings.blockers.iter().flat_map(|blocker| &blocker.nodes).collect();
-    savings.nodes.iter().filter(move |node| !blocked.contains(&node.name))
+    let blocked: HashSet<&String> = savings
+        .blockers
+        .iter()
+        .flat_map(|blocker| &blocker.nodes)
+        .collect();
+    savings
+        .nodes
+        .iter()
+        .filter(move |node| !blocked.contains(&node.name))
 }
 
 /// Returns whether the node looks removable, but one object keeps it.
 fn is_pinned(node: &NodeVerdict) -> bool {
     use Reason::{
-        Dedicated, Devices, DoNotDisrupt, HostPorts, NodeAffinity, PodAffinity, PodDisruptionBudget, VolumeAffinity,
-        VolumeNotFound,
+        Dedicated, Devices, DoNotDisrupt, HostPorts, NodeAffinity, PodAffinity,
+        PodDisruptionBudget, VolumeAffinity, VolumeNotFound,
     };
     let pins = [
         Dedicated,
@@ -53,26 +64,49 @@ fn is_pinned(node: &NodeVerdict) -> bool {
 
 /// Names what pins each underused node, even if the plan would save no more without it.
 pub(super) fn pinned(savings: &Savings) -> Option<Outlook<'_>> {
-    let groups =
-        grouped(unlisted(savings).filter(|node| is_pinned(node)), |node| (node.reason, node.message.as_deref()));
+    let groups = grouped(unlisted(savings).filter(|node| is_pinned(node)), |node| {
+        (node.reason, node.message.as_deref())
+    });
     let findings = groups.into_iter().map(|((reason, message), nodes)| {
-        let cost = nodes.iter().filter_map(|node| node.price_per_hour).map(HourlyPrice::as_f64).sum();
+        let cost = nodes
+            .iter()
+            .filter_map(|node| node.price_per_hour)
+            .map(HourlyPrice::as_f64)
+            .sum();
         let names = nodes.iter().map(|node| &*node.name).collect();
-        Finding::new(reason.map(Reason::as_str), cost, names, message.unwrap_or_default(), None)
+        Finding::new(
+            reason.map(Reason::as_str),
+            cost,
+            names,
+            message.unwrap_or_default(),
+            None,
+        )
     });
     let mut findings: Vec<Finding<'_>> = findings.collect();
     findings.sort_by(|one, other| other.per_hour.total_cmp(&one.per_hour));
-    (!findings.is_empty()).then(|| Outlook { title: "Underused nodes that must remain".to_owned(), findings })
+    (!findings.is_empty()).then(|| Outlook {
+        title: "Underused nodes that must remain".to_owned(),
+        findings,
+    })
 }
 
 /// Counts the nodes that no section lists. Returns `None` if there are none.
 pub(crate) fn other_nodes(savings: &Savings) -> Option<String> {
     let kept = kept_by(unlisted(savings).filter(|node| !is_pinned(node)), phrase);
-    let mut counts: Vec<String> =
-        kept.iter().map(|(phrase, nodes)| format!("{} {phrase}", number(nodes.len()))).collect();
-    let ignored = savings.nodes.iter().filter(|node| node.verdict == PlanVerdict::Ignored).count();
+    let mut counts: Vec<String> = kept
+        .iter()
+        .map(|(phrase, nodes)| format!("{} {phrase}", number(nodes.len())))
+        .collect();
+    let ignored = savings
+        .nodes
+        .iter()
+        .filter(|node| node.verdict == PlanVerdict::Ignored)
+        .count();
     if ignored > 0 {
-        counts.push(format!("{} ignored (control plane, Fargate or virtual)", number(ignored)));
+        counts.push(format!(
+            "{} ignored (control plane, Fargate or virtual)",
+            number(ignored)
+        ));
     }
     (!counts.is_empty()).then(|| format!("Other nodes: {}.", counts.join(", ")))
 }
@@ -80,9 +114,10 @@ pub(crate) fn other_nodes(savings: &Savings) -> Option<String> {
 /// Returns the words that follow a number of nodes.
 fn phrase(reason: Reason) -> &'static str {
     match reason {
-        Reason::Resources | Reason::Unschedulable | Reason::SeveralNewNodes | Reason::NoInstanceType => {
-            "needed for capacity"
-        }
+        Reason::Resources
+        | Reason::Unschedulable
+        | Reason::SeveralNewNodes
+        | Reason::NoInstanceType => "needed for capacity",
         Reason::NotCheaper => "without a cheaper alternative",
         Reason::NotSearched => "not evaluated",
         Reason::Deleting => "being deleted",
@@ -102,7 +137,9 @@ fn phrase(reason: Reason) -> &'static str {
             "kept by a pod that may not return"
         }
         Reason::Dedicated => "dedicated to a service or to storage",
-        Reason::VolumeAffinity | Reason::VolumeLimits | Reason::VolumeNotFound => "needed for volumes",
+        Reason::VolumeAffinity | Reason::VolumeLimits | Reason::VolumeNotFound => {
+            "needed for volumes"
+        }
         Reason::Devices | Reason::ClaimNotFound => "needed for devices",
         _ => "needed for placement rules",
     }

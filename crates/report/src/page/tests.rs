@@ -5,7 +5,9 @@ const LONG: &str = "a reason that takes more room than there is in a terminal of
 fn rows() -> Vec<Row> {
     vec![
         Row::new(["Karpenter", "Stays"]).note(LONG),
-        Row::new(["kubectl drain", "Waits"]).note("short").with_tone(1, Tone::Waiting),
+        Row::new(["kubectl drain", "Waits"])
+            .note("short")
+            .with_tone(1, Tone::Waiting),
         Row::new(["deletion", "Goes"]),
     ]
 }
@@ -22,7 +24,11 @@ fn without_a_terminal_each_row_is_one_line() {
         "  WHO            POD    BECAUSE\n  Karpenter      Stays  {LONG}\n  kubectl drain  Waits  short\n  deletion       Goes\n"
     );
     assert_eq!(table(None, false, &rows()), expected);
-    assert_eq!(table(Some(200), false, &rows()), expected, "a wide terminal must get the same output");
+    assert_eq!(
+        table(Some(200), false, &rows()),
+        expected,
+        "a wide terminal must get the same output"
+    );
 }
 
 #[test]
@@ -41,8 +47,15 @@ fn narrow_terminal_moves_long_notes_to_separate_lines() {
 #[test]
 fn cells_that_do_not_fit_are_stacked() {
     let key = "annotation cluster-autoscaler.kubernetes.io/safe-to-evict";
-    let actual = table(Some(60), false, &[Row::new([key, "false", "Belay"]).note("about to be true")]);
-    assert_eq!(actual, format!("  {key}\n    false  Belay\n    about to be true\n"));
+    let actual = table(
+        Some(60),
+        false,
+        &[Row::new([key, "false", "Belay"]).note("about to be true")],
+    );
+    assert_eq!(
+        actual,
+        format!("  {key}\n    false  Belay\n    about to be true\n")
+    );
 }
 
 #[test]
@@ -50,8 +63,14 @@ fn color_is_opt_in_and_preserves_alignment() {
     let plain = table(None, false, &rows());
     assert!(!plain.contains('\u{1b}'), "{plain:?}");
     let coloured = table(None, true, &rows());
-    assert!(coloured.contains("\u{1b}[33mWaits\u{1b}[0m  short"), "{coloured:?}");
-    assert_eq!(coloured.replace("\u{1b}[33m", "").replace("\u{1b}[0m", ""), plain);
+    assert!(
+        coloured.contains("\u{1b}[33mWaits\u{1b}[0m  short"),
+        "{coloured:?}"
+    );
+    assert_eq!(
+        coloured.replace("\u{1b}[33m", "").replace("\u{1b}[0m", ""),
+        plain
+    );
 }
 
 #[test]
@@ -64,9 +83,18 @@ fn control_characters_are_escaped() {
     page.problem(evil);
     page.table(&["KEY"], "NOTE", &[Row::new([evil]).note(evil)]);
     let allowed = ["\u{1b}[1m", "\u{1b}[31m", "\u{1b}[32m", "\u{1b}[0m"];
-    let rest = allowed.iter().fold(page.text().to_owned(), |text, code| text.replace(code, ""));
-    assert!(rest.chars().all(|letter| letter == '\n' || !letter.is_control()), "{rest:?}");
-    assert!(rest.lines().all(|line| !line.starts_with("Webhook")), "{rest}");
+    let rest = allowed
+        .iter()
+        .fold(page.text().to_owned(), |text, code| text.replace(code, ""));
+    assert!(
+        rest.chars()
+            .all(|letter| letter == '\n' || !letter.is_control()),
+        "{rest:?}"
+    );
+    assert!(
+        rest.lines().all(|line| !line.starts_with("Webhook")),
+        "{rest}"
+    );
     assert!(rest.contains(r"\u{1b}]0;title\u{7}"), "{rest}");
 }
 

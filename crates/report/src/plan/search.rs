@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use belay_core::wording::and_more;
-use belay_plan_types::{CommandReport, Excluded, HourlyPrice, LaneReport, LaneResult, Plan, Reason};
+use belay_plan_types::{
+    CommandReport, Excluded, HourlyPrice, LaneReport, LaneResult, Plan, Reason,
+};
 
 use crate::page::{Page, Row, Tone};
 use crate::words::{abbreviated_list, counted, unread};
@@ -21,7 +23,15 @@ pub(super) fn write(page: &mut Page, plan: &Plan) {
         page.line(2, &format!("- {line}"));
     }
     for (step, command) in (1..).zip(plan.command.iter().chain(&plan.further)) {
-        moves(page, &if plan.further.is_empty() { String::new() } else { format!("{step}. ") }, command);
+        moves(
+            page,
+            &if plan.further.is_empty() {
+                String::new()
+            } else {
+                format!("{step}. ")
+            },
+            command,
+        );
     }
     lanes(page, plan);
     excluded(page, &plan.excluded);
@@ -34,14 +44,19 @@ fn nodes(count: usize) -> String {
 
 /// Formats the savings if the prices are exact. Otherwise only the steps show savings, from list prices or estimates.
 fn savings(command: &CommandReport) -> String {
-    command.savings_per_hour.map_or(String::new(), |savings| format!(", saving ${savings} per hour"))
+    command.savings_per_hour.map_or(String::new(), |savings| {
+        format!(", saving ${savings} per hour")
+    })
 }
 
 fn headline(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
     let replacement_text = match &command.replacement {
         Some(replacement) => {
             let types = replacement.instance_types.first().map_or("", |name| name);
-            format!(" and replaced by one {types} in pool {}", replacement.node_pool)
+            format!(
+                " and replaced by one {types} in pool {}",
+                replacement.node_pool
+            )
         }
         None => String::new(),
     };
@@ -53,9 +68,18 @@ fn headline(page: &mut Page, command: &CommandReport, further: &[CommandReport])
     );
     let more: usize = further.iter().map(|command| command.nodes.len()).sum();
     if more > 0 {
-        let saved: Option<HourlyPrice> = further.iter().map(|command| command.savings_per_hour).sum();
-        let saved = saved.map_or(String::new(), |saved| format!(", saving another ${saved} per hour"));
-        page.line(2, &format!("After that, {} can be removed{saved}.", counted(more, "more node")));
+        let saved: Option<HourlyPrice> =
+            further.iter().map(|command| command.savings_per_hour).sum();
+        let saved = saved.map_or(String::new(), |saved| {
+            format!(", saving another ${saved} per hour")
+        });
+        page.line(
+            2,
+            &format!(
+                "After that, {} can be removed{saved}.",
+                counted(more, "more node")
+            ),
+        );
     }
 }
 
@@ -68,13 +92,20 @@ fn moves(page: &mut Page, step: &str, command: &CommandReport) {
         by_node.entry(node).or_default();
     }
     for pod_move in &command.moves {
-        *by_node.entry(&pod_move.from).or_default().entry(&pod_move.to).or_default() += 1;
+        *by_node
+            .entry(&pod_move.from)
+            .or_default()
+            .entry(&pod_move.to)
+            .or_default() += 1;
     }
     let rows: Vec<Row> = by_node
         .into_iter()
         .map(|(node, to)| {
             let pods: usize = to.values().sum();
-            let to: Vec<String> = to.into_iter().map(|(to, pods)| format!("{to} ({pods})")).collect();
+            let to: Vec<String> = to
+                .into_iter()
+                .map(|(to, pods)| format!("{to} ({pods})"))
+                .collect();
             Row::new([node.to_owned(), pods.to_string()]).note(to.join(", "))
         })
         .collect();
@@ -83,13 +114,23 @@ fn moves(page: &mut Page, step: &str, command: &CommandReport) {
 
 fn lanes(page: &mut Page, plan: &Plan) {
     page.gap();
-    let end = if plan.exhausted { ", all fully searched" } else { "" };
-    page.heading("Lanes", &format!(" (groups of nodes that are searched separately{end})"));
+    let end = if plan.exhausted {
+        ", all fully searched"
+    } else {
+        ""
+    };
+    page.heading(
+        "Lanes",
+        &format!(" (groups of nodes that are searched separately{end})"),
+    );
     let rows: Vec<Row> = plan
         .lanes
         .iter()
         .map(|lane| {
-            let budget = lane.budget.as_ref().map_or("-".to_owned(), |budget| budget.left.to_string());
+            let budget = lane
+                .budget
+                .as_ref()
+                .map_or("-".to_owned(), |budget| budget.left.to_string());
             let cells = [
                 lane.name.clone(),
                 lane.candidates.to_string(),
@@ -106,7 +147,11 @@ fn lanes(page: &mut Page, plan: &Plan) {
             Row::new(cells).note(because).with_tone(4, tone)
         })
         .collect();
-    page.table(&["LANE", "CANDIDATES", "BUDGET", "SIMULATIONS", "RESULT"], "", &rows);
+    page.table(
+        &["LANE", "CANDIDATES", "BUDGET", "SIMULATIONS", "RESULT"],
+        "",
+        &rows,
+    );
     for lane in plan.lanes.iter().filter(|lane| !lane.obstacles.is_empty()) {
         obstacles(page, lane);
     }
@@ -122,11 +167,14 @@ fn obstacles(page: &mut Page, lane: &LaneReport) {
         .map(|obstacle| {
             let pod = obstacle.pod.as_deref().unwrap_or("-");
             let names = obstacle.nodes.iter().map(String::as_str).collect();
-            Row::new([&*abbreviated_list(names), pod, obstacle.reason.as_str()]).note(&obstacle.message)
+            Row::new([&*abbreviated_list(names), pod, obstacle.reason.as_str()])
+                .note(&obstacle.message)
         })
         .collect();
     page.table(&["NODES", "POD", "REASON"], "MESSAGE", &rows);
-    if let Some(more @ 1..) = (lane.obstacles.len() + lane.obstacles_left_out).checked_sub(MAX_OBSTACLES) {
+    if let Some(more @ 1..) =
+        (lane.obstacles.len() + lane.obstacles_left_out).checked_sub(MAX_OBSTACLES)
+    {
         page.line(2, &format!("{} (see -o json)", and_more(more)));
     }
 }
@@ -147,8 +195,11 @@ fn excluded(page: &mut Page, excluded: &[Excluded]) {
             let names = abbreviated_list(nodes.iter().map(|one| &*one.node).collect());
             let first = nodes[0];
             let is_same_message = nodes.iter().all(|one| one.message == first.message);
-            let because =
-                if is_same_message { first.message.clone() } else { format!("{}: {}", first.node, first.message) };
+            let because = if is_same_message {
+                first.message.clone()
+            } else {
+                format!("{}: {}", first.node, first.message)
+            };
             Row::new([reason.as_str(), &nodes.len().to_string(), &names]).note(because)
         })
         .collect();

@@ -28,9 +28,15 @@ fn large(name: &str) -> Savings {
     savings.target.steps = vec![savings.target.steps[1].clone(); 30];
     savings.blockers[0].nodes = names;
     savings.blockers = vec![savings.blockers[0].clone(); 15];
-    let unreadable = Warning::new(WarningReason::UnreadableObject, "A file was skipped. ".repeat(8));
+    let unreadable = Warning::new(
+        WarningReason::UnreadableObject,
+        "A file was skipped. ".repeat(8),
+    );
     savings.warnings = vec![unreadable; 20];
-    savings.warnings.push(Warning::new(WarningReason::NodeNotReady, format!("Node {name} is NotReady.")));
+    savings.warnings.push(Warning::new(
+        WarningReason::NodeNotReady,
+        format!("Node {name} is NotReady."),
+    ));
     savings
 }
 
@@ -73,12 +79,24 @@ Use -o wide for every pod move and every node's verdict, or -o html for a page w
 fn default_output_fits_on_one_screen_and_counts_what_it_omits() {
     let eks = "ip-10-123-145-167.eu-central-1.compute.internal";
     let gke = "gke-production-europe-west4-general-purpose-n2d-16-1a2b3c4d-x7k9";
-    for (name, removed) in [(eks, format!("m5.large  {eks} +11 more")), (gke, "m5.large  12 nodes".to_owned())] {
+    for (name, removed) in [
+        (eks, format!("m5.large  {eks} +11 more")),
+        (gke, "m5.large  12 nodes".to_owned()),
+    ] {
         let text = screen(&large(name));
         assert!(text.lines().count() <= screen::HEIGHT, "{text}");
         assert!(text.lines().all(|line| line.len() <= TEXT_WIDTH), "{text}");
-        for expected in [&*removed, "is NotReady.", "17 more warnings", "more steps: ", "more causes: "] {
-            assert!(text.contains(expected), "{expected:?} is missing from\n{text}");
+        for expected in [
+            &*removed,
+            "is NotReady.",
+            "17 more warnings",
+            "more steps: ",
+            "more causes: ",
+        ] {
+            assert!(
+                text.contains(expected),
+                "{expected:?} is missing from\n{text}"
+            );
         }
     }
 }
@@ -91,16 +109,25 @@ fn step_with_hundreds_of_nodes_takes_one_line() {
     step.new_nodes = vec![step.new_nodes[0].clone(); 120];
     let text = screen(&savings);
     assert!(text.contains("120 x m5.large  node-0, node-1, "), "{text}");
-    assert_eq!(text.lines().count(), screen(&Sample("").savings()).lines().count(), "{text}");
+    assert_eq!(
+        text.lines().count(),
+        screen(&Sample("").savings()).lines().count(),
+        "{text}"
+    );
     assert!(text.lines().all(|line| line.len() <= TEXT_WIDTH), "{text}");
-    savings.target.steps[1].new_nodes[7].instance_types.reverse();
+    savings.target.steps[1].new_nodes[7]
+        .instance_types
+        .reverse();
     assert!(screen(&savings).contains("120 nodes  node-0, node-1, "));
 }
 
 #[test]
 fn wide_output_omits_nothing() {
     let text = wide(&large("node-e"));
-    assert_eq!(["Step ", "Fix: Remove", "  - A file"].map(|start| text.matches(start).count()), [30, 15, 20]);
+    assert_eq!(
+        ["Step ", "Fix: Remove", "  - A file"].map(|start| text.matches(start).count()),
+        [30, 15, 20]
+    );
     let text = wide(&Sample("").savings());
     let mut rest = &*text;
     for expected in [
@@ -117,7 +144,10 @@ fn wide_output_omits_nothing() {
         "Blocked removals in NodePool/general",
         "cannot check whether pods can be evicted",
     ] {
-        rest = rest.split_once(expected).unwrap_or_else(|| panic!("{expected:?} is missing from\n{text}")).1;
+        rest = rest
+            .split_once(expected)
+            .unwrap_or_else(|| panic!("{expected:?} is missing from\n{text}"))
+            .1;
     }
 }
 
@@ -128,18 +158,36 @@ fn control_characters_are_escaped() {
 }
 
 fn all_formats(savings: &Savings) -> [String; 3] {
-    [screen(savings), wide(savings), crate::html::page(savings, &Sample("").plan(), &Sample("").nodes()).unwrap()]
+    [
+        screen(savings),
+        wide(savings),
+        crate::html::page(savings, &Sample("").plan(), &Sample("").nodes()).unwrap(),
+    ]
 }
 
 #[test]
 fn savings_are_omitted_without_application_pods() {
     let warnings = vec![
-        Warning::new(WarningReason::PartialInput, "Skipped pods.yaml.txt.").with_objects(["pods.yaml.txt"]),
-        Warning::new(WarningReason::PartialInput, "Budgets may block these removals."),
+        Warning::new(WarningReason::PartialInput, "Skipped pods.yaml.txt.")
+            .with_objects(["pods.yaml.txt"]),
+        Warning::new(
+            WarningReason::PartialInput,
+            "Budgets may block these removals.",
+        ),
     ];
-    for text in all_formats(&Savings { lacks_applications: true, warnings, ..Sample("").savings() }) {
-        assert!(text.contains("Skipped pods.yaml.txt") && !text.contains("these removals"), "{text}");
-        assert!(text.contains("no application pods") && !text.contains('$') && !text.contains("Step"), "{text}");
+    for text in all_formats(&Savings {
+        lacks_applications: true,
+        warnings,
+        ..Sample("").savings()
+    }) {
+        assert!(
+            text.contains("Skipped pods.yaml.txt") && !text.contains("these removals"),
+            "{text}"
+        );
+        assert!(
+            text.contains("no application pods") && !text.contains('$') && !text.contains("Step"),
+            "{text}"
+        );
     }
 }
 
@@ -149,10 +197,16 @@ fn steps_come_between_serious_and_minor_warnings() {
         Warning::new(WarningReason::ReducedRedundancy, "Serious."),
         Warning::new(WarningReason::AssumedSetting, "Minor."),
     ];
-    for text in all_formats(&Savings { warnings, ..Sample("").savings() }) {
-        let between = text.split_once("Serious.").and_then(|(_, rest)| rest.split_once("Minor."));
+    for text in all_formats(&Savings {
+        warnings,
+        ..Sample("").savings()
+    }) {
+        let between = text
+            .split_once("Serious.")
+            .and_then(|(_, rest)| rest.split_once("Minor."));
         assert!(
-            between.is_some_and(|(between, _)| between.contains("Step")) && text.contains("% of the savings"),
+            between.is_some_and(|(between, _)| between.contains("Step"))
+                && text.contains("% of the savings"),
             "{text}"
         );
     }
@@ -161,13 +215,26 @@ fn steps_come_between_serious_and_minor_warnings() {
 #[test]
 fn pod_that_pins_an_underused_node_is_named() {
     for is_underused in [true, false] {
-        let mut savings = Savings { blockers: Vec::new(), ..Sample("").savings() };
-        let node = savings.nodes.iter_mut().find(|node| node.verdict == PlanVerdict::Keep).unwrap();
-        (node.reason, node.message, node.is_underused) =
-            (Some(Reason::DoNotDisrupt), Some("pod shop/pin is busy".into()), is_underused);
+        let mut savings = Savings {
+            blockers: Vec::new(),
+            ..Sample("").savings()
+        };
+        let node = savings
+            .nodes
+            .iter_mut()
+            .find(|node| node.verdict == PlanVerdict::Keep)
+            .unwrap();
+        (node.reason, node.message, node.is_underused) = (
+            Some(Reason::DoNotDisrupt),
+            Some("pod shop/pin is busy".into()),
+            is_underused,
+        );
         let text = screen(&savings);
         assert_eq!(
-            (text.contains("shop/pin"), text.contains("2 kept by an annotation")),
+            (
+                text.contains("shop/pin"),
+                text.contains("2 kept by an annotation")
+            ),
             (is_underused, !is_underused),
             "{text}"
         );
@@ -177,8 +244,16 @@ fn pod_that_pins_an_underused_node_is_named() {
 #[test]
 fn nodes_that_the_autoscaler_removes_instead_are_counted() {
     let mut savings = Sample("").savings();
-    let removes = savings.nodes.iter().find_map(|node| node.autoscaler.clone().filter(|verdict| verdict.removes));
-    savings.nodes.iter_mut().find(|node| node.verdict == PlanVerdict::Keep).unwrap().autoscaler = removes;
+    let removes = savings
+        .nodes
+        .iter()
+        .find_map(|node| node.autoscaler.clone().filter(|verdict| verdict.removes));
+    savings
+        .nodes
+        .iter_mut()
+        .find(|node| node.verdict == PlanVerdict::Keep)
+        .unwrap()
+        .autoscaler = removes;
     assert!(screen(&savings).contains("removable nodes, but should remove 1 other node"));
 }
 
@@ -195,7 +270,18 @@ fn command_mentions_savings_only_with_exact_prices() {
             moves: Vec::new(),
         };
         let mut page = Page::new(None, false);
-        search::write(&mut page, &Plan { command: Some(command), ..Sample("").plan() });
-        assert_eq!(page.text().contains("saving"), savings_per_hour.is_some(), "{}", page.text());
+        search::write(
+            &mut page,
+            &Plan {
+                command: Some(command),
+                ..Sample("").plan()
+            },
+        );
+        assert_eq!(
+            page.text().contains("saving"),
+            savings_per_hour.is_some(),
+            "{}",
+            page.text()
+        );
     }
 }

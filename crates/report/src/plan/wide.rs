@@ -2,21 +2,35 @@
 
 use belay_plan_types::{NodeVerdict, Plan, PlanVerdict, Reason, Savings, Step, Warning};
 
-use super::{BLOCKERS, NOTES, search, write_finding, write_headline, write_section_title, write_warning};
+use super::{
+    BLOCKERS, NOTES, search, write_finding, write_headline, write_section_title, write_warning,
+};
 use crate::money::monthly;
 use crate::overview::{
-    Finding, distance_to_bound, first_steps, presentable, price_source, remaining, saved, split_warnings,
+    Finding, distance_to_bound, first_steps, presentable, price_source, remaining, saved,
+    split_warnings,
 };
 use crate::page::{Page, Row, Tone};
 use crate::words::{counted, grouped};
 
 /// Writes the sections of [`write_screen`](super::write_screen) in full, then each node's verdict, the next command and
 /// the search that found it.
-pub fn write_wide(page: &mut Page, savings: &Savings, plan: &Plan, write_execution: &dyn Fn(&mut Page)) {
+pub fn write_wide(
+    page: &mut Page,
+    savings: &Savings,
+    plan: &Plan,
+    write_execution: &dyn Fn(&mut Page),
+) {
     let savings = &*presentable(savings);
     let (serious, minor) = split_warnings(savings);
     write_headline(page, savings);
-    for sentence in [distance_to_bound(savings), first_steps(&savings.target.steps)].into_iter().flatten() {
+    for sentence in [
+        distance_to_bound(savings),
+        first_steps(&savings.target.steps),
+    ]
+    .into_iter()
+    .flatten()
+    {
         page.paragraph(0, &sentence);
     }
     write_warnings(page, "Warnings", &serious);
@@ -31,7 +45,15 @@ pub fn write_wide(page: &mut Page, savings: &Savings, plan: &Plan, write_executi
         write_findings(page, &outlook.title, &outlook.findings);
     }
     if !savings.blockers.is_empty() {
-        write_findings(page, BLOCKERS, &savings.blockers.iter().map(Finding::from_blocker).collect::<Vec<_>>());
+        write_findings(
+            page,
+            BLOCKERS,
+            &savings
+                .blockers
+                .iter()
+                .map(Finding::from_blocker)
+                .collect::<Vec<_>>(),
+        );
     }
     write_warnings(page, NOTES, &minor);
     write_nodes(page, &savings.nodes);
@@ -53,24 +75,47 @@ fn write_warnings(page: &mut Page, title: &str, warnings: &[&Warning]) {
     }
     for warning in warnings {
         write_warning(page, warning);
-        if warning.objects.iter().any(|object| !warning.message.contains(object)) {
+        if warning
+            .objects
+            .iter()
+            .any(|object| !warning.message.contains(object))
+        {
             page.paragraph(4, &format!("Affects: {}", warning.objects.join(", ")));
         }
     }
 }
 
 fn write_step(page: &mut Page, index: usize, step: &Step) {
-    let (nodes, savings) = (counted(step.nodes.len(), "node"), saved(std::slice::from_ref(step)));
-    write_section_title(page, &format!("Step {index}: remove {nodes}, saving {savings} a month"));
+    let (nodes, savings) = (
+        counted(step.nodes.len(), "node"),
+        saved(std::slice::from_ref(step)),
+    );
+    write_section_title(
+        page,
+        &format!("Step {index}: remove {nodes}, saving {savings} a month"),
+    );
     for node in &step.new_nodes {
         let options = [&node.instance_types, &node.zones, &node.capacity_types];
-        let options: Vec<String> = options.iter().filter(|all| !all.is_empty()).map(|all| all.join(", ")).collect();
+        let options: Vec<String> = options
+            .iter()
+            .filter(|all| !all.is_empty())
+            .map(|all| all.join(", "))
+            .collect();
         page.line(2, &format!("Launch {}: {}", node.name, options.join("; ")));
     }
     let moves = grouped(&step.moves, |pod_move| &pod_move.from);
     for node in &step.nodes {
-        let moves = moves.iter().find(|(from, _)| *from == node).map_or(&[][..], |(_, moves)| moves);
-        page.line(2, &format!("Remove {node}{}", if moves.is_empty() { " (empty)" } else { "" }));
+        let moves = moves
+            .iter()
+            .find(|(from, _)| *from == node)
+            .map_or(&[][..], |(_, moves)| moves);
+        page.line(
+            2,
+            &format!(
+                "Remove {node}{}",
+                if moves.is_empty() { " (empty)" } else { "" }
+            ),
+        );
         for pod_move in moves {
             page.line(4, &format!("{} -> {}", pod_move.pod, pod_move.to));
         }
@@ -90,18 +135,27 @@ fn write_nodes(page: &mut Page, nodes: &[NodeVerdict]) {
     }
     write_section_title(page, "Nodes");
     let rows: Vec<Row> = nodes.iter().map(node_row).collect();
-    page.table(&["NODE", "POOL", "PRICE", "VERDICT", "REASON", "AUTOSCALER"], "MESSAGE", &rows);
+    page.table(
+        &["NODE", "POOL", "PRICE", "VERDICT", "REASON", "AUTOSCALER"],
+        "MESSAGE",
+        &rows,
+    );
 }
 
 fn node_row(node: &NodeVerdict) -> Row {
-    let price = node.price_per_hour.map(|price| format!("{}/mo", monthly(price.as_f64())));
+    let price = node
+        .price_per_hour
+        .map(|price| format!("{}/mo", monthly(price.as_f64())));
     let autoscaler = match &node.autoscaler {
         Some(verdict) if verdict.removes => "Removes",
         Some(verdict) => verdict.reason.unwrap_or("Keeps"),
         None => "-",
     };
     let mut messages: Vec<String> = node.message.iter().cloned().collect();
-    let other = node.autoscaler.iter().filter(|verdict| Some(&verdict.message) != node.message.as_ref());
+    let other = node
+        .autoscaler
+        .iter()
+        .filter(|verdict| Some(&verdict.message) != node.message.as_ref());
     messages.extend(other.map(|verdict| format!("{}: {}", verdict.name, verdict.message)));
     let row = Row::new([
         &*node.name,
@@ -112,5 +166,9 @@ fn node_row(node: &NodeVerdict) -> Row {
         autoscaler,
     ]);
     let row = row.note(messages.join(" | "));
-    if node.verdict == PlanVerdict::Remove { row.with_tone(3, Tone::Good) } else { row }
+    if node.verdict == PlanVerdict::Remove {
+        row.with_tone(3, Tone::Good)
+    } else {
+        row
+    }
 }

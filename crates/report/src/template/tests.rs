@@ -2,14 +2,17 @@ use std::collections::BTreeMap;
 
 use belay_plan_types::{Reason, Warning, WarningReason};
 use belay_simulate::template::{
-    AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
-    Unpredictable,
+    AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport,
+    TemplateTaint, Unpredictable,
 };
 
 use crate::page::{HumanReadable as _, Page};
 
 fn map(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
-    entries.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
+    entries
+        .iter()
+        .map(|&(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
 }
 
 fn text(report: &TemplateReport) -> String {
@@ -25,16 +28,32 @@ fn template_shows_free_capacity_first_and_groups_devices() {
         source: PodSource::DaemonSet,
         missing: true,
         requests: map(&[("cpu", "590m")]),
-        devices: vec![AllocatedDevice { claim: "gpu".into(), device: "gpu-0".into(), ..AllocatedDevice::default() }],
+        devices: vec![AllocatedDevice {
+            claim: "gpu".into(),
+            device: "gpu-0".into(),
+            ..AllocatedDevice::default()
+        }],
         because: None,
     };
-    let because = Some(NoRoom { reason: Reason::HostPorts, message: "80".into() });
-    let proxy = TemplatePod { pod: "edge/proxy".into(), missing: false, because, ..monitor.clone() };
+    let because = Some(NoRoom {
+        reason: Reason::HostPorts,
+        message: "80".into(),
+    });
+    let proxy = TemplatePod {
+        pod: "edge/proxy".into(),
+        missing: false,
+        because,
+        ..monitor.clone()
+    };
     let device = |number: usize| TemplateDevice {
         driver: "gpu.example.com".into(),
         device: format!("gpu-{number}"),
         free: number > 0,
-        taken_by: if number > 0 { Vec::new() } else { vec![monitor.pod.clone()] },
+        taken_by: if number > 0 {
+            Vec::new()
+        } else {
+            vec![monitor.pod.clone()]
+        },
         ..TemplateDevice::default()
     };
     let template = NodeTemplate {
@@ -43,7 +62,11 @@ fn template_shows_free_capacity_first_and_groups_devices() {
         instance_type: Some("p5.48xlarge".into()),
         labels: map(&[("team", "\u{1b}[2J")]),
         unpredictable_labels: vec!["rack".into()],
-        taints: vec![TemplateTaint { key: "gpu".into(), value: String::new(), effect: "NoSchedule".into() }],
+        taints: vec![TemplateTaint {
+            key: "gpu".into(),
+            value: String::new(),
+            effect: "NoSchedule".into(),
+        }],
         free: map(&[("cpu", "3410m"), ("pods", "51")]),
         devices: (0..8).map(device).collect(),
         pods: vec![monitor, proxy],
@@ -82,19 +105,32 @@ Cannot be predicted for new nodes
   POD        POOL  REASON          MESSAGE
   net/agent  gpu   NonLocalDevice  claim nic: not a node-local device
 ";
-    let report =
-        TemplateReport { templates: vec![template], unpredictable: vec![unknown], ..TemplateReport::default() };
+    let report = TemplateReport {
+        templates: vec![template],
+        unpredictable: vec![unknown],
+        ..TemplateReport::default()
+    };
     assert_eq!(text(&report), expected);
 }
 
 #[test]
 fn warnings_are_shown_once_after_first_summary() {
-    let warnings = vec![Warning::new(WarningReason::AssumedSetting, "A gate is assumed.")];
+    let warnings = vec![Warning::new(
+        WarningReason::AssumedSetting,
+        "A gate is assumed.",
+    )];
     for count in 0..3 {
         let templates = vec![NodeTemplate::default(); count];
-        let text = text(&TemplateReport { warnings: warnings.clone(), templates, ..TemplateReport::default() });
+        let text = text(&TemplateReport {
+            warnings: warnings.clone(),
+            templates,
+            ..TemplateReport::default()
+        });
         let summary = text.split("No DaemonSet pods").next().unwrap();
-        assert!(summary.contains("A gate is assumed.") && text.matches("Warnings").count() == 1, "{text}");
+        assert!(
+            summary.contains("A gate is assumed.") && text.matches("Warnings").count() == 1,
+            "{text}"
+        );
     }
 }
 

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use belay_objects::{
-    Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources, RuntimeClass,
-    SecurityLevel,
+    Container, Kind, LimitRange, Meta, Object, PodSpec, PriorityClass, ResourceQuota, Resources,
+    RuntimeClass, SecurityLevel,
 };
 use belay_plan_types::Reason;
 
@@ -65,41 +65,65 @@ impl Admission {
 impl Builder {
     /// Returns an object from a manifest as the API server would store it. Call this before adding the object.
     pub(super) fn admit_object(&mut self, mut object: Object) -> Object {
-        let key = (object.metadata().namespace.clone(), object.metadata().name.clone());
+        let key = (
+            object.metadata().namespace.clone(),
+            object.metadata().name.clone(),
+        );
         let is_new_claim = match &mut object {
-            Object::PersistentVolumeClaim(_) => !self.storage.claims.contains_key(&format!("{}/{}", key.0, key.1)),
+            Object::PersistentVolumeClaim(_) => !self
+                .storage
+                .claims
+                .contains_key(&format!("{}/{}", key.0, key.1)),
             Object::ResourceClaim(_) => !self.devices.claims.contains_key(&key),
             Object::ResourceQuota(quota) => {
-                let existing = self.admission.quotas.get(&key.0).and_then(|quotas| quotas.get(&key.1));
+                let existing = self
+                    .admission
+                    .quotas
+                    .get(&key.0)
+                    .and_then(|quotas| quotas.get(&key.1));
                 let scopes = (&quota.spec.scopes, &quota.spec.scope_selector);
-                let existing = existing.filter(|old| (&old.spec.scopes, &old.spec.scope_selector) == scopes);
+                let existing =
+                    existing.filter(|old| (&old.spec.scopes, &old.spec.scope_selector) == scopes);
                 quota.status = existing.map(|old| old.status.clone()).unwrap_or_default();
                 false
             }
             _ => false,
         };
         if is_new_claim {
-            self.admission.new_claims.insert((object.kind(), key.0, key.1), false);
+            self.admission
+                .new_claims
+                .insert((object.kind(), key.0, key.1), false);
         }
         object
     }
 
     /// Admits a new pod, and runs the checks that do not depend on other new pods. [`Quotas::create`] runs the rest.
     pub(super) fn review_pod(&mut self, meta: &Meta, spec: &mut PodSpec) -> Creation {
-        let invalid = validation::problem(spec).map(|message| rejection(Reason::InvalidResources, message));
+        let invalid =
+            validation::problem(spec).map(|message| rejection(Reason::InvalidResources, message));
         self.review_validated_pod(meta, spec, invalid)
     }
 
     /// Runs the admission plugins. `invalid` is the result of the validation.
-    fn review_validated_pod(&mut self, meta: &Meta, spec: &mut PodSpec, invalid: Option<ReasonDetail>) -> Creation {
+    fn review_validated_pod(
+        &mut self,
+        meta: &Meta,
+        spec: &mut PodSpec,
+        invalid: Option<ReasonDetail>,
+    ) -> Creation {
         let namespace = &meta.namespace;
-        self.admission.needed.extend([Kind::LimitRange, Kind::ResourceQuota]);
+        self.admission
+            .needed
+            .extend([Kind::LimitRange, Kind::ResourceQuota]);
         let as_written = invalid.or_else(|| self.admission.class_rejection(&self.read_kinds, spec));
         self.admission.admit(namespace, spec);
         let rejection = as_written
             .or_else(|| self.admission.limit_range_rejection(namespace, spec))
             .or_else(|| self.claim_rejection(meta, spec));
-        Creation { rejection, ..self.creation(meta, spec) }
+        Creation {
+            rejection,
+            ..self.creation(meta, spec)
+        }
     }
 
     /// Returns the request that created an existing pod from this template.
@@ -114,7 +138,11 @@ impl Builder {
             usages.push(Usage::of_pod(spec));
             usages.extend(self.claim_usages(meta, spec));
         }
-        Creation { namespace: meta.namespace.clone(), rejection: None, usages }
+        Creation {
+            namespace: meta.namespace.clone(),
+            rejection: None,
+            usages,
+        }
     }
 }
 
@@ -126,13 +154,22 @@ fn rejection(reason: Reason, message: String) -> ReasonDetail {
 fn apply_defaults(spec: &mut PodSpec) {
     let uses_host_network = spec.host_network;
     for container in containers_mut(spec) {
-        insert_missing(&mut container.resources.requests, &container.resources.limits);
-        for port in container.ports.iter_mut().filter(|port| uses_host_network && port.host_port == 0) {
+        insert_missing(
+            &mut container.resources.requests,
+            &container.resources.limits,
+        );
+        for port in container
+            .ports
+            .iter_mut()
+            .filter(|port| uses_host_network && port.host_port == 0)
+        {
             port.host_port = port.container_port;
         }
     }
     let mut limits = spec.resources.limits.clone();
-    limits.retain(|name, _| containers(spec).all(|container| !container.resources.requests.contains_key(name)));
+    limits.retain(|name, _| {
+        containers(spec).all(|container| !container.resources.requests.contains_key(name))
+    });
     insert_missing(&mut spec.resources.requests, &limits);
 }
 

@@ -5,13 +5,16 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use belay_devices::{Catalog, ClaimSpecId, Features, Inventory, Usage};
 use belay_objects as objects;
-use belay_objects::{DeviceClass, DeviceTaintRule, Kind, Options, ResourceClaim, ResourceClaimSpec};
+use belay_objects::{
+    DeviceClass, DeviceTaintRule, Kind, Options, ResourceClaim, ResourceClaimSpec,
+};
 
 use super::missing::missing_message;
 use super::source::NodeSource;
 use crate::ids::{IdVec, NodeId, PodId};
 use crate::model::claims::{
-    AllocatedClaim, AllocatedDevices, ClaimKind, ClaimName, ClaimState, Devices, PodClaim, PodClaims, Reachable,
+    AllocatedClaim, AllocatedDevices, ClaimKind, ClaimName, ClaimState, Devices, PodClaim,
+    PodClaims, Reachable,
 };
 use crate::model::daemons::Daemon;
 use crate::model::expression::Expression;
@@ -69,17 +72,31 @@ impl<'a> DevicesBuilder<'a> {
         for pod in pods {
             let (claim_names, fallback): (Vec<ClaimName>, _) = match pod.node {
                 Some(_) => (
-                    pod.claim_names.iter().filter_map(ClaimName::for_replacement_pod).collect(),
+                    pod.claim_names
+                        .iter()
+                        .filter_map(ClaimName::for_replacement_pod)
+                        .collect(),
                     TemplateFallback::IfUnread,
                 ),
-                None if pod.only_on.is_some() => (pod.claim_names.to_vec(), TemplateFallback::Always),
+                None if pod.only_on.is_some() => {
+                    (pod.claim_names.to_vec(), TemplateFallback::Always)
+                }
                 None => (
-                    pod.claim_names.iter().filter(|claim| claim.name.is_some()).copied().collect(),
+                    pod.claim_names
+                        .iter()
+                        .filter(|claim| claim.name.is_some())
+                        .copied()
+                        .collect(),
                     TemplateFallback::IfUnread,
                 ),
             };
-            pod.devices =
-                self.intern_pod_claims(&mut devices, &mut lookups, (pod.namespace, pod.shape), &claim_names, fallback);
+            pod.devices = self.intern_pod_claims(
+                &mut devices,
+                &mut lookups,
+                (pod.namespace, pod.shape),
+                &claim_names,
+                fallback,
+            );
         }
         for daemon in daemons {
             let namespace_and_shape = (daemon.namespace, daemon.shape);
@@ -95,27 +112,51 @@ impl<'a> DevicesBuilder<'a> {
     }
 
     /// Records which pods hold which ResourceClaims.
-    fn index_holders(&self, devices: &mut Devices, lookups: &mut Lookups<'a>, pods: &mut IdVec<PodId, Pod>) {
+    fn index_holders(
+        &self,
+        devices: &mut Devices,
+        lookups: &mut Lookups<'a>,
+        pods: &mut IdVec<PodId, Pod>,
+    ) {
         let mut holders = vec![0; devices.claims.len()];
         for pod in pods.iter_mut() {
             let mut held_claims = Vec::new();
             for claim_name in &pod.claim_names {
-                let Some((claim_index, claim)) = lookups.claims.get(&(pod.namespace, claim_name.claim)).copied() else {
+                let Some((claim_index, claim)) = lookups
+                    .claims
+                    .get(&(pod.namespace, claim_name.claim))
+                    .copied()
+                else {
                     let is_unread = !self.read_kinds.contains(&Kind::ResourceClaim);
-                    pod.node.filter(|_| is_unread).into_iter().for_each(|node| devices.unknown.insert(node));
+                    pod.node
+                        .filter(|_| is_unread)
+                        .into_iter()
+                        .for_each(|node| devices.unknown.insert(node));
                     continue;
                 };
                 if pod.node.is_none() {
-                    release_pending_reservation(devices, claim_index, claim, claim_name, self.names.text(pod.name));
+                    release_pending_reservation(
+                        devices,
+                        claim_index,
+                        claim,
+                        claim_name,
+                        self.names.text(pod.name),
+                    );
                 }
                 if claim_name.template.is_some() {
-                    let newest =
-                        lookups.newest_by_template.entry((pod.namespace, claim_name.template)).or_insert(claim);
-                    let creation_order =
-                        |claim: &'a ResourceClaim| (claim.metadata.creation_timestamp, &claim.metadata.name);
+                    let newest = lookups
+                        .newest_by_template
+                        .entry((pod.namespace, claim_name.template))
+                        .or_insert(claim);
+                    let creation_order = |claim: &'a ResourceClaim| {
+                        (claim.metadata.creation_timestamp, &claim.metadata.name)
+                    };
                     *newest = std::cmp::max_by_key(*newest, claim, |claim| creation_order(claim));
                 }
-                if pod.node.is_some() && claim.status.allocation.is_some() && !held_claims.contains(&claim_index) {
+                if pod.node.is_some()
+                    && claim.status.allocation.is_some()
+                    && !held_claims.contains(&claim_index)
+                {
                     holders[claim_index as usize] += 1;
                     held_claims.push(claim_index);
                 }
@@ -133,19 +174,44 @@ impl<'a> DevicesBuilder<'a> {
         let rules: Vec<DeviceTaintRule> = self.objects.taint_rules.values().cloned().collect();
         let features = Features::from_options(options);
         let mut catalog = Catalog::new(features, &classes, &rules);
-        let slices: Vec<_> = self.objects.slices.values().map(|slice| &slice.spec).collect();
-        let nodes = sources.iter().map(|source| (&*source.node.metadata.name, &source.node.metadata.labels));
-        let inventory = Inventory::new(&mut catalog, &slices, &nodes.collect::<Vec<_>>());
-        let device_selectors = slices.iter().flat_map(|slice| &slice.devices).map(|device| &device.node_selector);
-        let selectors = slices.iter().map(|slice| &slice.node_selector).chain(device_selectors).flatten();
-        let terms = selectors.flat_map(|selector| &selector.node_selector_terms);
-        let expressions = terms.flat_map(|term| term.match_expressions.iter().chain(&term.match_fields));
-        let expressions = expressions
-            .map(|expression| (expression.clone(), Expression::from_object(self.names, expression)))
+        let slices: Vec<_> = self
+            .objects
+            .slices
+            .values()
+            .map(|slice| &slice.spec)
             .collect();
-        let is_backed =
-            |name: Name| features.extended_resources && catalog.extended_resource(self.names.text(name)).is_some();
-        let backed = (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(index, _)| Resource(index));
+        let nodes = sources
+            .iter()
+            .map(|source| (&*source.node.metadata.name, &source.node.metadata.labels));
+        let inventory = Inventory::new(&mut catalog, &slices, &nodes.collect::<Vec<_>>());
+        let device_selectors = slices
+            .iter()
+            .flat_map(|slice| &slice.devices)
+            .map(|device| &device.node_selector);
+        let selectors = slices
+            .iter()
+            .map(|slice| &slice.node_selector)
+            .chain(device_selectors)
+            .flatten();
+        let terms = selectors.flat_map(|selector| &selector.node_selector_terms);
+        let expressions =
+            terms.flat_map(|term| term.match_expressions.iter().chain(&term.match_fields));
+        let expressions = expressions
+            .map(|expression| {
+                (
+                    expression.clone(),
+                    Expression::from_object(self.names, expression),
+                )
+            })
+            .collect();
+        let is_backed = |name: Name| {
+            features.extended_resources
+                && catalog.extended_resource(self.names.text(name)).is_some()
+        };
+        let backed = (0..)
+            .zip(self.resources)
+            .filter(|(_, name)| is_backed(**name))
+            .map(|(index, _)| Resource(index));
         let mut nodes = self.selection.none();
         inventory
             .devices()
@@ -177,21 +243,33 @@ impl<'a> DevicesBuilder<'a> {
         let mut lookups = Lookups::default();
         for (claim_index, ((namespace, name), claim)) in (0..).zip(&self.objects.claims) {
             let name = self.names.intern(name);
-            lookups.claims.insert((self.names.intern(namespace), name), (claim_index, claim));
-            let allocation = claim.status.allocation.as_ref().map(|result| devices.inventory.allocation(result));
+            lookups
+                .claims
+                .insert((self.names.intern(namespace), name), (claim_index, claim));
+            let allocation = claim
+                .status
+                .allocation
+                .as_ref()
+                .map(|result| devices.inventory.allocation(result));
             if let Some(allocation) = &allocation {
                 devices.usage.take(&devices.inventory, allocation);
             }
             devices.claim_names.push(name);
             devices.claims.push(ClaimState {
                 held: allocation.map(|allocated| {
-                    Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(allocated), reach: None })
+                    Arc::new(AllocatedClaim {
+                        devices: AllocatedDevices::Live(allocated),
+                        reach: None,
+                    })
                 }),
                 reservations: claim.status.reserved_for.len() as u32,
             });
         }
         for ((namespace, name), template) in &self.objects.templates {
-            lookups.templates.insert((self.names.intern(namespace), self.names.intern(name)), &template.spec.spec);
+            lookups.templates.insert(
+                (self.names.intern(namespace), self.names.intern(name)),
+                &template.spec.spec,
+            );
         }
         lookups
     }
@@ -208,9 +286,19 @@ impl<'a> DevicesBuilder<'a> {
         let (mut resolved, mut missing) = (Vec::<PodClaim>::new(), None);
         for claim_name in claim_names {
             match self.resolve_claim(devices, lookups, namespace, claim_name, fallback) {
-                Ok((spec, kind)) if kind == ClaimKind::Own || resolved.iter().all(|other| other.kind != kind) => {
-                    let spec = *lookups.specs.entry(spec).or_insert_with(|| devices.catalog.intern_claim(spec));
-                    resolved.push(PodClaim { name: claim_name.name, spec, kind });
+                Ok((spec, kind))
+                    if kind == ClaimKind::Own
+                        || resolved.iter().all(|other| other.kind != kind) =>
+                {
+                    let spec = *lookups
+                        .specs
+                        .entry(spec)
+                        .or_insert_with(|| devices.catalog.intern_claim(spec));
+                    resolved.push(PodClaim {
+                        name: claim_name.name,
+                        spec,
+                        kind,
+                    });
                 }
                 Ok(_) => {}
                 Err(problem) => {
@@ -224,7 +312,8 @@ impl<'a> DevicesBuilder<'a> {
         for (resource, amount) in &self.shapes[shape as usize].requests {
             if devices.class_backed.contains(resource) {
                 let name = self.resources[resource.0 as usize];
-                let spec = extended_resource_claim(&devices.catalog, self.names.text(name), *amount);
+                let spec =
+                    extended_resource_claim(&devices.catalog, self.names.text(name), *amount);
                 resolved.push(PodClaim {
                     name,
                     spec: devices.catalog.intern_claim(&spec),
@@ -232,14 +321,20 @@ impl<'a> DevicesBuilder<'a> {
                 });
             }
         }
-        let claims = PodClaims { all: resolved.into(), missing };
+        let claims = PodClaims {
+            all: resolved.into(),
+            missing,
+        };
         (claims != PodClaims::default()).then(|| {
-            *lookups.pod_claims_indexes.entry(claims).or_insert_with_key(|claims| {
-                devices.pod_claims.push(claims.clone());
-                devices.failing.push(OnceLock::new());
-                devices.capable.push(OnceLock::new());
-                devices.pod_claims.len() as u32 - 1
-            })
+            *lookups
+                .pod_claims_indexes
+                .entry(claims)
+                .or_insert_with_key(|claims| {
+                    devices.pod_claims.push(claims.clone());
+                    devices.failing.push(OnceLock::new());
+                    devices.capable.push(OnceLock::new());
+                    devices.pod_claims.len() as u32 - 1
+                })
         })
     }
 
@@ -253,9 +348,10 @@ impl<'a> DevicesBuilder<'a> {
     ) -> Result<(&'a ResourceClaimSpec, ClaimKind), String> {
         let is_from_template = claim_name.template.is_some();
         match lookups.claims.get(&(namespace, claim_name.claim)).copied() {
-            Some((_, claim)) if claim.metadata.deletion_timestamp.is_some() => {
-                Err(format!("ResourceClaim {} is being deleted", claim.metadata.name))
-            }
+            Some((_, claim)) if claim.metadata.deletion_timestamp.is_some() => Err(format!(
+                "ResourceClaim {} is being deleted",
+                claim.metadata.name
+            )),
             Some((_, claim)) if is_from_template && claim.status.allocation.is_none() => {
                 Ok((&claim.spec, ClaimKind::Own))
             }
@@ -267,10 +363,13 @@ impl<'a> DevicesBuilder<'a> {
             }
             None if is_from_template => {
                 let key = (namespace, claim_name.template);
-                let may_fall_back =
-                    fallback == TemplateFallback::Always || !self.read_kinds.contains(&Kind::ResourceClaimTemplate);
-                let fallback_spec =
-                    lookups.newest_by_template.get(&key).filter(|_| may_fall_back).map(|claim| &claim.spec);
+                let may_fall_back = fallback == TemplateFallback::Always
+                    || !self.read_kinds.contains(&Kind::ResourceClaimTemplate);
+                let fallback_spec = lookups
+                    .newest_by_template
+                    .get(&key)
+                    .filter(|_| may_fall_back)
+                    .map(|claim| &claim.spec);
                 let spec = lookups.templates.get(&key).copied().or(fallback_spec);
                 Ok((
                     spec.ok_or_else(|| {
@@ -283,19 +382,31 @@ impl<'a> DevicesBuilder<'a> {
                     ClaimKind::Own,
                 ))
             }
-            None if claim_name.claim.is_some() => {
-                Err(missing_message(self.read_kinds, Kind::ResourceClaim, self.names.text(claim_name.claim)))
+            None if claim_name.claim.is_some() => Err(missing_message(
+                self.read_kinds,
+                Kind::ResourceClaim,
+                self.names.text(claim_name.claim),
+            )),
+            None => {
+                Err("neither resourceClaimName nor resourceClaimTemplateName is set".to_owned())
             }
-            None => Err("neither resourceClaimName nor resourceClaimTemplateName is set".to_owned()),
         }
     }
 
     fn compute_reach(&mut self, state: &mut ClaimState, claim: &ResourceClaim) {
-        let selector = claim.status.allocation.as_ref().and_then(|allocation| allocation.node_selector.as_ref());
+        let selector = claim
+            .status
+            .allocation
+            .as_ref()
+            .and_then(|allocation| allocation.node_selector.as_ref());
         if let Some((held, selector)) = state.held.as_mut().zip(selector) {
-            let terms: Vec<NodeTerm> =
-                selector.node_selector_terms.iter().map(|term| NodeTerm::from_object(self.names, term)).collect();
-            Arc::make_mut(held).reach = Some(Reachable::from_terms(self.names, self.selection, &terms));
+            let terms: Vec<NodeTerm> = selector
+                .node_selector_terms
+                .iter()
+                .map(|term| NodeTerm::from_object(self.names, term))
+                .collect();
+            Arc::make_mut(held).reach =
+                Some(Reachable::from_terms(self.names, self.selection, &terms));
         }
     }
 }
@@ -311,11 +422,19 @@ fn release_pending_reservation(
     pod: &str,
 ) {
     let state = &mut devices.claims[claim_index as usize];
-    let is_reserved =
-        claim.status.reserved_for.iter().any(|consumer| consumer.resource == "pods" && consumer.name == pod);
+    let is_reserved = claim
+        .status
+        .reserved_for
+        .iter()
+        .any(|consumer| consumer.resource == "pods" && consumer.name == pod);
     state.reservations = state.reservations.saturating_sub(u32::from(is_reserved));
-    if let Some(AllocatedClaim { devices: AllocatedDevices::Live(allocation), .. }) =
-        state.held.take_if(|_| !claim_name.name.is_some()).as_deref()
+    if let Some(AllocatedClaim {
+        devices: AllocatedDevices::Live(allocation),
+        ..
+    }) = state
+        .held
+        .take_if(|_| !claim_name.name.is_some())
+        .as_deref()
     {
         devices.usage.release(&devices.inventory, allocation);
     }
@@ -327,10 +446,22 @@ fn release_pending_reservation(
 /// (`pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go`).
 fn extended_resource_claim(catalog: &Catalog, resource: &str, milli: i64) -> ResourceClaimSpec {
     let exactly = objects::ExactDeviceRequest {
-        device_class_name: catalog.extended_resource(resource).unwrap_or_default().to_owned(),
+        device_class_name: catalog
+            .extended_resource(resource)
+            .unwrap_or_default()
+            .to_owned(),
         count: belay_objects::Quantity::from_milli(milli).units(),
         ..Default::default()
     };
-    let request = objects::DeviceRequest { name: resource.to_owned(), exactly: Some(exactly), ..Default::default() };
-    ResourceClaimSpec { devices: objects::DeviceClaim { requests: vec![request], ..Default::default() } }
+    let request = objects::DeviceRequest {
+        name: resource.to_owned(),
+        exactly: Some(exactly),
+        ..Default::default()
+    };
+    ResourceClaimSpec {
+        devices: objects::DeviceClaim {
+            requests: vec![request],
+            ..Default::default()
+        },
+    }
 }

@@ -43,11 +43,17 @@ impl Builder {
             .enumerate()
             .filter(|(_, pod)| pod.eviction.controller == Controller::DaemonSet && !pod.is_gone)
         {
-            pods_by_owner.entry((pod.namespace, pod.owner)).or_default().push(index);
+            pods_by_owner
+                .entry((pod.namespace, pod.owner))
+                .or_default()
+                .push(index);
         }
         let mut daemons = Vec::new();
         for set in std::mem::take(&mut self.daemon_sets).into_values() {
-            let key = (self.names.intern(&set.metadata.namespace), self.names.intern(&set.metadata.name));
+            let key = (
+                self.names.intern(&set.metadata.namespace),
+                self.names.intern(&set.metadata.name),
+            );
             let pods = pods_by_owner.remove(&key).unwrap_or_default();
             if set.metadata.deletion_timestamp.is_none() {
                 daemons.push(self.daemon(key, set, &pods));
@@ -58,7 +64,11 @@ impl Builder {
         }
         let names = &self.names;
         daemons.sort_by_key(|daemon| {
-            (std::cmp::Reverse(daemon.priority), names.text(daemon.namespace), names.text(daemon.name))
+            (
+                std::cmp::Reverse(daemon.priority),
+                names.text(daemon.namespace),
+                names.text(daemon.name),
+            )
         });
         daemons
     }
@@ -72,19 +82,43 @@ impl Builder {
         sources: &[NodeSource],
         pods_by_owner: &BTreeMap<(Name, Name), Vec<usize>>,
     ) -> Vec<Daemon> {
-        let nodes = sources.iter().filter(|source| source.is_initialized(false)).map(|source| &source.node.metadata);
-        let pool_by_node: HashMap<&str, &str> =
-            nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
+        let nodes = sources
+            .iter()
+            .filter(|source| source.is_initialized(false))
+            .map(|source| &source.node.metadata);
+        let pool_by_node: HashMap<&str, &str> = nodes
+            .filter_map(|node| Some((&*node.name, node.label(KARPENTER)?)))
+            .collect();
         let all_pools: BTreeSet<&str> = pool_by_node.values().copied().collect();
         let daemons = pods_by_owner.iter().filter_map(|(key, pods)| {
-            let pools_with_pod =
-                pods.iter().filter_map(|pod| pool_by_node.get(self.names.text(self.pods[*pod].node)).copied());
-            let pools_without_pod: Vec<String> =
-                all_pools.difference(&pools_with_pod.collect()).map(|pool| (*pool).to_owned()).collect();
+            let pools_with_pod = pods.iter().filter_map(|pod| {
+                pool_by_node
+                    .get(self.names.text(self.pods[*pod].node))
+                    .copied()
+            });
+            let pools_without_pod: Vec<String> = all_pools
+                .difference(&pools_with_pod.collect())
+                .map(|pool| (*pool).to_owned())
+                .collect();
             let newest = self.newest(pods.iter().copied())?.clone();
-            let expressions = [Expression::new(&mut self.names, KARPENTER, "NotIn", &pools_without_pod)].into();
-            let required_terms = Some([NodeTerm { expressions, fields: Box::default() }].into());
-            let shape = Shape { required_terms, ..Shape::clone(&self.shapes[newest.shape as usize]) };
+            let expressions = [Expression::new(
+                &mut self.names,
+                KARPENTER,
+                "NotIn",
+                &pools_without_pod,
+            )]
+            .into();
+            let required_terms = Some(
+                [NodeTerm {
+                    expressions,
+                    fields: Box::default(),
+                }]
+                .into(),
+            );
+            let shape = Shape {
+                required_terms,
+                ..Shape::clone(&self.shapes[newest.shape as usize])
+            };
             Some(Daemon {
                 namespace: key.0,
                 name: key.1,
@@ -92,7 +126,11 @@ impl Builder {
                 shape: self.intern(shape),
                 priority: newest.priority,
                 is_inferred: true,
-                claim_names: newest.claim_names.iter().filter_map(ClaimName::for_replacement_pod).collect(),
+                claim_names: newest
+                    .claim_names
+                    .iter()
+                    .filter_map(ClaimName::for_replacement_pod)
+                    .collect(),
                 claims: None,
             })
         });
@@ -100,18 +138,31 @@ impl Builder {
     }
 
     fn newest(&self, pods: impl Iterator<Item = usize>) -> Option<&PodEntry> {
-        pods.map(|pod| &*self.pods[pod]).max_by_key(|pod| (pod.created, self.names.text(pod.name)))
+        pods.map(|pod| &*self.pods[pod])
+            .max_by_key(|pod| (pod.created, self.names.text(pod.name)))
     }
 
-    fn daemon(&mut self, (namespace, name): (Name, Name), set: DaemonSet, pods: &[usize]) -> Daemon {
+    fn daemon(
+        &mut self,
+        (namespace, name): (Name, Name),
+        set: DaemonSet,
+        pods: &[usize],
+    ) -> Daemon {
         let (meta, template) = (set.metadata, set.spec.template);
         let generation = meta.annotation(Annotations::TEMPLATE_GENERATION);
         let is_current = |pod: &usize| {
             let labels = &self.shapes[self.pods[*pod].shape as usize].labels;
-            let pod_generation = self.names.find(TEMPLATE_GENERATION).and_then(|key| value_of(labels, key));
-            pod_generation.zip(generation).is_none_or(|(its, generation)| self.names.text(its) == generation)
+            let pod_generation = self
+                .names
+                .find(TEMPLATE_GENERATION)
+                .and_then(|key| value_of(labels, key));
+            pod_generation
+                .zip(generation)
+                .is_none_or(|(its, generation)| self.names.text(its) == generation)
         };
-        let current = self.newest(pods.iter().copied().filter(is_current)).map(|pod| (pod.shape, pod.priority));
+        let current = self
+            .newest(pods.iter().copied().filter(is_current))
+            .map(|pod| (pod.shape, pod.priority));
         let mut spec = template.spec;
         // The DaemonSet controller selects nodes by the template, so tolerations added by admission do not apply.
         let tolerations = with_controller_tolerations(&spec);
@@ -120,7 +171,13 @@ impl Builder {
         spec.tolerations = tolerations;
         super::fit_targets::pin_to_node_name(&mut spec);
         let requests = self.requests(&requests::for_spec(&spec));
-        let mut shape = Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &spec, requests);
+        let mut shape = Shape::new(
+            &mut self.names,
+            &meta.namespace,
+            &template.metadata.labels,
+            &spec,
+            requests,
+        );
         if let Some((live, priority)) = current {
             // The next pod gets the same mutations as the running one, such as from webhooks or an autoscaler.
             let live = &self.shapes[live as usize];
@@ -149,8 +206,14 @@ impl Builder {
 }
 
 fn with_controller_tolerations(spec: &PodSpec) -> Vec<Toleration> {
-    let added = TOLERATED.into_iter().chain(spec.host_network.then_some(TOLERATED_ON_HOST)).map(|(key, effect)| {
-        Toleration { key: key.into(), operator: "Exists".into(), value: String::new(), effect: effect.into() }
-    });
+    let added = TOLERATED
+        .into_iter()
+        .chain(spec.host_network.then_some(TOLERATED_ON_HOST))
+        .map(|(key, effect)| Toleration {
+            key: key.into(),
+            operator: "Exists".into(),
+            value: String::new(),
+            effect: effect.into(),
+        });
     spec.tolerations.iter().cloned().chain(added).collect()
 }

@@ -10,10 +10,16 @@ use crate::names::Name;
 /// Returns the dependent labels that at least one Karpenter node has.
 pub(super) fn find(cluster: &Cluster) -> Vec<DependentLabel> {
     let learn = |(key, source): (&str, Source)| {
-        let Source::Label(base) = source else { return None };
+        let Source::Label(base) = source else {
+            return None;
+        };
         let (key, base) = cluster.names.find(key).zip(cluster.names.find(base))?;
         let mut values: BTreeMap<Name, Option<Name>> = BTreeMap::new();
-        for node in cluster.nodes.iter().filter(|node| node.is_managed && node.is_initialized) {
+        for node in cluster
+            .nodes
+            .iter()
+            .filter(|node| node.is_managed && node.is_initialized)
+        {
             if let Some(base_value) = node.label(base) {
                 let value = values.entry(base_value).or_default();
                 *value = value.or(node.label(key));
@@ -28,9 +34,14 @@ pub(super) fn find(cluster: &Cluster) -> Vec<DependentLabel> {
 /// Completes the labels of a planned node with the values that its provider derives from them.
 pub(super) fn add_to(cluster: &Cluster, labels: &mut BTreeMap<String, String>) {
     for label in &cluster.offers.dependent_labels {
-        let base_value = labels.get(cluster.text(label.base)).and_then(|value| cluster.names.find(value));
+        let base_value = labels
+            .get(cluster.text(label.base))
+            .and_then(|value| cluster.names.find(value));
         if let Some(value) = base_value.and_then(|base_value| *label.values.get(&base_value)?) {
-            labels.insert(cluster.text(label.key).to_owned(), cluster.text(value).to_owned());
+            labels.insert(
+                cluster.text(label.key).to_owned(),
+                cluster.text(value).to_owned(),
+            );
         }
     }
     if let Some(zone) = labels.get_mut(AZURE_DISK_ZONE)

@@ -36,21 +36,39 @@ impl Builder {
         });
         let mut sources: Vec<NodeSource> = sources.collect();
         self.infer_groups(&mut sources, options);
-        sources.iter().filter_map(|source| Some((source.node.metadata.name.clone(), source.pool(options)?.0))).collect()
+        sources
+            .iter()
+            .filter_map(|source| Some((source.node.metadata.name.clone(), source.pool(options)?.0)))
+            .collect()
     }
 
     /// Returns the PodDisruptionBudgets in the order of the model's table: sorted by namespace and name.
     pub(crate) fn budget_objects(&self) -> Vec<PodDisruptionBudget> {
-        self.budgets.values().map(|budget| (**budget).clone()).collect()
+        self.budgets
+            .values()
+            .map(|budget| (**budget).clone())
+            .collect()
     }
 
     /// Returns the `terminationGracePeriod` of each Node object whose NodeClaim has one, by node name.
     pub(crate) fn termination_grace_periods(&self) -> Vec<(String, SignedDuration)> {
-        let claims = self.claims.values().filter(|claim| !claim.status.provider_id.is_empty());
-        let by_provider_id: HashMap<&str, &str> =
-            claims.map(|claim| (&*claim.status.provider_id, &*claim.spec.termination_grace_period)).collect();
+        let claims = self
+            .claims
+            .values()
+            .filter(|claim| !claim.status.provider_id.is_empty());
+        let by_provider_id: HashMap<&str, &str> = claims
+            .map(|claim| {
+                (
+                    &*claim.status.provider_id,
+                    &*claim.spec.termination_grace_period,
+                )
+            })
+            .collect();
         let period = |node: &Node| duration::parse(by_provider_id.get(&*node.spec.provider_id)?);
-        self.nodes.iter().filter_map(|(name, node)| Some((name.clone(), period(node)?))).collect()
+        self.nodes
+            .iter()
+            .filter_map(|(name, node)| Some((name.clone(), period(node)?)))
+            .collect()
     }
 
     /// Uncordons all nodes, and returns the names of those that were cordoned.
@@ -58,8 +76,11 @@ impl Builder {
         let mut cordoned = Vec::new();
         for (name, node) in &mut self.nodes {
             let taint_count = node.spec.taints.len();
-            node.spec.taints.retain(|taint| taint.key != UNSCHEDULABLE || taint.effect != "NoSchedule");
-            if std::mem::take(&mut node.spec.unschedulable) || node.spec.taints.len() < taint_count {
+            node.spec
+                .taints
+                .retain(|taint| taint.key != UNSCHEDULABLE || taint.effect != "NoSchedule");
+            if std::mem::take(&mut node.spec.unschedulable) || node.spec.taints.len() < taint_count
+            {
                 cordoned.push(name.clone());
             }
         }
@@ -70,10 +91,16 @@ impl Builder {
     ///
     /// The surge nodes are marked as deleted, so that they do not count toward a pool's limits and are not used to predict
     /// a pool's next node.
-    pub(crate) fn add_surge_nodes(&mut self, nodes: &[String], now: Timestamp) -> Vec<(String, String)> {
+    pub(crate) fn add_surge_nodes(
+        &mut self,
+        nodes: &[String],
+        now: Timestamp,
+    ) -> Vec<(String, String)> {
         let mut pairs = Vec::with_capacity(nodes.len());
         for name in nodes {
-            let Some(mut surge_node) = self.nodes.get(name).cloned() else { continue };
+            let Some(mut surge_node) = self.nodes.get(name).cloned() else {
+                continue;
+            };
             let mut surge_node_name = format!("{name}-surge");
             while self.nodes.contains_key(&surge_node_name) {
                 surge_node_name.push_str("-surge");
@@ -83,11 +110,19 @@ impl Builder {
             surge_node.metadata.deletion_timestamp = Some(now);
             surge_node.spec.provider_id.clear();
             let interner = &mut self.names;
-            surge_node.spec.taints.retain(|taint| !Taint::from_object(interner, taint).is_ephemeral(interner));
-            surge_node.status.conditions =
-                vec![Condition { type_: "Ready".into(), status: "True".into(), ..Condition::default() }];
+            surge_node
+                .spec
+                .taints
+                .retain(|taint| !Taint::from_object(interner, taint).is_ephemeral(interner));
+            surge_node.status.conditions = vec![Condition {
+                type_: "Ready".into(),
+                status: "True".into(),
+                ..Condition::default()
+            }];
             if let Some(limits) = self.storage.csi_nodes.get(name).cloned() {
-                self.storage.csi_nodes.insert(surge_node_name.clone(), limits);
+                self.storage
+                    .csi_nodes
+                    .insert(surge_node_name.clone(), limits);
             }
             self.nodes.insert(surge_node_name.clone(), surge_node);
             pairs.push((name.clone(), surge_node_name));
@@ -104,23 +139,34 @@ impl Builder {
             let specs = published.slices_for_node(node).into_iter().enumerate();
             slices.extend(specs.map(|(index, spec)| slice_for_node(surge_node, index, spec)));
         }
-        self.devices.slices.extend(slices.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
+        self.devices.slices.extend(
+            slices
+                .into_iter()
+                .map(|slice| (slice.metadata.name.clone(), slice)),
+        );
     }
 
     /// Copies the DaemonSet and static pods of each node to its surge node, without their volumes and claims.
     fn copy_daemon_pods(&mut self, pairs: &[(String, String)]) {
-        let surge_nodes: HashMap<Name, Name> =
-            pairs.iter().map(|(node, surge_node)| (self.names.intern(node), self.names.intern(surge_node))).collect();
-        let daemons = self.pods.iter().filter(|pod| pod.eviction.controller.is_skipped_by_drains());
-        let copies = daemons.filter(|pod| !pod.is_gone && !pod.eviction.is_terminating).filter_map(|pod| {
-            Some(PodEntry {
-                node: *surge_nodes.get(&pod.node)?,
-                owner: pod.owner,
-                priority: pod.priority,
-                eviction: PodState::running(pod.eviction.controller),
-                ..PodEntry::pending(pod.namespace, pod.name, pod.shape, pod.eviction.controller)
-            })
-        });
+        let surge_nodes: HashMap<Name, Name> = pairs
+            .iter()
+            .map(|(node, surge_node)| (self.names.intern(node), self.names.intern(surge_node)))
+            .collect();
+        let daemons = self
+            .pods
+            .iter()
+            .filter(|pod| pod.eviction.controller.is_skipped_by_drains());
+        let copies = daemons
+            .filter(|pod| !pod.is_gone && !pod.eviction.is_terminating)
+            .filter_map(|pod| {
+                Some(PodEntry {
+                    node: *surge_nodes.get(&pod.node)?,
+                    owner: pod.owner,
+                    priority: pod.priority,
+                    eviction: PodState::running(pod.eviction.controller),
+                    ..PodEntry::pending(pod.namespace, pod.name, pod.shape, pod.eviction.controller)
+                })
+            });
         let mut copies: Vec<_> = copies.map(Arc::new).collect();
         self.pods.append(&mut copies);
     }

@@ -26,7 +26,9 @@ use crate::model::expression::{Labels, labels};
 use crate::model::offers::Offers;
 use crate::model::pod_budget::{PodBudget, PodBudgets};
 use crate::model::shape::Shape;
-use crate::model::{Cluster, Node, Pod, Pool, PoolKind, Resource, Selection, declared_features, topology};
+use crate::model::{
+    Cluster, Node, Pod, Pool, PoolKind, Resource, Selection, declared_features, topology,
+};
 use crate::names::Name;
 use crate::new_node::PredictorInput;
 use crate::new_node::predictor::Predictor;
@@ -57,19 +59,31 @@ impl Builder {
         self.review_replacements();
         let mut sources = self.sources();
         self.infer_groups(&mut sources, &options);
-        self.autoscaler_pods.complete(&mut options, self.pools.values());
-        let kubelets = sources.iter().filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
+        self.autoscaler_pods
+            .complete(&mut options, self.pools.values());
+        let kubelets = sources
+            .iter()
+            .filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
         options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
         let assumptions = self.complete_input(purpose, &mut sources, now, &mut options);
         let pools = self.all_pools(&sources, &options);
         let fixed = self.fixed_prices.take();
-        let prices = fixed.as_ref().map_or_else(|| self.node_prices(&sources), |fixed| fixed.of(&sources));
+        let prices = fixed
+            .as_ref()
+            .map_or_else(|| self.node_prices(&sources), |fixed| fixed.of(&sources));
         let mut daemons = self.daemons(&sources);
-        let price_info = fixed.map_or_else(|| self.complete_types(&sources, &pools, purpose), |fixed| fixed.info);
+        let price_info = fixed.map_or_else(
+            || self.complete_types(&sources, &pools, purpose),
+            |fixed| fixed.info,
+        );
         self.register_resources(&sources);
         self.add_expected_devices(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, &prices, purpose);
-        let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
+        let selection = Selection::new(
+            nodes
+                .iter()
+                .map(|node| (node.name, &*node.labels, &*node.taints)),
+        );
         if purpose == Purpose::Fit {
             self.add_missing_daemon_pods(&daemons, &nodes, &selection);
             daemons.retain(|daemon| !self.is_invalid_daemon_set(daemon));
@@ -85,12 +99,24 @@ impl Builder {
                 nodes[node].pods.push(pod_id);
             }
         }
-        let amounts = |select: fn(&objects::NodeStatus) -> &objects::Resources| -> IdVec<NodeId, Box<[i64]>> {
-            sources.iter().map(|source| self.amounts(source, select)).collect()
-        };
-        let (capacities, mut allocatables) =
-            (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
-        let Self { mut names, resources, shapes, read_kinds: seen, .. } = self;
+        let amounts =
+            |select: fn(&objects::NodeStatus) -> &objects::Resources| -> IdVec<NodeId, Box<[i64]>> {
+                sources
+                    .iter()
+                    .map(|source| self.amounts(source, select))
+                    .collect()
+            };
+        let (capacities, mut allocatables) = (
+            amounts(|status| &status.capacity),
+            amounts(|status| &status.allocatable),
+        );
+        let Self {
+            mut names,
+            resources,
+            shapes,
+            read_kinds: seen,
+            ..
+        } = self;
         let devices_builder = claims::DevicesBuilder {
             objects: &self.devices,
             names: &mut names,
@@ -134,7 +160,10 @@ impl Builder {
             assumptions,
             min_sizes: Vec::new(),
             dedicated: HashMap::new(),
-            autoscaler: Autoscaler { priorities: self.group_priorities, ..Autoscaler::default() },
+            autoscaler: Autoscaler {
+                priorities: self.group_priorities,
+                ..Autoscaler::default()
+            },
             has_inferred_groups: sources.iter().any(|source| source.inferred_group.is_some()),
             karpenter_failures: self.metrics.failures,
             read_kinds: seen,
@@ -142,15 +171,25 @@ impl Builder {
             namespaces: self.namespaces.keys().copied().collect(),
             admission_kinds: self.admission.needed,
         };
-        let predictor_input = PredictorInput { devices: self.devices, types: self.types, daemon_refusal };
+        let predictor_input = PredictorInput {
+            devices: self.devices,
+            types: self.types,
+            daemon_refusal,
+        };
         cluster.build_offers(purpose, &predictor_input);
         cluster.build_topology(purpose, &self.namespaces);
         cluster.compute_free_resources(purpose);
         cluster.close_virtual_nodes(&sources, purpose);
-        cluster.add_group_limits(&sources, &self.autoscaler_pods, self.autoscaler_status.as_deref());
+        cluster.add_group_limits(
+            &sources,
+            &self.autoscaler_pods,
+            self.autoscaler_status.as_deref(),
+        );
         if purpose == Purpose::Plan {
             cluster.add_device_pools(&predictor_input.devices);
-            cluster.dedicated = self.dedicated.unwrap_or_else(|| dedicated::find(&cluster, &idle_volumes));
+            cluster.dedicated = self
+                .dedicated
+                .unwrap_or_else(|| dedicated::find(&cluster, &idle_volumes));
         }
         cluster.merge_target_shapes();
         (cluster, predictor_input)
@@ -169,7 +208,10 @@ impl Builder {
             return Vec::new();
         }
         let gates = self.infer_feature_gates(options);
-        self.complete_starting_nodes(sources, now, options).into_iter().chain(gates).collect()
+        self.complete_starting_nodes(sources, now, options)
+            .into_iter()
+            .chain(gates)
+            .collect()
     }
 
     /// Pairs nodes with their NodeClaims, in the order in which nodes are tried for a pod.
@@ -196,7 +238,10 @@ impl Builder {
         sources.extend(claims_by_provider_id.into_values().map(|claim| NodeSource {
             node: objects::Node {
                 metadata: claim.metadata.clone(),
-                spec: objects::NodeSpec { provider_id: claim.status.provider_id.clone(), ..Default::default() },
+                spec: objects::NodeSpec {
+                    provider_id: claim.status.provider_id.clone(),
+                    ..Default::default()
+                },
                 status: objects::NodeStatus::default(),
             },
             claim: Some(claim),
@@ -208,20 +253,27 @@ impl Builder {
         sources.sort_by(|one, other| {
             let started = |source: &NodeSource| source.is_initialized(knows_claims);
             let sort_key = |source: &NodeSource| (!started(source), source.is_replacement());
-            (sort_key(one), &one.node.metadata.name).cmp(&(sort_key(other), &other.node.metadata.name))
+            (sort_key(one), &one.node.metadata.name)
+                .cmp(&(sort_key(other), &other.node.metadata.name))
         });
         sources
     }
 
     /// Returns all pools, sorted by name.
     fn all_pools(&mut self, sources: &[NodeSource], options: &Options) -> IdVec<PoolId, Pool> {
-        let mut pools: BTreeSet<(String, PoolKind)> =
-            self.pools.keys().map(|name| (name.clone(), PoolKind::NodePool)).collect();
+        let mut pools: BTreeSet<(String, PoolKind)> = self
+            .pools
+            .keys()
+            .map(|name| (name.clone(), PoolKind::NodePool))
+            .collect();
         pools.extend(sources.iter().filter_map(|source| source.pool(options)));
         let mut objects = std::mem::take(&mut self.pools);
         let pools = pools.into_iter().map(|(name, kind)| Pool {
             name: self.names.intern(&name),
-            object: (kind == PoolKind::NodePool).then(|| objects.remove(&name)).flatten().map(Box::new),
+            object: (kind == PoolKind::NodePool)
+                .then(|| objects.remove(&name))
+                .flatten()
+                .map(Box::new),
             kind,
         });
         pools.collect()
@@ -230,22 +282,35 @@ impl Builder {
     /// Assigns an index to every resource of the nodes and instance types.
     fn register_resources(&mut self, sources: &[NodeSource]) {
         let type_resources = self.types.iter().flat_map(|instance_type| {
-            instance_type
-                .capacity
-                .keys()
-                .chain(instance_type.allocatable.iter().flat_map(|allocatable| allocatable.keys()))
+            instance_type.capacity.keys().chain(
+                instance_type
+                    .allocatable
+                    .iter()
+                    .flat_map(|allocatable| allocatable.keys()),
+            )
         });
-        let node_resources = sources.iter().flat_map(|source| source.node.status.allocatable.keys());
+        let node_resources = sources
+            .iter()
+            .flat_map(|source| source.node.status.allocatable.keys());
         let names: BTreeSet<String> = type_resources.chain(node_resources).cloned().collect();
         for name in names.iter().map(String::as_str).chain(["pods"]) {
             self.resource(name);
         }
     }
 
-    fn amounts(&self, source: &NodeSource, select: impl Fn(&objects::NodeStatus) -> &objects::Resources) -> Box<[i64]> {
+    fn amounts(
+        &self,
+        source: &NodeSource,
+        select: impl Fn(&objects::NodeStatus) -> &objects::Resources,
+    ) -> Box<[i64]> {
         let status = source.status();
-        let amounts = self.resources.iter().map(|name| select(&status).get(self.names.text(*name)));
-        amounts.map(|amount| amount.map_or(0, |amount| amount.milli())).collect()
+        let amounts = self
+            .resources
+            .iter()
+            .map(|name| select(&status).get(self.names.text(*name)));
+        amounts
+            .map(|amount| amount.map_or(0, |amount| amount.milli()))
+            .collect()
     }
 
     fn nodes(
@@ -269,18 +334,22 @@ impl Builder {
             });
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
             let is_true = |type_| Condition::find_true(conditions, type_).is_some();
-            let consolidate_after =
-                pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
+            let consolidate_after = pool
+                .and_then(|pool| pools[pool].consolidate_after())
+                .filter(SignedDuration::is_positive);
             let settled_from = claim.and_then(node::settled_since);
-            let has_settled =
-                consolidate_after.zip(settled_from).map(|(after, since)| now.duration_since(since) >= after);
+            let has_settled = consolidate_after
+                .zip(settled_from)
+                .map(|(after, since)| now.duration_since(since) >= after);
             // Karpenter only checks `consolidateAfter` for NodePools that can launch nodes
             // (`scheduler.go`, `nodeToNodePool`).
-            let is_settling = has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
+            let is_settling =
+                has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
             let offering_keys = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
             let [instance_type, zone, capacity_type] = offering_keys.map(&mut label);
-            let capacity_type = capacity_type.or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
+            let capacity_type = capacity_type
+                .or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
             let is_initialized = source.is_initialized(knows_claims);
             nodes.push(Node {
                 name: self.names.intern(&meta.name),
@@ -307,11 +376,14 @@ impl Builder {
                     .zip(settled_from)
                     .and_then(|(after, since)| since.checked_add(after).ok()),
                 // Prefer the computed value: the condition dates from when the input was read, not from `now`.
-                is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
+                is_consolidatable: has_settled
+                    .unwrap_or(claim.is_none() || is_true("Consolidatable")),
                 blocking_annotation: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
                     .into_iter()
                     .find(|key| meta.annotation(key) == Some("true")),
-                nominated_for: nominations.pod_for(source).map(|pod| self.names.intern(pod)),
+                nominated_for: nominations
+                    .pod_for(source)
+                    .map(|pod| self.names.intern(pod)),
                 instance_type,
                 zone,
                 capacity_type,
@@ -326,34 +398,68 @@ impl Builder {
 
     fn pods_of_unknown_nodes(&self, nodes: &IdVec<NodeId, Node>) -> Vec<Name> {
         let known: std::collections::HashSet<Name> = nodes.iter().map(|node| node.name).collect();
-        let names = self.pods.iter().filter(|pod| !pod.is_gone).map(|pod| pod.node);
-        names.filter(|name| name.is_some() && !known.contains(name)).collect()
+        let names = self
+            .pods
+            .iter()
+            .filter(|pod| !pod.is_gone)
+            .map(|pod| pod.node);
+        names
+            .filter(|name| name.is_some() && !known.contains(name))
+            .collect()
     }
 
     /// Returns the unfinished pods in Karpenter's scheduling order, largest first (`queue.go`).
-    fn all_pods(&mut self, nodes: &IdVec<NodeId, Node>, now: Timestamp) -> (IdVec<PodId, Pod>, PodBudgets) {
-        let node_ids: HashMap<Name, NodeId> = nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
+    fn all_pods(
+        &mut self,
+        nodes: &IdVec<NodeId, Node>,
+        now: Timestamp,
+    ) -> (IdVec<PodId, Pod>, PodBudgets) {
+        let node_ids: HashMap<Name, NodeId> = nodes
+            .iter_enumerated()
+            .map(|(id, node)| (node.name, id))
+            .collect();
         let mut entries = std::mem::take(&mut self.pods);
         // A pod whose node no longer exists is about to be deleted.
-        entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || node_ids.contains_key(&pod.node)));
+        entries.retain(|pod| {
+            !pod.is_gone && (!pod.node.is_some() || node_ids.contains_key(&pod.node))
+        });
         let amount = |shape: &Shape, resource: u16| {
-            shape.requests.iter().find(|(other, _)| *other == Resource(resource)).map_or(0, |(_, amount)| *amount)
+            shape
+                .requests
+                .iter()
+                .find(|(other, _)| *other == Resource(resource))
+                .map_or(0, |(_, amount)| *amount)
         };
-        let sizes: Vec<(i64, i64)> = self.shapes.iter().map(|shape| (amount(shape, 0), amount(shape, 1))).collect();
+        let sizes: Vec<(i64, i64)> = self
+            .shapes
+            .iter()
+            .map(|shape| (amount(shape, 0), amount(shape, 1)))
+            .collect();
         entries.sort_by(|one, other| {
             let size = |pod: &PodEntry| sizes[pod.shape as usize];
             let text = |name| self.names.text(name);
             (size(other).cmp(&size(one)))
                 .then_with(|| one.created.cmp(&other.created))
                 .then_with(|| text(one.uid).cmp(text(other.uid)))
-                .then_with(|| (text(one.namespace), text(one.name)).cmp(&(text(other.namespace), text(other.name))))
+                .then_with(|| {
+                    (text(one.namespace), text(one.name))
+                        .cmp(&(text(other.namespace), text(other.name)))
+                })
         });
         let budgets = self.pod_budgets(&entries);
-        let pods = entries.iter().map(|pod| Self::finish_pod(pod, &node_ids, &budgets, now)).collect();
+        let pods = entries
+            .iter()
+            .map(|pod| Self::finish_pod(pod, &node_ids, &budgets, now))
+            .collect();
         (pods, budgets)
     }
 
-    fn finish_pod(pod: &PodEntry, node_ids: &HashMap<Name, NodeId>, budgets: &PodBudgets, now: Timestamp) -> Pod {
+    fn finish_pod(
+        pod: &PodEntry,
+        node_ids: &HashMap<Name, NodeId>,
+        budgets: &PodBudgets,
+        now: Timestamp,
+    ) -> Pod {
         const RULES: ClientRules = ClientRules::KARPENTER;
 
         let eviction = pod.eviction;
@@ -361,10 +467,14 @@ impl Builder {
         let selecting = || budgets.selecting(pod.shape);
         let is_blocked = |status: fn(&PodBudget) -> BudgetStatus| {
             eviction.is_evicted_by(RULES)
-                && eviction.budget_denial(RULES.budget_check, selecting().map(status)).is_some()
+                && eviction
+                    .budget_denial(RULES.budget_check, selecting().map(status))
+                    .is_some()
         };
-        let when_healthy =
-            |budget: &PodBudget| BudgetStatus { is_exhausted: budget.never_allows_disruption, ..budget.status };
+        let when_healthy = |budget: &PodBudget| BudgetStatus {
+            is_exhausted: budget.never_allows_disruption,
+            ..budget.status
+        };
         let is_movable = eviction.needs_another_node();
         Pod {
             namespace: pod.namespace,
@@ -380,8 +490,11 @@ impl Builder {
             is_provisionable: pod.is_waiting,
             do_not_disrupt: do_not_disrupt.map(|_| pod.do_not_disrupt),
             do_not_disrupt_until: do_not_disrupt.and_then(|protection| protection.until),
-            blocked_by: is_blocked(|budget| budget.status).then(|| selecting().map(|budget| budget.name).collect()),
-            not_safe_to_evict: eviction.protection(Marker::SafeToEvict, now).and(eviction.safe_to_evict),
+            blocked_by: is_blocked(|budget| budget.status)
+                .then(|| selecting().map(|budget| budget.name).collect()),
+            not_safe_to_evict: eviction
+                .protection(Marker::SafeToEvict, now)
+                .and(eviction.safe_to_evict),
             drain: pod.drain,
             cost: pod.cost,
             owner: pod.owner,
@@ -410,7 +523,8 @@ impl Cluster {
         let knows_pools = self.read_kinds.contains(&objects::Kind::NodePool);
         // No autoscaler is known to add nodes to a group that was formed by instance type.
         let can_grow = purpose == Purpose::Fit && !self.has_inferred_groups;
-        let is_inferred_from_nodes = |pool: &Pool| can_grow && (pool.kind == PoolKind::NodeGroup || !knows_pools);
+        let is_inferred_from_nodes =
+            |pool: &Pool| can_grow && (pool.kind == PoolKind::NodeGroup || !knows_pools);
         let groups: Vec<PoolId> = self
             .pools
             .iter_enumerated()
@@ -433,7 +547,8 @@ impl Cluster {
             selection: &self.selection,
             offers: &self.offers,
         };
-        let is_on_deleting_node = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node].is_deleting);
+        let is_on_deleting_node =
+            |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node].is_deleting);
         self.topology = topology_builder.build(&self.shapes, &self.pods, |pod| {
             purpose == Purpose::Plan && pod.moves_on_drain && is_on_deleting_node(pod)
         });

@@ -40,11 +40,26 @@ pub(super) struct TargetDaemonSet {
 impl Builder {
     /// Marks the existing pods that the query selects, and adds its new pods.
     pub(crate) fn add_fit_targets(&mut self, query: FitQuery) -> Result<Targets, NotFound> {
-        let FitQuery { named, pods, daemon_sets, has_manifests, workloads } = query;
-        let metadata = pods.iter().map(|pod| &pod.metadata).chain(daemon_sets.iter().map(|set| &set.metadata));
-        let (quotas, warnings) = self.current_quotas(&metadata.map(|meta| meta.namespace.as_str()).collect());
+        let FitQuery {
+            named,
+            pods,
+            daemon_sets,
+            has_manifests,
+            workloads,
+        } = query;
+        let metadata = pods
+            .iter()
+            .map(|pod| &pod.metadata)
+            .chain(daemon_sets.iter().map(|set| &set.metadata));
+        let (quotas, warnings) =
+            self.current_quotas(&metadata.map(|meta| meta.namespace.as_str()).collect());
         let described = workloads.iter().map(WorkloadRequests::from).collect();
-        let mut targets = Targets { details: Vec::new(), workloads: described, quotas, warnings };
+        let mut targets = Targets {
+            details: Vec::new(),
+            workloads: described,
+            quotas,
+            warnings,
+        };
         if named.is_empty() && pods.is_empty() && daemon_sets.is_empty() && !has_manifests {
             for index in 0..self.pods.len() {
                 if !self.pods[index].node.is_some() && !self.pods[index].eviction.is_terminating {
@@ -78,7 +93,9 @@ impl Builder {
         }
         self.count_unused_claims(&mut targets.quotas);
         let unverified = self.admission.unverified.iter();
-        targets.warnings.extend(unverified.map(|(kind, name)| unverified_warning(*kind, name)));
+        targets
+            .warnings
+            .extend(unverified.map(|(kind, name)| unverified_warning(*kind, name)));
         Ok(targets)
     }
 
@@ -87,7 +104,11 @@ impl Builder {
         let name = Some(self.names.text(pod.name).to_owned());
         let unscheduled = self.unscheduled.get(&(pod.namespace, pod.name)).cloned();
         pod.fit_target = FitTarget::Yes;
-        pod.target = Some(targets.push(Target { name, unscheduled, ..Target::default() }));
+        pod.target = Some(targets.push(Target {
+            name,
+            unscheduled,
+            ..Target::default()
+        }));
     }
 
     /// Adds a pod after admission. `target` is its index in `Targets::details`.
@@ -102,25 +123,45 @@ impl Builder {
         }
         pin_to_node_name(&mut pod.spec);
         if let Some(entry) = self.entry(&pod) {
-            self.pods.push(Arc::new(PodEntry { fit_target: FitTarget::Yes, target: Some(target), ..entry }));
+            self.pods.push(Arc::new(PodEntry {
+                fit_target: FitTarget::Yes,
+                target: Some(target),
+                ..entry
+            }));
         }
     }
 
-    fn add_target_daemon_set(&mut self, mut set: DaemonSet, mut target: Target, targets: &mut Targets) {
+    fn add_target_daemon_set(
+        &mut self,
+        mut set: DaemonSet,
+        mut target: Target,
+        targets: &mut Targets,
+    ) {
         set.metadata.deletion_timestamp = None;
         let (meta, mut spec) = (&set.metadata, set.spec.template.spec.clone());
         let creation = self.review_pod(meta, &mut spec);
         if let Some(index) = target.workload {
             self.describe_workload(&mut targets.workloads[index], meta, &spec);
         }
-        let (key, is_invalid) = ((meta.namespace.clone(), meta.name.clone()), creation.is_invalid());
-        let owner = (self.names.intern(&meta.namespace), self.names.intern(&meta.name));
+        let (key, is_invalid) = (
+            (meta.namespace.clone(), meta.name.clone()),
+            creation.is_invalid(),
+        );
+        let owner = (
+            self.names.intern(&meta.namespace),
+            self.names.intern(&meta.name),
+        );
         if !is_invalid {
             // The replaced pods free their quota. Without their DaemonSet, assume that they equal the new pods.
-            let old_spec = self.daemon_sets.get(&key).map(|old| old.spec.template.spec.clone());
+            let old_spec = self
+                .daemon_sets
+                .get(&key)
+                .map(|old| old.spec.template.spec.clone());
             let old = old_spec.map(|mut old_spec| self.existing_pod_creation(meta, &mut old_spec));
             let count = self.remove_daemon_pods(owner);
-            targets.quotas.release(old.as_ref().unwrap_or(&creation), count);
+            targets
+                .quotas
+                .release(old.as_ref().unwrap_or(&creation), count);
         }
         target.creation = Some(creation);
         let daemon_set = TargetDaemonSet {
@@ -136,9 +177,13 @@ impl Builder {
     /// Removes the pods of a DaemonSet. Returns the number of pods.
     fn remove_daemon_pods(&mut self, owner: (Name, Name)) -> usize {
         let is_member = |pod: &PodEntry| {
-            !pod.is_gone && pod.eviction.controller == Controller::DaemonSet && (pod.namespace, pod.owner) == owner
+            !pod.is_gone
+                && pod.eviction.controller == Controller::DaemonSet
+                && (pod.namespace, pod.owner) == owner
         };
-        let members: Vec<usize> = (0..self.pods.len()).filter(|index| is_member(&self.pods[*index])).collect();
+        let members: Vec<usize> = (0..self.pods.len())
+            .filter(|index| is_member(&self.pods[*index]))
+            .collect();
         for index in &members {
             self.remove_pod(*index);
         }
@@ -149,15 +194,22 @@ impl Builder {
     pub(super) fn remove_pod(&mut self, index: usize) {
         let pod = Arc::make_mut(&mut self.pods[index]);
         pod.is_gone = true;
-        for generated in pod.claim_names.iter().filter(|claim| claim.for_replacement_pod() != Some(**claim)) {
-            let [namespace, name] = [pod.namespace, generated.claim].map(|name| self.names.text(name).to_owned());
+        for generated in pod
+            .claim_names
+            .iter()
+            .filter(|claim| claim.for_replacement_pod() != Some(**claim))
+        {
+            let [namespace, name] =
+                [pod.namespace, generated.claim].map(|name| self.names.text(name).to_owned());
             self.devices.claims.remove(&(namespace, name));
         }
     }
 
     /// Returns whether the API server rejects all pods of a DaemonSet, so that they use no capacity on new nodes.
     pub(super) fn is_invalid_daemon_set(&self, daemon: &Daemon) -> bool {
-        self.target_daemon_sets.get(&(daemon.namespace, daemon.name)).is_some_and(|set| set.is_invalid)
+        self.target_daemon_sets
+            .get(&(daemon.namespace, daemon.name))
+            .is_some_and(|set| set.is_invalid)
     }
 
     /// Adds a pending pod for each node that should run a DaemonSet pod but does not.
@@ -168,24 +220,45 @@ impl Builder {
         selection: &Selection,
     ) {
         let mut existing = HashSet::new();
-        for pod in self.pods.iter_mut().filter(|pod| pod.eviction.controller == Controller::DaemonSet && !pod.is_gone) {
+        for pod in self
+            .pods
+            .iter_mut()
+            .filter(|pod| pod.eviction.controller == Controller::DaemonSet && !pod.is_gone)
+        {
             // Until a DaemonSet pod is bound, only its node affinity identifies its node.
-            let terms = self.shapes[pod.shape as usize].required_terms.iter().flatten();
-            let pinned_node = terms.flat_map(|term| &term.fields).flat_map(|field| &field.values).next();
+            let terms = self.shapes[pod.shape as usize]
+                .required_terms
+                .iter()
+                .flatten();
+            let pinned_node = terms
+                .flat_map(|term| &term.fields)
+                .flat_map(|field| &field.values)
+                .next();
             existing.insert((
                 pod.namespace,
                 pod.owner,
-                if pod.node.is_some() { Some(pod.node) } else { pinned_node.copied() },
+                if pod.node.is_some() {
+                    Some(pod.node)
+                } else {
+                    pinned_node.copied()
+                },
             ));
-            if !pod.node.is_some() && !pod.eviction.is_terminating && pod.fit_target == FitTarget::No {
+            if !pod.node.is_some()
+                && !pod.eviction.is_terminating
+                && pod.fit_target == FitTarget::No
+            {
                 Arc::make_mut(pod).fit_target = FitTarget::Silently;
             }
         }
         for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
-            let target = self.target_daemon_sets.get(&(daemon.namespace, daemon.name)).copied();
+            let target = self
+                .target_daemon_sets
+                .get(&(daemon.namespace, daemon.name))
+                .copied();
             let wanted = daemon.nodes(&self.names, &self.shapes, selection);
             let lacks_pod = |node: &NodeId| {
-                target.is_some() || !existing.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)))
+                target.is_some()
+                    || !existing.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)))
             };
             for (count, node) in (1..).zip(wanted.iter().filter(lacks_pod)) {
                 let (name, fit_target) = if target.is_some() {
@@ -211,7 +284,8 @@ impl Builder {
 
     /// Returns whether the pod exists and is not bound to a node.
     pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
-        self.pod_index(namespace, name).is_some_and(|index| self.pods[index].node == Name::NONE)
+        self.pod_index(namespace, name)
+            .is_some_and(|index| self.pods[index].node == Name::NONE)
     }
 }
 
@@ -220,9 +294,23 @@ impl Cluster {
     /// StatefulSet or an indexed Job.
     pub(super) fn merge_target_shapes(&mut self) {
         let mut shape_by_key = HashMap::new();
-        for pod in self.pods.iter_mut().filter(|pod| pod.fit_target != FitTarget::No && pod.only_on.is_none()) {
-            let (shape, rules) = (&*self.shapes[pod.shape as usize], &self.topology.rules[pod.shape as usize]);
-            let key = (Shape { labels: Box::default(), ..shape.clone() }, &rules.counted_in, &rules.repelled_by);
+        for pod in self
+            .pods
+            .iter_mut()
+            .filter(|pod| pod.fit_target != FitTarget::No && pod.only_on.is_none())
+        {
+            let (shape, rules) = (
+                &*self.shapes[pod.shape as usize],
+                &self.topology.rules[pod.shape as usize],
+            );
+            let key = (
+                Shape {
+                    labels: Box::default(),
+                    ..shape.clone()
+                },
+                &rules.counted_in,
+                &rules.repelled_by,
+            );
             pod.shape = *shape_by_key.entry(key).or_insert(pod.shape);
         }
     }
@@ -234,15 +322,27 @@ pub(super) fn pin_to_node_name(spec: &mut PodSpec) {
         return;
     }
     let values = vec![std::mem::take(&mut spec.node_name)];
-    let name_requirement = Expression { key: NODE_NAME.to_owned(), operator: "In".to_owned(), values };
+    let name_requirement = Expression {
+        key: NODE_NAME.to_owned(),
+        operator: "In".to_owned(),
+        values,
+    };
     match &mut spec.affinity.node_affinity.required {
         Some(required) => {
-            let terms = required.node_selector_terms.iter_mut().filter(|term| **term != NodeTerm::default());
+            let terms = required
+                .node_selector_terms
+                .iter_mut()
+                .filter(|term| **term != NodeTerm::default());
             terms.for_each(|term| term.match_fields.push(name_requirement.clone()));
         }
         none => {
-            let node_selector_terms = vec![NodeTerm { match_fields: vec![name_requirement], ..NodeTerm::default() }];
-            *none = Some(objects::NodeSelector { node_selector_terms });
+            let node_selector_terms = vec![NodeTerm {
+                match_fields: vec![name_requirement],
+                ..NodeTerm::default()
+            }];
+            *none = Some(objects::NodeSelector {
+                node_selector_terms,
+            });
         }
     }
 }

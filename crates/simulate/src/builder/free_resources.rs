@@ -23,10 +23,18 @@ impl Cluster {
         }
         let daemons = self.daemons.clone();
         let expected = daemons.iter().filter(|daemon| !daemon.is_inferred);
-        let expected: Vec<(NodeSet, &Daemon)> =
-            expected.map(|daemon| (daemon.nodes(&self.names, &self.shapes, &self.selection), &**daemon)).collect();
+        let expected: Vec<(NodeSet, &Daemon)> = expected
+            .map(|daemon| {
+                (
+                    daemon.nodes(&self.names, &self.shapes, &self.selection),
+                    &**daemon,
+                )
+            })
+            .collect();
         self.free = self.free_after_daemons(&expected);
-        self.overcommitted = NodeSet::from_fn(self.nodes.len(), |node| self.free_of(node).iter().any(|free| *free < 0));
+        self.overcommitted = NodeSet::from_fn(self.nodes.len(), |node| {
+            self.free_of(node).iter().any(|free| *free < 0)
+        });
         for (nodes, daemon) in &expected {
             self.reserve_daemon_devices(nodes, daemon);
         }
@@ -55,7 +63,12 @@ impl Cluster {
                     add(&mut missing, self.shape(pod), -1);
                 }
             }
-            free.extend(remaining.into_iter().zip(missing).map(|(left, missing)| left.saturating_sub(missing.max(0))));
+            free.extend(
+                remaining
+                    .into_iter()
+                    .zip(missing)
+                    .map(|(left, missing)| left.saturating_sub(missing.max(0))),
+            );
         }
         free
     }
@@ -63,14 +76,29 @@ impl Cluster {
     /// Reserves devices for a DaemonSet's pods on those of `nodes` that do not run one yet.
     fn reserve_daemon_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
         let Some(claims) = daemon.claims else { return };
-        let nodes_with_pod: HashSet<NodeId> =
-            self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
+        let nodes_with_pod: HashSet<NodeId> = self
+            .pods
+            .iter()
+            .filter(|pod| daemon.owns(pod))
+            .filter_map(|pod| pod.node)
+            .collect();
         let (devices, mut unallocated) = (&mut self.devices, Unallocated::default());
         for node in nodes.iter().filter(|node| !nodes_with_pod.contains(node)) {
-            unallocated.collect(&devices.pod_claims[claims as usize], &devices.claims, &self.allocatables[node]);
-            let allocations =
-                devices.inventory.allocate(&devices.catalog, &devices.usage, node.raw(), &unallocated.specs);
-            allocations.iter().flatten().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
+            unallocated.collect(
+                &devices.pod_claims[claims as usize],
+                &devices.claims,
+                &self.allocatables[node],
+            );
+            let allocations = devices.inventory.allocate(
+                &devices.catalog,
+                &devices.usage,
+                node.raw(),
+                &unallocated.specs,
+            );
+            allocations
+                .iter()
+                .flatten()
+                .for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
         }
     }
 }

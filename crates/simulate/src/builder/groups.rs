@@ -6,7 +6,9 @@ mod max_sizes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::annotations::SCALE_DOWN_DISABLED;
-use belay_core::labels::{AKS_AGENT_POOL, AKS_MODE, EKS_NODE_GROUP, EKSCTL_NODE_GROUP, GKE_NODE_POOL};
+use belay_core::labels::{
+    AKS_AGENT_POOL, AKS_MODE, EKS_NODE_GROUP, EKSCTL_NODE_GROUP, GKE_NODE_POOL,
+};
 use belay_core::node_group::{NonWorker, OLD_AKS_POOL};
 use belay_objects::{Annotations, AutoscalerGroup, Meta};
 
@@ -26,8 +28,11 @@ const EKS_GROUP_LABELS: [&str; 2] = [EKS_NODE_GROUP, EKSCTL_NODE_GROUP];
 
 /// The group labels of providers, and who runs the autoscaler there. These groups are treated as autoscaled without
 /// further evidence.
-const PROVIDERS: [(&[&str], Host); 3] =
-    [(&AKS_POOL_LABELS, Host::Aks), (&GKE_POOL_LABELS, Host::Gke), (&EKS_GROUP_LABELS, Host::User)];
+const PROVIDERS: [(&[&str], Host); 3] = [
+    (&AKS_POOL_LABELS, Host::Aks),
+    (&GKE_POOL_LABELS, Host::Gke),
+    (&EKS_GROUP_LABELS, Host::User),
+];
 
 /// A worker node in a node group.
 struct Member<'a> {
@@ -45,7 +50,11 @@ impl Cluster {
     pub(super) fn close_virtual_nodes(&mut self, sources: &[NodeSource], purpose: Purpose) {
         for (index, source) in sources.iter().enumerate() {
             let kind = source.non_worker();
-            let is_reserved = source.node.metadata.annotation(Annotations::RESERVED).is_some();
+            let is_reserved = source
+                .node
+                .metadata
+                .annotation(Annotations::RESERVED)
+                .is_some();
             let is_virtual = kind == Some(NonWorker::Virtual) && purpose == Purpose::Plan;
             if kind == Some(NonWorker::Fargate) || is_virtual || is_reserved {
                 self.free[index * self.resources.len() + usize::from(Resource::PODS.0)] = 0;
@@ -54,22 +63,40 @@ impl Cluster {
     }
 
     /// Fills in the minimum and maximum sizes, and the autoscaler's nodes, groups and flags.
-    pub(super) fn add_group_limits(&mut self, sources: &[NodeSource], pods: &AutoscalerPods, status: Option<&str>) {
+    pub(super) fn add_group_limits(
+        &mut self,
+        sources: &[NodeSource],
+        pods: &AutoscalerPods,
+        status: Option<&str>,
+    ) {
         let pod = pods.cluster_autoscaler.as_ref();
         let mut groups = status.map(AutoscalerGroup::from_status).unwrap_or_default();
         let status_group_count = groups.len();
-        for group in pod.iter().flat_map(|pod| &pod.flags).filter_map(|flag| AutoscalerGroup::from_flag(flag)) {
+        for group in pod
+            .iter()
+            .flat_map(|pod| &pod.flags)
+            .filter_map(|flag| AutoscalerGroup::from_flag(flag))
+        {
             if groups.iter().all(|other| other.name != group.name) {
                 groups.push(group);
             }
         }
         let members = self.members(sources, &groups);
-        self.min_sizes = groups.iter().map(|group| listed_min_size(group, None)).collect();
-        for (member, index) in members.iter().filter_map(|member| Some((member, member.group?))) {
+        self.min_sizes = groups
+            .iter()
+            .map(|group| listed_min_size(group, None))
+            .collect();
+        for (member, index) in members
+            .iter()
+            .filter_map(|member| Some((member, member.group?)))
+        {
             if self.min_sizes[index].nodes.is_empty() {
-                self.min_sizes[index] = listed_min_size(&groups[index], Some(self.pool_name(member.pool)));
+                self.min_sizes[index] =
+                    listed_min_size(&groups[index], Some(self.pool_name(member.pool)));
             }
-            self.min_sizes[index].nodes.extend((!self.nodes[member.id].is_deleting).then_some(member.id));
+            self.min_sizes[index]
+                .nodes
+                .extend((!self.nodes[member.id].is_deleting).then_some(member.id));
         }
         // If a listed group's nodes were not identified, any other node could be in that group.
         let is_list_complete = status_group_count > 0
@@ -80,16 +107,33 @@ impl Cluster {
         let mut annotated_pools: BTreeMap<PoolId, usize> = BTreeMap::new();
         for member in &members {
             let has_label = |key: &&str| member.meta.label(key).is_some();
-            let provider = PROVIDERS.iter().find(|(labels, _)| labels.iter().any(has_label));
-            if let Some((_, host)) = provider.filter(|(_, host)| pod.is_none() && *host != Host::User) {
+            let provider = PROVIDERS
+                .iter()
+                .find(|(labels, _)| labels.iter().any(has_label));
+            if let Some((_, host)) =
+                provider.filter(|(_, host)| pod.is_none() && *host != Host::User)
+            {
                 self.autoscaler.host = *host;
             }
-            let listed = member.group.or_else(|| self.add_annotated_min_size(member, &mut annotated_pools));
+            let listed = member
+                .group
+                .or_else(|| self.add_annotated_min_size(member, &mut annotated_pools));
             if pod.is_some() || status.is_some() || provider.is_some() || listed.is_some() {
-                let unlisted = if is_list_complete { Membership::NotListed } else { Membership::Unknown };
+                let unlisted = if is_list_complete {
+                    Membership::NotListed
+                } else {
+                    Membership::Unknown
+                };
                 let membership = listed.map_or(unlisted, Membership::Listed);
-                let is_scale_down_disabled = member.meta.annotation(SCALE_DOWN_DISABLED) == Some("true");
-                self.autoscaler.nodes.insert(member.id, ScaledNode { membership, is_scale_down_disabled });
+                let is_scale_down_disabled =
+                    member.meta.annotation(SCALE_DOWN_DISABLED) == Some("true");
+                self.autoscaler.nodes.insert(
+                    member.id,
+                    ScaledNode {
+                        membership,
+                        is_scale_down_disabled,
+                    },
+                );
             }
         }
         self.add_system_pools(&members);
@@ -102,15 +146,31 @@ impl Cluster {
         self.autoscaler.groups = groups;
     }
 
-    fn members<'a>(&self, sources: &'a [NodeSource], groups: &[AutoscalerGroup]) -> Vec<Member<'a>> {
-        let members = NodeId::all(sources.len()).zip(sources).filter_map(|(id, source)| {
-            let (node, meta) = (&self.nodes[id], &source.node.metadata);
-            let is_worker_group =
-                |pool: &PoolId| self.pools[*pool].kind == PoolKind::NodeGroup && node.ignored_because.is_none();
-            let pool = node.pool.filter(is_worker_group)?;
-            let group = AutoscalerGroup::position(groups, meta, meta.pool_name().or(Some(self.pool_name(pool))));
-            Some(Member { id, pool, meta, group })
-        });
+    fn members<'a>(
+        &self,
+        sources: &'a [NodeSource],
+        groups: &[AutoscalerGroup],
+    ) -> Vec<Member<'a>> {
+        let members = NodeId::all(sources.len())
+            .zip(sources)
+            .filter_map(|(id, source)| {
+                let (node, meta) = (&self.nodes[id], &source.node.metadata);
+                let is_worker_group = |pool: &PoolId| {
+                    self.pools[*pool].kind == PoolKind::NodeGroup && node.ignored_because.is_none()
+                };
+                let pool = node.pool.filter(is_worker_group)?;
+                let group = AutoscalerGroup::position(
+                    groups,
+                    meta,
+                    meta.pool_name().or(Some(self.pool_name(pool))),
+                );
+                Some(Member {
+                    id,
+                    pool,
+                    meta,
+                    group,
+                })
+            });
         let mut members: Vec<Member<'_>> = members.collect();
         // The name of a self-managed Auto Scaling group appears nowhere on its nodes. A sole group needs no name.
         let pools: BTreeSet<PoolId> = members.iter().map(|member| member.pool).collect();
@@ -126,30 +186,64 @@ impl Cluster {
     }
 
     /// Adds a node to the minimum size of its pool if it has Cluster API's annotation, and returns that size's index.
-    fn add_annotated_min_size(&mut self, member: &Member<'_>, indexes: &mut BTreeMap<PoolId, usize>) -> Option<usize> {
-        let annotation = |key: &'static str| Some((key, member.meta.annotation(key)?.parse().ok()?));
-        let (key, min) = Annotations::GROUP_MIN_SIZE.into_iter().find_map(annotation)?;
+    fn add_annotated_min_size(
+        &mut self,
+        member: &Member<'_>,
+        indexes: &mut BTreeMap<PoolId, usize>,
+    ) -> Option<usize> {
+        let annotation =
+            |key: &'static str| Some((key, member.meta.annotation(key)?.parse().ok()?));
+        let (key, min) = Annotations::GROUP_MIN_SIZE
+            .into_iter()
+            .find_map(annotation)?;
         let index = *indexes.entry(member.pool).or_insert(self.min_sizes.len());
         if index == self.min_sizes.len() {
-            let message = format!("node group {} has a minimum size of {min}", self.pool_name(member.pool));
-            let fix = Some(format!("Lower {key} on its MachineDeployment or MachineSet"));
-            self.min_sizes.push(MinSize { nodes: Vec::new(), min, message, fix });
+            let message = format!(
+                "node group {} has a minimum size of {min}",
+                self.pool_name(member.pool)
+            );
+            let fix = Some(format!(
+                "Lower {key} on its MachineDeployment or MachineSet"
+            ));
+            self.min_sizes.push(MinSize {
+                nodes: Vec::new(),
+                min,
+                message,
+                fix,
+            });
         }
-        self.min_sizes[index].nodes.extend((!self.nodes[member.id].is_deleting).then_some(member.id));
+        self.min_sizes[index]
+            .nodes
+            .extend((!self.nodes[member.id].is_deleting).then_some(member.id));
         Some(index)
     }
 
     /// An AKS system pool cannot be scaled to zero ("Manage system node pools in AKS", Microsoft).
     fn add_system_pools(&mut self, members: &[Member<'_>]) {
         let mut pools: BTreeMap<PoolId, Vec<NodeId>> = BTreeMap::new();
-        for member in members.iter().filter(|member| !self.nodes[member.id].is_deleting) {
-            if member.meta.label(AKS_MODE).is_some_and(|mode| mode.eq_ignore_ascii_case("system")) {
+        for member in members
+            .iter()
+            .filter(|member| !self.nodes[member.id].is_deleting)
+        {
+            if member
+                .meta
+                .label(AKS_MODE)
+                .is_some_and(|mode| mode.eq_ignore_ascii_case("system"))
+            {
                 pools.entry(member.pool).or_default().push(member.id);
             }
         }
         for (pool, nodes) in pools {
-            let message = format!("{} is an AKS system pool, which needs at least 1 node", self.pool_name(pool));
-            self.min_sizes.push(MinSize { nodes, min: 1, message, fix: None });
+            let message = format!(
+                "{} is an AKS system pool, which needs at least 1 node",
+                self.pool_name(pool)
+            );
+            self.min_sizes.push(MinSize {
+                nodes,
+                min: 1,
+                message,
+                fix: None,
+            });
         }
     }
 }
@@ -157,9 +251,17 @@ impl Cluster {
 /// Returns the minimum size of a group, without nodes. GKE has one group for each zone of a pool.
 fn listed_min_size(group: &AutoscalerGroup, pool: Option<&str>) -> MinSize {
     let (name, min) = (pool.unwrap_or(&group.name), group.min_size);
-    let zone = group.zone().map(|zone| format!(" in {zone}")).unwrap_or_default();
+    let zone = group
+        .zone()
+        .map(|zone| format!(" in {zone}"))
+        .unwrap_or_default();
     let message = format!("node group {name} has a minimum size of {min}{zone}");
-    MinSize { nodes: Vec::new(), min, message, fix: Some(format!("Lower the minimum size of node group {name}")) }
+    MinSize {
+        nodes: Vec::new(),
+        min,
+        message,
+        fix: Some(format!("Lower the minimum size of node group {name}")),
+    }
 }
 
 #[cfg(test)]

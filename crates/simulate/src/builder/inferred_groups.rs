@@ -16,7 +16,10 @@ impl Builder {
         if self.has_pools || options.group_label.is_some() {
             return;
         }
-        for source in sources.iter_mut().filter(|source| source.non_worker().is_none()) {
+        for source in sources
+            .iter_mut()
+            .filter(|source| source.non_worker().is_none())
+        {
             source.inferred_group = Some(group_name(&source.node));
         }
     }
@@ -26,7 +29,9 @@ impl Builder {
 pub(super) fn shows_pools(object: &objects::Object) -> bool {
     match object {
         objects::Object::NodePool(_) | objects::Object::NodeClaim(_) => true,
-        objects::Object::Node(node) => node::non_worker(node).is_none() && node.metadata.pool_name().is_some(),
+        objects::Object::Node(node) => {
+            node::non_worker(node).is_none() && node.metadata.pool_name().is_some()
+        }
         _ => false,
     }
 }
@@ -35,16 +40,28 @@ pub(super) fn shows_pools(object: &objects::Object) -> bool {
 fn group_name(node: &objects::Node) -> String {
     let types = [INSTANCE_TYPE, LEGACY_INSTANCE_TYPE].map(|key| node.metadata.label(key));
     // K3s and RKE2 use their own name as the type of every node.
-    if let Some(name) = types.into_iter().flatten().find(|name| !matches!(*name, "" | "k3s" | "rke2")) {
+    if let Some(name) = types
+        .into_iter()
+        .flatten()
+        .find(|name| !matches!(*name, "" | "k3s" | "rke2"))
+    {
         return name.to_owned();
     }
     let amount = |name: &str| {
-        let amount = node.status.capacity.get(name).or_else(|| node.status.allocatable.get(name))?;
+        let amount = node
+            .status
+            .capacity
+            .get(name)
+            .or_else(|| node.status.allocatable.get(name))?;
         u64::try_from(amount.milli()).ok()
     };
     match amount("cpu").zip(amount("memory")) {
         // The kernel reserves some memory, so equal machines report slightly different amounts.
-        Some((cpu, memory)) => format!("{}cpu-{}gi", cpu.div_ceil(1000), memory.div_ceil(1000 << 30)),
+        Some((cpu, memory)) => format!(
+            "{}cpu-{}gi",
+            cpu.div_ceil(1000),
+            memory.div_ceil(1000 << 30)
+        ),
         None => "workers".to_owned(),
     }
 }

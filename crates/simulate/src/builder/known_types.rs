@@ -14,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::{ARCHITECTURE, CAPACITY_TYPE, INSTANCE_TYPE, OS, ZONE};
 use belay_objects::sizes::{self, Size};
-use belay_objects::{InstanceType, Node, NodePool, Quantity, ReportedOffering, Requirement, Resources};
+use belay_objects::{
+    InstanceType, Node, NodePool, Quantity, ReportedOffering, Requirement, Resources,
+};
 
 use super::prices::{label_price, offerings};
 use super::source::NodeSource;
@@ -39,35 +41,63 @@ impl Builder {
         pools: &IdVec<PoolId, Pool>,
         purpose: Purpose,
     ) -> PriceInfo {
-        let reported_resources = (purpose == Purpose::Fit).then(|| ReportedResources::new(&self.types, sources));
-        let pools: Vec<&NodePool> = pools.iter().filter_map(|pool| pool.object.as_deref()).collect();
-        let live = types_from_nodes(sources.iter().filter(|source| source.has_node_object).map(|source| &source.node));
-        let mut info = PriceInfo { has_file: !self.types.is_empty(), ..PriceInfo::default() };
+        let reported_resources =
+            (purpose == Purpose::Fit).then(|| ReportedResources::new(&self.types, sources));
+        let pools: Vec<&NodePool> = pools
+            .iter()
+            .filter_map(|pool| pool.object.as_deref())
+            .collect();
+        let live = types_from_nodes(
+            sources
+                .iter()
+                .filter(|source| source.has_node_object)
+                .map(|source| &source.node),
+        );
+        let mut info = PriceInfo {
+            has_file: !self.types.is_empty(),
+            ..PriceInfo::default()
+        };
         let estimator = Estimator::new(&live, |name| {
-            let configured = self.types.iter().find(|one| one.name == name && has_size(&one.capacity));
+            let configured = self
+                .types
+                .iter()
+                .find(|one| one.name == name && has_size(&one.capacity));
             let reported = || reported_types::size(self.metrics.instance_types.get(name)?);
             configured.map(|one| one.capacity.clone()).or_else(reported)
         });
         if info.has_file {
-            self.types.retain_mut(|one| complete_configured(one, &live, &estimator));
+            self.types
+                .retain_mut(|one| complete_configured(one, &live, &estimator));
         } else {
-            let zones: BTreeSet<&str> = sources.iter().filter_map(|source| source.node.metadata.label(ZONE)).collect();
+            let zones: BTreeSet<&str> = sources
+                .iter()
+                .filter_map(|source| source.node.metadata.label(ZONE))
+                .collect();
             // Ignore metrics from another region.
-            self.metrics.instance_types.retain(|_, one| one.offerings.keys().any(|zone| zones.contains(&**zone)));
+            self.metrics
+                .instance_types
+                .retain(|_, one| one.offerings.keys().any(|zone| zones.contains(&**zone)));
             let mut types = reported_types::siblings(&live, &self.metrics);
             types.extend_from_slice(&live);
             reported_types::apply_offerings(&mut types, &self.metrics);
-            if self.pricing.estimates && self.metrics.instance_types.is_empty() && !pools.is_empty() {
+            if self.pricing.estimates && self.metrics.instance_types.is_empty() && !pools.is_empty()
+            {
                 info.listed_types = listed::offer(&mut types, sources, &pools);
             }
             self.types = types;
         }
-        for instance_type in self.types.iter_mut().filter(|one| one.allocatable.is_none()) {
+        for instance_type in self
+            .types
+            .iter_mut()
+            .filter(|one| one.allocatable.is_none())
+        {
             estimator.estimate(instance_type);
             info.estimated_types.insert(instance_type.name.clone());
         }
         if let Some(reported) = reported_resources {
-            self.types.iter_mut().for_each(|instance_type| reported.apply(instance_type));
+            self.types
+                .iter_mut()
+                .for_each(|instance_type| reported.apply(instance_type));
         }
         offerings::expand(&mut self.types, sources, &pools);
         self.complete_labels(&live, &pools, info.has_file);
@@ -75,11 +105,21 @@ impl Builder {
     }
 
     /// Gives each type the provider's labels that a pool or pod refers to. Other labels would slow down every simulation.
-    fn complete_labels(&mut self, live: &[InstanceType], pools: &[&NodePool], are_types_configured: bool) {
-        let pool_requirements = pools.iter().flat_map(|pool| &pool.spec.template.spec.requirements);
-        let referenced_strings = pool_requirements.map(|requirement| &*requirement.key).chain(self.names.texts());
-        let referenced_labels: BTreeSet<&str> =
-            referenced_strings.filter(|key| provider_labels::is_instance_type_label(key)).collect();
+    fn complete_labels(
+        &mut self,
+        live: &[InstanceType],
+        pools: &[&NodePool],
+        are_types_configured: bool,
+    ) {
+        let pool_requirements = pools
+            .iter()
+            .flat_map(|pool| &pool.spec.template.spec.requirements);
+        let referenced_strings = pool_requirements
+            .map(|requirement| &*requirement.key)
+            .chain(self.names.texts());
+        let referenced_labels: BTreeSet<&str> = referenced_strings
+            .filter(|key| provider_labels::is_instance_type_label(key))
+            .collect();
         for instance_type in &mut self.types {
             instance_type.requirements.retain(|requirement| {
                 !provider_labels::is_instance_type_label(&requirement.key)
@@ -90,13 +130,17 @@ impl Builder {
                 if instance_type.label(key).is_some() {
                     continue;
                 }
-                let value = live_type.and_then(|live_type| live_type.label(key)?.values.first().cloned());
                 let value =
-                    value.or_else(|| provider_labels::derive_value(key, &instance_type.name, &instance_type.capacity));
+                    live_type.and_then(|live_type| live_type.label(key)?.values.first().cloned());
+                let value = value.or_else(|| {
+                    provider_labels::derive_value(key, &instance_type.name, &instance_type.capacity)
+                });
                 // Without a configured list, a label that has no value here is recorded as absent from the type. A
                 // configured list cannot express most labels, so with one the label's value remains unknown.
                 if value.is_some() || !are_types_configured {
-                    instance_type.requirements.push(Requirement::one_of(key, value));
+                    instance_type
+                        .requirements
+                        .push(Requirement::one_of(key, value));
                 }
             }
         }
@@ -111,12 +155,23 @@ fn has_size(resources: &Resources) -> bool {
 /// if it has to be estimated.
 ///
 /// Returns `false` if the type's size is unknown, so that it cannot be launched.
-fn complete_configured(instance_type: &mut InstanceType, live: &[InstanceType], estimator: &Estimator) -> bool {
+fn complete_configured(
+    instance_type: &mut InstanceType,
+    live: &[InstanceType],
+    estimator: &Estimator,
+) -> bool {
     let live = live.iter().find(|other| other.name == instance_type.name);
     let size = Size::from_name(&instance_type.name);
     if instance_type.label(ARCHITECTURE).is_none() {
-        let from_name = || Some(Requirement::one_of(ARCHITECTURE, [sizes::architecture(&instance_type.name)?]));
-        let architecture = live.and_then(|live| live.label(ARCHITECTURE).cloned()).or_else(from_name);
+        let from_name = || {
+            Some(Requirement::one_of(
+                ARCHITECTURE,
+                [sizes::architecture(&instance_type.name)?],
+            ))
+        };
+        let architecture = live
+            .and_then(|live| live.label(ARCHITECTURE).cloned())
+            .or_else(from_name);
         instance_type.requirements.extend(architecture);
     }
     let is_sized_by_file = has_size(&instance_type.capacity);
@@ -124,17 +179,29 @@ fn complete_configured(instance_type: &mut InstanceType, live: &[InstanceType], 
     let is_from_table = !instance_type.capacity.contains_key("pods");
     if is_from_table || !is_sized_by_file {
         let from_nodes = live.map(|live| live.capacity.clone()).unwrap_or_default();
-        for (resource, amount) in size.map(Size::resources).unwrap_or_default().into_iter().chain(from_nodes) {
+        for (resource, amount) in size
+            .map(Size::resources)
+            .unwrap_or_default()
+            .into_iter()
+            .chain(from_nodes)
+        {
             instance_type.capacity.entry(resource).or_insert(amount);
         }
     }
-    let live_allocatable = live.and_then(|live| live.allocatable.clone()).filter(|amounts| !amounts.is_empty());
+    let live_allocatable = live
+        .and_then(|live| live.allocatable.clone())
+        .filter(|amounts| !amounts.is_empty());
     instance_type.allocatable = live_allocatable.or_else(|| instance_type.allocatable.take());
     let has_known_size = has_size(&instance_type.capacity);
-    if instance_type.allocatable.is_none() && (!has_known_size || (is_sized_by_file && estimator.is_kwok())) {
+    if instance_type.allocatable.is_none()
+        && (!has_known_size || (is_sized_by_file && estimator.is_kwok()))
+    {
         allocatable::set_like_kwok(instance_type);
     }
-    instance_type.allocatable.as_ref().is_none_or(|amounts| amounts.contains_key("cpu"))
+    instance_type
+        .allocatable
+        .as_ref()
+        .is_none_or(|amounts| amounts.contains_key("cpu"))
         || !instance_type.resource_slices.is_empty()
 }
 
@@ -146,7 +213,10 @@ fn types_from_nodes<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<InstanceTy
             types.entry(name).or_default().push(node);
         }
     }
-    types.into_iter().map(|(name, nodes)| type_from_nodes(name, &nodes)).collect()
+    types
+        .into_iter()
+        .map(|(name, nodes)| type_from_nodes(name, &nodes))
+        .collect()
 }
 
 fn type_from_nodes(name: &str, nodes: &[&Node]) -> InstanceType {
@@ -159,23 +229,46 @@ fn type_from_nodes(name: &str, nodes: &[&Node]) -> InstanceType {
         }
     }
     // Initialized Karpenter nodes are the best reference for a new node.
-    let initialized: Vec<&Node> =
-        nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
-    let reference_nodes = if initialized.is_empty() { nodes } else { &initialized };
+    let initialized: Vec<&Node> = nodes
+        .iter()
+        .copied()
+        .filter(|node| super::node::is_initialized(node, true))
+        .collect();
+    let reference_nodes = if initialized.is_empty() {
+        nodes
+    } else {
+        &initialized
+    };
     let mut labels = BTreeMap::from([(INSTANCE_TYPE, BTreeSet::from([name]))]);
-    for (key, value) in reference_nodes.iter().flat_map(|node| &node.metadata.labels) {
+    for (key, value) in reference_nodes
+        .iter()
+        .flat_map(|node| &node.metadata.labels)
+    {
         if INSTANCE_TYPE_LABELS.contains(&&**key) || provider_labels::is_instance_type_label(key) {
             labels.entry(key).or_default().insert(value);
         }
     }
     let mut instance_type = InstanceType {
         name: name.to_owned(),
-        requirements: labels.into_iter().map(|(key, values)| Requirement::one_of(key, values)).collect(),
+        requirements: labels
+            .into_iter()
+            .map(|(key, values)| Requirement::one_of(key, values))
+            .collect(),
         capacity: min_resources(reference_nodes.iter().map(|node| &node.status.capacity)),
-        allocatable: Some(min_resources(reference_nodes.iter().map(|node| &node.status.allocatable))),
+        allocatable: Some(min_resources(
+            reference_nodes.iter().map(|node| &node.status.allocatable),
+        )),
         ..InstanceType::default()
     };
-    let offerings = offers.into_iter().map(|(place, price)| (place, ReportedOffering { price, available: true }));
+    let offerings = offers.into_iter().map(|(place, price)| {
+        (
+            place,
+            ReportedOffering {
+                price,
+                available: true,
+            },
+        )
+    });
     instance_type.set_offerings(&offerings.collect::<Vec<_>>());
     instance_type
 }
@@ -185,7 +278,11 @@ fn min_resources<'a>(mut all: impl Iterator<Item = &'a Resources>) -> Resources 
     let mut minimums = all.next().cloned().unwrap_or_default();
     for other in all {
         for (name, amount) in &mut minimums {
-            *amount = other.get(name).copied().unwrap_or(Quantity::ZERO).min(*amount);
+            *amount = other
+                .get(name)
+                .copied()
+                .unwrap_or(Quantity::ZERO)
+                .min(*amount);
         }
     }
     minimums

@@ -2,7 +2,9 @@
 
 use belay_core::labels::{AKS_PRIORITY, KARPENTER_INITIALIZED, KARPENTER_REGISTERED};
 use belay_core::node_group::NonWorker;
-use belay_core::taints::{CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED, NOT_READY, UNREACHABLE, UNSCHEDULABLE};
+use belay_core::taints::{
+    CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED, NOT_READY, UNREACHABLE, UNSCHEDULABLE,
+};
 use belay_objects as objects;
 use belay_objects::{Condition, NodeClaim};
 use jiff::Timestamp;
@@ -11,7 +13,12 @@ use crate::model::Taint;
 use crate::names::Names;
 
 /// Taints that a node only has during startup (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
-const EPHEMERAL_TAINTS: [&str; 4] = [NOT_READY, UNREACHABLE, CLOUD_UNINITIALIZED, KARPENTER_UNREGISTERED];
+const EPHEMERAL_TAINTS: [&str; 4] = [
+    NOT_READY,
+    UNREACHABLE,
+    CLOUD_UNINITIALIZED,
+    KARPENTER_UNREGISTERED,
+];
 
 /// The key prefix of further startup taints.
 const EPHEMERAL_TAINT_PREFIX: &str = "readiness.k8s.io/";
@@ -23,7 +30,10 @@ pub(super) fn is_initialized(node: &objects::Node, is_managed: bool) -> bool {
 
 /// Classifies a node that is not a worker.
 pub(super) fn non_worker(node: &objects::Node) -> Option<NonWorker> {
-    NonWorker::classify(|key| node.metadata.label(key), |key| node.spec.taints.iter().any(|taint| taint.key == key))
+    NonWorker::classify(
+        |key| node.metadata.label(key),
+        |key| node.spec.taints.iter().any(|taint| taint.key == key),
+    )
 }
 
 /// Returns the taints that apply to new pods. Startup taints are ignored until a Karpenter node is initialized
@@ -41,11 +51,19 @@ pub(super) fn taints(
     };
     let applies = |taint: &&objects::Taint| {
         let startup = claim.map_or(&[][..], |claim| &claim.spec.startup_taints);
-        let is_startup = startup.iter().any(|other| other.key == taint.key && other.effect == taint.effect);
+        let is_startup = startup
+            .iter()
+            .any(|other| other.key == taint.key && other.effect == taint.effect);
         is_initialized
-            || !(is_startup || EPHEMERAL_TAINTS.contains(&&*taint.key) || taint.key.starts_with(EPHEMERAL_TAINT_PREFIX))
+            || !(is_startup
+                || EPHEMERAL_TAINTS.contains(&&*taint.key)
+                || taint.key.starts_with(EPHEMERAL_TAINT_PREFIX))
     };
-    let mut taints: Vec<Taint> = taints.iter().filter(applies).map(|taint| Taint::from_object(names, taint)).collect();
+    let mut taints: Vec<Taint> = taints
+        .iter()
+        .filter(applies)
+        .map(|taint| Taint::from_object(names, taint))
+        .collect();
     let cordon = Taint::new(names, UNSCHEDULABLE, "", "NoSchedule");
     if node.spec.unschedulable && !taints.contains(&cordon) {
         taints.push(cordon);
@@ -57,7 +75,10 @@ pub(super) fn taints(
 /// (`pkg/utils/disruption/disruption.go`, `IsUnderConsolidateAfter`).
 pub(super) fn settled_since(claim: &NodeClaim) -> Option<Timestamp> {
     let initialized = Condition::find_true(&claim.status.conditions, "Initialized")?;
-    claim.status.last_pod_event_time.or(initialized.last_transition_time)
+    claim
+        .status
+        .last_pod_event_time
+        .or(initialized.last_transition_time)
 }
 
 /// Derives a node's capacity type from EKS, GKE and AKS labels. Returns `None` for Karpenter nodes, which have
@@ -70,6 +91,8 @@ pub(super) fn capacity_type(meta: &objects::Meta) -> Option<&'static str> {
         (AKS_PRIORITY, "spot"),
     ];
     let is_karpenter_node = meta.label(belay_core::node_pool::KARPENTER).is_some();
-    let is_spot = SPOT.iter().any(|(key, value)| meta.label(key) == Some(value));
+    let is_spot = SPOT
+        .iter()
+        .any(|(key, value)| meta.label(key) == Some(value));
     (!is_karpenter_node).then_some(if is_spot { "spot" } else { "on-demand" })
 }

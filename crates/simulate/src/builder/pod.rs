@@ -87,11 +87,21 @@ impl PodEntry {
         if eviction.phase.is_finished() && !eviction.needs_another_node() {
             return None;
         }
-        let owner = meta.owner_references.iter().find(|owner| owner.kind == "DaemonSet");
-        let condition = |type_: &str| status.conditions.iter().find(|condition| condition.type_ == type_);
-        let is_unschedulable = condition("PodScheduled").is_some_and(|condition| condition.reason == "Unschedulable");
+        let owner = meta
+            .owner_references
+            .iter()
+            .find(|owner| owner.kind == "DaemonSet");
+        let condition = |type_: &str| {
+            status
+                .conditions
+                .iter()
+                .find(|condition| condition.type_ == type_)
+        };
+        let is_unschedulable =
+            condition("PodScheduled").is_some_and(|condition| condition.reason == "Unschedulable");
         let is_bound = !spec.node_name.is_empty();
-        let needs_no_new_node = eviction.controller.belongs_to_node() || !status.nominated_node_name.is_empty();
+        let needs_no_new_node =
+            eviction.controller.belongs_to_node() || !status.nominated_node_name.is_empty();
         let mut intern = |text: &str| names.intern_nonempty(text);
         Some(Self {
             namespace: intern(&meta.namespace),
@@ -101,8 +111,12 @@ impl PodEntry {
             scheduler_name: intern(spec.other_scheduler()),
             nominated_node: intern(&status.nominated_node_name),
             owner: owner.map_or(Name::NONE, |owner| intern(&owner.name)),
-            workload: meta.workload().map_or(Name::NONE, |workload| intern(workload.name)),
-            do_not_disrupt: meta.annotation(DO_NOT_DISRUPT).map_or(Name::NONE, &mut intern),
+            workload: meta
+                .workload()
+                .map_or(Name::NONE, |workload| intern(workload.name)),
+            do_not_disrupt: meta
+                .annotation(DO_NOT_DISRUPT)
+                .map_or(Name::NONE, &mut intern),
             shape,
             template: None,
             created: meta.creation_timestamp,
@@ -112,27 +126,41 @@ impl PodEntry {
             cost: eviction_cost(meta, spec.priority),
             priority: spec.priority,
             may_preempt: spec.may_preempt(),
-            gate: spec.scheduling_gates.first().map_or(Name::NONE, |gate| names.intern(&gate.name)),
+            gate: spec
+                .scheduling_gates
+                .first()
+                .map_or(Name::NONE, |gate| names.intern(&gate.name)),
             fit_target: FitTarget::No,
             target: None,
             only_on: None,
             drain: drain_facts(names, pod),
             claim_names: ClaimName::all(names, pod),
-            claims: volume_claim_names(meta, spec).map(|name| names.intern(&name)).collect(),
+            claims: volume_claim_names(meta, spec)
+                .map(|name| names.intern(&name))
+                .collect(),
             is_gone: false,
         })
     }
 }
 
 /// Returns the names of a pod's PersistentVolumeClaims.
-pub(super) fn volume_claim_names(meta: &objects::Meta, spec: &objects::PodSpec) -> impl Iterator<Item = String> {
-    spec.volumes.iter().filter_map(move |volume| volume.claim_name(meta))
+pub(super) fn volume_claim_names(
+    meta: &objects::Meta,
+    spec: &objects::PodSpec,
+) -> impl Iterator<Item = String> {
+    spec.volumes
+        .iter()
+        .filter_map(move |volume| volume.claim_name(meta))
 }
 
 fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {
     let cost_annotations = [DISRUPTION_COST, DELETION_COST];
     let annotated_text = cost_annotations.iter().find_map(|key| meta.annotation(key));
-    let annotated_cost = annotated_text.and_then(|cost| cost.parse::<i32>().ok()).unwrap_or(0);
-    let cost = 1.0 + f64::from(annotated_cost) / f64::from(1 << 27) + f64::from(priority) / f64::from(1 << 25);
+    let annotated_cost = annotated_text
+        .and_then(|cost| cost.parse::<i32>().ok())
+        .unwrap_or(0);
+    let cost = 1.0
+        + f64::from(annotated_cost) / f64::from(1 << 27)
+        + f64::from(priority) / f64::from(1 << 25);
     cost.clamp(-10.0, 10.0)
 }

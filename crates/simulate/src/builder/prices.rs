@@ -20,7 +20,11 @@ const PRICE: &str = "eks-node-viewer/instance-price";
 const RATES: [f64; 3] = [0.031_611, 0.004_237, 0.95];
 
 /// The size that is assumed for a node that reports no resources and has no known type.
-const DEFAULT_SIZE: Size = Size { cpus: 2, gibibytes: 8.0, gpus: 0 };
+const DEFAULT_SIZE: Size = Size {
+    cpus: 2,
+    gibibytes: 8.0,
+    gpus: 0,
+};
 
 /// The builder's settings for prices.
 #[derive(Clone, Debug, Default)]
@@ -42,18 +46,27 @@ impl<'a> PriceKey<'a> {
         Self {
             instance_type: prices::instance_type(|key| meta.label(key)),
             location: Location::from_labels(|key| meta.label(key)),
-            capacity_type: meta.label(CAPACITY_TYPE).or_else(|| node::capacity_type(meta)).unwrap_or(ON_DEMAND),
+            capacity_type: meta
+                .label(CAPACITY_TYPE)
+                .or_else(|| node::capacity_type(meta))
+                .unwrap_or(ON_DEMAND),
         }
     }
 
     /// Returns the on-demand list price of the node's type.
     pub(super) fn list_price(&self) -> Option<f64> {
-        list::TYPES.get(self.instance_type?).map(|listed| listed.price)
+        list::TYPES
+            .get(self.instance_type?)
+            .map(|listed| listed.price)
     }
 
     /// Converts an on-demand price to the node's capacity type.
     fn discounted(&self, on_demand: f64) -> f64 {
-        round(if self.capacity_type == SPOT { on_demand * SPOT_SHARE } else { on_demand })
+        round(if self.capacity_type == SPOT {
+            on_demand * SPOT_SHARE
+        } else {
+            on_demand
+        })
     }
 }
 
@@ -66,7 +79,9 @@ impl Builder {
     /// Returns the hourly price of each node. Call this before `complete_types`.
     pub(super) fn node_prices(&self, sources: &[NodeSource]) -> Vec<Option<(f64, PriceSource)>> {
         let mut configured: HashMap<&str, Vec<&InstanceType>> = HashMap::new();
-        self.types.iter().for_each(|one| configured.entry(&one.name).or_default().push(one));
+        self.types
+            .iter()
+            .for_each(|one| configured.entry(&one.name).or_default().push(one));
         let from_file = |key: &PriceKey<'_>, capacity_type: &str| {
             let mut types = configured.get(key.instance_type?)?.iter();
             types.find_map(|one| offerings::price(&one.offerings, key.location, capacity_type))
@@ -84,7 +99,8 @@ impl Builder {
                 return known;
             }
             let on_demand = from_file(&key, ON_DEMAND).map(|price| (price, PriceSource::Estimate));
-            let (price, origin) = on_demand.or_else(|| Some((key.list_price()?, PriceSource::ListPrice)))?;
+            let (price, origin) =
+                on_demand.or_else(|| Some((key.list_price()?, PriceSource::ListPrice)))?;
             Some((key.discounted(price), origin))
         };
         let mut prices: Vec<_> = sources.iter().map(price).collect();
@@ -95,47 +111,95 @@ impl Builder {
     }
 
     fn reported_price(&self, key: &PriceKey<'_>) -> Option<f64> {
-        let zones = &self.metrics.instance_types.get(key.instance_type?)?.offerings;
+        let zones = &self
+            .metrics
+            .instance_types
+            .get(key.instance_type?)?
+            .offerings;
         zones.get(key.location.zone?)?.get(key.capacity_type)?.price
     }
 }
 
 /// Returns the node's hourly price from its label.
 pub(super) fn label_price(meta: &Meta) -> Option<f64> {
-    meta.label(PRICE)?.parse().ok().filter(|price: &f64| price.is_finite() && *price >= 0.0)
+    meta.label(PRICE)?
+        .parse()
+        .ok()
+        .filter(|price: &f64| price.is_finite() && *price >= 0.0)
 }
 
 /// Estimates the missing prices. The estimates are scaled to the other on-demand nodes' prices, so that they are comparable.
 fn estimate_remaining(sources: &[NodeSource], prices: &mut [Option<(f64, PriceSource)>]) {
-    let on_demand = sources.iter().zip(&*prices).filter(|(source, _)| PriceKey::new(source).capacity_type == ON_DEMAND);
+    let on_demand = sources
+        .iter()
+        .zip(&*prices)
+        .filter(|(source, _)| PriceKey::new(source).capacity_type == ON_DEMAND);
     let ratios = on_demand.filter_map(|(source, price)| Some(price.as_ref()?.0 / estimate(source)));
     let mut ratios: Vec<f64> = ratios.filter(|ratio| ratio.is_normal()).collect();
     ratios.sort_by(f64::total_cmp);
     // The lower median, because an estimate that is too high would make a replacement look cheaper.
-    let scale = ratios.get(ratios.len().saturating_sub(1) / 2).copied().unwrap_or(1.0);
-    for (source, price) in sources.iter().zip(prices).filter(|(_, price)| price.is_none()) {
-        *price = Some((PriceKey::new(source).discounted(estimate(source) * scale), PriceSource::Estimate));
+    let scale = ratios
+        .get(ratios.len().saturating_sub(1) / 2)
+        .copied()
+        .unwrap_or(1.0);
+    for (source, price) in sources
+        .iter()
+        .zip(prices)
+        .filter(|(_, price)| price.is_none())
+    {
+        *price = Some((
+            PriceKey::new(source).discounted(estimate(source) * scale),
+            PriceSource::Estimate,
+        ));
     }
 }
 
 /// Estimates a node's on-demand price from its CPU, memory and GPUs.
 pub(super) fn estimate(source: &NodeSource) -> f64 {
     let (meta, status) = (&source.node.metadata, source.status());
-    let resources = if status.capacity.is_empty() { &status.allocatable } else { &status.capacity };
+    let resources = if status.capacity.is_empty() {
+        &status.allocatable
+    } else {
+        &status.capacity
+    };
     // Rounding up gives the same estimate to nodes of one type, whose memory differs slightly.
-    let cpus = resources.get("cpu").map(|cpu| (cpu.milli() as f64 / 1000.0).ceil());
-    let gibibytes = resources.get("memory").map(|memory| (memory.units() as f64 / f64::from(1 << 30)).ceil());
-    let advertised = PriceKey::new(source).instance_type.and_then(Size::from_name);
+    let cpus = resources
+        .get("cpu")
+        .map(|cpu| (cpu.milli() as f64 / 1000.0).ceil());
+    let gibibytes = resources
+        .get("memory")
+        .map(|memory| (memory.units() as f64 / f64::from(1 << 30)).ceil());
+    let advertised = PriceKey::new(source)
+        .instance_type
+        .and_then(Size::from_name);
     let size = advertised.unwrap_or(DEFAULT_SIZE);
-    let (cpus, gibibytes) = (cpus.filter(|_| advertised.is_none()), gibibytes.filter(|_| advertised.is_none()));
+    let (cpus, gibibytes) = (
+        cpus.filter(|_| advertised.is_none()),
+        gibibytes.filter(|_| advertised.is_none()),
+    );
     // With time slicing, the resource counts each GPU several times, but the label does not.
-    let gpus = meta.label("nvidia.com/gpu.count").and_then(|count| count.parse().ok()).unwrap_or_else(|| {
-        let counts = resources.iter().filter(|(name, _)| name.ends_with("/gpu")).map(|(_, count)| count.units());
-        u32::try_from(counts.max().unwrap_or_default()).unwrap_or_default()
-    });
-    let amounts =
-        [cpus.unwrap_or(f64::from(size.cpus)), gibibytes.unwrap_or(size.gibibytes), f64::from(gpus.max(size.gpus))];
-    round(amounts.iter().zip(RATES).map(|(amount, rate)| amount.max(0.0) * rate).sum())
+    let gpus = meta
+        .label("nvidia.com/gpu.count")
+        .and_then(|count| count.parse().ok())
+        .unwrap_or_else(|| {
+            let counts = resources
+                .iter()
+                .filter(|(name, _)| name.ends_with("/gpu"))
+                .map(|(_, count)| count.units());
+            u32::try_from(counts.max().unwrap_or_default()).unwrap_or_default()
+        });
+    let amounts = [
+        cpus.unwrap_or(f64::from(size.cpus)),
+        gibibytes.unwrap_or(size.gibibytes),
+        f64::from(gpus.max(size.gpus)),
+    ];
+    round(
+        amounts
+            .iter()
+            .zip(RATES)
+            .map(|(amount, rate)| amount.max(0.0) * rate)
+            .sum(),
+    )
 }
 
 /// Rounds to the precision of the list prices, so that a floating-point error never makes an equal price look lower.

@@ -29,7 +29,10 @@ pub(super) struct FixedPrices {
 
 impl FixedPrices {
     pub(super) fn of(&self, sources: &[NodeSource]) -> Vec<Option<(f64, PriceSource)>> {
-        sources.iter().map(|source| self.by_node.get(&source.node.metadata.name).copied()).collect()
+        sources
+            .iter()
+            .map(|source| self.by_node.get(&source.node.metadata.name).copied())
+            .collect()
     }
 }
 
@@ -69,12 +72,26 @@ impl Projection {
     pub fn new(mut builder: Builder, now: Timestamp, options: Options) -> (Self, Cluster) {
         builder.review_replacements();
         let (cluster, input) = builder.clone().finish_for(Purpose::Plan, now, options);
-        let priced = cluster.nodes.iter().filter_map(|node| Some((node.name, node.price.zip(node.price_source)?)));
-        let by_node = priced.map(|(name, price)| (cluster.text(name).to_owned(), price)).collect();
-        builder.fixed_prices = Some(FixedPrices { by_node, info: cluster.price_info.clone() });
+        let priced = cluster
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.name, node.price.zip(node.price_source)?)));
+        let by_node = priced
+            .map(|(name, price)| (cluster.text(name).to_owned(), price))
+            .collect();
+        builder.fixed_prices = Some(FixedPrices {
+            by_node,
+            info: cluster.price_info.clone(),
+        });
         builder.types = input.types;
         builder.dedicated = Some(cluster.dedicated.clone());
-        (Self { builder, with_unknown_devices: HashSet::new() }, cluster)
+        (
+            Self {
+                builder,
+                with_unknown_devices: HashSet::new(),
+            },
+            cluster,
+        )
     }
 
     /// Returns a model of the objects after the changes so far.
@@ -103,7 +120,9 @@ impl Projection {
         builder.names.clone_from(&cluster.names);
         builder.resources.clone_from(&cluster.resources);
         for shape in &cluster.shapes[builder.shapes.len()..] {
-            builder.shape_indexes.insert(Arc::clone(shape), builder.shapes.len() as u32);
+            builder
+                .shape_indexes
+                .insert(Arc::clone(shape), builder.shapes.len() as u32);
             builder.shapes.push(Arc::clone(shape));
         }
         for launch in &changes.launched {
@@ -136,9 +155,12 @@ impl Projection {
 impl Builder {
     /// Removes nodes with their NodeClaims and their remaining pods.
     fn remove_nodes(&mut self, cluster: &Cluster, nodes: &[NodeId]) {
-        let removed = nodes.iter().filter_map(|node| self.nodes.remove(cluster.node_name(*node)));
+        let removed = nodes
+            .iter()
+            .filter_map(|node| self.nodes.remove(cluster.node_name(*node)));
         let provider_ids: HashSet<String> = removed.map(|node| node.spec.provider_id).collect();
-        self.claims.retain(|_, claim| !provider_ids.contains(&claim.status.provider_id));
+        self.claims
+            .retain(|_, claim| !provider_ids.contains(&claim.status.provider_id));
         let names: HashSet<Name> = nodes.iter().map(|node| cluster.nodes[*node].name).collect();
         for pod in self.pods.iter_mut().filter(|pod| names.contains(&pod.node)) {
             Arc::make_mut(pod).is_gone = true;
@@ -147,41 +169,89 @@ impl Builder {
 
     /// Adds an initialized Karpenter node with its NodeClaim and its DaemonSet pods.
     fn launch(&mut self, cluster: &Cluster, launch: &Launch) {
-        let (name, instance_type) = (&launch.name, &cluster.offers.types[launch.instance_type as usize]);
+        let (name, instance_type) = (
+            &launch.name,
+            &cluster.offers.types[launch.instance_type as usize],
+        );
         let resources = |amounts: &[i64]| -> Resources {
-            let named = cluster.resources.iter().zip(amounts).filter(|(_, amount)| **amount > 0);
-            named.map(|(name, amount)| (cluster.text(*name).to_owned(), Quantity::from_milli(*amount))).collect()
+            let named = cluster
+                .resources
+                .iter()
+                .zip(amounts)
+                .filter(|(_, amount)| **amount > 0);
+            named
+                .map(|(name, amount)| {
+                    (
+                        cluster.text(*name).to_owned(),
+                        Quantity::from_milli(*amount),
+                    )
+                })
+                .collect()
         };
-        let is_true = |type_: &str| Condition { type_: type_.into(), status: "True".into(), ..Condition::default() };
+        let is_true = |type_: &str| Condition {
+            type_: type_.into(),
+            status: "True".into(),
+            ..Condition::default()
+        };
         let mut labels = launch.labels.clone();
-        let lifecycle = [(HOSTNAME, &**name), (KARPENTER_REGISTERED, "true"), (KARPENTER_INITIALIZED, "true")];
+        let lifecycle = [
+            (HOSTNAME, &**name),
+            (KARPENTER_REGISTERED, "true"),
+            (KARPENTER_INITIALIZED, "true"),
+        ];
         labels.extend(lifecycle.map(|(key, value)| (key.to_owned(), value.to_owned())));
         dependent_labels::add_to(cluster, &mut labels);
         let pool = cluster.pools[launch.pool].object.as_ref();
-        let mut node =
-            objects::Node { metadata: Meta { name: name.clone(), labels, ..Meta::default() }, ..Default::default() };
+        let mut node = objects::Node {
+            metadata: Meta {
+                name: name.clone(),
+                labels,
+                ..Meta::default()
+            },
+            ..Default::default()
+        };
         node.spec.provider_id.clone_from(name);
-        node.spec.taints = pool.map(|pool| pool.spec.template.spec.taints.clone()).unwrap_or_default();
+        node.spec.taints = pool
+            .map(|pool| pool.spec.template.spec.taints.clone())
+            .unwrap_or_default();
         node.status.capacity = resources(&instance_type.capacity);
         node.status.allocatable = resources(&instance_type.allocatable);
         node.status.conditions = vec![is_true("Ready")];
         // As in the simulation, a new node is assumed to declare every feature.
-        node.status.declared_features = cluster.declared_features.keys().copied().map(str::to_owned).collect();
-        let mut claim = NodeClaim { metadata: node.metadata.clone(), ..NodeClaim::default() };
+        node.status.declared_features = cluster
+            .declared_features
+            .keys()
+            .copied()
+            .map(str::to_owned)
+            .collect();
+        let mut claim = NodeClaim {
+            metadata: node.metadata.clone(),
+            ..NodeClaim::default()
+        };
         claim.status.provider_id.clone_from(name);
         self.nodes.insert(name.clone(), node);
         self.claims.insert(name.clone(), claim);
-        if let Some(limits) = self.storage.csi_nodes.get(cluster.node_name(launch.replaces)).cloned() {
+        if let Some(limits) = self
+            .storage
+            .csi_nodes
+            .get(cluster.node_name(launch.replaces))
+            .cloned()
+        {
             self.storage.csi_nodes.insert(name.clone(), limits);
         }
         if let Some(prices) = &mut self.fixed_prices {
-            let source = cluster.nodes[launch.replaces].price_source.unwrap_or(PriceSource::Estimate);
+            let source = cluster.nodes[launch.replaces]
+                .price_source
+                .unwrap_or(PriceSource::Estimate);
             prices.by_node.insert(name.clone(), (launch.price, source));
         }
         let node = self.names.intern(name);
         for daemon in &launch.daemons {
-            let pod = self.names.intern(&format!("{}-{name}", cluster.text(daemon.name)));
-            let entry = PodEntry::pending(daemon.namespace, pod, daemon.shape, Controller::DaemonSet);
+            let pod = self
+                .names
+                .intern(&format!("{}-{name}", cluster.text(daemon.name)));
+            let entry =
+                PodEntry::pending(daemon.namespace, pod, daemon.shape, Controller::DaemonSet);
             self.pods.push(Arc::new(PodEntry {
                 node,
                 owner: daemon.name,

@@ -12,17 +12,34 @@ use crate::names::Name;
 impl Builder {
     /// Adds a copy of a pod that has no node.
     pub fn add_replica(&mut self, namespace: &str, pod: &str, copy: &str) {
-        let Some(index) = self.pod_index(namespace, pod) else { return };
-        let entry = PodEntry { name: self.names.intern(copy), ..recreated(&self.pods[index]) };
-        self.pod_indexes.insert((entry.namespace, entry.name), self.pods.len());
+        let Some(index) = self.pod_index(namespace, pod) else {
+            return;
+        };
+        let entry = PodEntry {
+            name: self.names.intern(copy),
+            ..recreated(&self.pods[index])
+        };
+        self.pod_indexes
+            .insert((entry.namespace, entry.name), self.pods.len());
         self.pods.push(Arc::new(entry));
     }
 
     /// Replaces a pod with one that has another constraint, and no node.
-    pub fn recreate_with_spread(&mut self, namespace: &str, pod: &str, constraint: &SpreadConstraint) {
-        let Some(index) = self.pod_index(namespace, pod) else { return };
-        let shape = self.shapes[self.pods[index].shape as usize].with_spread(&mut self.names, constraint);
-        self.pods[index] = Arc::new(PodEntry { shape: self.intern(shape), ..recreated(&self.pods[index]) });
+    pub fn recreate_with_spread(
+        &mut self,
+        namespace: &str,
+        pod: &str,
+        constraint: &SpreadConstraint,
+    ) {
+        let Some(index) = self.pod_index(namespace, pod) else {
+            return;
+        };
+        let shape =
+            self.shapes[self.pods[index].shape as usize].with_spread(&mut self.names, constraint);
+        self.pods[index] = Arc::new(PodEntry {
+            shape: self.intern(shape),
+            ..recreated(&self.pods[index])
+        });
     }
 
     pub fn bind_pod(&mut self, namespace: &str, pod: &str, node: &str) {

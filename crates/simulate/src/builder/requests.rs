@@ -7,7 +7,12 @@ use belay_objects::{Container, ContainerResources, Pod, PodSpec, Quantity, Resou
 /// Returns a pod's effective requests. During a resize, this is the maximum of the desired, allocated and actual values.
 pub(crate) fn for_pod(pod: &Pod) -> Resources {
     let status = &pod.status;
-    let statuses = || status.container_statuses.iter().chain(&status.init_container_statuses);
+    let statuses = || {
+        status
+            .container_statuses
+            .iter()
+            .chain(&status.init_container_statuses)
+    };
     let spec = aggregate_containers(&pod.spec, |container| Some(&container.resources.requests));
     if statuses().all(|one| one.allocated_resources.is_none() && one.resources.is_none()) {
         return with_resized_pod_level(spec, pod);
@@ -16,28 +21,53 @@ pub(crate) fn for_pod(pod: &Pod) -> Resources {
     let amounts = |container: &Container| {
         let container_status = statuses().find(|one| one.name == container.name);
         let allocated_requests = container_status.and_then(|one| one.allocated_resources.as_ref());
-        let actual_requests = container_status.and_then(|one| one.resources.as_ref()).map(|one| &one.requests);
+        let actual_requests = container_status
+            .and_then(|one| one.resources.as_ref())
+            .map(|one| &one.requests);
         (allocated_requests, actual_requests)
     };
-    let desired = |container: &Container| (!is_infeasible).then(|| container.resources.requests.clone());
-    let allocated = |container: &Container| amounts(container).0.cloned().or_else(|| desired(container));
-    let actual = |container: &Container| amounts(container).1.cloned().or_else(|| allocated(container));
-    let mut max_requests = if is_infeasible { Resources::new() } else { spec };
-    raise_to(&mut max_requests, &aggregate_containers(&pod.spec, allocated));
+    let desired =
+        |container: &Container| (!is_infeasible).then(|| container.resources.requests.clone());
+    let allocated =
+        |container: &Container| amounts(container).0.cloned().or_else(|| desired(container));
+    let actual = |container: &Container| {
+        amounts(container)
+            .1
+            .cloned()
+            .or_else(|| allocated(container))
+    };
+    let mut max_requests = if is_infeasible {
+        Resources::new()
+    } else {
+        spec
+    };
+    raise_to(
+        &mut max_requests,
+        &aggregate_containers(&pod.spec, allocated),
+    );
     raise_to(&mut max_requests, &aggregate_containers(&pod.spec, actual));
     with_resized_pod_level(max_requests, pod)
 }
 
 /// Returns whether the kubelet will never apply the desired requests.
 fn is_resize_infeasible(pod: &Pod) -> bool {
-    let resize = pod.status.conditions.iter().find(|condition| condition.type_ == "PodResizePending");
+    let resize = pod
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == "PodResizePending");
     resize.is_some_and(|condition| condition.reason == "Infeasible")
 }
 
 /// Like [`with_pod_level`], for a pod whose pod-level requests may be in the middle of a resize.
 fn with_resized_pod_level(mut requests: Resources, pod: &Pod) -> Resources {
     let desired = &pod.spec.resources.requests;
-    let Some(actual) = pod.status.resources.as_ref().filter(|_| desired.keys().any(|name| is_pod_level(name))) else {
+    let Some(actual) = pod
+        .status
+        .resources
+        .as_ref()
+        .filter(|_| desired.keys().any(|name| is_pod_level(name)))
+    else {
         return with_pod_level(requests, &pod.spec);
     };
     let mut pod_level = pod.status.allocated_resources.clone().unwrap_or_default();
@@ -52,13 +82,19 @@ fn with_resized_pod_level(mut requests: Resources, pod: &Pod) -> Resources {
 
 /// Returns the effective requests of a new pod, given its spec after admission.
 pub(crate) fn for_spec(spec: &PodSpec) -> Resources {
-    with_pod_level(aggregate_containers(spec, |container| Some(&container.resources.requests)), spec)
+    with_pod_level(
+        aggregate_containers(spec, |container| Some(&container.resources.requests)),
+        spec,
+    )
 }
 
 /// Returns the effective limits of a new pod (`PodLimits`). Overhead is only added to the limits that are set.
 pub(super) fn limits_for_spec(spec: &PodSpec) -> Resources {
     let mut limits = pod_totals(spec).limits;
-    for (name, limit) in limits.iter_mut().filter(|(_, limit)| **limit != Quantity::ZERO) {
+    for (name, limit) in limits
+        .iter_mut()
+        .filter(|(_, limit)| **limit != Quantity::ZERO)
+    {
         *limit += spec.overhead.get(name).copied().unwrap_or_default();
     }
     limits
@@ -113,7 +149,9 @@ fn aggregate_containers<'a, R: Borrow<Resources>>(
     // An init container runs alongside the sidecars that precede it. The pod's request is the peak over all stages.
     let (mut sidecars, mut init_peak) = (Resources::new(), Resources::new());
     for container in &spec.init_containers {
-        let needed = requests_of(container).map(|needed| needed.borrow().clone()).unwrap_or_default();
+        let needed = requests_of(container)
+            .map(|needed| needed.borrow().clone())
+            .unwrap_or_default();
         if container.restart_policy == "Always" {
             add(&mut total, &needed);
             add(&mut sidecars, &needed);

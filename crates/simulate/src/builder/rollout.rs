@@ -13,7 +13,11 @@ use crate::not_found::NotFound;
 
 impl Builder {
     /// Like [`Self::add_fit_targets`], but also removes the `deleted` pods and frees their quota.
-    pub(crate) fn add_rollout_targets(&mut self, query: FitQuery, deleted: &[Pod]) -> Result<Targets, NotFound> {
+    pub(crate) fn add_rollout_targets(
+        &mut self,
+        query: FitQuery,
+        deleted: &[Pod],
+    ) -> Result<Targets, NotFound> {
         let namespaces: BTreeSet<&str> = self.admission.quotas.keys().map(String::as_str).collect();
         let (current, _) = self.current_quotas(&namespaces);
         let mut targets = self.add_fit_targets(query)?;
@@ -21,7 +25,9 @@ impl Builder {
             if let Some(index) = self.pod_index(&pod.metadata.namespace, &pod.metadata.name) {
                 self.remove_pod(index);
                 targets.quotas.load(&current, &pod.metadata.namespace);
-                targets.quotas.release(&self.creation(&pod.metadata, &pod.spec), 1);
+                targets
+                    .quotas
+                    .release(&self.creation(&pod.metadata, &pod.spec), 1);
             }
         }
         // A quota from a manifest keeps the status that it has in the cluster.
@@ -47,10 +53,18 @@ impl Builder {
         zones: &[String],
         pools_by_node: &BTreeMap<String, String>,
     ) -> Node {
-        let members =
-            pools_by_node.iter().filter(|(_, name)| *name == pool).filter_map(|(node, _)| self.nodes.get(node));
+        let members = pools_by_node
+            .iter()
+            .filter(|(_, name)| *name == pool)
+            .filter_map(|(node, _)| self.nodes.get(node));
         let is_in_zone = |node: &Node| zones.iter().any(|zone| node.metadata.zone() == Some(zone));
-        let sample = members.min_by_key(|node| (node.spec.unschedulable, !is_in_zone(node), node.spec.taints.len()));
+        let sample = members.min_by_key(|node| {
+            (
+                node.spec.unschedulable,
+                !is_in_zone(node),
+                node.spec.taints.len(),
+            )
+        });
         let mut node = sample.cloned().unwrap_or_default();
         let name = format!("{pool}-added-{}", self.nodes.len() + 1);
         rename(&mut node, &name);
@@ -60,14 +74,19 @@ impl Builder {
             (ZONE, zone.map(String::as_str)),
             (KARPENTER, self.pools.contains_key(pool).then_some(pool)),
         ];
-        node.metadata
-            .labels
-            .extend(labels.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned()))));
+        node.metadata.labels.extend(
+            labels
+                .into_iter()
+                .filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned()))),
+        );
         node.metadata.annotations.0.remove(DO_NOT_DISRUPT);
         node.metadata.deletion_timestamp = None;
         node.spec.provider_id.clone_from(&name);
-        node.status.conditions =
-            vec![Condition { type_: "Ready".into(), status: "True".into(), ..Condition::default() }];
+        node.status.conditions = vec![Condition {
+            type_: "Ready".into(),
+            status: "True".into(),
+            ..Condition::default()
+        }];
         self.nodes.insert(name, node.clone());
         node
     }

@@ -23,7 +23,8 @@ pub(super) struct NodeSource {
 
 impl NodeSource {
     pub(super) fn is_managed(&self, knows_claims: bool) -> bool {
-        self.claim.is_some() || (!knows_claims && self.node.metadata.label(node_pool::KARPENTER).is_some())
+        self.claim.is_some()
+            || (!knows_claims && self.node.metadata.label(node_pool::KARPENTER).is_some())
     }
 
     pub(super) fn is_initialized(&self, knows_claims: bool) -> bool {
@@ -33,18 +34,30 @@ impl NodeSource {
     /// Returns whether Belay launched the node to replace nodes that it consolidates. As in the plan, the node accepts
     /// pods regardless of `consolidateAfter`, and is tried after all other nodes.
     pub(super) fn is_replacement(&self) -> bool {
-        self.node.metadata.label(belay_core::labels::REPLACEMENT).is_some()
+        self.node
+            .metadata
+            .label(belay_core::labels::REPLACEMENT)
+            .is_some()
     }
 
     pub(super) fn is_deleting(&self) -> bool {
         // Karpenter and Cluster Autoscaler taint a node before they delete it.
-        self.node.spec.taints.iter().any(|taint| REMOVING.contains(&&*taint.key))
+        self.node
+            .spec
+            .taints
+            .iter()
+            .any(|taint| REMOVING.contains(&&*taint.key))
             || self.node.metadata.deletion_timestamp.is_some()
             || self.is_deleted()
     }
 
     pub(super) fn is_consolidating(&self) -> bool {
-        let is_tainted = self.node.spec.taints.iter().any(|taint| taint.key == belay_core::taints::CONSOLIDATING);
+        let is_tainted = self
+            .node
+            .spec
+            .taints
+            .iter()
+            .any(|taint| taint.key == belay_core::taints::CONSOLIDATING);
         is_tainted && self.node.metadata.deletion_timestamp.is_none() && !self.is_deleted()
     }
 
@@ -52,7 +65,8 @@ impl NodeSource {
         match &self.claim {
             Some(claim) => {
                 claim.metadata.deletion_timestamp.is_some()
-                    || Condition::find_true(&claim.status.conditions, "InstanceTerminating").is_some()
+                    || Condition::find_true(&claim.status.conditions, "InstanceTerminating")
+                        .is_some()
             }
             None => false,
         }
@@ -64,10 +78,17 @@ impl NodeSource {
 
     pub(super) fn pool(&self, options: &Options) -> Option<(String, PoolKind)> {
         let meta = &self.node.metadata;
-        if let Some(name) = meta.label(node_pool::KARPENTER).filter(|name| !name.is_empty()) {
+        if let Some(name) = meta
+            .label(node_pool::KARPENTER)
+            .filter(|name| !name.is_empty())
+        {
             return Some((name.to_owned(), PoolKind::NodePool));
         }
-        let group = options.group_label.as_ref().and_then(|key| meta.label(key)).filter(|name| !name.is_empty());
+        let group = options
+            .group_label
+            .as_ref()
+            .and_then(|key| meta.label(key))
+            .filter(|name| !name.is_empty());
         let group = group.or_else(|| match self.non_worker() {
             None => meta.pool_name().or(self.inferred_group.as_deref()),
             // kOps has instance groups for the control plane, and `template` can describe them.

@@ -35,8 +35,13 @@ impl Builder {
         let overdue = now.checked_sub(PATIENCE).unwrap_or(now);
         let claims = self.storage.unprovisioned(&self.read_kinds, overdue);
         let volumes = self.pods.iter().filter_map(|pod| {
-            let mut keys =
-                pod.claims.iter().map(|name| format!("{}/{}", self.names.text(pod.namespace), self.names.text(*name)));
+            let mut keys = pod.claims.iter().map(|name| {
+                format!(
+                    "{}/{}",
+                    self.names.text(pod.namespace),
+                    self.names.text(*name)
+                )
+            });
             Some((pod.target?, keys.find_map(|key| claims.get(&*key))?.clone()))
         });
         let unregistered = self.claims.values().filter(|claim| !is_registered(claim));
@@ -53,11 +58,17 @@ impl Builder {
     /// Returns the newest failure of each NodePool, unless a later NodeClaim has registered.
     fn failing_pools(&self, overdue: Timestamp) -> HashMap<String, String> {
         let mut claims: Vec<&NodeClaim> = self.claims.values().collect();
-        claims
-            .sort_by_key(|claim| (claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX), !is_registered(claim)));
+        claims.sort_by_key(|claim| {
+            (
+                claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX),
+                !is_registered(claim),
+            )
+        });
         let mut pools = HashMap::new();
         for claim in claims {
-            let Some(pool) = claim.metadata.label(node_pool::KARPENTER) else { continue };
+            let Some(pool) = claim.metadata.label(node_pool::KARPENTER) else {
+                continue;
+            };
             if is_registered(claim) {
                 pools.remove(pool);
             } else if let Some(message) = failure(claim, overdue) {
@@ -69,16 +80,23 @@ impl Builder {
 }
 
 fn is_registered(claim: &NodeClaim) -> bool {
-    !claim.status.node_name.is_empty() || Condition::find_true(&claim.status.conditions, "Registered").is_some()
+    !claim.status.node_name.is_empty()
+        || Condition::find_true(&claim.status.conditions, "Registered").is_some()
 }
 
 /// Karpenter sets `Launched` to `Unknown` if a launch fails (`nodeclaim/lifecycle/launch.go`). Earlier versions set it to
 /// `False`.
 fn failure(claim: &NodeClaim, overdue: Timestamp) -> Option<String> {
     let name = &claim.metadata.name;
-    let launched = claim.status.conditions.iter().find(|condition| condition.type_ == "Launched")?;
+    let launched = claim
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == "Launched")?;
     if launched.status == "True" {
-        let since = utc(launched.last_transition_time.filter(|time| *time < overdue)?);
+        let since = utc(launched
+            .last_transition_time
+            .filter(|time| *time < overdue)?);
         return Some(format!(
             "NodeClaim {name} was launched at {since}, but its node has not joined the cluster. Check the instance's \
              boot log, network and permissions."

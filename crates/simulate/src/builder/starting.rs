@@ -62,37 +62,54 @@ impl Builder {
         let additions_by_key = additions_by_key(&published, sources, now, options);
         let (mut changed, mut slices) = (Vec::new(), Vec::new());
         for source in sources.iter_mut().filter(|source| source.is_starting(now)) {
-            let additions = source.sibling_key(options).and_then(|key| additions_by_key.get(&key));
+            let additions = source
+                .sibling_key(options)
+                .and_then(|key| additions_by_key.get(&key));
             let (node, slice_count) = (&mut source.node, slices.len());
             let before = node.clone();
             self.remove_startup_taints(node);
             if let Some(additions) = additions {
                 add_resources_and_labels(node, additions);
-                let (name, drivers) = (&node.metadata.name, published.drivers_on(&node.metadata.name));
-                let missing = additions.slices.iter().filter(|(driver, _)| !drivers.contains(driver.as_str()));
+                let (name, drivers) = (
+                    &node.metadata.name,
+                    published.drivers_on(&node.metadata.name),
+                );
+                let missing = additions
+                    .slices
+                    .iter()
+                    .filter(|(driver, _)| !drivers.contains(driver.as_str()));
                 let missing = missing.flat_map(|(_, specs)| specs).enumerate();
-                slices.extend(missing.map(|(index, spec)| slice_for_node(name, index, spec.clone())));
+                slices
+                    .extend(missing.map(|(index, spec)| slice_for_node(name, index, spec.clone())));
             }
             if *node != before || slices.len() > slice_count {
                 changed.push(node.metadata.name.clone());
                 source.is_predicted = true;
             }
         }
-        self.devices.slices.extend(slices.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
+        self.devices.slices.extend(
+            slices
+                .into_iter()
+                .map(|slice| (slice.metadata.name.clone(), slice)),
+        );
         let message = format!(
             "Nodes that are younger than 15 minutes are treated as started, without startup taints and with the \
              devices of the other nodes of their pool and instance type: {}.",
             abbreviated_list(&changed)
         );
-        (!changed.is_empty()).then(|| Warning::new(WarningReason::NodeNotReady, message).with_objects(changed))
+        (!changed.is_empty())
+            .then(|| Warning::new(WarningReason::NodeNotReady, message).with_objects(changed))
     }
 
     fn remove_startup_taints(&self, node: &mut Node) {
-        let pool = node.metadata.label(KARPENTER).and_then(|name| self.pools.get(name));
+        let pool = node
+            .metadata
+            .label(KARPENTER)
+            .and_then(|name| self.pools.get(name));
         let declared = pool.map_or(&[][..], |pool| &pool.spec.template.spec.startup_taints);
-        node.spec
-            .taints
-            .retain(|taint| !is_startup_taint(&taint.key) && declared.iter().all(|one| one.key != taint.key));
+        node.spec.taints.retain(|taint| {
+            !is_startup_taint(&taint.key) && declared.iter().all(|one| one.key != taint.key)
+        });
     }
 
     /// Gives each uninitialized Karpenter node the ResourceSlices of an initialized node of its type, or otherwise those
@@ -104,23 +121,49 @@ impl Builder {
         }
         let published = PublishedDevices::new(&self.devices);
         let mut expected = Vec::new();
-        for meta in sources.iter().filter(|source| !has_started(source)).map(|source| &source.node.metadata) {
-            let Some(name) = meta.label(INSTANCE_TYPE).filter(|_| published.slices_for_node(&meta.name).is_empty())
+        for meta in sources
+            .iter()
+            .filter(|source| !has_started(source))
+            .map(|source| &source.node.metadata)
+        {
+            let Some(name) = meta
+                .label(INSTANCE_TYPE)
+                .filter(|_| published.slices_for_node(&meta.name).is_empty())
             else {
                 continue;
             };
-            let mut started = sources.iter().filter(has_started).map(|source| &source.node.metadata);
+            let mut started = sources
+                .iter()
+                .filter(has_started)
+                .map(|source| &source.node.metadata);
             let from_live_node = started
                 .find(|other| other.label(INSTANCE_TYPE) == Some(name))
                 .map(|other| published.slices_for_node(&other.name));
-            let from_instance_type =
-                || Some(with_slice_counts(&self.types.iter().find(|one| one.name == name)?.resource_slices));
-            let slices =
-                from_live_node.filter(|slices| !slices.is_empty()).or_else(from_instance_type).unwrap_or_default();
-            expected
-                .extend(slices.into_iter().enumerate().map(|(index, spec)| slice_for_node(&meta.name, index, spec)));
+            let from_instance_type = || {
+                Some(with_slice_counts(
+                    &self
+                        .types
+                        .iter()
+                        .find(|one| one.name == name)?
+                        .resource_slices,
+                ))
+            };
+            let slices = from_live_node
+                .filter(|slices| !slices.is_empty())
+                .or_else(from_instance_type)
+                .unwrap_or_default();
+            expected.extend(
+                slices
+                    .into_iter()
+                    .enumerate()
+                    .map(|(index, spec)| slice_for_node(&meta.name, index, spec)),
+            );
         }
-        self.devices.slices.extend(expected.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
+        self.devices.slices.extend(
+            expected
+                .into_iter()
+                .map(|slice| (slice.metadata.name.clone(), slice)),
+        );
     }
 }
 
@@ -133,7 +176,9 @@ fn additions_by_key(
 ) -> BTreeMap<SiblingKey, Additions> {
     let mut siblings: BTreeMap<SiblingKey, (Vec<&Node>, Vec<&Node>)> = BTreeMap::new();
     for source in sources {
-        let Some(key) = source.sibling_key(options) else { continue };
+        let Some(key) = source.sibling_key(options) else {
+            continue;
+        };
         let (started, starting) = siblings.entry(key).or_default();
         if source.is_starting(now) {
             starting.push(&source.node);
@@ -142,31 +187,63 @@ fn additions_by_key(
         }
     }
     let has_inferred_groups = sources.iter().any(|source| source.inferred_group.is_some());
-    let with_starting_nodes = siblings.into_iter().filter(|((pool, _), (started, starting))| {
-        // Young nodes are only evidence for each other if one pool created them.
-        !starting.is_empty() && (!started.is_empty() || (pool.is_some() && !has_inferred_groups))
-    });
+    let with_starting_nodes = siblings
+        .into_iter()
+        .filter(|((pool, _), (started, starting))| {
+            // Young nodes are only evidence for each other if one pool created them.
+            !starting.is_empty()
+                && (!started.is_empty() || (pool.is_some() && !has_inferred_groups))
+        });
     with_starting_nodes
-        .map(|(key, (started, starting))| (key, Additions::from_siblings(published, &started, &starting)))
+        .map(|(key, (started, starting))| {
+            (
+                key,
+                Additions::from_siblings(published, &started, &starting),
+            )
+        })
         .collect()
 }
 
 fn add_resources_and_labels(node: &mut Node, additions: &Additions) {
     for (name, amount) in &additions.resources {
-        if node.status.allocatable.get(name).is_none_or(|current| current.milli() == 0) {
+        if node
+            .status
+            .allocatable
+            .get(name)
+            .is_none_or(|current| current.milli() == 0)
+        {
             node.status.allocatable.insert(name.clone(), *amount);
             node.status.capacity.insert(name.clone(), *amount);
         }
     }
     for (key, value) in &additions.labels {
-        node.metadata.labels.entry(key.clone()).or_insert_with(|| value.clone());
+        node.metadata
+            .labels
+            .entry(key.clone())
+            .or_insert_with(|| value.clone());
     }
 }
 
-pub(super) fn slice_for_node(node: &str, index: usize, mut spec: ResourceSliceSpec) -> ResourceSlice {
+pub(super) fn slice_for_node(
+    node: &str,
+    index: usize,
+    mut spec: ResourceSliceSpec,
+) -> ResourceSlice {
     let is_named_after_its_node = spec.pool.name.is_empty() || spec.pool.name == spec.node_name;
-    spec.pool.name = if is_named_after_its_node { node.to_owned() } else { format!("{node}/{}", spec.pool.name) };
+    spec.pool.name = if is_named_after_its_node {
+        node.to_owned()
+    } else {
+        format!("{node}/{}", spec.pool.name)
+    };
     node.clone_into(&mut spec.node_name);
-    spec.devices.iter_mut().for_each(|device| device.taints.clear());
-    ResourceSlice { metadata: Meta { name: format!("{node} {index:04}"), ..Meta::default() }, spec }
+    spec.devices
+        .iter_mut()
+        .for_each(|device| device.taints.clear());
+    ResourceSlice {
+        metadata: Meta {
+            name: format!("{node} {index:04}"),
+            ..Meta::default()
+        },
+        spec,
+    }
 }

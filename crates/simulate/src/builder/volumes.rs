@@ -37,7 +37,8 @@ impl Builder {
         nodes: &IdVec<NodeId, Node>,
         pods: &mut IdVec<PodId, Pod>,
     ) -> Volumes {
-        let controller = ControllerBindings::predict(&self.storage, &self.read_kinds, &mut self.names);
+        let controller =
+            ControllerBindings::predict(&self.storage, &self.read_kinds, &mut self.names);
         let mut resolver = VolumeResolver {
             storage: &self.storage,
             read_kinds: &self.read_kinds,
@@ -64,15 +65,22 @@ impl Builder {
                 pod.claims = pod.claims.iter().copied().filter(outlives_node).collect();
             }
             let key = (namespace, std::mem::take(&mut pod.claims));
-            pod.volumes = Some(*index_by_claims.entry(key).or_insert_with_key(|(_, claims)| {
-                let pod_volumes = resolver.resolve(namespace, claims);
-                resolver.volumes.by_pod.push(pod_volumes);
-                resolver.volumes.by_pod.len() as u32 - 1
-            }));
+            pod.volumes = Some(
+                *index_by_claims
+                    .entry(key)
+                    .or_insert_with_key(|(_, claims)| {
+                        let pod_volumes = resolver.resolve(namespace, claims);
+                        resolver.volumes.by_pod.push(pod_volumes);
+                        resolver.volumes.by_pod.len() as u32 - 1
+                    }),
+            );
         }
         resolver.add_static_volumes();
         resolver.add_attachments(pods);
-        Volumes { locations: resolver.locations.all, ..resolver.volumes }
+        Volumes {
+            locations: resolver.locations.all,
+            ..resolver.volumes
+        }
     }
 }
 
@@ -80,9 +88,14 @@ impl Builder {
 fn first_users(pods: &IdVec<PodId, Pod>) -> HashMap<ClaimKey, (PodId, Option<PodId>)> {
     let mut users: HashMap<ClaimKey, (PodId, Option<PodId>)> = HashMap::new();
     for is_scheduled in [true, false] {
-        for (pod_id, pod) in pods.iter_enumerated().filter(|(_, pod)| pod.node.is_some() == is_scheduled) {
+        for (pod_id, pod) in pods
+            .iter_enumerated()
+            .filter(|(_, pod)| pod.node.is_some() == is_scheduled)
+        {
             for claim in &pod.claims {
-                let (first, second) = users.entry((pod.namespace, *claim)).or_insert((pod_id, None));
+                let (first, second) = users
+                    .entry((pod.namespace, *claim))
+                    .or_insert((pod_id, None));
                 if *first != pod_id && second.is_none() {
                     *second = Some(pod_id);
                 }
@@ -112,7 +125,10 @@ struct VolumeResolver<'a> {
 impl VolumeResolver<'_> {
     /// Resolves a pod's PersistentVolumeClaims.
     fn resolve(&mut self, namespace: Name, claims: &[Name]) -> PodVolumes {
-        let mut pod = PodVolumes { reachable_from: NodeSet::all(self.nodes.len()), ..PodVolumes::default() };
+        let mut pod = PodVolumes {
+            reachable_from: NodeSet::all(self.nodes.len()),
+            ..PodVolumes::default()
+        };
         for (position, claim) in claims.iter().enumerate() {
             if !claims[..position].contains(claim) {
                 let problem = self.add_claim((namespace, *claim), &mut pod).err();
@@ -120,7 +136,8 @@ impl VolumeResolver<'_> {
             }
         }
         // kube-scheduler matches a pod's smallest claim first (`volumebinding/binder.go`, `findMatchingVolumes`).
-        pod.unbound.sort_by_key(|index| self.volumes.unbound[*index as usize].request.size);
+        pod.unbound
+            .sort_by_key(|index| self.volumes.unbound[*index as usize].request.size);
         pod
     }
 
@@ -131,31 +148,57 @@ impl VolumeResolver<'_> {
     }
 
     /// Adds a claim to a pod's volumes. Returns an error if the claim prevents the pod from running on any node.
-    fn add_claim(&mut self, (namespace, name): ClaimKey, pod: &mut PodVolumes) -> Result<(), String> {
+    fn add_claim(
+        &mut self,
+        (namespace, name): ClaimKey,
+        pod: &mut PodVolumes,
+    ) -> Result<(), String> {
         let storage = self.storage;
         let key = format!("{}/{}", self.names.text(namespace), self.names.text(name));
         let Some(claim) = storage.claims.get(&key) else {
             self.note_unread(Kind::PersistentVolumeClaim, pod);
-            return Err(missing_message(self.read_kinds, Kind::PersistentVolumeClaim, self.names.text(name)));
+            return Err(missing_message(
+                self.read_kinds,
+                Kind::PersistentVolumeClaim,
+                self.names.text(name),
+            ));
         };
         let (meta, spec) = (&claim.metadata, &claim.spec);
         if meta.deletion_timestamp.is_some() {
-            return Err(format!("PersistentVolumeClaim {} is being deleted", meta.name));
+            return Err(format!(
+                "PersistentVolumeClaim {} is being deleted",
+                meta.name
+            ));
         }
         if claim.status.phase == "Lost" {
-            return Err(format!("PersistentVolumeClaim {} is Lost: its PersistentVolume no longer exists", meta.name));
+            return Err(format!(
+                "PersistentVolumeClaim {} is Lost: its PersistentVolume no longer exists",
+                meta.name
+            ));
         }
-        if spec.access_modes.iter().any(|mode| mode == "ReadWriteOncePod") {
-            pod.exclusive.extend(self.two_users((namespace, name)).map(|users| (name, users)));
+        if spec
+            .access_modes
+            .iter()
+            .any(|mode| mode == "ReadWriteOncePod")
+        {
+            pod.exclusive
+                .extend(self.two_users((namespace, name)).map(|users| (name, users)));
         }
         let class_name = storage.class_of(claim);
-        let request =
-            ClaimRequest { name, class: self.names.intern_nonempty(class_name), size: matching::requested_size(claim) };
+        let request = ClaimRequest {
+            name,
+            class: self.names.intern_nonempty(class_name),
+            size: matching::requested_size(claim),
+        };
         if storage.is_bound(claim) {
             let Some(volume) = storage.volumes.get(&spec.volume_name) else {
                 self.note_unread(Kind::PersistentVolume, pod);
-                let missing = missing_message(self.read_kinds, Kind::PersistentVolume, &spec.volume_name);
-                return Err(format!("{} is bound, but {missing}", request.describe(self.names)));
+                let missing =
+                    missing_message(self.read_kinds, Kind::PersistentVolume, &spec.volume_name);
+                return Err(format!(
+                    "{} is bound, but {missing}",
+                    request.describe(self.names)
+                ));
             };
             self.add_bound(request, volume, pod);
             return Ok(());
@@ -164,7 +207,12 @@ impl VolumeResolver<'_> {
         self.note_unread_for_binding(claim, class, pod);
         match (self.controller.outcomes.get(&key).cloned(), class) {
             (Some(Ok(volume)), _) => self.add_bound(request, volume, pod),
-            (Some(Err(why)), _) => return Err(format!("{} cannot be bound: {why}", request.describe(self.names))),
+            (Some(Err(why)), _) => {
+                return Err(format!(
+                    "{} cannot be bound: {why}",
+                    request.describe(self.names)
+                ));
+            }
             // With `Immediate` binding, a new claim is provisioned in a zone that its class allows.
             (None, Some(class)) if class.waits_for_first_consumer() || storage.is_new(claim) => {
                 self.add_unbound(namespace, (claim, request), class, pod);
@@ -174,13 +222,20 @@ impl VolumeResolver<'_> {
             }
             (None, _) => {
                 let claim = request.describe(self.names);
-                return Err(format!("{claim} is not bound yet (volumeBindingMode: Immediate); check its Events"));
+                return Err(format!(
+                    "{claim} is not bound yet (volumeBindingMode: Immediate); check its Events"
+                ));
             }
         }
         Ok(())
     }
 
-    fn add_bound(&mut self, request: ClaimRequest, volume: &PersistentVolume, pod: &mut PodVolumes) {
+    fn add_bound(
+        &mut self,
+        request: ClaimRequest,
+        volume: &PersistentVolume,
+        pod: &mut PodVolumes,
+    ) {
         let index = self.locations.of_bound_volume(self.names, volume);
         let location = &self.locations.all[index as usize];
         pod.reachable_from.intersect_with(&location.nodes);
@@ -190,7 +245,11 @@ impl VolumeResolver<'_> {
         for (_, in_zones) in &location.rule.zones {
             pod.terms.push(vec![[in_zones.clone()].into()]);
         }
-        pod.bound.push(BoundClaim { request, volume: self.names.intern(&volume.metadata.name), location: index });
+        pod.bound.push(BoundClaim {
+            request,
+            volume: self.names.intern(&volume.metadata.name),
+            location: index,
+        });
         if let Some(driver) = attachments::driver_of_volume(volume) {
             self.attach(&volume.metadata.name, driver, pod);
         }

@@ -24,13 +24,23 @@ pub struct Admission<'a> {
 impl<'a> Admission<'a> {
     /// Creates the state that the input shows.
     pub fn new(model: &'a Model) -> Self {
-        Self { model, quotas: Quotas::default(), deleted: HashSet::new(), creators: HashMap::new() }
+        Self {
+            model,
+            quotas: Quotas::default(),
+            deleted: HashSet::new(),
+            creators: HashMap::new(),
+        }
     }
 
     /// Creates a replacement. The old pod counts against the quotas until [`Self::delete`], even while it terminates.
     pub fn create(&mut self, pod: PodIndex) -> Result<(), Rejection> {
-        let Some((index, template)) = self.count(pod)? else { return Ok(()) };
-        let creator = self.creators.entry(template.new.namespace()).or_insert(Some(index));
+        let Some((index, template)) = self.count(pod)? else {
+            return Ok(());
+        };
+        let creator = self
+            .creators
+            .entry(template.new.namespace())
+            .or_insert(Some(index));
         *creator = creator.filter(|other| *other == index);
         Ok(())
     }
@@ -54,17 +64,31 @@ impl<'a> Admission<'a> {
     /// Deletes the pod of the input, or its oldest replacement if that pod is gone.
     pub fn delete(&mut self, pod: PodIndex) {
         if let Some((_, template)) = self.template(pod) {
-            self.quotas.release(if self.deleted.insert(pod) { &template.existing } else { &template.new }, 1);
+            self.quotas.release(
+                if self.deleted.insert(pod) {
+                    &template.existing
+                } else {
+                    &template.new
+                },
+                1,
+            );
         }
     }
 
     fn count(&mut self, pod: PodIndex) -> Result<Option<(usize, &'a Replacement)>, Rejection> {
-        let Some((index, template)) = self.template(pod) else { return Ok(None) };
-        let Err(detail) = self.quotas.create(&template.new) else { return Ok(Some((index, template))) };
+        let Some((index, template)) = self.template(pod) else {
+            return Ok(None);
+        };
+        let Err(detail) = self.quotas.create(&template.new) else {
+            return Ok(Some((index, template)));
+        };
         let mut rejection = template.rejection(detail);
         // The pods of several templates race for a quota.
         rejection.is_certain &= rejection.reason != RejectedBy::Plugin(Reason::ResourceQuota)
-            || self.creators.get(template.new.namespace()).is_none_or(|one| *one == Some(index));
+            || self
+                .creators
+                .get(template.new.namespace())
+                .is_none_or(|one| *one == Some(index));
         Err(rejection)
     }
 
@@ -73,7 +97,8 @@ impl<'a> Admission<'a> {
         let replacements = &self.model.replacements;
         let index = self.model.template_of(pod)?;
         let template = &replacements.templates[index];
-        self.quotas.load(&replacements.quotas, template.new.namespace());
+        self.quotas
+            .load(&replacements.quotas, template.new.namespace());
         Some((index, template))
     }
 }

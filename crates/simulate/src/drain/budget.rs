@@ -46,7 +46,10 @@ impl Budget {
         let (expected, desired_healthy) = match (&spec.max_unavailable, &spec.min_available) {
             (Some(unavailable), _) => {
                 let expected = self.expected_scale(scale)?;
-                (expected, expected.saturating_sub(unavailable.parse()?.round_up(expected)))
+                (
+                    expected,
+                    expected.saturating_sub(unavailable.parse()?.round_up(expected)),
+                )
             }
             (None, Some(available)) => {
                 let expected = match available {
@@ -57,27 +60,53 @@ impl Budget {
             }
             (None, None) => (0, 0),
         };
-        Some(BudgetCounts { expected, desired_healthy })
+        Some(BudgetCounts {
+            expected,
+            desired_healthy,
+        })
     }
 
     /// Returns the budget's status while `healthy` of its pods are ready.
     pub fn status(&self, counts: Option<BudgetCounts>, healthy: u32) -> BudgetStatus {
-        let has_surplus = counts.is_some_and(|counts| counts.expected > 0 && healthy > counts.desired_healthy);
-        BudgetStatus::new(has_surplus.into(), &self.object.spec.unhealthy_pod_eviction_policy)
-            .with_health(healthy.into(), counts.map_or(0, |counts| counts.desired_healthy).into())
+        let has_surplus =
+            counts.is_some_and(|counts| counts.expected > 0 && healthy > counts.desired_healthy);
+        BudgetStatus::new(
+            has_surplus.into(),
+            &self.object.spec.unhealthy_pod_eviction_policy,
+        )
+        .with_health(
+            healthy.into(),
+            counts.map_or(0, |counts| counts.desired_healthy).into(),
+        )
     }
 
     /// Returns whether the Eviction API allows the eviction of a running pod, if `healthy` of the budget's pods are ready.
     pub fn allows(&self, counts: Option<BudgetCounts>, healthy: u32, is_ready: bool) -> bool {
-        let readiness = if is_ready { Readiness::Ready } else { Readiness::NotReady };
-        let pod = PodState { readiness, ..PodState::running(Controller::Custom) };
-        pod.budget_denial(BudgetCheck::EvictionApi, [self.status(counts, healthy)]).is_none()
+        let readiness = if is_ready {
+            Readiness::Ready
+        } else {
+            Readiness::NotReady
+        };
+        let pod = PodState {
+            readiness,
+            ..PodState::running(Controller::Custom)
+        };
+        pod.budget_denial(BudgetCheck::EvictionApi, [self.status(counts, healthy)])
+            .is_none()
     }
 
     /// Returns the total scale of the pods' controllers. Pods without a controller are skipped.
     fn expected_scale(&self, scale: &dyn Fn(PodIndex) -> Option<Scale>) -> Option<u32> {
-        let controllers: BTreeMap<usize, Option<u32>> =
-            self.pods.iter().filter_map(|pod| scale(*pod)).map(|one| (one.controller, one.replicas)).collect();
-        controllers.into_values().try_fold(0_u32, |total, replicas| Some(total.saturating_add(replicas?)))
+        let controllers: BTreeMap<usize, Option<u32>> = self
+            .pods
+            .iter()
+            .filter_map(|pod| scale(*pod))
+            .map(|one| (one.controller, one.replicas))
+            .collect();
+        controllers
+            .into_values()
+            .try_fold(0_u32, |total, replicas| {
+                Some(total.saturating_add(replicas?))
+            })
     }
 }

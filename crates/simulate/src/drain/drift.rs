@@ -27,7 +27,11 @@ pub enum Closure {
     /// A schedule ends, or the nodes that use the budget are about to be removed.
     Temporary { because: String },
     /// Waiting does not help, unless unhealthy nodes use the budget and they recover.
-    Lasting { because: String, fix: Option<String>, is_used_by_nodes: bool },
+    Lasting {
+        because: String,
+        fix: Option<String>,
+        is_used_by_nodes: bool,
+    },
 }
 
 impl Model {
@@ -42,23 +46,33 @@ impl Model {
     /// Returns the NodePools of the targets whose budgets allow no disruption for the reason `Drifted`, by name.
     pub fn closed_pools(&self) -> Vec<ClosedPool> {
         let cluster = &self.cluster;
-        let closed = self.targets_by_pool().into_iter().filter_map(|(pool, nodes)| {
-            Some(ClosedPool { name: cluster.pool_name(pool).to_owned(), nodes, closure: self.closure(pool)? })
-        });
+        let closed = self
+            .targets_by_pool()
+            .into_iter()
+            .filter_map(|(pool, nodes)| {
+                Some(ClosedPool {
+                    name: cluster.pool_name(pool).to_owned(),
+                    nodes,
+                    closure: self.closure(pool)?,
+                })
+            });
         closed.collect()
     }
 
     /// Returns the highest number of nodes that the budgets of one of the targets' NodePools allow to drift at once.
     pub fn concurrent_drifts(&self) -> u32 {
-        let allowed = self.targets_by_pool().into_iter().filter_map(|(pool, nodes)| {
-            let limit = PoolBudgets::new(&self.cluster, pool)?.limit(
-                DRIFTED,
-                Horizon::Eventually,
-                &self.count(pool, Horizon::Eventually),
-            );
-            let count = nodes.len() as u32;
-            Some(limit.map_or(count, |limit| count.min(limit.left)))
-        });
+        let allowed = self
+            .targets_by_pool()
+            .into_iter()
+            .filter_map(|(pool, nodes)| {
+                let limit = PoolBudgets::new(&self.cluster, pool)?.limit(
+                    DRIFTED,
+                    Horizon::Eventually,
+                    &self.count(pool, Horizon::Eventually),
+                );
+                let count = nodes.len() as u32;
+                Some(limit.map_or(count, |limit| count.min(limit.left)))
+            });
         allowed.max().unwrap_or(0)
     }
 
@@ -67,7 +81,9 @@ impl Model {
         let mut by_pool: BTreeMap<PoolId, Vec<NodeIndex>> = BTreeMap::new();
         for target in self.targets() {
             let node = &cluster.nodes[target.id()];
-            let pool = node.pool.filter(|pool| cluster.pools[*pool].kind == PoolKind::NodePool && !node.is_deleting);
+            let pool = node.pool.filter(|pool| {
+                cluster.pools[*pool].kind == PoolKind::NodePool && !node.is_deleting
+            });
             if let Some(pool) = pool {
                 by_pool.entry(pool).or_default().push(*target);
             }
@@ -90,12 +106,19 @@ impl Model {
 
     fn closure(&self, pool: PoolId) -> Option<Closure> {
         let cluster = &self.cluster;
-        let Some(budgets) = PoolBudgets::new(cluster, pool) else { return Some(Closure::Unknown) };
-        let exhausted =
-            |horizon| budgets.limit(DRIFTED, horizon, &self.count(pool, horizon)).filter(|limit| limit.left == 0);
+        let Some(budgets) = PoolBudgets::new(cluster, pool) else {
+            return Some(Closure::Unknown);
+        };
+        let exhausted = |horizon| {
+            budgets
+                .limit(DRIFTED, horizon, &self.count(pool, horizon))
+                .filter(|limit| limit.left == 0)
+        };
         let now = exhausted(Horizon::Now)?;
         Some(match exhausted(Horizon::Eventually) {
-            None => Closure::Temporary { because: now.because(cluster) },
+            None => Closure::Temporary {
+                because: now.because(cluster),
+            },
             Some(limit) => Closure::Lasting {
                 because: limit.because(cluster),
                 fix: limit.fix(cluster),

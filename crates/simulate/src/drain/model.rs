@@ -64,14 +64,24 @@ impl Model {
         let selected = select(&builder, &options, targets)?;
         let budget_objects = builder.budget_objects();
         let grace_periods = builder.termination_grace_periods();
-        let zone_of = |(name, node): (&String, &Node)| Some((name.clone(), node.metadata.zone()?.to_owned()));
-        let zones: Vec<(String, String)> = builder.node_objects().iter().filter_map(zone_of).collect();
+        let zone_of =
+            |(name, node): (&String, &Node)| Some((name.clone(), node.metadata.zone()?.to_owned()));
+        let zones: Vec<(String, String)> =
+            builder.node_objects().iter().filter_map(zone_of).collect();
         let cordoned = builder.take_cordons();
         let replacements = builder.review_replacements();
-        for update in replacements.templates.iter().filter_map(|template| template.update.as_ref()) {
+        for update in replacements
+            .templates
+            .iter()
+            .filter_map(|template| template.update.as_ref())
+        {
             builder.add_object(Object::from(update.pod.clone()));
         }
-        let pairs = if surge { builder.add_surge_nodes(&selected, now) } else { Vec::new() };
+        let pairs = if surge {
+            builder.add_surge_nodes(&selected, now)
+        } else {
+            Vec::new()
+        };
         let (mut cluster, _) = builder.finish_for(Purpose::Fit, now, options);
         // The surge nodes are still marked as deleted, so they are not assessed.
         let assessment = assess(&cluster, Answer::Forecast);
@@ -81,17 +91,32 @@ impl Model {
             attached: std::mem::take(&mut cluster.volumes.on_nodes),
             cordon: Taint::new(&mut cluster.names, UNSCHEDULABLE, "", "NoSchedule"),
         };
-        let with_object = cluster.nodes.iter_enumerated().filter(|(_, node)| node.has_node_object);
+        let with_object = cluster
+            .nodes
+            .iter_enumerated()
+            .filter(|(_, node)| node.has_node_object);
         let ids: HashMap<Name, NodeId> = with_object.map(|(id, node)| (node.name, id)).collect();
         let find = |name: &String| ids.get(&cluster.names.find(name)?).copied();
-        let targets = selected.iter().filter_map(find).map(NodeIndex::from_id).collect();
+        let targets = selected
+            .iter()
+            .filter_map(find)
+            .map(NodeIndex::from_id)
+            .collect();
         for node in cordoned.iter().filter_map(find) {
             initial.cordoned.insert(node);
         }
-        let grace_periods = grace_periods.iter().filter_map(|(node, period)| Some((find(node)?, *period))).collect();
-        let zones = zones.into_iter().filter_map(|(node, zone)| Some((find(&node)?, zone))).collect();
-        let pairs: Vec<(NodeId, NodeId)> =
-            pairs.iter().filter_map(|(node, surge_node)| find(node).zip(find(surge_node))).collect();
+        let grace_periods = grace_periods
+            .iter()
+            .filter_map(|(node, period)| Some((find(node)?, *period)))
+            .collect();
+        let zones = zones
+            .into_iter()
+            .filter_map(|(node, zone)| Some((find(&node)?, zone)))
+            .collect();
+        let pairs: Vec<(NodeId, NodeId)> = pairs
+            .iter()
+            .filter_map(|(node, surge_node)| find(node).zip(find(surge_node)))
+            .collect();
         let mut surge_nodes = HashMap::new();
         for (node, surge_node) in pairs {
             // The builder marked the surge node as deleted only to exclude it from its pool.
@@ -99,12 +124,33 @@ impl Model {
             initial.surge_nodes.insert(surge_node);
             surge_nodes.insert(NodeIndex::from_id(node), NodeIndex::from_id(surge_node));
         }
-        let to_indexes = |budgets: &[usize]| budgets.iter().copied().map(BudgetIndex).collect::<Box<[BudgetIndex]>>();
-        let budgets_by_shape: Vec<_> = cluster.pod_budgets.by_shape.iter().map(|budgets| to_indexes(budgets)).collect();
-        let mut budgets: Vec<Budget> =
-            budget_objects.into_iter().map(|object| Budget { object, pods: Vec::new() }).collect();
-        let mut pods = HashMap::with_capacity_and_hasher(cluster.pods.len(), RandomState::default());
-        for (id, pod) in cluster.pods.iter_enumerated().filter(|(_, pod)| is_in_input(&initial, pod)) {
+        let to_indexes = |budgets: &[usize]| {
+            budgets
+                .iter()
+                .copied()
+                .map(BudgetIndex)
+                .collect::<Box<[BudgetIndex]>>()
+        };
+        let budgets_by_shape: Vec<_> = cluster
+            .pod_budgets
+            .by_shape
+            .iter()
+            .map(|budgets| to_indexes(budgets))
+            .collect();
+        let mut budgets: Vec<Budget> = budget_objects
+            .into_iter()
+            .map(|object| Budget {
+                object,
+                pods: Vec::new(),
+            })
+            .collect();
+        let mut pods =
+            HashMap::with_capacity_and_hasher(cluster.pods.len(), RandomState::default());
+        for (id, pod) in cluster
+            .pods
+            .iter_enumerated()
+            .filter(|(_, pod)| is_in_input(&initial, pod))
+        {
             pods.insert((pod.namespace, pod.name), PodIndex::from_id(id));
             for budget in &budgets_by_shape[pod.shape as usize] {
                 budgets[budget.0].pods.push(PodIndex::from_id(id));
@@ -148,7 +194,9 @@ impl Model {
     /// Looks up a pod of the input. Finished pods, and pods whose node is not in the input, are not found.
     pub fn find_pod(&self, namespace: &str, name: &str) -> Option<PodIndex> {
         let names = &self.cluster.names;
-        self.pods.get(&(names.find(namespace)?, names.find(name)?)).copied()
+        self.pods
+            .get(&(names.find(namespace)?, names.find(name)?))
+            .copied()
     }
 
     /// Returns the node that a pod is bound to in the input.
@@ -157,7 +205,11 @@ impl Model {
     }
 
     pub fn labels(&self, pod: PodIndex) -> impl Iterator<Item = (&str, &str)> {
-        let labels = self.cluster.shape(&self.cluster.pods[pod.id()]).labels.iter();
+        let labels = self
+            .cluster
+            .shape(&self.cluster.pods[pod.id()])
+            .labels
+            .iter();
         labels.map(|(key, value)| (self.cluster.text(*key), self.cluster.text(*value)))
     }
 
@@ -167,19 +219,29 @@ impl Model {
     }
 
     pub fn has_required_affinity(&self, pod: PodIndex) -> bool {
-        !self.cluster.shape(&self.cluster.pods[pod.id()]).affinity.is_empty()
+        !self
+            .cluster
+            .shape(&self.cluster.pods[pod.id()])
+            .affinity
+            .is_empty()
     }
 
     /// Returns whether a pod has a required topology spread over this node label.
     pub fn has_required_spread(&self, pod: PodIndex, topology_key: &str) -> bool {
         let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
-        shape.spread.iter().any(|spread| spread.is_required && self.cluster.text(spread.key) == topology_key)
+        shape
+            .spread
+            .iter()
+            .any(|spread| spread.is_required && self.cluster.text(spread.key) == topology_key)
     }
 
     /// Returns whether a pod has a required topology spread that also counts tainted nodes, such as unreachable ones.
     pub fn spread_counts_tainted_nodes(&self, pod: PodIndex) -> bool {
         let shape = self.cluster.shape(&self.cluster.pods[pod.id()]);
-        shape.spread.iter().any(|spread| spread.is_required && !spread.honors_taints)
+        shape
+            .spread
+            .iter()
+            .any(|spread| spread.is_required && !spread.honors_taints)
     }
 
     /// Returns the state that decides whether a pod is evicted and recreated, as in the input.
@@ -194,7 +256,8 @@ impl Model {
 
     /// Returns what Cluster Autoscaler decides for a pod of the input.
     pub fn drainability(&self, pod: PodIndex) -> Drainability {
-        self.cluster.drainability(pod.id(), &self.cluster.autoscaler.settings().drainability)
+        self.cluster
+            .drainability(pod.id(), &self.cluster.autoscaler.settings().drainability)
     }
 
     /// Returns the time at which the forecast starts.
@@ -204,7 +267,9 @@ impl Model {
 
     /// Returns a number that is equal for pods whose replacements admission treats alike.
     pub fn template_of(&self, pod: PodIndex) -> Option<usize> {
-        self.cluster.pods[pod.id()].template.map(|template| template as usize)
+        self.cluster.pods[pod.id()]
+            .template
+            .map(|template| template as usize)
     }
 
     /// Returns what follows the eviction of a pod, given the quotas of the input.
@@ -214,9 +279,14 @@ impl Model {
 
     /// Returns the newer template from which a StatefulSet would recreate the pod, if there is one.
     pub fn update(&self, pod: PodIndex) -> Option<Update> {
-        let update = self.replacements.templates[self.template_of(pod)?].update.as_ref()?;
+        let update = self.replacements.templates[self.template_of(pod)?]
+            .update
+            .as_ref()?;
         let pod = self.find_pod(&update.pod.metadata.namespace, &update.pod.metadata.name)?;
-        Some(Update { pod, has_failed: update.has_failed })
+        Some(Update {
+            pod,
+            has_failed: update.has_failed,
+        })
     }
 
     pub fn priority(&self, pod: PodIndex) -> i32 {
@@ -231,13 +301,21 @@ impl Model {
     /// Returns the budgets that select a pod, in ascending order.
     pub fn budgets_of(&self, pod: PodIndex) -> &[BudgetIndex] {
         let pod = &self.cluster.pods[pod.id()];
-        if is_in_input(&self.initial, pod) { &self.budgets_by_shape[pod.shape as usize][..] } else { &[] }
+        if is_in_input(&self.initial, pod) {
+            &self.budgets_by_shape[pod.shape as usize][..]
+        } else {
+            &[]
+        }
     }
 
     /// Returns what the input lacks and what the model assumes.
     pub fn warnings(&self) -> Vec<Warning> {
         let others = super::warnings::warnings(&self.cluster, &self.initial, &self.targets);
-        self.assessment.warnings().chain(others).chain(self.replacements.warnings.iter().cloned()).collect()
+        self.assessment
+            .warnings()
+            .chain(others)
+            .chain(self.replacements.warnings.iter().cloned())
+            .collect()
     }
 
     /// See [`Assessment::is_known_incomplete`].
@@ -248,5 +326,8 @@ impl Model {
 
 /// Returns false for a missing DaemonSet pod and for a pod of a surge node.
 fn is_in_input(initial: &InitialState, pod: &Pod) -> bool {
-    pod.only_on.is_none() && pod.node.is_none_or(|node| !initial.surge_nodes.contains(node))
+    pod.only_on.is_none()
+        && pod
+            .node
+            .is_none_or(|node| !initial.surge_nodes.contains(node))
 }

@@ -64,15 +64,26 @@ impl<'a> State<'a> {
     pub fn node_name(&self, node: NodeIndex) -> String {
         match self.existing(node) {
             Some(id) => self.model.cluster.node_name(id).to_owned(),
-            None => self.launched_node(node).map(|launched| launched.name.clone()).unwrap_or_default(),
+            None => self
+                .launched_node(node)
+                .map(|launched| launched.name.clone())
+                .unwrap_or_default(),
         }
     }
 
     /// Returns the current pods of a node in ascending order, including DaemonSet and static pods.
     pub fn pods_on(&self, node: NodeIndex) -> Vec<PodIndex> {
         let mut pods: Vec<PodIndex> = match self.existing(node) {
-            Some(id) => self.placer.pods_on(id).into_iter().map(PodIndex::from_id).collect(),
-            None => self.launched_node(node).map(|launched| launched.pods.clone()).unwrap_or_default(),
+            Some(id) => self
+                .placer
+                .pods_on(id)
+                .into_iter()
+                .map(PodIndex::from_id)
+                .collect(),
+            None => self
+                .launched_node(node)
+                .map(|launched| launched.pods.clone())
+                .unwrap_or_default(),
         };
         pods.sort_unstable();
         pods.dedup();
@@ -80,7 +91,8 @@ impl<'a> State<'a> {
     }
 
     pub fn is_cordoned(&self, node: NodeIndex) -> bool {
-        self.existing(node).is_some_and(|id| self.placer.is_cordoned(id))
+        self.existing(node)
+            .is_some_and(|id| self.placer.is_cordoned(id))
     }
 
     pub fn cordon(&mut self, node: NodeIndex) {
@@ -119,7 +131,10 @@ impl<'a> State<'a> {
         if let Some(id) = self.existing(node) {
             self.placer.remove(pod.id(), id);
             self.without_victims.clear();
-        } else if let Some(launched) = self.launched.get_mut(node.0 - self.model.cluster.nodes.len()) {
+        } else if let Some(launched) = self
+            .launched
+            .get_mut(node.0 - self.model.cluster.nodes.len())
+        {
             launched.pods.retain(|other| *other != pod);
         }
     }
@@ -140,14 +155,25 @@ impl<'a> State<'a> {
             Assignment::Node(id) => (NodeIndex::from_id(id), false),
             Assignment::NewNode(index) => (self.add_to_launched_node(pod, index), true),
         };
-        Some(Placed { node, is_only_choice, is_launched })
+        Some(Placed {
+            node,
+            is_only_choice,
+            is_launched,
+        })
     }
 
     /// Returns the node on which kube-scheduler would preempt pods for a pod that [`Self::place`] just failed to place,
     /// and those pods. Changes nothing: the pod fits once the caller has [removed](Self::remove) them.
     pub fn preemption(&mut self, pod: PodIndex) -> Option<(NodeIndex, Vec<PodIndex>)> {
         let preemption = self.placer.preemption(pod.id())?;
-        Some((NodeIndex::from_id(preemption.node), preemption.victims.into_iter().map(PodIndex::from_id).collect()))
+        Some((
+            NodeIndex::from_id(preemption.node),
+            preemption
+                .victims
+                .into_iter()
+                .map(PodIndex::from_id)
+                .collect(),
+        ))
     }
 
     /// Treats the old pod as terminating, if it is still bound: topology spread no longer counts it.
@@ -180,7 +206,10 @@ impl<'a> State<'a> {
 
     /// Explains why [`Self::place`] just failed. This checks every node.
     pub fn explain(&mut self, pod: PodIndex) -> Refusal {
-        Refusal { message: self.placer.refusal_message(pod.id()), is_certain: self.placer.is_refusal_certain(pod.id()) }
+        Refusal {
+            message: self.placer.refusal_message(pod.id()),
+            is_certain: self.placer.is_refusal_certain(pod.id()),
+        }
     }
 
     /// Classifies why a pod found no node, or only a cordoned node.
@@ -196,7 +225,11 @@ impl<'a> State<'a> {
     /// Returns the existing, uncordoned node of each pod's replacement if all are placed in this order. Changes nothing.
     pub fn try_together(&mut self, pods: &[PodIndex]) -> Vec<Option<NodeIndex>> {
         let ids: Vec<_> = pods.iter().map(|pod| pod.id()).collect();
-        self.placer.try_together(&ids).into_iter().map(|node| node.map(NodeIndex::from_id)).collect()
+        self.placer
+            .try_together(&ids)
+            .into_iter()
+            .map(|node| node.map(NodeIndex::from_id))
+            .collect()
     }
 
     /// Returns whether an autoscaler adds nodes for pods that fit nowhere.
@@ -206,7 +239,11 @@ impl<'a> State<'a> {
 
     /// Returns the nodes that match a pod's selectors and tolerations, whether or not they are cordoned.
     pub fn matching_nodes(&self, pod: PodIndex) -> Vec<NodeIndex> {
-        self.placer.matching_nodes(pod.id()).iter().map(NodeIndex::from_id).collect()
+        self.placer
+            .matching_nodes(pod.id())
+            .iter()
+            .map(NodeIndex::from_id)
+            .collect()
     }
 
     /// Restores the state that [`Self::new`] created. The cost is proportional to the changes.
@@ -222,16 +259,25 @@ impl<'a> State<'a> {
     }
 
     fn launched_node(&self, node: NodeIndex) -> Option<&LaunchedNode> {
-        self.launched.get(node.0.checked_sub(self.model.cluster.nodes.len())?)
+        self.launched
+            .get(node.0.checked_sub(self.model.cluster.nodes.len())?)
     }
 
     fn add_to_launched_node(&mut self, pod: PodIndex, index: usize) -> NodeIndex {
         let cluster = &self.model.cluster;
         if index == self.launched.len() {
             let pool = self.placer.pool_of_new_node(index);
-            let number = 1 + self.launched.iter().filter(|other| other.pool == pool).count();
+            let number = 1 + self
+                .launched
+                .iter()
+                .filter(|other| other.pool == pool)
+                .count();
             let name = format!("{}-new-{number}", cluster.pool_name(pool));
-            self.launched.push(LaunchedNode { name, pool, pods: Vec::new() });
+            self.launched.push(LaunchedNode {
+                name,
+                pool,
+                pods: Vec::new(),
+            });
         }
         self.launched[index].pods.push(pod);
         NodeIndex(cluster.nodes.len() + index)

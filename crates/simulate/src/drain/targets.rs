@@ -26,23 +26,37 @@ pub enum Targets<'a> {
 }
 
 /// Returns the names of the selected Node objects. Unless they are named, they are sorted.
-pub(super) fn select(builder: &Builder, options: &Options, targets: Targets<'_>) -> Result<Vec<String>, NotFound> {
+pub(super) fn select(
+    builder: &Builder,
+    options: &Options,
+    targets: Targets<'_>,
+) -> Result<Vec<String>, NotFound> {
     let nodes = builder.node_objects();
     if nodes.is_empty() {
-        return Err(NotFound("the input has no nodes; check that it includes the cluster's Node objects".to_owned()));
+        return Err(NotFound(
+            "the input has no nodes; check that it includes the cluster's Node objects".to_owned(),
+        ));
     }
     let selected = match targets {
         Targets::Named(names) => named(nodes, names)?,
-        Targets::Pools(pools) => members(builder.pools_by_node(options), pools, "NodePool or node group")?,
+        Targets::Pools(pools) => members(
+            builder.pools_by_node(options),
+            pools,
+            "NodePool or node group",
+        )?,
         Targets::Selector(text) => matching(nodes, text)?,
         Targets::Zones(zones) => {
-            let zone_of = |(name, node): (&String, &Node)| Some((name.clone(), node.metadata.zone()?.to_owned()));
+            let zone_of = |(name, node): (&String, &Node)| {
+                Some((name.clone(), node.metadata.zone()?.to_owned()))
+            };
             members(nodes.iter().filter_map(zone_of).collect(), zones, "zone")?
         }
         Targets::All => nodes.keys().cloned().collect(),
     };
     if selected.is_empty() {
-        return Err(NotFound("no node is selected; list the nodes with `kubectl get nodes --show-labels`".to_owned()));
+        return Err(NotFound(
+            "no node is selected; list the nodes with `kubectl get nodes --show-labels`".to_owned(),
+        ));
     }
     Ok(selected)
 }
@@ -53,31 +67,57 @@ pub fn selected_nodes<'a>(
     options: &Options,
     targets: Targets<'_>,
 ) -> Result<Vec<&'a Node>, NotFound> {
-    Ok(select(builder, options, targets)?.iter().filter_map(|name| builder.node_objects().get(name)).collect())
+    Ok(select(builder, options, targets)?
+        .iter()
+        .filter_map(|name| builder.node_objects().get(name))
+        .collect())
 }
 
 fn named(nodes: &BTreeMap<String, Node>, names: &[String]) -> Result<Vec<String>, NotFound> {
     if let Some(unknown) = names.iter().find(|name| !nodes.contains_key(name.as_str())) {
         let known: Vec<&String> = nodes.keys().collect();
-        return Err(NotFound(format!("node {unknown} is not in the input, which has {}", abbreviated_list(&known))));
+        return Err(NotFound(format!(
+            "node {unknown} is not in the input, which has {}",
+            abbreviated_list(&known)
+        )));
     }
     let mut seen = BTreeSet::new();
-    Ok(names.iter().filter(|name| seen.insert(*name)).cloned().collect())
+    Ok(names
+        .iter()
+        .filter(|name| seen.insert(*name))
+        .cloned()
+        .collect())
 }
 
 /// Returns the nodes that belong to one of the `wanted` pools or zones. `noun` is used in the error.
-fn members(by_node: BTreeMap<String, String>, wanted: &[String], noun: &str) -> Result<Vec<String>, NotFound> {
+fn members(
+    by_node: BTreeMap<String, String>,
+    wanted: &[String],
+    noun: &str,
+) -> Result<Vec<String>, NotFound> {
     let known: BTreeSet<&str> = by_node.values().map(String::as_str).collect();
     if let Some(unknown) = wanted.iter().find(|name| !known.contains(name.as_str())) {
-        let known = if known.is_empty() { "none".to_owned() } else { abbreviated_list(&Vec::from_iter(known)) };
-        return Err(NotFound(format!("no node is in {noun} {unknown}; the input has {known}")));
+        let known = if known.is_empty() {
+            "none".to_owned()
+        } else {
+            abbreviated_list(&Vec::from_iter(known))
+        };
+        return Err(NotFound(format!(
+            "no node is in {noun} {unknown}; the input has {known}"
+        )));
     }
-    Ok(by_node.into_iter().filter(|(_, name)| wanted.contains(name)).map(|(node, _)| node).collect())
+    Ok(by_node
+        .into_iter()
+        .filter(|(_, name)| wanted.contains(name))
+        .map(|(node, _)| node)
+        .collect())
 }
 
 /// Checks the syntax of a [`Targets::Selector`].
 pub fn check_selector(text: &str) -> Result<(), NotFound> {
-    selector::parse(text).map(drop).ok_or_else(|| invalid_selector(text))
+    selector::parse(text)
+        .map(drop)
+        .ok_or_else(|| invalid_selector(text))
 }
 
 fn invalid_selector(text: &str) -> NotFound {
@@ -87,7 +127,9 @@ fn invalid_selector(text: &str) -> NotFound {
 }
 
 /// Returns a function that checks labels against a selector in kubectl's syntax.
-pub fn label_matcher(text: &str) -> Result<impl FnMut(&BTreeMap<String, String>) -> bool + use<>, NotFound> {
+pub fn label_matcher(
+    text: &str,
+) -> Result<impl FnMut(&BTreeMap<String, String>) -> bool + use<>, NotFound> {
     let parsed = selector::parse(text).ok_or_else(|| invalid_selector(text))?;
     let mut names = Names::default();
     let compiled = LabelSelector::from_object(&mut names, &parsed);
@@ -99,8 +141,11 @@ pub fn label_matcher(text: &str) -> Result<impl FnMut(&BTreeMap<String, String>)
 
 fn matching(nodes: &BTreeMap<String, Node>, text: &str) -> Result<Vec<String>, NotFound> {
     let mut matches = label_matcher(text)?;
-    let selected: Vec<String> =
-        nodes.iter().filter(|(_, node)| matches(&node.metadata.labels)).map(|(name, _)| name.clone()).collect();
+    let selected: Vec<String> = nodes
+        .iter()
+        .filter(|(_, node)| matches(&node.metadata.labels))
+        .map(|(name, _)| name.clone())
+        .collect();
     if selected.is_empty() {
         return Err(NotFound(format!(
             "no node matches label selector `{text}`; list the labels with `kubectl get nodes --show-labels`"

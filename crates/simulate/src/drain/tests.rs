@@ -11,11 +11,19 @@ use crate::testing::{Scene, now};
 
 /// Returns a cluster with the four-core nodes `n1` to `nCOUNT` in the node group `general`.
 fn nodes(count: usize) -> Scene {
-    (1..=count).fold(Scene::default(), |scene, number| scene.group_node(&format!("n{number}"), "general", &json!({})))
+    (1..=count).fold(Scene::default(), |scene, number| {
+        scene.group_node(&format!("n{number}"), "general", &json!({}))
+    })
 }
 
 fn try_model(scene: &Scene, targets: Targets<'_>, surge: bool) -> Result<Model, NotFound> {
-    Model::new(scene.builder(), now(), scene.options.clone(), targets, surge)
+    Model::new(
+        scene.builder(),
+        now(),
+        scene.options.clone(),
+        targets,
+        surge,
+    )
 }
 
 /// Returns a model in which every node has a surge node that has not joined.
@@ -24,7 +32,13 @@ fn model_of(scene: &Scene) -> Model {
 }
 
 fn node(model: &Model, name: &str) -> NodeIndex {
-    NodeIndex::from_id(model.cluster.nodes.position(|one| model.cluster.text(one.name) == name).unwrap())
+    NodeIndex::from_id(
+        model
+            .cluster
+            .nodes
+            .position(|one| model.cluster.text(one.name) == name)
+            .unwrap(),
+    )
 }
 
 fn pod(model: &Model, name: &str) -> PodIndex {
@@ -39,12 +53,20 @@ fn labeled(labels: &Value) -> Value {
 fn selected(targets: Targets<'_>) -> String {
     let scene = nodes(2)
         .change("n1", &labeled(&json!({"tier": "web", "size": "8"})))
-        .change("n2", &labeled(&json!({"tier": "db", "topology.kubernetes.io/zone": "b"})))
+        .change(
+            "n2",
+            &labeled(&json!({"tier": "db", "topology.kubernetes.io/zone": "b"})),
+        )
         .group_node("n3", "batch", &json!({}));
     match try_model(&scene, targets, true) {
         Ok(model) => {
             let state = State::new(&model, false);
-            model.targets().iter().map(|target| state.node_name(*target)).collect::<Vec<_>>().join(" ")
+            model
+                .targets()
+                .iter()
+                .map(|target| state.node_name(*target))
+                .collect::<Vec<_>>()
+                .join(" ")
         }
         Err(error) => error.0,
     }
@@ -57,8 +79,14 @@ fn targets_select_node_objects_and_report_unknown_names() {
     assert_eq!(selected(Targets::Named(&list("n3 n1 n3"))), "n3 n1");
     assert_eq!(selected(Targets::Pools(&list("general"))), "n1 n2");
     assert_eq!(selected(Targets::Zones(&list("a"))), "n1 n3");
-    assert_eq!(selected(Targets::Named(&list("n1 n9"))), "node n9 is not in the input, which has n1, n2, n3");
-    assert_eq!(selected(Targets::Zones(&list("a c"))), "no node is in zone c; the input has a, b");
+    assert_eq!(
+        selected(Targets::Named(&list("n1 n9"))),
+        "node n9 is not in the input, which has n1, n2, n3"
+    );
+    assert_eq!(
+        selected(Targets::Zones(&list("a c"))),
+        "no node is in zone c; the input has a, b"
+    );
     assert!(selected(Targets::Pools(&list("gpu"))).ends_with("gpu; the input has batch, general"));
     assert!(try_model(&Scene::default(), Targets::All, false).is_err());
 }
@@ -78,8 +106,20 @@ fn selector_has_kubectl_syntax() {
     for (text, expected) in valid {
         assert_eq!(selected(Targets::Selector(text)), expected, "{text}");
     }
-    for text in ["", "tier=web,", "=web", "tier in (web", "tier of (web)", "size>big", "tier=a b", "!tier=web"] {
-        assert!(selected(Targets::Selector(text)).contains("is invalid"), "{text}");
+    for text in [
+        "",
+        "tier=web,",
+        "=web",
+        "tier in (web",
+        "tier of (web)",
+        "size>big",
+        "tier=a b",
+        "!tier=web",
+    ] {
+        assert!(
+            selected(Targets::Selector(text)).contains("is invalid"),
+            "{text}"
+        );
     }
     assert!(selected(Targets::Selector("size>8")).starts_with("no node matches"));
 }
@@ -98,16 +138,36 @@ fn warnings_report_what_limits_the_forecast() {
         .with(json!({"kind": "PodDisruptionBudget", "metadata": {"name": "budget", "namespace": "shop"}}));
     let not_ready = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
     let cases = [
-        (healthy.clone().without(&["PodDisruptionBudget"]), WarningReason::PartialInput),
-        (healthy.clone().pod("api-1", "n9", "1", &json!({})), WarningReason::AssumedSetting),
-        (healthy.clone().pod("api-1", "n1", "1", &json!({})), WarningReason::NoRequests),
         (
-            healthy.clone().change("web-1", &json!({"spec": {"schedulerName": "volcano"}})),
+            healthy.clone().without(&["PodDisruptionBudget"]),
+            WarningReason::PartialInput,
+        ),
+        (
+            healthy.clone().pod("api-1", "n9", "1", &json!({})),
+            WarningReason::AssumedSetting,
+        ),
+        (
+            healthy.clone().pod("api-1", "n1", "1", &json!({})),
+            WarningReason::NoRequests,
+        ),
+        (
+            healthy
+                .clone()
+                .change("web-1", &json!({"spec": {"schedulerName": "volcano"}})),
             WarningReason::OtherScheduler,
         ),
-        (healthy.clone().change("n2", &not_ready), WarningReason::NodeNotReady),
+        (
+            healthy.clone().change("n2", &not_ready),
+            WarningReason::NodeNotReady,
+        ),
     ];
-    let reasons = |scene: &Scene| model_of(scene).warnings().iter().map(|warning| warning.reason).collect::<Vec<_>>();
+    let reasons = |scene: &Scene| {
+        model_of(scene)
+            .warnings()
+            .iter()
+            .map(|warning| warning.reason)
+            .collect::<Vec<_>>()
+    };
     assert!(reasons(&healthy).is_empty());
     for (scene, reason) in cases {
         assert_eq!(reasons(&scene), [reason]);

@@ -12,14 +12,35 @@ use crate::model::{Cluster, Resource};
 use crate::scheduler::InitialState;
 use crate::unread::{QueryKind, unread};
 
-pub(super) fn warnings(cluster: &Cluster, initial: &InitialState, targets: &[NodeIndex]) -> Vec<Warning> {
-    let on_targets = targets.iter().flat_map(|node| &cluster.nodes[node.id()].pods);
-    let replaced: Vec<PodId> = on_targets.copied().filter(|pod| cluster.pods[*pod].is_movable).collect();
-    let unread_kinds = unread(cluster, QueryKind::Drain).into_iter().map(|Unread { kind, message }| {
-        let failed = cluster.source.failed_lists.iter().find(|(failed, _)| failed.name() == kind);
-        let cause = failed.map(|(_, error)| format!(" ({error})")).unwrap_or_default();
-        Warning::new(WarningReason::PartialInput, format!("The input has no {kind} objects{cause}: {message}."))
-    });
+pub(super) fn warnings(
+    cluster: &Cluster,
+    initial: &InitialState,
+    targets: &[NodeIndex],
+) -> Vec<Warning> {
+    let on_targets = targets
+        .iter()
+        .flat_map(|node| &cluster.nodes[node.id()].pods);
+    let replaced: Vec<PodId> = on_targets
+        .copied()
+        .filter(|pod| cluster.pods[*pod].is_movable)
+        .collect();
+    let unread_kinds =
+        unread(cluster, QueryKind::Drain)
+            .into_iter()
+            .map(|Unread { kind, message }| {
+                let failed = cluster
+                    .source
+                    .failed_lists
+                    .iter()
+                    .find(|(failed, _)| failed.name() == kind);
+                let cause = failed
+                    .map(|(_, error)| format!(" ({error})"))
+                    .unwrap_or_default();
+                Warning::new(
+                    WarningReason::PartialInput,
+                    format!("The input has no {kind} objects{cause}: {message}."),
+                )
+            });
     let mut warnings: Vec<Warning> = unread_kinds.collect();
     warnings.extend(other_schedulers(cluster, &replaced));
     warnings.extend(unknown_admission(cluster, &replaced));
@@ -41,7 +62,10 @@ fn other_schedulers(cluster: &Cluster, pods: &[PodId]) -> Vec<Warning> {
     for &pod in pods {
         let scheduler = cluster.pods[pod].scheduler_name;
         if scheduler.is_some() {
-            by_scheduler.entry(cluster.text(scheduler)).or_default().insert(cluster.pod_name(pod));
+            by_scheduler
+                .entry(cluster.text(scheduler))
+                .or_default()
+                .insert(cluster.pod_name(pod));
         }
     }
     let warnings = by_scheduler.into_iter().map(|(scheduler, names)| {
@@ -56,7 +80,9 @@ fn other_schedulers(cluster: &Cluster, pods: &[PodId]) -> Vec<Warning> {
 }
 
 fn unknown_admission(cluster: &Cluster, pods: &[PodId]) -> Option<Warning> {
-    let unknown = pods.iter().filter(|pod| *cluster.recreation(&cluster.pods[**pod]) == Recreation::Unknown);
+    let unknown = pods
+        .iter()
+        .filter(|pod| *cluster.recreation(&cluster.pods[**pod]) == Recreation::Unknown);
     let names: BTreeSet<String> = unknown.map(|pod| cluster.pod_name(*pod)).collect();
     let message = format!(
         "The replacements of pods such as {} are assumed to be admitted. That depends on objects that are not in the \
@@ -69,26 +95,38 @@ fn unknown_admission(cluster: &Cluster, pods: &[PodId]) -> Option<Warning> {
 fn missing_requests(cluster: &Cluster, pods: &[PodId]) -> Option<Warning> {
     let lacks_request = |pod: &PodId| {
         let requests = &cluster.shape(&cluster.pods[*pod]).requests;
-        [Resource(0), Resource(1)].iter().any(|wanted| requests.iter().all(|(resource, _)| resource != wanted))
+        [Resource(0), Resource(1)]
+            .iter()
+            .any(|wanted| requests.iter().all(|(resource, _)| resource != wanted))
     };
-    let names: BTreeSet<String> = pods.iter().copied().filter(lacks_request).map(|pod| cluster.pod_name(pod)).collect();
+    let names: BTreeSet<String> = pods
+        .iter()
+        .copied()
+        .filter(lacks_request)
+        .map(|pod| cluster.pod_name(pod))
+        .collect();
     let message = format!(
         "A CPU or memory request is missing on {} of {}, so replacements can overload the remaining nodes.",
         names.len(),
         counted(pods.len(), "pod")
     );
-    (!names.is_empty()).then(|| Warning::new(WarningReason::NoRequests, message).with_objects(names))
+    (!names.is_empty())
+        .then(|| Warning::new(WarningReason::NoRequests, message).with_objects(names))
 }
 
 fn unavailable_nodes(cluster: &Cluster, initial: &InitialState) -> Option<Warning> {
     let unavailable = cluster.nodes.iter_enumerated().filter(|(id, node)| {
-        !initial.surge_nodes.contains(*id) && (node.is_deleting || (node.health.is_not_ready && !node.is_starting))
+        !initial.surge_nodes.contains(*id)
+            && (node.is_deleting || (node.health.is_not_ready && !node.is_starting))
     });
-    let mut names: Vec<&str> = unavailable.map(|(_, node)| cluster.text(node.name)).collect();
+    let mut names: Vec<&str> = unavailable
+        .map(|(_, node)| cluster.text(node.name))
+        .collect();
     names.sort_unstable();
     let message = format!(
         "Nodes that are NotReady or are being removed are assumed to remain in that state: {}.",
         abbreviated_list(&names)
     );
-    (!names.is_empty()).then(|| Warning::new(WarningReason::NodeNotReady, message).with_objects(names))
+    (!names.is_empty())
+        .then(|| Warning::new(WarningReason::NodeNotReady, message).with_objects(names))
 }

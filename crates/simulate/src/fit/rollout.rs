@@ -34,7 +34,10 @@ pub struct Setback {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetbackCause {
     Rejected(Reason),
-    Unschedulable { reason: Option<Reason>, is_certain: bool },
+    Unschedulable {
+        reason: Option<Reason>,
+        is_certain: bool,
+    },
     Preempted,
 }
 
@@ -46,17 +49,30 @@ pub fn roll_out(
     rollout: Rollout,
     scale_up: bool,
 ) -> Result<RolledOut, NotFound> {
-    let Rollout { mut objects, deleted, created, daemon_sets } = rollout;
+    let Rollout {
+        mut objects,
+        deleted,
+        created,
+        daemon_sets,
+    } = rollout;
     for object in &objects {
         builder.add_new_object(object.clone());
     }
     let pods = created.iter().map(|new| new.pod.clone()).collect();
-    let query = FitQuery { pods, daemon_sets: daemon_sets.clone(), has_manifests: true, ..FitQuery::default() };
+    let query = FitQuery {
+        pods,
+        daemon_sets: daemon_sets.clone(),
+        has_manifests: true,
+        ..FitQuery::default()
+    };
     let mut targets = builder.add_rollout_targets(query, &deleted)?;
     // In the order of the targets.
     let templates: Vec<NewPod> = created
         .into_iter()
-        .chain(daemon_sets.iter().map(|set| NewPod { pod: set.pod(), ..NewPod::default() }))
+        .chain(daemon_sets.iter().map(|set| NewPod {
+            pod: set.pod(),
+            ..NewPod::default()
+        }))
         .collect();
     objects.extend(daemon_sets.into_iter().map(Object::from));
 
@@ -66,20 +82,35 @@ pub fn roll_out(
     let template_of = |pod: PodId| templates.get(cluster.pods[pod].target? as usize);
     let mut queue = scheduling_queue(&cluster);
     let previous_node = |pod: &PodId| {
-        Some((*pod, cluster.names.find(Some(&template_of(*pod)?.previous_node).filter(|name| !name.is_empty())?)?))
+        Some((
+            *pod,
+            cluster
+                .names
+                .find(Some(&template_of(*pod)?.previous_node).filter(|name| !name.is_empty())?)?,
+        ))
     };
     let previous_nodes: HashMap<_, _> = queue.iter().filter_map(previous_node).collect();
-    queue.sort_by_key(|pod| (Reverse(cluster.pods[*pod].priority), !previous_nodes.contains_key(pod)));
-    let (scheduler, results) = schedule(&cluster, &queue, &mut targets, Some(Spread::new(&cluster, previous_nodes)));
+    queue.sort_by_key(|pod| {
+        (
+            Reverse(cluster.pods[*pod].priority),
+            !previous_nodes.contains_key(pod),
+        )
+    });
+    let (scheduler, results) = schedule(
+        &cluster,
+        &queue,
+        &mut targets,
+        Some(Spread::new(&cluster, previous_nodes)),
+    );
     objects.extend(targets.quotas.objects().cloned().map(Object::from));
     let mut warnings = targets.warnings.clone();
     let report = describe::describe(&cluster, &scheduler, &queue, &results, targets, &stalls);
-    warnings.extend(
-        report
-            .warnings
-            .into_iter()
-            .filter(|warning| matches!(warning.reason, WarningReason::StorageCapacity | WarningReason::AssumedSetting)),
-    );
+    warnings.extend(report.warnings.into_iter().filter(|warning| {
+        matches!(
+            warning.reason,
+            WarningReason::StorageCapacity | WarningReason::AssumedSetting
+        )
+    }));
 
     let mut new_nodes = HashMap::new();
     for pool in report.fresh_nodes.iter().filter(|_| scale_up) {
@@ -90,15 +121,22 @@ pub fn roll_out(
         }
     }
     let mut setbacks = Vec::new();
-    let reported = queue.iter().filter_map(|pod| Some((*pod, template_of(*pod)?)));
+    let reported = queue
+        .iter()
+        .filter_map(|pod| Some((*pod, template_of(*pod)?)));
     for ((id, template), fit) in reported.zip(&report.pods) {
         let mut pod = builder.admitted(&template.pod);
-        cluster.text(cluster.pods[id].name).clone_into(&mut pod.metadata.name);
+        cluster
+            .text(cluster.pods[id].name)
+            .clone_into(&mut pod.metadata.name);
         pod.metadata.uid.clone_from(&fit.pod);
-        let node = fit
-            .on
-            .as_ref()
-            .and_then(|node| if fit.verdict == Verdict::NeedsNewNode { new_nodes.get(node) } else { Some(node) });
+        let node = fit.on.as_ref().and_then(|node| {
+            if fit.verdict == Verdict::NeedsNewNode {
+                new_nodes.get(node)
+            } else {
+                Some(node)
+            }
+        });
         pod.spec.node_name = node.cloned().unwrap_or_default();
         if node.is_some() {
             pod.status = template.status.clone().unwrap_or_else(|| ready(now));
@@ -107,7 +145,9 @@ pub fn roll_out(
             "Pending".clone_into(&mut pod.status.phase);
             if !template.was_unscheduled {
                 // The pod remains in the cluster to represent its workload, but no node that joins later may run it.
-                pod.spec.scheduling_gates.push(Gate { name: "rollout".to_owned() });
+                pod.spec.scheduling_gates.push(Gate {
+                    name: "rollout".to_owned(),
+                });
                 setbacks.push(failure(fit));
             }
         }
@@ -119,11 +159,19 @@ pub fn roll_out(
         }));
         objects.push(pod.into());
     }
-    Ok(RolledOut { objects, setbacks, warnings })
+    Ok(RolledOut {
+        objects,
+        setbacks,
+        warnings,
+    })
 }
 
 fn ready(now: Timestamp) -> PodStatus {
-    let condition = PodCondition { type_: "Ready".to_owned(), status: "True".to_owned(), ..PodCondition::default() };
+    let condition = PodCondition {
+        type_: "Ready".to_owned(),
+        status: "True".to_owned(),
+        ..PodCondition::default()
+    };
     PodStatus {
         phase: "Running".to_owned(),
         conditions: vec![condition],
@@ -133,8 +181,13 @@ fn ready(now: Timestamp) -> PodStatus {
 }
 
 fn failure(fit: &PodFit) -> Setback {
-    let reasons: Vec<&Because> =
-        fit.because.iter().chain(&fit.pending_because).filter(|because| because.node_pool.is_none()).take(3).collect();
+    let reasons: Vec<&Because> = fit
+        .because
+        .iter()
+        .chain(&fit.pending_because)
+        .filter(|because| because.node_pool.is_none())
+        .take(3)
+        .collect();
     let cause = match reasons.first() {
         Some(because) if fit.verdict == Verdict::Rejected => SetbackCause::Rejected(because.reason),
         first => SetbackCause::Unschedulable {
@@ -146,5 +199,13 @@ fn failure(fit: &PodFit) -> Setback {
         Some(node) => format!("on {node}, {}", because.message),
         None => because.message.clone(),
     };
-    Setback { pod: fit.pod.clone(), cause, message: reasons.into_iter().map(describe).collect::<Vec<_>>().join("; ") }
+    Setback {
+        pod: fit.pod.clone(),
+        cause,
+        message: reasons
+            .into_iter()
+            .map(describe)
+            .collect::<Vec<_>>()
+            .join("; "),
+    }
 }

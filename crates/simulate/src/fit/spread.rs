@@ -33,11 +33,20 @@ impl<'a> Spread<'a> {
         let zones: Vec<Name> = cluster
             .nodes
             .iter()
-            .map(|node| key.and_then(|key| value_of(&node.labels, key)).unwrap_or(Name::NONE))
+            .map(|node| {
+                key.and_then(|key| value_of(&node.labels, key))
+                    .unwrap_or(Name::NONE)
+            })
             .collect();
-        let ids: HashMap<Name, NodeId> = cluster.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
-        let previous_nodes =
-            previous_nodes.into_iter().filter_map(|(pod, name)| Some((pod, *ids.get(&name)?))).collect();
+        let ids: HashMap<Name, NodeId> = cluster
+            .nodes
+            .iter_enumerated()
+            .map(|(id, node)| (node.name, id))
+            .collect();
+        let previous_nodes = previous_nodes
+            .into_iter()
+            .filter_map(|(pod, name)| Some((pod, *ids.get(&name)?)))
+            .collect();
         let mut spread = Self {
             cluster,
             previous_nodes,
@@ -46,21 +55,36 @@ impl<'a> Spread<'a> {
             zones: zones.into(),
             counts: HashMap::new(),
         };
-        for (pod, node) in cluster.pods.iter_enumerated().filter_map(|(id, pod)| Some((id, pod.node?))) {
+        for (pod, node) in cluster
+            .pods
+            .iter_enumerated()
+            .filter_map(|(id, pod)| Some((id, pod.node?)))
+        {
             spread.count(pod, node);
         }
         spread
     }
 
     pub(super) fn place(&mut self, scheduler: &mut Scheduler<'_>, pod: PodId) -> Option<NodeId> {
-        let (counts, previous) = (self.counts.get(&self.controller(pod)), self.previous_nodes.get(&pod));
+        let (counts, previous) = (
+            self.counts.get(&self.controller(pod)),
+            self.previous_nodes.get(&pod),
+        );
         let count = |domain: Name| counts.and_then(|counts| counts.get(&domain)).copied();
         let is_large = counts.is_some_and(|counts| counts.len() >= MAX_COMPARED);
-        let (start, limit) = if is_large { (self.next, MAX_COMPARED) } else { (0, usize::MAX) };
+        let (start, limit) = if is_large {
+            (self.next, MAX_COMPARED)
+        } else {
+            (0, usize::MAX)
+        };
         let (earlier, later) = self.nodes.split_at(start);
         let order = previous.into_iter().chain(later).chain(earlier).copied();
         let node = scheduler.place_on_best_node(pod, order, limit, |node| {
-            (previous != Some(&node), count(self.cluster.nodes[node].name), count(self.zones[node]))
+            (
+                previous != Some(&node),
+                count(self.cluster.nodes[node].name),
+                count(self.zones[node]),
+            )
         })?;
         self.next = (self.next + MAX_COMPARED) % self.nodes.len();
         self.count(pod, node);
@@ -68,7 +92,10 @@ impl<'a> Spread<'a> {
     }
 
     fn controller(&self, pod: PodId) -> (Name, Name) {
-        (self.cluster.pods[pod].namespace, self.cluster.pods[pod].workload)
+        (
+            self.cluster.pods[pod].namespace,
+            self.cluster.pods[pod].workload,
+        )
     }
 
     fn count(&mut self, pod: PodId, node: NodeId) {

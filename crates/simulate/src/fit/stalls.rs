@@ -24,9 +24,20 @@ pub(super) fn of_pod(
     let mut found = Vec::new();
     let mut add = |reason, pool: Option<PoolId>, message: Option<String>| {
         let node_pool = pool.map(|pool| cluster.pool_name(pool).to_owned());
-        found.extend(message.map(|message| Because { reason, nodes: None, example: None, node_pool, message }));
+        found.extend(message.map(|message| Because {
+            reason,
+            nodes: None,
+            example: None,
+            node_pool,
+            message,
+        }));
     };
-    add(Reason::VolumeNotProvisioned, None, pod.target.and_then(|target| stalls.volumes.get(&target).cloned()));
+    add(
+        Reason::VolumeNotProvisioned,
+        None,
+        pod.target
+            .and_then(|target| stalls.volumes.get(&target).cloned()),
+    );
     let failed_claim = |pool: PoolId| stalls.node_pools.get(cluster.pool_name(pool)).cloned();
     let groups = &cluster.autoscaler.groups;
     match result.placement {
@@ -36,9 +47,13 @@ pub(super) fn of_pod(
             let kind = cluster.pools[pool].kind;
             let (autoscaler, failure) = match kind {
                 PoolKind::NodePool => ("Karpenter", failed_claim(pool)),
-                PoolKind::NodeGroup => {
-                    ("Cluster Autoscaler", cluster.offers.group_of(template).and_then(|index| failure(&groups[index])))
-                }
+                PoolKind::NodeGroup => (
+                    "Cluster Autoscaler",
+                    cluster
+                        .offers
+                        .group_of(template)
+                        .and_then(|index| failure(&groups[index])),
+                ),
             };
             let outage = stalls.autoscalers.get(&kind).map(|pod| {
                 format!(
@@ -49,16 +64,33 @@ pub(super) fn of_pod(
             add(Reason::ScaleUpFailed, Some(pool), failure);
         }
         Some(Assignment::Node(node)) => {
-            let pool = cluster.nodes[node].pool.filter(|_| !cluster.nodes[node].has_node_object);
-            add(Reason::ScaleUpFailed, pool, pool.and(stalls.node_claims.get(cluster.node_name(node)).cloned()));
+            let pool = cluster.nodes[node]
+                .pool
+                .filter(|_| !cluster.nodes[node].has_node_object);
+            add(
+                Reason::ScaleUpFailed,
+                pool,
+                pool.and(stalls.node_claims.get(cluster.node_name(node)).cloned()),
+            );
         }
         // A pool whose launches fail may have no node that shows whether the pod would fit.
-        None if result.verdict == Verdict::Unknown && !result.undecidable.as_ref().is_none_or(lacks_object) => {
-            for group in groups.iter().filter(|group| cluster.autoscaler.empty_groups.contains(&group.name)) {
+        None if result.verdict == Verdict::Unknown
+            && !result.undecidable.as_ref().is_none_or(lacks_object) =>
+        {
+            for group in groups
+                .iter()
+                .filter(|group| cluster.autoscaler.empty_groups.contains(&group.name))
+            {
                 add(Reason::ScaleUpFailed, None, failure(group));
             }
-            let name = result.undecidable.as_ref().and_then(|because| because.node_pool.as_deref());
-            let pool = cluster.pools.ids().find(|pool| Some(cluster.pool_name(*pool)) == name);
+            let name = result
+                .undecidable
+                .as_ref()
+                .and_then(|because| because.node_pool.as_deref());
+            let pool = cluster
+                .pools
+                .ids()
+                .find(|pool| Some(cluster.pool_name(*pool)) == name);
             add(Reason::ScaleUpFailed, pool, pool.and_then(failed_claim));
         }
         None => {}
@@ -68,14 +100,21 @@ pub(super) fn of_pod(
 
 /// Returns whether the input lacks a claim of the pod, so that it is unknown whether the pod needs a new node.
 fn lacks_object(because: &Because) -> bool {
-    matches!(because.reason, Reason::VolumeNotFound | Reason::ClaimNotFound)
+    matches!(
+        because.reason,
+        Reason::VolumeNotFound | Reason::ClaimNotFound
+    )
 }
 
 /// Describes what Cluster Autoscaler's status reports about a group that does not grow.
 fn failure(group: &AutoscalerGroup) -> Option<String> {
     let name = &group.name;
     if let Some(error) = &group.backoff {
-        let error = if error.is_empty() { String::new() } else { format!(" ({error})") };
+        let error = if error.is_empty() {
+            String::new()
+        } else {
+            format!(" ({error})")
+        };
         return Some(format!(
             "Cluster Autoscaler is in backoff for node group {name}, because a scale-up failed{error}. Check the \
              group's quota, capacity and launch errors at the cloud provider."

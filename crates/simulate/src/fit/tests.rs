@@ -21,12 +21,20 @@ use crate::testing::{Scene, now};
 
 /// Returns each pod's node, or `-` if the pod does not fit.
 fn places(report: &FitReport) -> Vec<&str> {
-    report.pods.iter().map(|pod| pod.on.as_deref().unwrap_or("-")).collect()
+    report
+        .pods
+        .iter()
+        .map(|pod| pod.on.as_deref().unwrap_or("-"))
+        .collect()
 }
 
 /// Returns the number of new nodes in each pool.
 fn fresh(report: &FitReport) -> Vec<(&str, usize)> {
-    report.fresh_nodes.iter().map(|nodes| (&*nodes.node_pool, nodes.count)).collect()
+    report
+        .fresh_nodes
+        .iter()
+        .map(|nodes| (&*nodes.node_pool, nodes.count))
+        .collect()
 }
 
 /// Returns why the last pod does not fit: each reason with its node count or pool.
@@ -36,20 +44,34 @@ fn because(report: &FitReport) -> Vec<String> {
         (None, Some(nodes)) => format!("{} {nodes}", cause.reason.as_str()),
         (None, None) => cause.reason.as_str().to_owned(),
     };
-    report.pods.last().unwrap().because.iter().map(summarize).collect()
+    report
+        .pods
+        .last()
+        .unwrap()
+        .because
+        .iter()
+        .map(summarize)
+        .collect()
 }
 
 /// Creates nodes without a pool, so that no new node can be launched.
 fn fixed(names: &[&str]) -> Scene {
-    names.iter().fold(Scene::default(), |scene, name| scene.group_node(name, "", &json!({})))
+    names.iter().fold(Scene::default(), |scene, name| {
+        scene.group_node(name, "", &json!({}))
+    })
 }
 
 fn manifest(name: &str, spec: &Value) -> Pod {
-    serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec})).unwrap()
+    serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec}))
+        .unwrap()
 }
 
 fn manifest_query(pods: Vec<Pod>) -> FitQuery {
-    FitQuery { pods, has_manifests: true, ..FitQuery::default() }
+    FitQuery {
+        pods,
+        has_manifests: true,
+        ..FitQuery::default()
+    }
 }
 
 fn required_affinity(app: &str, kind: &str, key: &str) -> Value {
@@ -61,11 +83,24 @@ fn required_affinity(app: &str, kind: &str, key: &str) -> Value {
 fn pods_are_ordered_by_priority_age_and_name() {
     let scene = fixed(&["a"])
         .pending("young", 2, "2", &json!({}))
-        .pending("old", 1, "1", &json!({"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}}))
+        .pending(
+            "old",
+            1,
+            "1",
+            &json!({"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}}),
+        )
         .pending("urgent", 1, "1", &spec(json!({"priority": 7})));
     let report = scene.fit();
     let order: Vec<&str> = report.pods.iter().map(|pod| &*pod.pod).collect();
-    assert_eq!(order, ["shop/urgent-1", "shop/old-1", "shop/young-1", "shop/young-2"]);
+    assert_eq!(
+        order,
+        [
+            "shop/urgent-1",
+            "shop/old-1",
+            "shop/young-1",
+            "shop/young-2"
+        ]
+    );
     assert_eq!(places(&report), ["a", "a", "a", "-"]);
 }
 
@@ -80,33 +115,64 @@ fn nodes_count_under_first_failing_plugin_most_common_first() {
         .pod("some-2", "full-2", "2500m", &json!({}))
         .pending("web", 1, "2", &json!({}));
     let report = scene.fit();
-    assert_eq!(because(&report), ["Resources 2", "Unschedulable 1", "Taints 1"]);
+    assert_eq!(
+        because(&report),
+        ["Resources 2", "Unschedulable 1", "Taints 1"]
+    );
     let first = &report.pods[0].because[0];
     assert_eq!(first.example.as_deref(), Some("full-2"));
-    assert_eq!(first.message, "the pod requests 2 cpu, but full-2 has only 1500m free (the most among 2 nodes)");
+    assert_eq!(
+        first.message,
+        "the pod requests 2 cpu, but full-2 has only 1500m free (the most among 2 nodes)"
+    );
 }
 
 #[test]
 fn blocked_pod_reports_reason_and_uses_no_capacity() {
     let table = [
-        (json!({"schedulingGates": [{"name": "kueue"}]}), "SchedulingGates"),
-        (json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gone"}]}), "ClaimNotFound"),
-        (json!({"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gone"}]}), "ClaimNotFound"),
-        (json!({"resourceClaims": [{"name": "gpu"}]}), "ClaimNotFound"),
-        (json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "gone"}}]}), "VolumeNotFound"),
+        (
+            json!({"schedulingGates": [{"name": "kueue"}]}),
+            "SchedulingGates",
+        ),
+        (
+            json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gone"}]}),
+            "ClaimNotFound",
+        ),
+        (
+            json!({"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gone"}]}),
+            "ClaimNotFound",
+        ),
+        (
+            json!({"resourceClaims": [{"name": "gpu"}]}),
+            "ClaimNotFound",
+        ),
+        (
+            json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "gone"}}]}),
+            "VolumeNotFound",
+        ),
     ];
     for (overrides, reason) in table {
-        let scene =
-            Scene::default().group_node("a", "general", &json!({})).pending("web", 1, "4", &spec(overrides.clone()));
+        let scene = Scene::default()
+            .group_node("a", "general", &json!({}))
+            .pending("web", 1, "4", &spec(overrides.clone()));
         assert_eq!(because(&scene.fit()), [reason], "{overrides}");
-        assert_eq!(places(&scene.pending("worker", 1, "4", &json!({})).fit()), ["-", "a"], "{overrides}");
+        assert_eq!(
+            places(&scene.pending("worker", 1, "4", &json!({})).fit()),
+            ["-", "a"],
+            "{overrides}"
+        );
     }
 }
 
 #[test]
 fn named_pod_is_checked_alone_and_bound_pod_keeps_its_node() {
-    let scene = fixed(&["a"]).pod("db-0", "a", "1", &json!({})).pending("web", 2, "3", &json!({}));
-    let named = |name: &str| FitQuery { named: vec![("shop".into(), name.into())], ..FitQuery::default() };
+    let scene = fixed(&["a"])
+        .pod("db-0", "a", "1", &json!({}))
+        .pending("web", 2, "3", &json!({}));
+    let named = |name: &str| FitQuery {
+        named: vec![("shop".into(), name.into())],
+        ..FitQuery::default()
+    };
     assert_eq!(places(&scene.fit()), ["a", "-"]);
     assert_eq!(places(&scene.fit_query(named("web-2"))), ["a"]);
     let bound = scene.fit_query(named("db-0"));
@@ -118,10 +184,19 @@ fn named_pod_is_checked_alone_and_bound_pod_keeps_its_node() {
 #[test]
 fn manifest_pods_add_to_live_pods_and_sort_numerically() {
     let scene = fixed(&["a"]).pod("web-1", "a", "3", &json!({}));
-    let small = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]});
-    let report =
-        scene.fit_query(manifest_query((1..=11).map(|number| manifest(&format!("web-{number}"), &small)).collect()));
-    let unplaced: Vec<&str> = report.pods.iter().filter(|pod| !pod.fits).map(|pod| &*pod.pod).collect();
+    let small =
+        json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]});
+    let report = scene.fit_query(manifest_query(
+        (1..=11)
+            .map(|number| manifest(&format!("web-{number}"), &small))
+            .collect(),
+    ));
+    let unplaced: Vec<&str> = report
+        .pods
+        .iter()
+        .filter(|pod| !pod.fits)
+        .map(|pod| &*pod.pod)
+        .collect();
     assert_eq!(unplaced, ["shop/web-11"]);
 }
 
@@ -131,10 +206,20 @@ fn manifest_pod_gets_admission_defaults() {
     let class = json!({"kind": "RuntimeClass", "metadata": {"name": "kata"}, "overhead": {"podFixed": {"cpu": "5"}}});
     let bare = json!({"containers": [{"name": "main"}]});
     let table = [
-        (range(json!({"type": "Container", "defaultRequest": {"cpu": "5"}})), bare.clone(), false),
-        (range(json!({"type": "Container", "default": {"cpu": "5"}})), bare.clone(), false),
         (
-            range(json!({"type": "Container", "default": {"cpu": "5"}, "defaultRequest": {"cpu": "1"}})),
+            range(json!({"type": "Container", "defaultRequest": {"cpu": "5"}})),
+            bare.clone(),
+            false,
+        ),
+        (
+            range(json!({"type": "Container", "default": {"cpu": "5"}})),
+            bare.clone(),
+            false,
+        ),
+        (
+            range(
+                json!({"type": "Container", "default": {"cpu": "5"}, "defaultRequest": {"cpu": "1"}}),
+            ),
             bare.clone(),
             true,
         ),
@@ -149,19 +234,26 @@ fn manifest_pod_gets_admission_defaults() {
             false,
         ),
         (class.clone(), json!({"runtimeClassName": "kata"}), false),
-        (class.clone(), json!({"resources": {"limits": {"cpu": "5"}}}), false),
+        (
+            class.clone(),
+            json!({"resources": {"limits": {"cpu": "5"}}}),
+            false,
+        ),
         (class.clone(), json!({"nodeName": "b"}), false),
         (class, json!({"nodeName": "a"}), true),
     ];
     for (object, spec, fits) in table {
-        let report = fixed(&["a"]).with(object.clone()).fit_query(manifest_query(vec![manifest("web-1", &spec)]));
+        let report = fixed(&["a"])
+            .with(object.clone())
+            .fit_query(manifest_query(vec![manifest("web-1", &spec)]));
         assert_eq!(report.pods[0].fits, fits, "{spec} with {object}");
     }
 }
 
 #[test]
 fn manifest_priority_comes_from_priority_class() {
-    let scene = fixed(&["a"]).with(json!({"kind": "PriorityClass", "metadata": {"name": "high"}, "value": 10}));
+    let scene = fixed(&["a"])
+        .with(json!({"kind": "PriorityClass", "metadata": {"name": "high"}, "value": 10}));
     let report = scene.fit_query(manifest_query(vec![
         manifest("a-1", &json!({})),
         manifest("b-1", &json!({"priorityClassName": "high"})),
@@ -171,34 +263,55 @@ fn manifest_priority_comes_from_priority_class() {
 
 #[test]
 fn missing_or_pending_daemon_pod_is_reserved_once_if_it_fits() {
-    let node_term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]});
+    let node_term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]});
     let pinned = spec(json!({"nodeName": "", "affinity": {"nodeAffinity":
         {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}}}}));
-    let scene =
-        |cpu| fixed(&["a"]).daemon_set("agent", cpu, &json!({})).pending("web", 3, "1", &spec(json!({"priority": 9})));
+    let scene = |cpu| {
+        fixed(&["a"]).daemon_set("agent", cpu, &json!({})).pending(
+            "web",
+            3,
+            "1",
+            &spec(json!({"priority": 9})),
+        )
+    };
     assert_eq!(places(&scene("2").fit()), ["a", "a", "-"]);
-    assert_eq!(places(&scene("2").daemon_pod("agent", "a", "2", &pinned).fit()), ["a", "a", "-", "a"]);
+    assert_eq!(
+        places(&scene("2").daemon_pod("agent", "a", "2", &pinned).fit()),
+        ["a", "a", "-", "a"]
+    );
     assert_eq!(places(&scene("5").fit()), ["a", "a", "a"]);
 }
 
 #[test]
 fn manifest_daemon_set_replaces_its_pod_on_each_eligible_node() {
     let scene = fixed(&["a", "b", "c"])
-        .change("c", &spec(json!({"taints": [{"key": "team", "effect": "NoSchedule"}]})))
+        .change(
+            "c",
+            &spec(json!({"taints": [{"key": "team", "effect": "NoSchedule"}]})),
+        )
         .daemon_set("agent", "2", &json!({}))
         .daemon_pod("agent", "a", "2", &json!({}))
         .pod("web-1", "b", "2", &json!({}));
-    let larger = Scene::default().daemon_set("agent", "3", &json!({})).objects.remove(0);
+    let larger = Scene::default()
+        .daemon_set("agent", "3", &json!({}))
+        .objects
+        .remove(0);
     let daemon_sets = vec![serde_json::from_value(larger).unwrap()];
-    let report = scene.fit_query(FitQuery { daemon_sets, ..manifest_query(Vec::new()) });
+    let report = scene.fit_query(FitQuery {
+        daemon_sets,
+        ..manifest_query(Vec::new())
+    });
     assert_eq!(places(&report), ["a", "-"]);
-    assert_eq!(because(&report), ["Taints 1", "NodeAffinity 1", "Resources 1"]);
+    assert_eq!(
+        because(&report),
+        ["Taints 1", "NodeAffinity 1", "Resources 1"]
+    );
 }
 
 #[test]
 fn preferred_affinity_is_best_effort_on_existing_nodes() {
-    let node_term =
-        |key: &str, value: &str| json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
+    let node_term = |key: &str, value: &str| json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
     let affinity = |preferred_node: &str| {
         spec(json!({"affinity": {"nodeAffinity": {
             "requiredDuringSchedulingIgnoredDuringExecution":
@@ -206,22 +319,45 @@ fn preferred_affinity_is_best_effort_on_existing_nodes() {
             "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": node_term("kubernetes.io/hostname", preferred_node)}],
         }}}))
     };
-    assert_eq!(places(&fixed(&["a", "b"]).pending("web", 1, "1", &affinity("b")).fit()), ["b"]);
-    assert_eq!(places(&fixed(&["a", "b"]).pending("web", 1, "1", &affinity("c")).fit()), ["a"]);
+    assert_eq!(
+        places(
+            &fixed(&["a", "b"])
+                .pending("web", 1, "1", &affinity("b"))
+                .fit()
+        ),
+        ["b"]
+    );
+    assert_eq!(
+        places(
+            &fixed(&["a", "b"])
+                .pending("web", 1, "1", &affinity("c"))
+                .fit()
+        ),
+        ["a"]
+    );
 }
 
 #[test]
 fn pod_with_affinity_to_later_pod_is_retried() {
     let scene = fixed(&["a"])
-        .pending("app", 1, "1", &required_affinity("cache", "podAffinity", "kubernetes.io/hostname"))
+        .pending(
+            "app",
+            1,
+            "1",
+            &required_affinity("cache", "podAffinity", "kubernetes.io/hostname"),
+        )
         .pending("cache", 1, "1", &json!({}));
     assert_eq!(places(&scene.fit()), ["a", "a"]);
 }
 
 #[test]
 fn overcommitted_node_accepts_pod_requesting_other_resources() {
-    let memory = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"memory": "1Gi"}}}]}));
-    let scene = fixed(&["a"]).pod("large-1", "a", "5", &json!({})).pending("web", 1, "0", &memory);
+    let memory = spec(
+        json!({"containers": [{"name": "main", "resources": {"requests": {"memory": "1Gi"}}}]}),
+    );
+    let scene = fixed(&["a"])
+        .pod("large-1", "a", "5", &json!({}))
+        .pending("web", 1, "0", &memory);
     assert_eq!(places(&scene.fit()), ["a"]);
 }
 
@@ -229,8 +365,14 @@ fn overcommitted_node_accepts_pod_requesting_other_resources() {
 fn cordon_rejects_only_pods_without_toleration() {
     let scene = fixed(&["a"]).change("a", &spec(json!({"unschedulable": true})));
     let tolerant = spec(json!({"tolerations": [{"operator": "Exists"}]}));
-    assert_eq!(because(&scene.clone().pending("web", 1, "5", &tolerant).fit()), ["Resources 1"]);
-    assert_eq!(scene.pending("web", 1, "1", &json!({})).fit().pods[0].because[0].reason, Reason::Unschedulable);
+    assert_eq!(
+        because(&scene.clone().pending("web", 1, "5", &tolerant).fit()),
+        ["Resources 1"]
+    );
+    assert_eq!(
+        scene.pending("web", 1, "1", &json!({})).fit().pods[0].because[0].reason,
+        Reason::Unschedulable
+    );
 }
 
 #[test]
@@ -238,10 +380,25 @@ fn manifest_pvc_gets_default_class_and_kind_remains_unread() {
     let class = json!({"kind": "StorageClass", "provisioner": "disk.example.com", "volumeBindingMode": "Immediate",
         "metadata": {"name": "standard", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}});
     let mut builder = fixed(&["a"]).with(class).builder();
-    let claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"}});
+    let claim =
+        json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"}});
     builder.add_new_object(crate::testing::object_of(&claim));
-    let pod = manifest("db-1", &json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}));
-    let report = fit(builder, now(), Options::default(), manifest_query(vec![pod])).unwrap();
+    let pod = manifest(
+        "db-1",
+        &json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}),
+    );
+    let report = fit(
+        builder,
+        now(),
+        Options::default(),
+        manifest_query(vec![pod]),
+    )
+    .unwrap();
     assert_eq!(places(&report), ["a"]);
-    assert!(report.unread.iter().any(|unread| unread.kind == "PersistentVolumeClaim"));
+    assert!(
+        report
+            .unread
+            .iter()
+            .any(|unread| unread.kind == "PersistentVolumeClaim")
+    );
 }

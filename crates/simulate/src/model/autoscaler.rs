@@ -70,7 +70,10 @@ pub enum Membership {
 }
 
 /// The properties of a pod that only Cluster Autoscaler reads. See [`drainability::Facts`].
-#[expect(clippy::struct_excessive_bools, reason = "each field is an independent fact")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each field is an independent fact"
+)]
 #[derive(Clone, Copy, Debug)]
 pub struct DrainFacts {
     pub controller_kind: Name,
@@ -121,12 +124,19 @@ impl Autoscaler {
     /// Returns the value of a flag. If it is repeated, the last value wins.
     fn flag(&self, name: &str) -> Option<&str> {
         let mut flags = self.flags.iter().flatten().rev();
-        flags.find_map(|flag| flag.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
+        flags.find_map(|flag| {
+            flag.strip_prefix("--")?
+                .strip_prefix(name)?
+                .strip_prefix('=')
+        })
     }
 
     /// Returns whether the input shows the priority below which pods are expendable.
     pub(crate) fn is_cutoff_known(&self) -> bool {
-        self.flags.is_some() && self.flag(CUTOFF_FLAG).is_none_or(|value| value.parse::<i32>().is_ok())
+        self.flags.is_some()
+            && self
+                .flag(CUTOFF_FLAG)
+                .is_none_or(|value| value.parse::<i32>().is_ok())
     }
 
     /// Returns the value of `--expander`, if the input shows it.
@@ -145,15 +155,24 @@ impl Autoscaler {
     }
 
     fn is_at_least(&self, minor: u16) -> bool {
-        self.version.is_none_or(|version| version >= KubernetesVersion::new(minor))
+        self.version
+            .is_none_or(|version| version >= KubernetesVersion::new(minor))
     }
 
     /// Returns the flags, with the defaults of `config/flags/flags.go` for those that are unset. Local storage does not
     /// block scale-down on AKS ("Use the cluster autoscaler in AKS") or on GKE from 1.22 ("About GKE cluster
     /// autoscaling").
     pub fn settings(&self) -> Settings {
-        let boolean = |name, default: bool| self.flag(name).and_then(|value| value.parse().ok()).unwrap_or(default);
-        let ratio = |name| self.flag(name).and_then(|value| value.parse().ok()).unwrap_or(0.5);
+        let boolean = |name, default: bool| {
+            self.flag(name)
+                .and_then(|value| value.parse().ok())
+                .unwrap_or(default)
+        };
+        let ratio = |name| {
+            self.flag(name)
+                .and_then(|value| value.parse().ok())
+                .unwrap_or(0.5)
+        };
         let duration = |name| self.flag(name).and_then(belay_core::duration::parse);
         let defaults = drainability::Settings::default();
         let cutoff = self.flag(CUTOFF_FLAG).and_then(|value| value.parse().ok());
@@ -165,14 +184,22 @@ impl Autoscaler {
             ignores_daemon_sets: boolean("ignore-daemonsets-utilization", false),
             ignores_mirror_pods: boolean("ignore-mirror-pods-utilization", false),
             counts_devices: boolean("enable-dynamic-resource-allocation", true),
-            unneeded_time: duration("scale-down-unneeded-time").unwrap_or(SignedDuration::from_mins(10)),
-            unready_time: duration("scale-down-unready-time").unwrap_or(SignedDuration::from_mins(20)),
+            unneeded_time: duration("scale-down-unneeded-time")
+                .unwrap_or(SignedDuration::from_mins(10)),
+            unready_time: duration("scale-down-unready-time")
+                .unwrap_or(SignedDuration::from_mins(20)),
             drainability: drainability::Settings {
                 skips_system_pods: boolean("skip-nodes-with-system-pods", true),
                 system_pod_timeout: duration("blocking-system-pod-distruption-timeout")
                     .or(defaults.system_pod_timeout.filter(|_| self.is_at_least(33))),
-                skips_local_storage: boolean("skip-nodes-with-local-storage", self.host == Host::User),
-                skips_custom_controller_pods: boolean("skip-nodes-with-custom-controller-pods", true),
+                skips_local_storage: boolean(
+                    "skip-nodes-with-local-storage",
+                    self.host == Host::User,
+                ),
+                skips_custom_controller_pods: boolean(
+                    "skip-nodes-with-custom-controller-pods",
+                    true,
+                ),
                 expendable_below: cutoff.unwrap_or(defaults.expendable_below),
                 supports_on_completion: self.is_at_least(36),
             },

@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use belay_devices::{Allocation, AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage};
+use belay_devices::{
+    Allocation, AllocationError, Catalog, ClaimSpecId, DeviceId, Inventory, Usage,
+};
 use belay_objects as objects;
 use belay_plan_types::Reason;
 
@@ -61,7 +63,12 @@ impl ClaimName {
         let mut references = Vec::new();
         for claim in &pod.spec.resource_claims {
             let mut reference = Self::from_object(names, claim);
-            match pod.status.resource_claim_statuses.iter().find(|status| status.name == claim.name) {
+            match pod
+                .status
+                .resource_claim_statuses
+                .iter()
+                .find(|status| status.name == claim.name)
+            {
                 // The ResourceClaim controller determined that no claim is needed.
                 Some(status) if status.resource_claim_name.is_empty() => continue,
                 Some(status) => reference.claim = names.intern(&status.resource_claim_name),
@@ -69,7 +76,11 @@ impl ClaimName {
             }
             references.push(reference);
         }
-        let extended = names.intern_nonempty(&pod.status.extended_resource_claim_status.resource_claim_name);
+        let extended = names.intern_nonempty(
+            &pod.status
+                .extended_resource_claim_status
+                .resource_claim_name,
+        );
         references.extend(extended.is_some().then_some(Self {
             name: Name::NONE,
             claim: extended,
@@ -80,7 +91,11 @@ impl ClaimName {
 
     /// Returns the reference that a replacement pod would have, without generated claims.
     pub(crate) fn for_replacement_pod(&self) -> Option<Self> {
-        let claim = if self.template.is_some() { Name::NONE } else { self.claim };
+        let claim = if self.template.is_some() {
+            Name::NONE
+        } else {
+            self.claim
+        };
         self.name.is_some().then_some(Self { claim, ..*self })
     }
 }
@@ -155,7 +170,12 @@ impl Reachable {
             nodes.union_with(&selection.matching_term(names, term));
         }
         let new_node_terms = terms.iter().filter(|term| term.allows_new_nodes(names));
-        Self { nodes, terms: new_node_terms.map(|term| term.expressions.clone()).collect() }
+        Self {
+            nodes,
+            terms: new_node_terms
+                .map(|term| term.expressions.clone())
+                .collect(),
+        }
     }
 }
 
@@ -211,7 +231,12 @@ pub(crate) struct Unallocated {
 
 impl Unallocated {
     /// Replaces the contents with the claims that need devices on a node with these allocatable resources.
-    pub(crate) fn collect(&mut self, claims: &PodClaims, states: &[ClaimState], allocatable: &[i64]) {
+    pub(crate) fn collect(
+        &mut self,
+        claims: &PodClaims,
+        states: &[ClaimState],
+        allocatable: &[i64],
+    ) {
         self.specs.clear();
         self.places.clear();
         for (index, claim) in claims.all.iter().enumerate() {
@@ -231,7 +256,11 @@ impl Unallocated {
 impl PodClaims {
     /// Returns whether the pod has `spec.resourceClaims`, and not only extended resources.
     pub(crate) fn has_explicit_claims(&self) -> bool {
-        self.missing.is_some() || self.all.iter().any(|claim| !matches!(claim.kind, ClaimKind::Extended(_)))
+        self.missing.is_some()
+            || self
+                .all
+                .iter()
+                .any(|claim| !matches!(claim.kind, ClaimKind::Extended(_)))
     }
 
     /// Returns the shared claims, each with the index of its ResourceClaim.
@@ -245,14 +274,24 @@ impl PodClaims {
     /// Returns why the pod is unschedulable if one of its claims cannot be resolved.
     pub(crate) fn not_found(&self) -> Option<(Name, ReasonDetail)> {
         let (claim, message) = self.missing.as_ref()?;
-        Some((*claim, ReasonDetail { reason: Reason::ClaimNotFound, message: message.to_string() }))
+        Some((
+            *claim,
+            ReasonDetail {
+                reason: Reason::ClaimNotFound,
+                message: message.to_string(),
+            },
+        ))
     }
 }
 
 impl PodClaim {
     /// Prefixes a message with the claim's name.
     pub(crate) fn describe(&self, names: &Names, message: impl std::fmt::Display) -> String {
-        let kind = if matches!(self.kind, ClaimKind::Extended(_)) { "extended resource" } else { "claim" };
+        let kind = if matches!(self.kind, ClaimKind::Extended(_)) {
+            "extended resource"
+        } else {
+            "claim"
+        };
         format!("{kind} {}: {message}", names.text(self.name))
     }
 }
@@ -261,7 +300,11 @@ impl Devices {
     /// Returns the devices that each request of a claim selects.
     pub(crate) fn selects(&self, spec: ClaimSpecId) -> Arc<[SelectedDevices]> {
         let summarize = |selected: &[DeviceId]| {
-            let mut selects = SelectedDevices { drivers: BTreeSet::new(), non_local: None, nodes: self.nodes.clone() };
+            let mut selects = SelectedDevices {
+                drivers: BTreeSet::new(),
+                non_local: None,
+                nodes: self.nodes.clone(),
+            };
             selects.nodes.clear();
             for (id, device) in selected.iter().map(|id| (*id, self.inventory.device(*id))) {
                 if !selects.drivers.contains(device.driver) {
@@ -275,19 +318,34 @@ impl Devices {
             selects
         };
         let mut cache = self.selects.lock().unwrap_or_else(PoisonError::into_inner);
-        let compute =
-            || self.inventory.selected(&self.catalog, spec).iter().map(|one| summarize(&one.devices)).collect();
+        let compute = || {
+            self.inventory
+                .selected(&self.catalog, spec)
+                .iter()
+                .map(|one| summarize(&one.devices))
+                .collect()
+        };
         Arc::clone(cache.entry(spec).or_insert_with(compute))
     }
 
     /// Returns the nodes whose local devices could satisfy `pod_claims[claims]` with no devices allocated.
     pub(crate) fn capable(&self, claims: u32) -> &NodeSet {
         self.capable[claims as usize].get_or_init(|| {
-            let specs: Vec<ClaimSpecId> = self.pod_claims[claims as usize].all.iter().map(|claim| claim.spec).collect();
+            let specs: Vec<ClaimSpecId> = self.pod_claims[claims as usize]
+                .all
+                .iter()
+                .map(|claim| claim.spec)
+                .collect();
             let mut nodes = self.nodes.clone();
-            let cannot_allocate =
-                |node: &NodeId| self.inventory.allocate(&self.catalog, &self.unused, node.raw(), &specs).is_err();
-            self.nodes.iter().filter(cannot_allocate).for_each(|node| nodes.remove(node));
+            let cannot_allocate = |node: &NodeId| {
+                self.inventory
+                    .allocate(&self.catalog, &self.unused, node.raw(), &specs)
+                    .is_err()
+            };
+            self.nodes
+                .iter()
+                .filter(cannot_allocate)
+                .for_each(|node| nodes.remove(node));
             nodes
         })
     }
@@ -297,8 +355,12 @@ impl Devices {
         self.failing[claims as usize].get_or_init(|| {
             let mut nodes = selection.none();
             let pod_claims = self.pod_claims[claims as usize].all.iter();
-            for device in pod_claims.flat_map(|claim| self.inventory.selector_failures(&self.catalog, claim.spec)) {
-                let Some(node) = self.inventory.device(device).node else { return selection.all() };
+            for device in pod_claims
+                .flat_map(|claim| self.inventory.selector_failures(&self.catalog, claim.spec))
+            {
+                let Some(node) = self.inventory.device(device).node else {
+                    return selection.all();
+                };
                 nodes.insert(NodeId::from_raw(node));
             }
             nodes
@@ -344,8 +406,15 @@ impl Devices {
     /// Converts the node selector term of a simulated allocation.
     pub(crate) fn term(&self, term: &objects::NodeTerm) -> NodeTerm {
         let interned = |source_expressions: &[objects::Expression]| {
-            source_expressions.iter().filter_map(|one| self.expressions.get(one)).cloned().collect()
+            source_expressions
+                .iter()
+                .filter_map(|one| self.expressions.get(one))
+                .cloned()
+                .collect()
         };
-        NodeTerm { expressions: interned(&term.match_expressions), fields: interned(&term.match_fields) }
+        NodeTerm {
+            expressions: interned(&term.match_expressions),
+            fields: interned(&term.match_fields),
+        }
     }
 }

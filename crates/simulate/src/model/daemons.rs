@@ -43,7 +43,12 @@ impl Daemon {
     }
 
     /// Returns the nodes that should run this DaemonSet (`pkg/controller/daemon`, `NodeShouldRunDaemonPod`).
-    pub(crate) fn nodes(&self, names: &Names, shapes: &[Arc<Shape>], selection: &Selection) -> NodeSet {
+    pub(crate) fn nodes(
+        &self,
+        names: &Names,
+        shapes: &[Arc<Shape>],
+        selection: &Selection,
+    ) -> NodeSet {
         let shape = &shapes[self.shape as usize];
         let mut nodes = selection.by_affinity(names, shape);
         nodes.intersect_with(&selection.by_taints(names, &shape.tolerations, false));

@@ -20,8 +20,11 @@ pub(crate) fn required_by(spec: &PodSpec) -> Box<[&'static str]> {
     let containers = spec.containers.iter().chain(&spec.init_containers);
     let mut rules = containers.flat_map(|container| &container.restart_policy_rules);
     let features = [
-        rules.any(|rule| rule.action == "RestartAllContainers").then_some(RESTART_ALL_CONTAINERS),
-        (spec.host_network && spec.host_users == Some(false)).then_some(USER_NAMESPACE_WITH_HOST_NETWORK),
+        rules
+            .any(|rule| rule.action == "RestartAllContainers")
+            .then_some(RESTART_ALL_CONTAINERS),
+        (spec.host_network && spec.host_users == Some(false))
+            .then_some(USER_NAMESPACE_WITH_HOST_NETWORK),
     ];
     features.into_iter().flatten().collect()
 }
@@ -34,7 +37,15 @@ pub(crate) fn index<'a>(nodes: impl Iterator<Item = &'a Node>) -> DeclaredFeatur
         return DeclaredFeatures::new();
     }
     let with_nodes = |feature: &'static str| {
-        (feature, NodeSet::from_fn(lists.len(), |node| lists[node.index()].iter().any(|other| other == feature)))
+        (
+            feature,
+            NodeSet::from_fn(lists.len(), |node| {
+                lists[node.index()].iter().any(|other| other == feature)
+            }),
+        )
     };
-    [RESTART_ALL_CONTAINERS, USER_NAMESPACE_WITH_HOST_NETWORK].into_iter().map(with_nodes).collect()
+    [RESTART_ALL_CONTAINERS, USER_NAMESPACE_WITH_HOST_NETWORK]
+        .into_iter()
+        .map(with_nodes)
+        .collect()
 }

@@ -10,7 +10,11 @@ impl Cluster {
         let pod = &self.pods[pod];
         let facts = Facts {
             namespace: self.text(pod.namespace),
-            controller_kind: pod.drain.controller_kind.is_some().then(|| self.text(pod.drain.controller_kind)),
+            controller_kind: pod
+                .drain
+                .controller_kind
+                .is_some()
+                .then(|| self.text(pod.drain.controller_kind)),
             is_controller_missing: pod.drain.is_controller_missing,
             is_daemon: pod.drain.is_daemon,
             is_mirror: pod.drain.is_mirror,
@@ -18,7 +22,10 @@ impl Cluster {
             safe_to_evict: pod.drain.safe_to_evict,
             has_local_storage: pod.drain.local_volumes.is_some(),
             has_budget: self.pod_budgets.selecting(pod.shape).next().is_some(),
-            has_exhausted_budget: self.pod_budgets.selecting(pod.shape).any(|budget| budget.status.is_exhausted),
+            has_exhausted_budget: self
+                .pod_budgets
+                .selecting(pod.shape)
+                .any(|budget| budget.status.is_exhausted),
             priority: pod.priority,
             created: pod.created.unwrap_or(self.now),
             overdue_at: pod.drain.overdue_at,

@@ -54,7 +54,12 @@ impl Expression {
         let mut values: Vec<Name> = values.iter().map(|value| names.intern(value)).collect();
         values.sort_unstable();
         values.dedup();
-        Self { key: names.intern(key), operator: Operator::parse(operator), values: values.into(), number }
+        Self {
+            key: names.intern(key),
+            operator: Operator::parse(operator),
+            values: values.into(),
+            number,
+        }
     }
 
     /// Creates an expression that matches exactly this value.
@@ -64,11 +69,21 @@ impl Expression {
 
     /// Like [`Self::equals`], for a key and value that are already interned.
     pub(crate) fn equals_interned(key: Name, value: Name) -> Self {
-        Self { key, operator: Operator::In, values: [value].into(), number: None }
+        Self {
+            key,
+            operator: Operator::In,
+            values: [value].into(),
+            number: None,
+        }
     }
 
     pub(crate) fn from_object(names: &mut Names, expression: &objects::Expression) -> Self {
-        Self::new(names, &expression.key, &expression.operator, &expression.values)
+        Self::new(
+            names,
+            &expression.key,
+            &expression.operator,
+            &expression.values,
+        )
     }
 
     /// Formats the expression for a message, such as `disk=ssd` or `zone In [a, b]`.
@@ -110,8 +125,14 @@ pub(crate) fn value_of(labels: &[(Name, Name)], key: Name) -> Option<Name> {
 }
 
 /// Interns and sorts labels.
-pub(crate) fn labels<'a>(names: &mut Names, labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Labels {
-    let mut labels: Vec<_> = labels.into_iter().map(|(key, value)| (names.intern(key), names.intern(value))).collect();
+pub(crate) fn labels<'a>(
+    names: &mut Names,
+    labels: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Labels {
+    let mut labels: Vec<_> = labels
+        .into_iter()
+        .map(|(key, value)| (names.intern(key), names.intern(value)))
+        .collect();
     labels.sort_unstable();
     labels.into()
 }
@@ -122,10 +143,17 @@ pub(crate) struct LabelSelector(pub(crate) Box<[Expression]>);
 
 impl LabelSelector {
     pub(crate) fn from_object(names: &mut Names, selector: &objects::LabelSelector) -> Self {
-        let mut expressions: Vec<_> =
-            selector.match_labels.iter().map(|(key, value)| Expression::equals(names, key, value)).collect();
-        expressions
-            .extend(selector.match_expressions.iter().map(|expression| Expression::from_object(names, expression)));
+        let mut expressions: Vec<_> = selector
+            .match_labels
+            .iter()
+            .map(|(key, value)| Expression::equals(names, key, value))
+            .collect();
+        expressions.extend(
+            selector
+                .match_expressions
+                .iter()
+                .map(|expression| Expression::from_object(names, expression)),
+        );
         Self::all_of(expressions)
     }
 
@@ -137,6 +165,8 @@ impl LabelSelector {
     }
 
     pub(crate) fn matches(&self, names: &Names, labels: &[(Name, Name)]) -> bool {
-        self.0.iter().all(|expression| expression.matches(names, value_of(labels, expression.key)))
+        self.0
+            .iter()
+            .all(|expression| expression.matches(names, value_of(labels, expression.key)))
     }
 }

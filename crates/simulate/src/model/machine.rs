@@ -48,32 +48,56 @@ impl Machine {
     pub(crate) const NODE: u32 = 0;
 
     /// Copies the devices of a reference node. `nodes[0]` has its slices, and the other entries have those of its peers.
-    pub(crate) fn from_reference_node(catalog: &mut Catalog, origin: Origin, nodes: &[Vec<ResourceSliceSpec>]) -> Self {
-        let (mut slices, peers) =
-            nodes.split_first().map_or((Vec::new(), &[][..]), |(reference, peers)| (reference.clone(), peers));
+    pub(crate) fn from_reference_node(
+        catalog: &mut Catalog,
+        origin: Origin,
+        nodes: &[Vec<ResourceSliceSpec>],
+    ) -> Self {
+        let (mut slices, peers) = nodes
+            .split_first()
+            .map_or((Vec::new(), &[][..]), |(reference, peers)| {
+                (reference.clone(), peers)
+            });
         let mut next_position_by_driver: HashMap<String, usize> = HashMap::new();
         for slice in &mut slices {
             for device in &mut slice.devices {
-                let position = next_position_by_driver.entry(slice.driver.clone()).or_default();
-                let peer_devices: Vec<Option<&Device>> =
-                    peers.iter().map(|peer| counterpart(peer, &slice.driver, &device.name, *position)).collect();
+                let position = next_position_by_driver
+                    .entry(slice.driver.clone())
+                    .or_default();
+                let peer_devices: Vec<Option<&Device>> = peers
+                    .iter()
+                    .map(|peer| counterpart(peer, &slice.driver, &device.name, *position))
+                    .collect();
                 *position += 1;
-                let published =
-                    peer_devices.iter().flatten().find(|one| one.name == device.name && one.inferred_by.is_none());
+                let published = peer_devices
+                    .iter()
+                    .flatten()
+                    .find(|one| one.name == device.name && one.inferred_by.is_none());
                 if let Some(published) = published.filter(|_| device.inferred_by.is_some()) {
-                    *device = Device { inferred_by: device.inferred_by.take(), ..(*published).clone() };
+                    *device = Device {
+                        inferred_by: device.inferred_by.take(),
+                        ..(*published).clone()
+                    };
                 }
                 // A taint that only some peers have indicates a fault in that device, so a new node does not get it.
-                let is_on_all_peers =
-                    |taint: &_| peer_devices.iter().all(|one| one.is_some_and(|one| one.taints.contains(taint)));
-                device.taints.retain(|taint| !peer_devices.is_empty() && is_on_all_peers(taint));
+                let is_on_all_peers = |taint: &_| {
+                    peer_devices
+                        .iter()
+                        .all(|one| one.is_some_and(|one| one.taints.contains(taint)))
+                };
+                device
+                    .taints
+                    .retain(|taint| !peer_devices.is_empty() && is_on_all_peers(taint));
             }
         }
         Self::new(catalog, origin, slices, identifying_attributes(nodes))
     }
 
     /// Creates a machine from the ResourceSlices configured for an instance type.
-    pub(crate) fn from_instance_type(catalog: &mut Catalog, configured: &[ResourceSliceSpec]) -> Self {
+    pub(crate) fn from_instance_type(
+        catalog: &mut Catalog,
+        configured: &[ResourceSliceSpec],
+    ) -> Self {
         let slices = with_slice_counts(configured);
         let identifying = identifying_attributes(std::slice::from_ref(&slices));
         Self::new(catalog, Origin::InstanceType, slices, identifying)
@@ -87,16 +111,31 @@ impl Machine {
     ) -> Self {
         for slice in &mut slices {
             NEW_NODE_SUFFIX.clone_into(&mut slice.node_name);
-            (slice.node_selector, slice.all_nodes, slice.per_device_node_selection) = (None, false, false);
+            (
+                slice.node_selector,
+                slice.all_nodes,
+                slice.per_device_node_selection,
+            ) = (None, false, false);
             slice.pool.name.push_str(NEW_NODE_SUFFIX);
             for device in &mut slice.devices {
-                (device.node_name, device.node_selector, device.all_nodes) = (String::new(), None, false);
-                device.attributes.update(|name| identifying.contains(attribute_id(name)), make_unique);
+                (device.node_name, device.node_selector, device.all_nodes) =
+                    (String::new(), None, false);
+                device
+                    .attributes
+                    .update(|name| identifying.contains(attribute_id(name)), make_unique);
             }
         }
-        let inventory =
-            Inventory::new(catalog, &slices.iter().collect::<Vec<_>>(), &[(NEW_NODE_SUFFIX, &BTreeMap::new())]);
-        Self { inventory, slices, origin, identifying }
+        let inventory = Inventory::new(
+            catalog,
+            &slices.iter().collect::<Vec<_>>(),
+            &[(NEW_NODE_SUFFIX, &BTreeMap::new())],
+        );
+        Self {
+            inventory,
+            slices,
+            origin,
+            identifying,
+        }
     }
 
     /// Returns the name of a resource pool on the new node `node`. Drivers name pools after their node.
@@ -104,7 +143,9 @@ impl Machine {
         let pool = pool.strip_suffix(NEW_NODE_SUFFIX).unwrap_or(pool);
         match &self.origin {
             _ if pool.is_empty() => node.to_owned(),
-            Origin::Node(reference, _) if pool.contains(reference) => pool.replacen(reference, node, 1),
+            Origin::Node(reference, _) if pool.contains(reference) => {
+                pool.replacen(reference, node, 1)
+            }
             _ => format!("{node}/{pool}"),
         }
     }
@@ -114,9 +155,13 @@ impl Machine {
 pub(crate) fn with_slice_counts(configured: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
     let mut slices = configured.to_vec();
     for slice in &mut slices {
-        let pool_slices =
-            configured.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
-        slice.pool.resource_slice_count.get_or_insert(pool_slices.count() as i64);
+        let pool_slices = configured
+            .iter()
+            .filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
+        slice
+            .pool
+            .resource_slice_count
+            .get_or_insert(pool_slices.count() as i64);
     }
     slices
 }
@@ -127,8 +172,18 @@ pub(crate) fn reference_pool_name(pool: &str) -> &str {
 }
 
 /// Finds a peer's device with the same name, or otherwise the one at the same position for the driver.
-fn counterpart<'a>(slices: &'a [ResourceSliceSpec], driver: &str, name: &str, position: usize) -> Option<&'a Device> {
-    let devices = || slices.iter().filter(|slice| slice.driver == driver).flat_map(|slice| &slice.devices);
+fn counterpart<'a>(
+    slices: &'a [ResourceSliceSpec],
+    driver: &str,
+    name: &str,
+    position: usize,
+) -> Option<&'a Device> {
+    let devices = || {
+        slices
+            .iter()
+            .filter(|slice| slice.driver == driver)
+            .flat_map(|slice| &slice.devices)
+    };
     let at_position = devices().nth(position);
     at_position
         .filter(|device| device.name == name)
@@ -147,18 +202,29 @@ fn identifying_attributes(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> 
     let mut seen: BTreeMap<&str, Option<HashSet<&DeviceAttribute>>> = BTreeMap::new();
     let devices = nodes.iter().flatten().flat_map(|slice| &slice.devices);
     for (name, value) in devices.flat_map(|device| &device.attributes) {
-        let distinct = seen.entry(attribute_id(name)).or_insert_with(|| Some(HashSet::new()));
-        if distinct.as_mut().is_some_and(|values| !values.insert(value)) {
+        let distinct = seen
+            .entry(attribute_id(name))
+            .or_insert_with(|| Some(HashSet::new()));
+        if distinct
+            .as_mut()
+            .is_some_and(|values| !values.insert(value))
+        {
             *distinct = None;
         }
     }
-    let has_several_nodes =
-        nodes.iter().filter(|slices| slices.iter().any(|slice| !slice.devices.is_empty())).count() > 1;
+    let has_several_nodes = nodes
+        .iter()
+        .filter(|slices| slices.iter().any(|slice| !slice.devices.is_empty()))
+        .count()
+        > 1;
     let identifying = seen.into_iter().filter(|(name, distinct)| {
         let name = name.to_lowercase().replace('_', "");
         name == "mac"
             || IDENTIFYING.iter().any(|word| name.contains(word))
-            || (has_several_nodes && distinct.as_ref().is_some_and(|values| values.len() >= MIN_DEVICES_TO_COMPARE))
+            || (has_several_nodes
+                && distinct
+                    .as_ref()
+                    .is_some_and(|values| values.len() >= MIN_DEVICES_TO_COMPARE))
     });
     identifying.map(|(name, _)| name.to_owned()).collect()
 }
@@ -173,7 +239,15 @@ fn make_unique(value: &mut DeviceAttribute) {
             .filter(|end| text[..*end].bytes().all(|byte| byte.is_ascii_uppercase()))
             .map_or(0, |end| end + 1);
         let rest = text.split_off(prefix_len);
-        text.extend(rest.bytes().flat_map(|byte| [byte >> 4, byte & 15]).map(|nibble| char::from(b'g' + nibble)));
+        text.extend(
+            rest.bytes()
+                .flat_map(|byte| [byte >> 4, byte & 15])
+                .map(|nibble| char::from(b'g' + nibble)),
+        );
     }
-    value.int.iter_mut().chain(&mut value.ints).for_each(|number| *number = !*number);
+    value
+        .int
+        .iter_mut()
+        .chain(&mut value.ints)
+        .for_each(|number| *number = !*number);
 }

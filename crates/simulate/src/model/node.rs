@@ -12,7 +12,10 @@ use crate::names::Name;
 /// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
 pub const NOMINATION_WINDOW: SignedDuration = SignedDuration::from_secs(20);
 
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent, and most combinations occur"
+)]
 #[derive(Clone, Debug)]
 pub struct Node {
     pub name: Name,

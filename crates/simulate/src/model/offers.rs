@@ -100,8 +100,16 @@ pub(crate) struct VaryingLabel {
 impl VaryingLabel {
     /// Returns whether `matches` accepts some of the label's values but not all. `None` means that the label is absent.
     pub(crate) fn is_divided_by(&self, matches: impl Fn(Option<Name>) -> bool) -> bool {
-        let mut results = self.values.iter().copied().map(Some).chain(self.is_optional.then_some(None)).map(matches);
-        results.next().is_some_and(|first| results.any(|other| other != first))
+        let mut results = self
+            .values
+            .iter()
+            .copied()
+            .map(Some)
+            .chain(self.is_optional.then_some(None))
+            .map(matches);
+        results
+            .next()
+            .is_some_and(|first| results.any(|other| other != first))
     }
 }
 
@@ -131,7 +139,10 @@ impl Template {
 impl Offers {
     /// Returns the first instance type of a template. The types of a node group differ only in their zone.
     pub(crate) fn first_type(&self, template: u32) -> Option<&OfferedType> {
-        self.templates[template as usize].types.first().map(|(index, _)| &self.types[*index as usize])
+        self.templates[template as usize]
+            .types
+            .first()
+            .map(|(index, _)| &self.types[*index as usize])
     }
 
     /// Returns the index of a template's group in `Autoscaler::groups`, if it is known.
@@ -146,12 +157,18 @@ impl Offers {
 
     /// Returns the equivalent expression about the label's current name.
     pub(crate) fn normalize_expression(&self, expression: &Expression) -> Expression {
-        let mut normalized = Expression { key: self.normalize(expression.key), ..expression.clone() };
+        let mut normalized = Expression {
+            key: self.normalize(expression.key),
+            ..expression.clone()
+        };
         if let Some([key, empty, no_zone]) = self.azure_no_zone
             && key == expression.key
         {
-            normalized.values =
-                expression.values.iter().map(|value| if *value == empty { no_zone } else { *value }).collect();
+            normalized.values = expression
+                .values
+                .iter()
+                .map(|value| if *value == empty { no_zone } else { *value })
+                .collect();
             normalized.values.sort_unstable();
         }
         normalized
@@ -162,12 +179,27 @@ impl Offers {
     pub fn requirements(&self, names: &Names, expressions: &[Expression]) -> Requirements {
         let mut combined = Requirements::default();
         for expression in expressions {
-            if let Some(label) = self.dependent_labels.iter().find(|label| label.key == expression.key) {
-                let matching = label.values.iter().filter(|(_, value)| expression.matches(names, **value));
-                combined.add(names, label.base, &Requirement::one_of(matching.map(|(base, _)| *base).collect()));
+            if let Some(label) = self
+                .dependent_labels
+                .iter()
+                .find(|label| label.key == expression.key)
+            {
+                let matching = label
+                    .values
+                    .iter()
+                    .filter(|(_, value)| expression.matches(names, **value));
+                combined.add(
+                    names,
+                    label.base,
+                    &Requirement::one_of(matching.map(|(base, _)| *base).collect()),
+                );
             } else {
                 let normalized = self.normalize_expression(expression);
-                combined.add(names, normalized.key, &Requirement::from_expression(&normalized));
+                combined.add(
+                    names,
+                    normalized.key,
+                    &Requirement::from_expression(&normalized),
+                );
             }
         }
         combined
@@ -182,15 +214,26 @@ impl Offers {
         term: &[Expression],
     ) -> bool {
         let required = self.requirements(names, term);
-        template.requirements.is_compatible(names, &required, |key| self.well_known.contains(&key))
+        template
+            .requirements
+            .is_compatible(names, &required, |key| self.well_known.contains(&key))
             && instance_type.requirements.intersects(names, &required)
     }
 
     /// Returns the values that a label can have on new nodes, in the pools whose taints are tolerated.
-    pub(crate) fn values_of(&self, names: &Names, key: Name, tolerations: Option<&[Toleration]>) -> Vec<Name> {
+    pub(crate) fn values_of(
+        &self,
+        names: &Names,
+        key: Name,
+        tolerations: Option<&[Toleration]>,
+    ) -> Vec<Name> {
         let is_tolerated = |template: &&Template| {
-            tolerations
-                .is_none_or(|tolerations| template.taints.iter().all(|taint| taint.is_tolerated(names, tolerations)))
+            tolerations.is_none_or(|tolerations| {
+                template
+                    .taints
+                    .iter()
+                    .all(|taint| taint.is_tolerated(names, tolerations))
+            })
         };
         let mut values = Vec::new();
         for template in self.templates.iter().filter(is_tolerated) {
@@ -199,7 +242,9 @@ impl Offers {
                 values.extend_from_slice(pool_requirement.values());
             }
             for (type_index, _) in &template.types {
-                if let Some(type_requirement) = self.types[*type_index as usize].requirements.get(key) {
+                if let Some(type_requirement) =
+                    self.types[*type_index as usize].requirements.get(key)
+                {
                     let both = type_requirement.intersection(names, &pool_requirement);
                     values.extend_from_slice(if both.is_listed() { both.values() } else { &[] });
                 }

@@ -58,7 +58,10 @@ impl DaemonOverhead {
 
     /// Returns whether the overhead fits within these allocatable resources.
     pub fn fits_into(&self, allocatable: &[i64]) -> bool {
-        self.requests.iter().zip(allocatable).all(|(requested, available)| requested <= available)
+        self.requests
+            .iter()
+            .zip(allocatable)
+            .all(|(requested, available)| requested <= available)
     }
 
     pub(crate) fn add(&mut self, shape: &Arc<Shape>) {

@@ -10,7 +10,10 @@ use crate::ids::NodeId;
 use crate::names::Name;
 
 /// A pod that has not finished.
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent, and most combinations occur"
+)]
 #[derive(Clone, Debug)]
 pub struct Pod {
     pub namespace: Name,

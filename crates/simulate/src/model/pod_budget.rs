@@ -39,6 +39,8 @@ pub struct PodBudgets {
 impl PodBudgets {
     /// Returns the budgets that select the pods of a shape, sorted by name.
     pub fn selecting(&self, shape: u32) -> impl Iterator<Item = &PodBudget> {
-        self.by_shape[shape as usize].iter().map(|index| &self.all[*index])
+        self.by_shape[shape as usize]
+            .iter()
+            .map(|index| &self.all[*index])
     }
 }

@@ -36,7 +36,11 @@ pub enum Policy {
 impl Pool {
     /// Returns `consolidationPolicy`.
     pub fn policy(&self) -> Policy {
-        match self.object.as_ref().map(|pool| &*pool.spec.disruption.consolidation_policy) {
+        match self
+            .object
+            .as_ref()
+            .map(|pool| &*pool.spec.disruption.consolidation_policy)
+        {
             Some("WhenEmpty") => Policy::WhenEmpty,
             Some("Balanced") => Policy::Balanced,
             _ => Policy::WhenEmptyOrUnderutilized,
@@ -45,7 +49,9 @@ impl Pool {
 
     /// Returns `consolidateAfter`, or `None` for `Never`.
     pub fn consolidate_after(&self) -> Option<SignedDuration> {
-        let Some(pool) = &self.object else { return Some(SignedDuration::ZERO) };
+        let Some(pool) = &self.object else {
+            return Some(SignedDuration::ZERO);
+        };
         match &*pool.spec.disruption.consolidate_after {
             // The API server's default.
             "" => Some(SignedDuration::ZERO),
@@ -65,6 +71,8 @@ impl Pool {
 
     /// Returns whether the pool has a fixed number of nodes.
     pub fn is_static(&self) -> bool {
-        self.object.as_ref().is_some_and(|pool| pool.spec.replicas.is_some())
+        self.object
+            .as_ref()
+            .is_some_and(|pool| pool.spec.replicas.is_some())
     }
 }

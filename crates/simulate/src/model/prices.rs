@@ -4,7 +4,9 @@ pub mod list;
 
 use std::collections::BTreeSet;
 
-use belay_core::labels::{INSTANCE_TYPE, LEGACY_INSTANCE_TYPE, LEGACY_REGION, LEGACY_ZONE, REGION, ZONE};
+use belay_core::labels::{
+    INSTANCE_TYPE, LEGACY_INSTANCE_TYPE, LEGACY_REGION, LEGACY_ZONE, REGION, ZONE,
+};
 
 pub const ON_DEMAND: &str = "on-demand";
 
@@ -37,18 +39,28 @@ impl<'a> Location<'a> {
     pub fn from_labels(label: impl Fn(&str) -> Option<&'a str>) -> Self {
         let zone = label(ZONE).or_else(|| label(LEGACY_ZONE));
         let region = label(REGION).or_else(|| label(LEGACY_REGION));
-        Self { zone, region: region.or_else(|| region_of(zone?)) }
+        Self {
+            zone,
+            region: region.or_else(|| region_of(zone?)),
+        }
     }
 
     pub(crate) fn from_zone(zone: &'a str) -> Self {
-        Self { zone: Some(zone), region: region_of(zone) }
+        Self {
+            zone: Some(zone),
+            region: region_of(zone),
+        }
     }
 }
 
 /// Returns the region of a zone of AWS (`eu-west-1a`), Google Cloud (`europe-west1-b`) or Azure (`westeurope-1`).
 fn region_of(zone: &str) -> Option<&str> {
     let (start, end) = zone.rsplit_once('-')?;
-    if end.len() == 1 { Some(start) } else { zone.strip_suffix(|letter: char| letter.is_ascii_lowercase()) }
+    if end.len() == 1 {
+        Some(start)
+    } else {
+        zone.strip_suffix(|letter: char| letter.is_ascii_lowercase())
+    }
 }
 
 /// Reads a node's instance type from its label, or from the deprecated form.

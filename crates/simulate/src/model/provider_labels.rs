@@ -34,7 +34,9 @@ const FAMILY_LABELS: [&str; 10] = [
 
 /// Returns whether this is a provider label that depends on the instance type: `instance-*`, or `sku-*` on Azure.
 pub fn is_instance_type_label(key: &str) -> bool {
-    let name = key.strip_prefix("karpenter.").and_then(|rest| rest.split_once('/'));
+    let name = key
+        .strip_prefix("karpenter.")
+        .and_then(|rest| rest.split_once('/'));
     key.starts_with(AUTO_MODE)
         || name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))
 }
@@ -50,16 +52,24 @@ pub(crate) fn derive_value(key: &str, name: &str, capacity: &Resources) -> Optio
     let (family, size) = name.split_once('.').unzip();
     let is_digit = |letter: char| letter.is_ascii_digit();
     let text = match &*key.replace(AUTO_MODE, "karpenter.k8s.aws/instance-") {
-        "karpenter.k8s.aws/instance-cpu" | "karpenter.kwok.sh/instance-cpu" | "karpenter.azure.com/sku-cpu" => {
+        "karpenter.k8s.aws/instance-cpu"
+        | "karpenter.kwok.sh/instance-cpu"
+        | "karpenter.azure.com/sku-cpu" => {
             return cpu();
         }
         AWS_MEMORY | "karpenter.azure.com/sku-memory" => return Some(mebibytes?.to_string()),
         "karpenter.azure.com/sku-name" => Some(name),
         "karpenter.azure.com/sku-family" => AzureName::parse(name)?.family.get(..1),
-        "karpenter.azure.com/sku-version" => return Some(AzureName::parse(name)?.version.to_string()),
+        "karpenter.azure.com/sku-version" => {
+            return Some(AzureName::parse(name)?.version.to_string());
+        }
         "karpenter.k8s.aws/instance-cpu-manufacturer" => sizes::aws_cpu_manufacturer(name),
         "karpenter.k8s.aws/instance-hypervisor" => sizes::aws_hypervisor(name),
-        "karpenter.k8s.aws/instance-capability-flex" => Some(if family?.ends_with("-flex") { "true" } else { "false" }),
+        "karpenter.k8s.aws/instance-capability-flex" => Some(if family?.ends_with("-flex") {
+            "true"
+        } else {
+            "false"
+        }),
         // Azure sets this label on types without GPUs too, but AWS does not. Only the N families have GPUs.
         "karpenter.azure.com/sku-gpu-count"
             if AzureName::parse(name).is_some_and(|one| !one.family.starts_with('N')) =>
@@ -69,31 +79,41 @@ pub(crate) fn derive_value(key: &str, name: &str, capacity: &Resources) -> Optio
         "karpenter.k8s.aws/instance-gpu-count" | "karpenter.azure.com/sku-gpu-count" => {
             return capacity.get(sizes::GPU).map(ToString::to_string);
         }
-        "karpenter.k8s.aws/instance-gpu-manufacturer" | "karpenter.azure.com/sku-gpu-manufacturer" => {
+        "karpenter.k8s.aws/instance-gpu-manufacturer"
+        | "karpenter.azure.com/sku-gpu-manufacturer" => {
             capacity.contains_key(sizes::GPU).then_some("nvidia")
         }
         "karpenter.k8s.aws/instance-family" => family,
         "karpenter.k8s.aws/instance-size" => size,
-        "karpenter.k8s.aws/instance-category" => family?.split(|letter| is_digit(letter) || letter == '-').next(),
+        "karpenter.k8s.aws/instance-category" => family?
+            .split(|letter| is_digit(letter) || letter == '-')
+            .next(),
         "karpenter.k8s.aws/instance-generation" => {
-            let mut numbers = family?.split(|letter| !is_digit(letter)).filter(|number| !number.is_empty());
+            let mut numbers = family?
+                .split(|letter| !is_digit(letter))
+                .filter(|number| !number.is_empty());
             // In u-6tb1 the memory comes first.
             numbers.nth(usize::from(name.starts_with("u-")))
         }
-        "karpenter.kwok.sh/instance-family" => {
-            name.split_once(['.', '-']).map_or(name.get(..1), |(first, _)| Some(first))
-        }
+        "karpenter.kwok.sh/instance-family" => name
+            .split_once(['.', '-'])
+            .map_or(name.get(..1), |(first, _)| Some(first)),
         "karpenter.kwok.sh/instance-size" => {
             let is_aws_size = |size: &&str| {
                 let size = size.trim_start_matches(is_digit);
-                !name.contains('-') && ["nano", "micro", "small", "medium", "large", "xlarge", "metal"].contains(&size)
+                !name.contains('-')
+                    && [
+                        "nano", "micro", "small", "medium", "large", "xlarge", "metal",
+                    ]
+                    .contains(&size)
             };
             return size.filter(is_aws_size).map(str::to_owned).or_else(cpu);
         }
         "karpenter.kwok.sh/instance-memory" => {
             let mebibytes = mebibytes?;
-            let (unit, size) =
-                [("Ti", 1 << 20), ("Gi", 1 << 10), ("Mi", 1)].into_iter().find(|(_, size)| mebibytes % size == 0)?;
+            let (unit, size) = [("Ti", 1 << 20), ("Gi", 1 << 10), ("Mi", 1)]
+                .into_iter()
+                .find(|(_, size)| mebibytes % size == 0)?;
             return Some(format!("{}{unit}", mebibytes / size));
         }
         _ => None,

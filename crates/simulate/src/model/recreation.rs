@@ -57,12 +57,19 @@ pub enum RejectedBy {
 }
 
 /// Returns what follows the eviction of a pod. `template` is its index into the results of the review of admission.
-pub(crate) fn recreation(pod: PodState, template: Option<u32>, reviewed: &[Recreation]) -> &Recreation {
-    let reviewed = template.and_then(|template| reviewed.get(template as usize)).unwrap_or(&Recreation::Unknown);
+pub(crate) fn recreation(
+    pod: PodState,
+    template: Option<u32>,
+    reviewed: &[Recreation],
+) -> &Recreation {
+    let reviewed = template
+        .and_then(|template| reviewed.get(template as usize))
+        .unwrap_or(&Recreation::Unknown);
     match pod.controller {
-        Controller::Kubelet | Controller::DaemonSet | Controller::CustomDaemonSet | Controller::NodeOperator(_) => {
-            &Recreation::NotRecreated(NotRecreated::BelongsToNode)
-        }
+        Controller::Kubelet
+        | Controller::DaemonSet
+        | Controller::CustomDaemonSet
+        | Controller::NodeOperator(_) => &Recreation::NotRecreated(NotRecreated::BelongsToNode),
         Controller::None => &Recreation::NotRecreated(NotRecreated::Unmanaged),
         Controller::Detached => &Recreation::AlreadyReplaced,
         Controller::ReplicaSet | Controller::StatefulSet | Controller::Job | Controller::Custom => {

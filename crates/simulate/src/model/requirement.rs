@@ -35,45 +35,81 @@ enum Kind {
 
 impl Requirement {
     /// Allows any value, but the label must be present.
-    pub(crate) const EXISTS: Self =
-        Self { is_complement: true, values: Vec::new(), from: None, to: None, min_values: None };
+    pub(crate) const EXISTS: Self = Self {
+        is_complement: true,
+        values: Vec::new(),
+        from: None,
+        to: None,
+        min_values: None,
+    };
 
     /// Allows no value.
-    pub(crate) const NOTHING: Self =
-        Self { is_complement: false, values: Vec::new(), from: None, to: None, min_values: None };
+    pub(crate) const NOTHING: Self = Self {
+        is_complement: false,
+        values: Vec::new(),
+        from: None,
+        to: None,
+        min_values: None,
+    };
 
     /// Creates a requirement that allows only these values.
     pub fn one_of(mut values: Vec<Name>) -> Self {
         values.sort_unstable();
         values.dedup();
-        Self { values, ..Self::NOTHING }
+        Self {
+            values,
+            ..Self::NOTHING
+        }
     }
 
     /// Creates a requirement that allows every value except this one.
     pub(crate) fn except(value: Name) -> Self {
-        Self { values: vec![value], ..Self::EXISTS }
+        Self {
+            values: vec![value],
+            ..Self::EXISTS
+        }
     }
 
     pub(crate) fn from_expression(expression: &Expression) -> Self {
         let number = expression.number.unwrap_or_default();
         let listed = || expression.values.to_vec();
         match expression.operator {
-            Operator::In => Self { values: listed(), ..Self::NOTHING },
-            Operator::NotIn => Self { values: listed(), ..Self::EXISTS },
+            Operator::In => Self {
+                values: listed(),
+                ..Self::NOTHING
+            },
+            Operator::NotIn => Self {
+                values: listed(),
+                ..Self::EXISTS
+            },
             Operator::Exists => Self::EXISTS,
             Operator::DoesNotExist | Operator::Unknown => Self::NOTHING,
-            Operator::Gt => {
-                number.checked_add(1).map_or(Self::NOTHING, |from| Self { from: Some(from), ..Self::EXISTS })
-            }
-            Operator::Lt => Self { to: Some(number.saturating_sub(1)), ..Self::EXISTS },
-            Operator::Gte => Self { from: Some(number), ..Self::EXISTS },
-            Operator::Lte => Self { to: Some(number), ..Self::EXISTS },
+            Operator::Gt => number.checked_add(1).map_or(Self::NOTHING, |from| Self {
+                from: Some(from),
+                ..Self::EXISTS
+            }),
+            Operator::Lt => Self {
+                to: Some(number.saturating_sub(1)),
+                ..Self::EXISTS
+            },
+            Operator::Gte => Self {
+                from: Some(number),
+                ..Self::EXISTS
+            },
+            Operator::Lte => Self {
+                to: Some(number),
+                ..Self::EXISTS
+            },
         }
     }
 
     /// Returns the requirement in NodeClaim form: a list of operators and values that must all match.
     pub fn to_operators(&self, names: &Names) -> Vec<(&'static str, Vec<String>)> {
-        let mut values: Vec<String> = self.values.iter().map(|value| names.text(*value).to_owned()).collect();
+        let mut values: Vec<String> = self
+            .values
+            .iter()
+            .map(|value| names.text(*value).to_owned())
+            .collect();
         values.sort_unstable();
         let operator = match self.kind() {
             Kind::In => "In",
@@ -82,9 +118,18 @@ impl Requirement {
             Kind::DoesNotExist => "DoesNotExist",
         };
         // Every Karpenter version supports `Gt` and `Lt`, but rejects negative values for them.
-        let from = self.from.filter(|from| *from > 0).map(|from| ("Gt", vec![(from - 1).to_string()]));
-        let to = self.to.map(|to| ("Lt", vec![to.saturating_add(1).to_string()]));
-        [(operator, values)].into_iter().chain(from).chain(to).collect()
+        let from = self
+            .from
+            .filter(|from| *from > 0)
+            .map(|from| ("Gt", vec![(from - 1).to_string()]));
+        let to = self
+            .to
+            .map(|to| ("Lt", vec![to.saturating_add(1).to_string()]));
+        [(operator, values)]
+            .into_iter()
+            .chain(from)
+            .chain(to)
+            .collect()
     }
 
     /// Returns an allowed value: the first listed one, or otherwise a number, like Karpenter's `Any`.
@@ -94,7 +139,9 @@ impl Requirement {
             return listed().min().map(str::to_owned);
         }
         let numbers = self.from.unwrap_or_default().max(0)..=self.to.unwrap_or(i64::MAX);
-        numbers.map(|number| number.to_string()).find(|number| listed().all(|value| value != number))
+        numbers
+            .map(|number| number.to_string())
+            .find(|number| listed().all(|value| value != number))
     }
 
     fn kind(&self) -> Kind {
@@ -123,7 +170,8 @@ impl Requirement {
 
     /// Returns whether the label can have this value.
     pub fn allows(&self, names: &Names, value: Name) -> bool {
-        (self.values.binary_search(&value).is_ok() != self.is_complement) && within(names, value, self.from, self.to)
+        (self.values.binary_search(&value).is_ok() != self.is_complement)
+            && within(names, value, self.from, self.to)
     }
 
     /// Returns the requirement that allows only what both allow.
@@ -131,7 +179,10 @@ impl Requirement {
         let (from, to) = (self.from.max(other.from), min_bound(self.to, other.to));
         let min_values = self.min_values.max(other.min_values);
         if from.zip(to).is_some_and(|(from, to)| from > to) {
-            return Self { min_values, ..Self::NOTHING };
+            return Self {
+                min_values,
+                ..Self::NOTHING
+            };
         }
         let is_complement = self.is_complement && other.is_complement;
         let mut values: Vec<Name> = match (self.is_complement, other.is_complement) {
@@ -141,13 +192,38 @@ impl Requirement {
                 both.dedup();
                 both
             }
-            (true, false) => other.values.iter().copied().filter(|value| !self.lists(*value)).collect(),
-            (false, true) => self.values.iter().copied().filter(|value| !other.lists(*value)).collect(),
-            (false, false) => self.values.iter().copied().filter(|value| other.lists(*value)).collect(),
+            (true, false) => other
+                .values
+                .iter()
+                .copied()
+                .filter(|value| !self.lists(*value))
+                .collect(),
+            (false, true) => self
+                .values
+                .iter()
+                .copied()
+                .filter(|value| !other.lists(*value))
+                .collect(),
+            (false, false) => self
+                .values
+                .iter()
+                .copied()
+                .filter(|value| other.lists(*value))
+                .collect(),
         };
         values.retain(|value| within(names, *value, from, to));
-        let (from, to) = if is_complement { (from, to) } else { (None, None) };
-        Self { is_complement, values, from, to, min_values }
+        let (from, to) = if is_complement {
+            (from, to)
+        } else {
+            (None, None)
+        };
+        Self {
+            is_complement,
+            values,
+            from,
+            to,
+            min_values,
+        }
     }
 
     /// Returns whether both requirements allow at least one common value.
@@ -157,7 +233,9 @@ impl Requirement {
             return false;
         }
         let allows = |values: &[Name], is_listed: &dyn Fn(Name) -> bool| {
-            values.iter().any(|value| is_listed(*value) && within(names, *value, from, to))
+            values
+                .iter()
+                .any(|value| is_listed(*value) && within(names, *value, from, to))
         };
         match (self.is_complement, other.is_complement) {
             (true, true) => true,
@@ -184,7 +262,9 @@ fn within(names: &Names, value: Name, from: Option<i64>, to: Option<i64>) -> boo
         return true;
     }
     let number = names.text(value).parse::<i64>();
-    number.is_ok_and(|number| from.is_none_or(|from| number >= from) && to.is_none_or(|to| number <= to))
+    number.is_ok_and(|number| {
+        from.is_none_or(|from| number >= from) && to.is_none_or(|to| number <= to)
+    })
 }
 
 /// The requirements on all labels of a new node. An unlisted label can have any value or be absent.
@@ -199,7 +279,8 @@ impl Requirements {
 
     /// Returns a label's requirement, or [`Requirement::EXISTS`] if it has none.
     pub fn get_or_exists(&self, key: Name) -> Cow<'_, Requirement> {
-        self.get(key).map_or(Cow::Owned(Requirement::EXISTS), Cow::Borrowed)
+        self.get(key)
+            .map_or(Cow::Owned(Requirement::EXISTS), Cow::Borrowed)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (Name, &Requirement)> {
@@ -215,25 +296,37 @@ impl Requirements {
     }
 
     pub fn add_all(&mut self, names: &Names, other: &Self) {
-        other.iter().for_each(|(key, requirement)| self.add(names, key, requirement));
+        other
+            .iter()
+            .for_each(|(key, requirement)| self.add(names, key, requirement));
     }
 
     /// Returns whether a node with these requirements can satisfy `others`.
     ///
     /// A label that `others` requires must be `well_known` or defined here, because nothing else would set it.
-    pub fn is_compatible(&self, names: &Names, others: &Self, well_known: impl Fn(Name) -> bool) -> bool {
-        let is_known =
-            |(key, other): (Name, &Requirement)| well_known(key) || self.get(key).is_some() || other.allows_missing();
+    pub fn is_compatible(
+        &self,
+        names: &Names,
+        others: &Self,
+        well_known: impl Fn(Name) -> bool,
+    ) -> bool {
+        let is_known = |(key, other): (Name, &Requirement)| {
+            well_known(key) || self.get(key).is_some() || other.allows_missing()
+        };
         others.iter().all(is_known) && self.intersects(names, others)
     }
 
     /// Returns whether both sets of requirements can be satisfied for every label that they share.
     pub(crate) fn intersects(&self, names: &Names, others: &Self) -> bool {
-        let (smaller, larger) = if self.0.len() <= others.0.len() { (self, others) } else { (others, self) };
+        let (smaller, larger) = if self.0.len() <= others.0.len() {
+            (self, others)
+        } else {
+            (others, self)
+        };
         smaller.iter().all(|(key, one)| {
-            larger
-                .get(key)
-                .is_none_or(|other| one.intersects(names, other) || (one.allows_missing() && other.allows_missing()))
+            larger.get(key).is_none_or(|other| {
+                one.intersects(names, other) || (one.allows_missing() && other.allows_missing())
+            })
         })
     }
 }

@@ -25,7 +25,9 @@ pub struct Selection {
 
 impl Selection {
     /// Indexes nodes, each given as its name, labels and taints.
-    pub(crate) fn new<'a>(nodes: impl ExactSizeIterator<Item = (Name, &'a [(Name, Name)], &'a [Taint])>) -> Self {
+    pub(crate) fn new<'a>(
+        nodes: impl ExactSizeIterator<Item = (Name, &'a [(Name, Name)], &'a [Taint])>,
+    ) -> Self {
         let (count, mut names) = (nodes.len(), Vec::new());
         let mut pairs: Vec<(Name, Name, NodeId)> = Vec::new();
         let mut taints: Vec<(Taint, NodeSet)> = Vec::new();
@@ -43,9 +45,17 @@ impl Selection {
         let mut labels: HashMap<Name, ByValue> = HashMap::new();
         for same_label in pairs.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
             let node_ids = same_label.iter().map(|(_, _, node)| *node).collect();
-            labels.entry(same_label[0].0).or_default().push((same_label[0].1, node_ids));
+            labels
+                .entry(same_label[0].0)
+                .or_default()
+                .push((same_label[0].1, node_ids));
         }
-        Self { node_count: count, labels, names: names.into(), taints }
+        Self {
+            node_count: count,
+            labels,
+            names: names.into(),
+            taints,
+        }
     }
 
     /// Returns the set of all nodes.
@@ -60,18 +70,36 @@ impl Selection {
 
     /// Returns the nodes that match an expression.
     pub(crate) fn matching(&self, names: &Names, expression: &Expression) -> NodeSet {
-        let by_value = self.labels.get(&expression.key).map_or(&[][..], |by_value| by_value);
+        let by_value = self
+            .labels
+            .get(&expression.key)
+            .map_or(&[][..], |by_value| by_value);
         let mut set = NodeSet::none(self.node_count);
         if expression.matches(names, None) {
             set = NodeSet::all(self.node_count);
-            by_value.iter().flat_map(|(_, nodes)| nodes).for_each(|node| set.remove(*node));
+            by_value
+                .iter()
+                .flat_map(|(_, nodes)| nodes)
+                .for_each(|node| set.remove(*node));
         }
-        let mut add = |(_, nodes): &(Name, Vec<NodeId>)| nodes.iter().for_each(|node| set.insert(*node));
+        let mut add =
+            |(_, nodes): &(Name, Vec<NodeId>)| nodes.iter().for_each(|node| set.insert(*node));
         if expression.operator == Operator::In {
-            let index_of = |value: &Name| by_value.binary_search_by_key(value, |(value, _)| *value).ok();
-            expression.values.iter().filter_map(index_of).for_each(|index| add(&by_value[index]));
+            let index_of = |value: &Name| {
+                by_value
+                    .binary_search_by_key(value, |(value, _)| *value)
+                    .ok()
+            };
+            expression
+                .values
+                .iter()
+                .filter_map(index_of)
+                .for_each(|index| add(&by_value[index]));
         } else {
-            by_value.iter().filter(|(value, _)| expression.matches(names, Some(*value))).for_each(add);
+            by_value
+                .iter()
+                .filter(|(value, _)| expression.matches(names, Some(*value)))
+                .for_each(add);
         }
         set
     }
@@ -82,10 +110,14 @@ impl Selection {
             return NodeSet::none(self.node_count);
         }
         let mut set = NodeSet::all(self.node_count);
-        term.expressions.iter().for_each(|expression| set.intersect_with(&self.matching(names, expression)));
+        term.expressions
+            .iter()
+            .for_each(|expression| set.intersect_with(&self.matching(names, expression)));
         for field in &term.fields {
             // The only selectable field is the node's name.
-            set.intersect_with(&NodeSet::from_fn(self.node_count, |node| field.matches(names, Some(self.names[node]))));
+            set.intersect_with(&NodeSet::from_fn(self.node_count, |node| {
+                field.matches(names, Some(self.names[node]))
+            }));
         }
         set
     }
@@ -93,10 +125,15 @@ impl Selection {
     /// Returns the nodes that match the node selector and at least one required node affinity term.
     pub(crate) fn by_affinity(&self, names: &Names, shape: &Shape) -> NodeSet {
         let mut set = NodeSet::all(self.node_count);
-        shape.node_selector.iter().for_each(|expression| set.intersect_with(&self.matching(names, expression)));
+        shape
+            .node_selector
+            .iter()
+            .for_each(|expression| set.intersect_with(&self.matching(names, expression)));
         if let Some(terms) = &shape.required_terms {
             let mut matching_any_term = NodeSet::none(self.node_count);
-            terms.iter().for_each(|term| matching_any_term.union_with(&self.matching_term(names, term)));
+            terms
+                .iter()
+                .for_each(|term| matching_any_term.union_with(&self.matching_term(names, term)));
             set.intersect_with(&matching_any_term);
         }
         set
@@ -104,7 +141,9 @@ impl Selection {
 
     /// Returns whether any node has a `PreferNoSchedule` taint.
     pub(crate) fn has_prefer_no_schedule_taints(&self, names: &Names) -> bool {
-        self.taints.iter().any(|(taint, _)| taint.is_preference(names))
+        self.taints
+            .iter()
+            .any(|(taint, _)| taint.is_preference(names))
     }
 
     /// Returns the nodes whose taints are all tolerated. `PreferNoSchedule` taints are ignored unless
@@ -117,7 +156,9 @@ impl Selection {
     ) -> NodeSet {
         let mut set = NodeSet::all(self.node_count);
         for (taint, nodes) in &self.taints {
-            if !taint.is_tolerated(names, tolerations) && (with_prefer_no_schedule || !taint.is_preference(names)) {
+            if !taint.is_tolerated(names, tolerations)
+                && (with_prefer_no_schedule || !taint.is_preference(names))
+            {
                 set.subtract(nodes);
             }
         }

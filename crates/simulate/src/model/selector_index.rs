@@ -24,18 +24,32 @@ impl<T: Copy + Ord> SelectorIndex<T> {
         for label in shapes.iter().flat_map(|shape| &shape.labels) {
             *frequencies.entry(*label).or_default() += 1;
         }
-        Self { frequencies, items: HashMap::new() }
+        Self {
+            frequencies,
+            items: HashMap::new(),
+        }
     }
 
     /// Adds an item that selects pods in one namespace, or in any.
     pub(crate) fn insert(&mut self, namespace: Option<Name>, selector: &LabelSelector, item: T) {
         let frequency = |one: &&Expression| -> usize {
-            one.values.iter().filter_map(|value| self.frequencies.get(&(one.key, *value))).sum()
+            one.values
+                .iter()
+                .filter_map(|value| self.frequencies.get(&(one.key, *value)))
+                .sum()
         };
-        match selector.0.iter().filter(|one| one.operator == Operator::In).min_by_key(frequency) {
+        match selector
+            .0
+            .iter()
+            .filter(|one| one.operator == Operator::In)
+            .min_by_key(frequency)
+        {
             Some(Expression { key, values, .. }) => {
                 for value in values {
-                    self.items.entry((namespace, Some((*key, *value)))).or_default().push(item);
+                    self.items
+                        .entry((namespace, Some((*key, *value))))
+                        .or_default()
+                        .push(item);
                 }
             }
             None => self.items.entry((namespace, None)).or_default().push(item),
@@ -46,7 +60,11 @@ impl<T: Copy + Ord> SelectorIndex<T> {
     pub(crate) fn candidates(&self, shape: &Shape) -> Vec<T> {
         let labels = shape.labels.iter().copied().map(Some).chain([None]);
         let keys = labels.flat_map(|label| [(Some(shape.namespace), label), (None, label)]);
-        let mut found: Vec<T> = keys.filter_map(|key| self.items.get(&key)).flatten().copied().collect();
+        let mut found: Vec<T> = keys
+            .filter_map(|key| self.items.get(&key))
+            .flatten()
+            .copied()
+            .collect();
         found.sort_unstable();
         found.dedup();
         found

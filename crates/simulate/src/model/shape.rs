@@ -47,9 +47,15 @@ pub(crate) struct NodeTerm {
 impl NodeTerm {
     pub(crate) fn from_object(names: &mut Names, term: &objects::NodeTerm) -> Self {
         let mut convert = |expressions: &[objects::Expression]| {
-            expressions.iter().map(|expression| Expression::from_object(names, expression)).collect()
+            expressions
+                .iter()
+                .map(|expression| Expression::from_object(names, expression))
+                .collect()
         };
-        Self { expressions: convert(&term.match_expressions), fields: convert(&term.match_fields) }
+        Self {
+            expressions: convert(&term.match_expressions),
+            fields: convert(&term.match_fields),
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -58,9 +64,15 @@ impl NodeTerm {
 
     /// Returns whether a new node could match, which is not the case if the term selects nodes by name.
     pub(crate) fn allows_new_nodes(&self, names: &Names) -> bool {
-        let name_expressions =
-            self.expressions.iter().filter(|one| names.text(one.key) == HOSTNAME).chain(&self.fields);
-        !self.is_empty() && name_expressions.into_iter().all(|one| one.operator != Operator::In)
+        let name_expressions = self
+            .expressions
+            .iter()
+            .filter(|one| names.text(one.key) == HOSTNAME)
+            .chain(&self.fields);
+        !self.is_empty()
+            && name_expressions
+                .into_iter()
+                .all(|one| one.operator != Operator::In)
     }
 }
 
@@ -88,7 +100,10 @@ pub(crate) enum TolerationOperator {
 
 impl Toleration {
     fn from_object(names: &mut Names, toleration: &objects::Toleration) -> Self {
-        let (key, effect) = (names.intern_nonempty(&toleration.key), names.intern_nonempty(&toleration.effect));
+        let (key, effect) = (
+            names.intern_nonempty(&toleration.key),
+            names.intern_nonempty(&toleration.effect),
+        );
         let operator = match &*toleration.operator {
             "" | "Equal" => TolerationOperator::Equal,
             "Exists" => TolerationOperator::Exists,
@@ -96,7 +111,12 @@ impl Toleration {
             "Gt" => TolerationOperator::Gt,
             _ => TolerationOperator::Unknown,
         };
-        Self { key, operator, value: names.intern(&toleration.value), effect }
+        Self {
+            key,
+            operator,
+            value: names.intern(&toleration.value),
+            effect,
+        }
     }
 }
 
@@ -147,7 +167,9 @@ impl HostPort {
     pub fn conflicts_with(&self, other: &Self) -> bool {
         self.port == other.port
             && self.protocol == other.protocol
-            && (self.address == other.address || !self.address.is_some() || !other.address.is_some())
+            && (self.address == other.address
+                || !self.address.is_some()
+                || !other.address.is_some())
     }
 }
 
@@ -176,11 +198,22 @@ impl Shape {
         !ports.is_empty()
     }
 
-    pub(crate) fn with_spread(&self, names: &mut Names, constraint: &objects::SpreadConstraint) -> Self {
+    pub(crate) fn with_spread(
+        &self,
+        names: &mut Names,
+        constraint: &objects::SpreadConstraint,
+    ) -> Self {
         let text = |name: &Name| names.text(*name).to_owned();
-        let labels: PodLabels = self.labels.iter().map(|(key, value)| (text(key), text(value))).collect();
+        let labels: PodLabels = self
+            .labels
+            .iter()
+            .map(|(key, value)| (text(key), text(value)))
+            .collect();
         let added = Spread::from_object(names, constraint, &labels);
-        Self { spread: self.spread.iter().cloned().chain([added]).collect(), ..self.clone() }
+        Self {
+            spread: self.spread.iter().cloned().chain([added]).collect(),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn new(
@@ -196,23 +229,52 @@ impl Shape {
         let required = affinity.node_affinity.required.as_ref();
         let mut preferred: Vec<_> = affinity.node_affinity.preferred.iter().collect();
         preferred.sort_by_key(|term| std::cmp::Reverse(term.weight));
-        let node_selector =
-            spec.node_selector.iter().map(|(key, value)| Expression::equals(names, key, value)).collect();
+        let node_selector = spec
+            .node_selector
+            .iter()
+            .map(|(key, value)| Expression::equals(names, key, value))
+            .collect();
         Self {
             node_selector,
             required_terms: required.map(|required| {
-                required.node_selector_terms.iter().map(|term| NodeTerm::from_object(names, term)).collect()
+                required
+                    .node_selector_terms
+                    .iter()
+                    .map(|term| NodeTerm::from_object(names, term))
+                    .collect()
             }),
-            preferred_terms: preferred.iter().map(|term| NodeTerm::from_object(names, &term.preference)).collect(),
-            tolerations: spec.tolerations.iter().map(|toleration| Toleration::from_object(names, toleration)).collect(),
+            preferred_terms: preferred
+                .iter()
+                .map(|term| NodeTerm::from_object(names, &term.preference))
+                .collect(),
+            tolerations: spec
+                .tolerations
+                .iter()
+                .map(|toleration| Toleration::from_object(names, toleration))
+                .collect(),
             spread: spec
                 .topology_spread_constraints
                 .iter()
                 .map(|constraint| Spread::from_object(names, constraint, pod_labels))
                 .collect(),
-            affinity: pod_terms(names, &affinity.pod_affinity.required, namespace, pod_labels),
-            preferred_affinity: preferred_pod_terms(names, &affinity.pod_affinity.preferred, namespace, pod_labels),
-            anti_affinity: pod_terms(names, &affinity.pod_anti_affinity.required, namespace, pod_labels),
+            affinity: pod_terms(
+                names,
+                &affinity.pod_affinity.required,
+                namespace,
+                pod_labels,
+            ),
+            preferred_affinity: preferred_pod_terms(
+                names,
+                &affinity.pod_affinity.preferred,
+                namespace,
+                pod_labels,
+            ),
+            anti_affinity: pod_terms(
+                names,
+                &affinity.pod_anti_affinity.required,
+                namespace,
+                pod_labels,
+            ),
             preferred_anti_affinity: preferred_pod_terms(
                 names,
                 &affinity.pod_anti_affinity.preferred,
@@ -230,8 +292,16 @@ impl Shape {
 
 type PodLabels = std::collections::BTreeMap<String, String>;
 
-fn pod_terms(names: &mut Names, terms: &[objects::PodTerm], namespace: Name, labels: &PodLabels) -> Box<[PodTerm]> {
-    terms.iter().map(|term| PodTerm::from_object(names, term, namespace, labels)).collect()
+fn pod_terms(
+    names: &mut Names,
+    terms: &[objects::PodTerm],
+    namespace: Name,
+    labels: &PodLabels,
+) -> Box<[PodTerm]> {
+    terms
+        .iter()
+        .map(|term| PodTerm::from_object(names, term, namespace, labels))
+        .collect()
 }
 
 fn preferred_pod_terms(
@@ -242,17 +312,31 @@ fn preferred_pod_terms(
 ) -> Box<[PodTerm]> {
     let mut soft_terms: Vec<_> = soft_terms.iter().collect();
     soft_terms.sort_by_key(|term| std::cmp::Reverse(term.weight));
-    soft_terms.iter().map(|term| PodTerm::from_object(names, &term.pod_affinity_term, namespace, labels)).collect()
+    soft_terms
+        .iter()
+        .map(|term| PodTerm::from_object(names, &term.pod_affinity_term, namespace, labels))
+        .collect()
 }
 
 fn ports(names: &mut Names, spec: &PodSpec) -> Box<[HostPort]> {
-    let sidecars = spec.init_containers.iter().filter(|container| container.restart_policy == "Always");
-    let ports = spec.containers.iter().chain(sidecars).flat_map(|container| &container.ports);
+    let sidecars = spec
+        .init_containers
+        .iter()
+        .filter(|container| container.restart_policy == "Always");
+    let ports = spec
+        .containers
+        .iter()
+        .chain(sidecars)
+        .flat_map(|container| &container.ports);
     let ports = ports.filter(|port| port.host_port > 0);
     ports
         .map(|port| HostPort {
             port: port.host_port,
-            protocol: names.intern(if port.protocol.is_empty() { "TCP" } else { &port.protocol }),
+            protocol: names.intern(if port.protocol.is_empty() {
+                "TCP"
+            } else {
+                &port.protocol
+            }),
             address: match &*port.host_ip {
                 "" | "0.0.0.0" | "::" => Name::NONE,
                 address => names.intern(address),
@@ -272,20 +356,35 @@ fn selector(
     let mut expressions = LabelSelector::from_object(names, selector?).0.into_vec();
     for (keys, operator) in [(match_keys, "In"), (mismatch_keys, "NotIn")] {
         for (key, value) in keys.iter().filter_map(|key| labels.get_key_value(key)) {
-            expressions.push(Expression::new(names, key, operator, std::slice::from_ref(value)));
+            expressions.push(Expression::new(
+                names,
+                key,
+                operator,
+                std::slice::from_ref(value),
+            ));
         }
     }
     Some(LabelSelector::all_of(expressions))
 }
 
 impl Spread {
-    fn from_object(names: &mut Names, constraint: &objects::SpreadConstraint, labels: &PodLabels) -> Self {
+    fn from_object(
+        names: &mut Names,
+        constraint: &objects::SpreadConstraint,
+        labels: &PodLabels,
+    ) -> Self {
         Self {
             key: names.intern(&constraint.topology_key),
             max_skew: constraint.max_skew,
             min_domains: constraint.min_domains,
             is_required: constraint.when_unsatisfiable != "ScheduleAnyway",
-            selector: selector(names, constraint.label_selector.as_ref(), labels, &constraint.match_label_keys, &[]),
+            selector: selector(
+                names,
+                constraint.label_selector.as_ref(),
+                labels,
+                &constraint.match_label_keys,
+                &[],
+            ),
             honors_affinity: constraint.node_affinity_policy != "Ignore",
             honors_taints: constraint.node_taints_policy == "Honor",
         }
@@ -293,8 +392,17 @@ impl Spread {
 }
 
 impl PodTerm {
-    fn from_object(names: &mut Names, term: &objects::PodTerm, namespace: Name, labels: &PodLabels) -> Self {
-        let mut namespaces: Vec<Name> = term.namespaces.iter().map(|name| names.intern(name)).collect();
+    fn from_object(
+        names: &mut Names,
+        term: &objects::PodTerm,
+        namespace: Name,
+        labels: &PodLabels,
+    ) -> Self {
+        let mut namespaces: Vec<Name> = term
+            .namespaces
+            .iter()
+            .map(|name| names.intern(name))
+            .collect();
         if namespaces.is_empty() && term.namespace_selector.is_none() {
             namespaces.push(namespace);
         }
@@ -308,7 +416,13 @@ impl PodTerm {
                     .namespace_selector
                     .as_ref()
                     .map(|selector| LabelSelector::from_object(names, selector)),
-                labels: selector(names, term.label_selector.as_ref(), labels, label_keys.0, label_keys.1),
+                labels: selector(
+                    names,
+                    term.label_selector.as_ref(),
+                    labels,
+                    label_keys.0,
+                    label_keys.1,
+                ),
             },
         }
     }

@@ -18,13 +18,21 @@ impl Taint {
     }
 
     pub(crate) fn new(names: &mut Names, key: &str, value: &str, effect: &str) -> Self {
-        Self { key: names.intern(key), value: names.intern(value), effect: names.intern(effect) }
+        Self {
+            key: names.intern(key),
+            value: names.intern(value),
+            effect: names.intern(effect),
+        }
     }
 
     /// Formats the taint as kubectl does.
     pub fn text(self, names: &Names) -> String {
         let [key, value, effect] = [self.key, self.value, self.effect].map(|name| names.text(name));
-        if value.is_empty() { format!("{key}:{effect}") } else { format!("{key}={value}:{effect}") }
+        if value.is_empty() {
+            format!("{key}:{effect}")
+        } else {
+            format!("{key}={value}:{effect}")
+        }
     }
 
     /// Returns whether the effect is `PreferNoSchedule`, which does not prevent scheduling.
@@ -35,20 +43,27 @@ impl Taint {
     /// Returns whether any toleration matches (`k8s.io/api/core/v1/toleration.go`, `ToleratesTaint`).
     pub fn is_tolerated(self, names: &Names, tolerations: &[Toleration]) -> bool {
         tolerations.iter().any(|toleration| {
-            let matches_field = |tolerated: Name, actual: Name| !tolerated.is_some() || tolerated == actual;
-            matches_field(toleration.effect, self.effect) && matches_field(toleration.key, self.key) && {
-                let numbers = || {
-                    let number = |name| names.text(name).parse::<i64>().ok();
-                    number(self.value).zip(number(toleration.value))
-                };
-                match toleration.operator {
-                    TolerationOperator::Equal => toleration.value == self.value,
-                    TolerationOperator::Exists => true,
-                    TolerationOperator::Lt => numbers().is_some_and(|(taint, bound)| taint < bound),
-                    TolerationOperator::Gt => numbers().is_some_and(|(taint, bound)| taint > bound),
-                    TolerationOperator::Unknown => false,
+            let matches_field =
+                |tolerated: Name, actual: Name| !tolerated.is_some() || tolerated == actual;
+            matches_field(toleration.effect, self.effect)
+                && matches_field(toleration.key, self.key)
+                && {
+                    let numbers = || {
+                        let number = |name| names.text(name).parse::<i64>().ok();
+                        number(self.value).zip(number(toleration.value))
+                    };
+                    match toleration.operator {
+                        TolerationOperator::Equal => toleration.value == self.value,
+                        TolerationOperator::Exists => true,
+                        TolerationOperator::Lt => {
+                            numbers().is_some_and(|(taint, bound)| taint < bound)
+                        }
+                        TolerationOperator::Gt => {
+                            numbers().is_some_and(|(taint, bound)| taint > bound)
+                        }
+                        TolerationOperator::Unknown => false,
+                    }
                 }
-            }
         })
     }
 }

@@ -25,7 +25,9 @@ pub struct Counts(Vec<(Name, i32)>);
 
 impl Counts {
     pub(crate) fn get(&self, value: Name) -> i32 {
-        self.0.binary_search_by_key(&value, |(value, _)| *value).map_or(0, |index| self.0[index].1)
+        self.0
+            .binary_search_by_key(&value, |(value, _)| *value)
+            .map_or(0, |index| self.0[index].1)
     }
 
     pub(crate) fn add(&mut self, value: Name, delta: i32) {
@@ -53,7 +55,10 @@ impl Counts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum GroupKind {
     /// A topology spread constraint.
-    Spread { max_skew: i32, min_domains: Option<i32> },
+    Spread {
+        max_skew: i32,
+        min_domains: Option<i32>,
+    },
     /// The pod must share a domain with a counted pod.
     Affinity,
     /// The pod must not share a domain with a counted pod.
@@ -70,7 +75,12 @@ impl GroupKind {
 
     /// Returns whether terminating pods are counted. They still enforce required anti-affinity, but no other rule.
     pub(crate) fn counts_terminating(self) -> bool {
-        matches!(self, Self::AntiAffinity { is_preference: false } | Self::InverseAntiAffinity)
+        matches!(
+            self,
+            Self::AntiAffinity {
+                is_preference: false
+            } | Self::InverseAntiAffinity
+        )
     }
 }
 
@@ -120,17 +130,27 @@ const MAX_DOMAIN_SETS: usize = 32;
 impl Domains {
     /// Removes the nodes that have this value from a set.
     pub(crate) fn subtract(&self, set: &mut NodeSet, value: Name) {
-        let Some(&index) = self.positions.get(&value) else { return };
+        let Some(&index) = self.positions.get(&value) else {
+            return;
+        };
         match self.sets.get(index) {
             Some(nodes) => set.subtract(nodes),
-            None => self.values[index].nodes.iter().for_each(|node| set.remove(*node)),
+            None => self.values[index]
+                .nodes
+                .iter()
+                .for_each(|node| set.remove(*node)),
         }
     }
 
     /// Adds the nodes that have this value to a set.
     pub(crate) fn add(&self, set: &mut NodeSet, value: Name) {
-        let Some(&index) = self.positions.get(&value) else { return };
-        self.values[index].nodes.iter().for_each(|node| set.insert(*node));
+        let Some(&index) = self.positions.get(&value) else {
+            return;
+        };
+        self.values[index]
+            .nodes
+            .iter()
+            .for_each(|node| set.insert(*node));
     }
 }
 
@@ -154,8 +174,16 @@ pub struct Rules {
 impl Rules {
     /// Returns the groups of the shape's required terms and constraints.
     pub fn required(&self) -> impl Iterator<Item = GroupId> {
-        let spread = self.spread.iter().filter(|(_, is_required)| *is_required).map(|(group, _)| group);
-        spread.chain(&self.affinity).chain(&self.anti_affinity).chain(&self.repelled_by).copied()
+        let spread = self
+            .spread
+            .iter()
+            .filter(|(_, is_required)| *is_required)
+            .map(|(group, _)| group);
+        spread
+            .chain(&self.affinity)
+            .chain(&self.anti_affinity)
+            .chain(&self.repelled_by)
+            .copied()
     }
 
     /// Returns the groups whose counts a pod of this shape raises.
@@ -199,7 +227,11 @@ pub(crate) struct TopologyBuilder<'a> {
 type GroupKey = (GroupKind, u32, Box<[PodSelector]>);
 
 /// The identity of a node filter: the node selector, node affinity and tolerations that a constraint honors.
-type FilterKey = (Box<[Expression]>, Option<Box<[NodeTerm]>>, Option<Box<[Toleration]>>);
+type FilterKey = (
+    Box<[Expression]>,
+    Option<Box<[NodeTerm]>>,
+    Option<Box<[Toleration]>>,
+);
 
 #[derive(Default)]
 struct Lookups {
@@ -249,7 +281,12 @@ impl TopologyBuilder<'_> {
         topology.counts = vec![Counts::default(); topology.groups.len()].into();
         for pod in pods.iter().filter(|pod| !must_move(pod)) {
             let Some(node) = pod.node else { continue };
-            let Topology { rules, groups, counts, domains } = &mut topology;
+            let Topology {
+                rules,
+                groups,
+                counts,
+                domains,
+            } = &mut topology;
             let rules = &rules[pod.shape as usize];
             for group in rules.counting() {
                 let group_info = &groups[group];
@@ -265,26 +302,63 @@ impl TopologyBuilder<'_> {
     }
 
     fn rules(&self, topology: &mut Topology, lookups: &mut Lookups, shape: &Shape) -> Rules {
-        let filters: Vec<u32> = shape.spread.iter().map(|constraint| self.filter(lookups, shape, constraint)).collect();
-        let Lookups { groups, group_indexes, domains: domain_indexes, counted, tolerations, .. } = lookups;
+        let filters: Vec<u32> = shape
+            .spread
+            .iter()
+            .map(|constraint| self.filter(lookups, shape, constraint))
+            .collect();
+        let Lookups {
+            groups,
+            group_indexes,
+            domains: domain_indexes,
+            counted,
+            tolerations,
+            ..
+        } = lookups;
         let mut group = |kind, key, selectors: Box<[PodSelector]>, filter: u32| {
-            let domains = intern_with(domain_indexes, &mut topology.domains, (key, filter), |(key, filter)| {
-                self.domains(*key, &counted[*filter as usize], tolerations[*filter as usize].as_deref())
-            });
-            let index = intern_with(group_indexes, groups, (kind, domains, selectors), |(kind, domains, selectors)| {
-                Group { kind: *kind, domains: *domains, selectors: selectors.clone() }
-            });
+            let domains = intern_with(
+                domain_indexes,
+                &mut topology.domains,
+                (key, filter),
+                |(key, filter)| {
+                    self.domains(
+                        *key,
+                        &counted[*filter as usize],
+                        tolerations[*filter as usize].as_deref(),
+                    )
+                },
+            );
+            let index = intern_with(
+                group_indexes,
+                groups,
+                (kind, domains, selectors),
+                |(kind, domains, selectors)| Group {
+                    kind: *kind,
+                    domains: *domains,
+                    selectors: selectors.clone(),
+                },
+            );
             GroupId::from_index(index as usize)
         };
         let mut terms = |kind, terms: &[PodTerm]| {
-            terms.iter().map(|term| group(kind, term.key, [term.selector.clone()].into(), 0)).collect::<Vec<_>>()
+            terms
+                .iter()
+                .map(|term| group(kind, term.key, [term.selector.clone()].into(), 0))
+                .collect::<Vec<_>>()
         };
         let mut rules = Rules {
             affinity: terms(GroupKind::Affinity, &shape.affinity),
             preferred_affinity: terms(GroupKind::Affinity, &shape.preferred_affinity),
-            anti_affinity: terms(GroupKind::AntiAffinity { is_preference: false }, &shape.anti_affinity),
+            anti_affinity: terms(
+                GroupKind::AntiAffinity {
+                    is_preference: false,
+                },
+                &shape.anti_affinity,
+            ),
             preferred_anti_affinity: terms(
-                GroupKind::AntiAffinity { is_preference: true },
+                GroupKind::AntiAffinity {
+                    is_preference: true,
+                },
                 &shape.preferred_anti_affinity,
             ),
             repels: terms(GroupKind::InverseAntiAffinity, &shape.anti_affinity),
@@ -292,19 +366,32 @@ impl TopologyBuilder<'_> {
         };
         if let [_, _, ..] = &*shape.affinity {
             // kube-scheduler requires a single pod to match all terms (`interpodaffinity/filtering.go`).
-            let all_selectors: Box<[PodSelector]> = shape.affinity.iter().map(|term| term.selector.clone()).collect();
+            let all_selectors: Box<[PodSelector]> = shape
+                .affinity
+                .iter()
+                .map(|term| term.selector.clone())
+                .collect();
             rules.affinity.extend(
-                shape.affinity.iter().map(|term| group(GroupKind::Affinity, term.key, all_selectors.clone(), 0)),
+                shape
+                    .affinity
+                    .iter()
+                    .map(|term| group(GroupKind::Affinity, term.key, all_selectors.clone(), 0)),
             );
         }
         for (constraint, filter) in shape.spread.iter().zip(filters) {
-            let kind = GroupKind::Spread { max_skew: constraint.max_skew, min_domains: constraint.min_domains };
+            let kind = GroupKind::Spread {
+                max_skew: constraint.max_skew,
+                min_domains: constraint.min_domains,
+            };
             let selector = PodSelector {
                 namespaces: [shape.namespace].into(),
                 namespace_selector: None,
                 labels: constraint.selector.clone(),
             };
-            rules.spread.push((group(kind, constraint.key, [selector].into(), filter), constraint.is_required));
+            rules.spread.push((
+                group(kind, constraint.key, [selector].into(), filter),
+                constraint.is_required,
+            ));
         }
         rules
     }
@@ -332,7 +419,9 @@ impl TopologyBuilder<'_> {
                 set
             },
         );
-        lookups.tolerations.resize(lookups.counted.len(), tolerations);
+        lookups
+            .tolerations
+            .resize(lookups.counted.len(), tolerations);
         filter_index
     }
 
@@ -340,10 +429,14 @@ impl TopologyBuilder<'_> {
         let is_host = key == self.host;
         let value = |node: &Node| {
             // The kubelet may not have set the hostname label yet.
-            node.label(key).unwrap_or(if is_host { node.name } else { Name::NONE })
+            node.label(key)
+                .unwrap_or(if is_host { node.name } else { Name::NONE })
         };
         let value_by_node: IdBox<NodeId, Name> = self.nodes.iter().map(value).collect();
-        let mut pairs: Vec<(Name, NodeId)> = counted.iter().map(|node| (value_by_node[node], node)).collect();
+        let mut pairs: Vec<(Name, NodeId)> = counted
+            .iter()
+            .map(|node| (value_by_node[node], node))
+            .collect();
         pairs.retain(|(value, _)| value.is_some());
         pairs.sort_unstable();
         let mut values: Vec<Domain> = pairs
@@ -354,11 +447,22 @@ impl TopologyBuilder<'_> {
                 is_offered: false,
             })
             .collect();
-        let offered = if is_host { Vec::new() } else { self.offers.values_of(self.names, key, tolerations) };
+        let offered = if is_host {
+            Vec::new()
+        } else {
+            self.offers.values_of(self.names, key, tolerations)
+        };
         for value in offered {
             match values.binary_search_by_key(&value, |domain| domain.value) {
                 Ok(index) => values[index].is_offered = true,
-                Err(index) => values.insert(index, Domain { value, nodes: Box::default(), is_offered: true }),
+                Err(index) => values.insert(
+                    index,
+                    Domain {
+                        value,
+                        nodes: Box::default(),
+                        is_offered: true,
+                    },
+                ),
             }
         }
         let set = |domain: &Domain| {
@@ -366,8 +470,13 @@ impl TopologyBuilder<'_> {
             domain.nodes.iter().for_each(|node| set.insert(*node));
             set
         };
-        let labeled_nodes = NodeSet::from_fn(self.nodes.len(), |node| value_by_node[node].is_some());
-        let sets = if values.len() <= MAX_DOMAIN_SETS { values.iter().map(set).collect() } else { Vec::new() };
+        let labeled_nodes =
+            NodeSet::from_fn(self.nodes.len(), |node| value_by_node[node].is_some());
+        let sets = if values.len() <= MAX_DOMAIN_SETS {
+            values.iter().map(set).collect()
+        } else {
+            Vec::new()
+        };
         Domains {
             key,
             is_host,
@@ -385,19 +494,30 @@ impl TopologyBuilder<'_> {
         let mut index = SelectorIndex::new(shapes);
         for (id, group) in topology.groups.iter_enumerated() {
             match group.selectors.first() {
-                Some(PodSelector { namespaces, namespace_selector: None, labels: Some(labels) }) => {
+                Some(PodSelector {
+                    namespaces,
+                    namespace_selector: None,
+                    labels: Some(labels),
+                }) => {
                     for namespace in namespaces {
                         index.insert(Some(*namespace), labels, id);
                     }
                 }
-                Some(PodSelector { labels: Some(labels), .. }) => index.insert(None, labels, id),
+                Some(PodSelector {
+                    labels: Some(labels),
+                    ..
+                }) => index.insert(None, labels, id),
                 _ => {}
             }
         }
         for (shape, rules) in shapes.iter().zip(&mut topology.rules) {
             for group_index in &index.candidates(shape) {
                 let group = &topology.groups[*group_index];
-                if group.selectors.iter().all(|selector| self.selects(group.kind, selector, shape)) {
+                if group
+                    .selectors
+                    .iter()
+                    .all(|selector| self.selects(group.kind, selector, shape))
+                {
                     match group.kind {
                         GroupKind::InverseAntiAffinity => rules.repelled_by.push(*group_index),
                         _ => rules.counted_in.push(*group_index),
@@ -408,17 +528,27 @@ impl TopologyBuilder<'_> {
     }
 
     fn selects(&self, kind: GroupKind, selector: &PodSelector, shape: &Shape) -> bool {
-        let matches_namespace = |selector: &LabelSelector| match self.namespaces.get(&shape.namespace) {
-            Some(labels) => selector.matches(self.names, labels),
-            // If the Namespace was not read, only its name is known. To be conservative, assume that other labels match
-            // for anti-affinity but not for affinity.
-            None => selector.0.iter().all(|expression| match self.names.text(expression.key) {
-                NAMESPACE_NAME => expression.matches(self.names, Some(shape.namespace)),
-                _ => kind != GroupKind::Affinity,
-            }),
-        };
+        let matches_namespace =
+            |selector: &LabelSelector| match self.namespaces.get(&shape.namespace) {
+                Some(labels) => selector.matches(self.names, labels),
+                // If the Namespace was not read, only its name is known. To be conservative, assume that other labels match
+                // for anti-affinity but not for affinity.
+                None => selector
+                    .0
+                    .iter()
+                    .all(|expression| match self.names.text(expression.key) {
+                        NAMESPACE_NAME => expression.matches(self.names, Some(shape.namespace)),
+                        _ => kind != GroupKind::Affinity,
+                    }),
+            };
         (selector.namespaces.contains(&shape.namespace)
-            || selector.namespace_selector.as_ref().is_some_and(matches_namespace))
-            && selector.labels.as_ref().is_some_and(|labels| labels.matches(self.names, &shape.labels))
+            || selector
+                .namespace_selector
+                .as_ref()
+                .is_some_and(matches_namespace))
+            && selector
+                .labels
+                .as_ref()
+                .is_some_and(|labels| labels.matches(self.names, &shape.labels))
     }
 }

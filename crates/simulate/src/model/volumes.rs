@@ -25,12 +25,18 @@ pub(crate) fn intersect_terms(one: &[Box<[Expression]>], other: &[Box<[Expressio
     let excludes = |first: &Expression, second: &Expression| {
         first.key == second.key
             && (first.operator, second.operator) == (Operator::In, Operator::In)
-            && !first.values.iter().any(|value| second.values.contains(value))
+            && !first
+                .values
+                .iter()
+                .any(|value| second.values.contains(value))
     };
     let mut terms = Terms::new();
     for left in one {
         for right in other {
-            if !left.iter().any(|first| right.iter().any(|second| excludes(first, second))) {
+            if !left
+                .iter()
+                .any(|first| right.iter().any(|second| excludes(first, second)))
+            {
                 terms.push(left.iter().chain(right.iter()).cloned().collect());
             }
         }
@@ -72,9 +78,20 @@ pub(crate) struct ClaimRequest {
 impl ClaimRequest {
     /// Returns a description such as `PersistentVolumeClaim data (class ssd, 10Gi)`.
     pub(crate) fn describe(&self, names: &Names) -> String {
-        let class = if self.class.is_some() { format!("class {}", names.text(self.class)) } else { "no class".into() };
-        let size = if self.size > Quantity::ZERO { format!(", {}", format_size(self.size)) } else { String::new() };
-        format!("PersistentVolumeClaim {} ({class}{size})", names.text(self.name))
+        let class = if self.class.is_some() {
+            format!("class {}", names.text(self.class))
+        } else {
+            "no class".into()
+        };
+        let size = if self.size > Quantity::ZERO {
+            format!(", {}", format_size(self.size))
+        } else {
+            String::new()
+        };
+        format!(
+            "PersistentVolumeClaim {} ({class}{size})",
+            names.text(self.name)
+        )
     }
 }
 
@@ -206,9 +223,19 @@ pub struct Volumes {
 impl Volumes {
     /// Returns the attachment limit of a new node: the lowest limit on the nodes of its instance type, or otherwise on
     /// those of its pool, or otherwise on any node.
-    pub(crate) fn new_node_limit(&self, pool: PoolId, instance_type: Name, driver: Name) -> Option<i32> {
-        let sets = [SimilarNodes::InstanceType(instance_type), SimilarNodes::Pool(pool), SimilarNodes::All];
-        sets.into_iter().find_map(|nodes| self.lowest_limits.get(&(nodes, driver)).copied())
+    pub(crate) fn new_node_limit(
+        &self,
+        pool: PoolId,
+        instance_type: Name,
+        driver: Name,
+    ) -> Option<i32> {
+        let sets = [
+            SimilarNodes::InstanceType(instance_type),
+            SimilarNodes::Pool(pool),
+            SimilarNodes::All,
+        ];
+        sets.into_iter()
+            .find_map(|nodes| self.lowest_limits.get(&(nodes, driver)).copied())
     }
 
     pub(crate) fn location(&self, index: u32) -> &Location {
@@ -222,6 +249,8 @@ impl Volumes {
 
     /// Returns the locations of the static volumes that a node can access.
     pub(crate) fn locations_of_node(&self, node: NodeId) -> &[u32] {
-        self.locations_by_node.get(node).map_or(&[][..], Vec::as_slice)
+        self.locations_by_node
+            .get(node)
+            .map_or(&[][..], Vec::as_slice)
     }
 }

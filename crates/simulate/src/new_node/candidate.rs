@@ -59,8 +59,10 @@ impl LimitUsage {
         self.nodes += 1;
         self.capacity.resize(cluster.resources.len(), 0);
         for (resource, taken) in self.capacity.iter_mut().enumerate() {
-            let capacities =
-                node.types.iter().map(|(number, _)| cluster.offers.types[*number as usize].capacity[resource]);
+            let capacities = node
+                .types
+                .iter()
+                .map(|(number, _)| cluster.offers.types[*number as usize].capacity[resource]);
             *taken = taken.saturating_add(capacities.max().unwrap_or_default());
         }
     }
@@ -68,7 +70,15 @@ impl LimitUsage {
     /// Returns what remains of each resource limit of a pool.
     pub(crate) fn remaining(&self, template: &Template) -> impl Iterator<Item = (Resource, i64)> {
         template.limits.iter().map(|(resource, left)| {
-            (*resource, left.saturating_sub(self.capacity.get(resource.0 as usize).copied().unwrap_or_default()))
+            (
+                *resource,
+                left.saturating_sub(
+                    self.capacity
+                        .get(resource.0 as usize)
+                        .copied()
+                        .unwrap_or_default(),
+                ),
+            )
         })
     }
 }
@@ -84,29 +94,49 @@ impl NewNode {
         name: Name,
     ) -> Option<Self> {
         let node_template = &cluster.offers.templates[template as usize];
-        let removed_in_pool: Vec<NodeId> =
-            removed.iter().copied().filter(|node| cluster.nodes[*node].pool == Some(node_template.pool)).collect();
-        if node_template.nodes_left.is_some_and(|left| left + removed_in_pool.len() as i64 <= launched.nodes) {
+        let removed_in_pool: Vec<NodeId> = removed
+            .iter()
+            .copied()
+            .filter(|node| cluster.nodes[*node].pool == Some(node_template.pool))
+            .collect();
+        if node_template
+            .nodes_left
+            .is_some_and(|left| left + removed_in_pool.len() as i64 <= launched.nodes)
+        {
             return None;
         }
         let remaining_limits: Vec<(Resource, i64)> = launched
             .remaining(node_template)
             .map(|(resource, left)| {
-                let freed = removed_in_pool.iter().map(|node| cluster.capacity_of(*node)[resource.0 as usize]);
+                let freed = removed_in_pool
+                    .iter()
+                    .map(|node| cluster.capacity_of(*node)[resource.0 as usize]);
                 (resource, freed.fold(left, i64::saturating_add))
             })
             .collect();
         let is_within = |(type_id, _): &&(u32, u32)| {
             let capacity = &cluster.offers.types[*type_id as usize].capacity;
-            remaining_limits.iter().all(|(resource, left)| capacity[resource.0 as usize] <= *left)
+            remaining_limits
+                .iter()
+                .all(|(resource, left)| capacity[resource.0 as usize] <= *left)
         };
-        let types: Vec<(u32, u32)> = node_template.types.iter().filter(is_within).copied().collect();
+        let types: Vec<(u32, u32)> = node_template
+            .types
+            .iter()
+            .filter(is_within)
+            .copied()
+            .collect();
         (!types.is_empty()).then(|| Self::of_types(cluster, template, types, name))
     }
 
     /// Creates a pool's next node, ignoring the pool's limits.
     pub fn unlimited(cluster: &Cluster, template: u32, name: Name) -> Self {
-        Self::of_types(cluster, template, cluster.offers.templates[template as usize].types.clone(), name)
+        Self::of_types(
+            cluster,
+            template,
+            cluster.offers.templates[template as usize].types.clone(),
+            name,
+        )
     }
 
     fn of_types(cluster: &Cluster, template: u32, types: Vec<(u32, u32)>, name: Name) -> Self {
@@ -131,14 +161,20 @@ impl NewNode {
 
     /// Narrows the node's labels to match a term. Returns `None` if they cannot match.
     pub(crate) fn matching(&self, cluster: &Cluster, term: &[Expression]) -> Option<Self> {
-        let (names, required) = (&cluster.names, cluster.offers.requirements(&cluster.names, term));
-        if !self.requirements.is_compatible(names, &required, |key| cluster.offers.well_known.contains(&key)) {
+        let (names, required) = (
+            &cluster.names,
+            cluster.offers.requirements(&cluster.names, term),
+        );
+        if !self.requirements.is_compatible(names, &required, |key| {
+            cluster.offers.well_known.contains(&key)
+        }) {
             return None;
         }
         let mut node = self.clone();
         node.requirements.add_all(names, &required);
-        node.types
-            .retain(|(type_id, _)| cluster.offers.types[*type_id as usize].is_offered_for(cluster, &node.requirements));
+        node.types.retain(|(type_id, _)| {
+            cluster.offers.types[*type_id as usize].is_offered_for(cluster, &node.requirements)
+        });
         (!node.types.is_empty()).then_some(node)
     }
 
@@ -146,11 +182,15 @@ impl NewNode {
     pub(crate) fn max_remaining(&self, cluster: &Cluster) -> Vec<i64> {
         let mut max = vec![0; self.requests.len()];
         for type_entry in &self.types {
-            let (allocatable, overhead) =
-                (&cluster.offers.types[type_entry.0 as usize].allocatable, self.daemon_overhead(cluster, *type_entry));
+            let (allocatable, overhead) = (
+                &cluster.offers.types[type_entry.0 as usize].allocatable,
+                self.daemon_overhead(cluster, *type_entry),
+            );
             for (resource, most) in max.iter_mut().enumerate() {
-                *most = (*most)
-                    .max(allocatable[resource].saturating_sub(overhead.requests[resource]) - self.requests[resource]);
+                *most = (*most).max(
+                    allocatable[resource].saturating_sub(overhead.requests[resource])
+                        - self.requests[resource],
+                );
             }
         }
         max
@@ -159,7 +199,11 @@ impl NewNode {
     /// Returns whether all instance types are known to have these labels, and room for these total requests. That is
     /// true for most pods, and saves checking hundreds of types.
     pub(crate) fn all_types_suit(&self, labels: &Requirements, requests: &[i64]) -> bool {
-        self.all_types_have(labels) && requests.iter().zip(&self.guaranteed).all(|(requested, free)| requested <= free)
+        self.all_types_have(labels)
+            && requests
+                .iter()
+                .zip(&self.guaranteed)
+                .all(|(requested, free)| requested <= free)
     }
 
     /// Returns whether the instance types were already matched with these labels.
@@ -181,7 +225,12 @@ impl NewNode {
         types: Vec<(u32, u32)>,
         requests: Vec<i64>,
     ) -> Self {
-        let neighbors = self.neighbors.iter().chain(shape.can_conflict().then_some(shape)).cloned().collect();
+        let neighbors = self
+            .neighbors
+            .iter()
+            .chain(shape.can_conflict().then_some(shape))
+            .cloned()
+            .collect();
         let guaranteed = if types.len() == self.types.len() && !self.guaranteed.is_empty() {
             self.guaranteed.clone()
         } else {
@@ -191,7 +240,13 @@ impl NewNode {
                     .saturating_sub(overheads[overhead as usize].requests[resource])
             };
             (0..requests.len())
-                .map(|resource| types.iter().map(|one| free(*one, resource)).min().unwrap_or(0))
+                .map(|resource| {
+                    types
+                        .iter()
+                        .map(|one| free(*one, resource))
+                        .min()
+                        .unwrap_or(0)
+                })
                 .collect()
         };
         Self {
@@ -216,10 +271,17 @@ impl NewNode {
             }
             self.attached.push(*volume);
             let driver = volume.0;
-            let count = self.attached.iter().filter(|(other, _)| *other == driver).count() as i32;
+            let count = self
+                .attached
+                .iter()
+                .filter(|(other, _)| *other == driver)
+                .count() as i32;
             self.types.retain(|(type_id, _)| {
                 let instance_type = cluster.offers.types[*type_id as usize].name;
-                cluster.volumes.new_node_limit(pool, instance_type, driver).is_none_or(|limit| count <= limit)
+                cluster
+                    .volumes
+                    .new_node_limit(pool, instance_type, driver)
+                    .is_none_or(|limit| count <= limit)
             });
         }
         self.has_enough_types(cluster)
@@ -269,9 +331,14 @@ fn unmet_min_values(
         let min_values = requirement.min_values?;
         let values = types.clone().flat_map(|type_id| {
             let type_requirement = cluster.offers.types[type_id as usize].requirements.get(key);
-            type_requirement.map_or(&[][..], |of_type| of_type.values()).iter().copied()
+            type_requirement
+                .map_or(&[][..], |of_type| of_type.values())
+                .iter()
+                .copied()
         });
-        let values: BTreeSet<Name> = values.filter(|value| requirement.allows(&cluster.names, *value)).collect();
+        let values: BTreeSet<Name> = values
+            .filter(|value| requirement.allows(&cluster.names, *value))
+            .collect();
         (values.len() < (min_values as usize)).then_some((key, min_values, values.len()))
     })
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use belay_objects::{DeviceClass, DeviceTaintRule, InstanceType, ResourceClaim, ResourceClaimTemplate, ResourceSlice};
+use belay_objects::{
+    DeviceClass, DeviceTaintRule, InstanceType, ResourceClaim, ResourceClaimTemplate, ResourceSlice,
+};
 use belay_plan_types::ReasonDetail;
 
 use crate::model::overhead::DaemonOverhead;

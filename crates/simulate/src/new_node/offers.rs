@@ -1,7 +1,8 @@
 //! Computes the [`Offers`] of a cluster from its pools and instance types.
 
 use belay_core::labels::{
-    ARCHITECTURE, CAPACITY_TYPE, INSTANCE_TYPE, LEGACY_INSTANCE_TYPE, LEGACY_REGION, LEGACY_ZONE, OS, REGION, ZONE,
+    ARCHITECTURE, CAPACITY_TYPE, INSTANCE_TYPE, LEGACY_INSTANCE_TYPE, LEGACY_REGION, LEGACY_ZONE,
+    OS, REGION, ZONE,
 };
 use belay_objects as objects;
 use belay_objects::InstanceType;
@@ -34,16 +35,29 @@ impl Predictor<'_> {
         let (pools, types) = (self.pools, self.types);
         let on_every_node = well_known::labels().filter(|(_, source)| *source == Source::Karpenter);
         let mut offers = Offers {
-            well_known: on_every_node.map(|(key, _)| self.names.intern(key)).collect(),
-            azure_no_zone: Some([AZURE_DISK_ZONE, "", AZURE_NO_ZONE].map(|text| self.names.intern(text))),
-            normalized: NORMALIZED.iter().map(|(old, new)| (self.names.intern(old), self.names.intern(new))).collect(),
+            well_known: on_every_node
+                .map(|(key, _)| self.names.intern(key))
+                .collect(),
+            azure_no_zone: Some(
+                [AZURE_DISK_ZONE, "", AZURE_NO_ZONE].map(|text| self.names.intern(text)),
+            ),
+            normalized: NORMALIZED
+                .iter()
+                .map(|(old, new)| (self.names.intern(old), self.names.intern(new)))
+                .collect(),
             capacity_type: Some(self.names.intern(CAPACITY_TYPE)),
             ..Offers::default()
         };
         offers.types = types.iter().map(|one| self.instance_type(one)).collect();
         let type_keys = offers.types.iter().flat_map(|one| {
-            let offer_requirements = one.offers.iter().flat_map(|offer| offer.requirements.iter());
-            one.requirements.iter().chain(offer_requirements).map(|(key, _)| key)
+            let offer_requirements = one
+                .offers
+                .iter()
+                .flat_map(|offer| offer.requirements.iter());
+            one.requirements
+                .iter()
+                .chain(offer_requirements)
+                .map(|(key, _)| key)
         });
         offers.well_known.extend(type_keys);
         let mut growable: Vec<(PoolId, &objects::NodePool)> = pools
@@ -55,20 +69,43 @@ impl Predictor<'_> {
         growable.sort_by(|(_, one), (_, other)| {
             (other.spec.weight, &other.metadata.name).cmp(&(one.spec.weight, &one.metadata.name))
         });
-        offers.is_no_pool_ready = growable.is_empty() && pools.iter().any(|pool| pool.object.is_some());
+        offers.is_no_pool_ready =
+            growable.is_empty() && pools.iter().any(|pool| pool.object.is_some());
         for (pool_id, pool) in growable {
             let template = self.node_pool_template(&offers, pool_id, pool);
-            offers.has_prefer_no_schedule_taints |= template.taints.iter().any(|taint| taint.is_preference(self.names));
-            if template.types.is_empty() { &mut offers.without_types } else { &mut offers.templates }.push(template);
+            offers.has_prefer_no_schedule_taints |= template
+                .taints
+                .iter()
+                .any(|taint| taint.is_preference(self.names));
+            if template.types.is_empty() {
+                &mut offers.without_types
+            } else {
+                &mut offers.templates
+            }
+            .push(template);
         }
-        let mut groups: Vec<Template> =
-            groups.iter().filter_map(|pool| self.node_group_template(&mut offers, *pool)).collect();
+        let mut groups: Vec<Template> = groups
+            .iter()
+            .filter_map(|pool| self.node_group_template(&mut offers, *pool))
+            .collect();
         // If no expander decides, prefer groups without devices, then the cheapest, then the smallest.
         let waste = |template: &Template| {
-            let first_type = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
-            let price = first_type.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);
-            let has_devices = template.overheads.iter().any(|overhead| !overhead.machine.slices.is_empty());
-            (has_devices, price.to_bits(), first_type.map(|one| one.capacity.clone()))
+            let first_type = template
+                .types
+                .first()
+                .map(|(number, _)| &offers.types[*number as usize]);
+            let price = first_type
+                .and_then(|one| one.offers.first()?.price)
+                .unwrap_or(f64::MAX);
+            let has_devices = template
+                .overheads
+                .iter()
+                .any(|overhead| !overhead.machine.slices.is_empty());
+            (
+                has_devices,
+                price.to_bits(),
+                first_type.map(|one| one.capacity.clone()),
+            )
         };
         groups.sort_by_cached_key(waste);
         offers.templates.append(&mut groups);
@@ -76,14 +113,19 @@ impl Predictor<'_> {
     }
 
     fn amounts(&self, resources: &objects::Resources) -> Box<[i64]> {
-        let amount = |name: &Name| resources.get(self.names.text(*name)).map_or(0, |amount| amount.milli());
+        let amount = |name: &Name| {
+            resources
+                .get(self.names.text(*name))
+                .map_or(0, |amount| amount.milli())
+        };
         self.resources.iter().map(amount).collect()
     }
 
     pub(super) fn requirements(&mut self, requirements: &[objects::Requirement]) -> Requirements {
         let mut combined = Requirements::default();
         for source in requirements {
-            let expression = Expression::new(self.names, &source.key, &source.operator, &source.values);
+            let expression =
+                Expression::new(self.names, &source.key, &source.operator, &source.values);
             let mut requirement = Requirement::from_expression(&expression);
             requirement.min_values = source.min_values;
             combined.add(self.names, expression.key, &requirement);
@@ -92,8 +134,16 @@ impl Predictor<'_> {
     }
 
     fn instance_type(&mut self, instance_type: &InstanceType) -> OfferedType {
-        let offerings = instance_type.offerings.iter().filter(|offering| offering.is_available);
-        let mut allocatable = self.amounts(instance_type.allocatable.as_ref().unwrap_or(&instance_type.capacity));
+        let offerings = instance_type
+            .offerings
+            .iter()
+            .filter(|offering| offering.is_available);
+        let mut allocatable = self.amounts(
+            instance_type
+                .allocatable
+                .as_ref()
+                .unwrap_or(&instance_type.capacity),
+        );
         mark_class_backed(&mut allocatable, self.devices);
         OfferedType {
             name: self.names.intern(&instance_type.name),

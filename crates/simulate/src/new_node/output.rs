@@ -62,14 +62,19 @@ pub(crate) fn allocated(
     allocation: &Allocation,
     new_node: Option<(&Machine, &str)>,
 ) -> Vec<AllocatedDevice> {
-    let inventory = new_node.map_or(&cluster.devices.inventory, |(machine, _)| &machine.inventory);
+    let inventory = new_node.map_or(&cluster.devices.inventory, |(machine, _)| {
+        &machine.inventory
+    });
     let named = allocation.results().map(|result| {
         let device = inventory.device(result.device);
         AllocatedDevice {
             claim: cluster.text(claim).to_owned(),
             request: result.request.to_owned(),
             driver: device.driver.to_owned(),
-            pool: new_node.map_or_else(|| device.pool.to_owned(), |(machine, node)| machine.pool_on(device.pool, node)),
+            pool: new_node.map_or_else(
+                || device.pool.to_owned(),
+                |(machine, node)| machine.pool_on(device.pool, node),
+            ),
             device: device.name.to_owned(),
             admin_access: result.admin_access,
         }
@@ -94,17 +99,33 @@ pub(crate) fn unpredictable(
 }
 
 /// Returns the unpredictable results for a new node's DaemonSet pods, static pods and device pools.
-pub(crate) fn all_unpredictable(names: &Names, pool: Option<&str>, overhead: &DaemonOverhead) -> Vec<Unpredictable> {
-    let pod_entries = overhead.pods.iter().filter_map(|(daemon, outcome)| match outcome {
-        Outcome::Unpredictable(uncertainty) => Some(unpredictable(names, daemon.full_name(names), pool, uncertainty)),
-        Outcome::Runs(_) | Outcome::NoRoom(_) => None,
-    });
-    let pool_entries = overhead.machine.inventory.unusable_pools().map(|unusable| Unpredictable {
-        pod: None,
-        claim: None,
-        node_pool: pool.map(str::to_owned),
-        reason: Reason::IncompletePool,
-        message: describe_unusable_pool(unusable.driver, unusable.pool, unusable.why),
-    });
+pub(crate) fn all_unpredictable(
+    names: &Names,
+    pool: Option<&str>,
+    overhead: &DaemonOverhead,
+) -> Vec<Unpredictable> {
+    let pod_entries = overhead
+        .pods
+        .iter()
+        .filter_map(|(daemon, outcome)| match outcome {
+            Outcome::Unpredictable(uncertainty) => Some(unpredictable(
+                names,
+                daemon.full_name(names),
+                pool,
+                uncertainty,
+            )),
+            Outcome::Runs(_) | Outcome::NoRoom(_) => None,
+        });
+    let pool_entries = overhead
+        .machine
+        .inventory
+        .unusable_pools()
+        .map(|unusable| Unpredictable {
+            pod: None,
+            claim: None,
+            node_pool: pool.map(str::to_owned),
+            reason: Reason::IncompletePool,
+            message: describe_unusable_pool(unusable.driver, unusable.pool, unusable.why),
+        });
     pod_entries.chain(pool_entries).collect()
 }

@@ -55,7 +55,9 @@ pub enum NoReplacement {
 
 impl Offer {
     fn is_allowed(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
-        requirements.is_compatible(&cluster.names, &self.requirements, |key| cluster.offers.well_known.contains(&key))
+        requirements.is_compatible(&cluster.names, &self.requirements, |key| {
+            cluster.offers.well_known.contains(&key)
+        })
     }
 }
 
@@ -66,12 +68,16 @@ impl OfferedType {
         cluster: &'a Cluster,
         requirements: &'a Requirements,
     ) -> impl Iterator<Item = &'a Offer> {
-        self.offers.iter().filter(move |offer| offer.is_allowed(cluster, requirements))
+        self.offers
+            .iter()
+            .filter(move |offer| offer.is_allowed(cluster, requirements))
     }
 
     /// Returns the lowest price among the compatible offers, or `None` if none has a price.
     pub fn cheapest(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
-        self.offers_for(cluster, requirements).filter_map(|offer| offer.price).min_by(f64::total_cmp)
+        self.offers_for(cluster, requirements)
+            .filter_map(|offer| offer.price)
+            .min_by(f64::total_cmp)
     }
 
     /// Returns the highest price for the capacity type that would be launched.
@@ -79,8 +85,12 @@ impl OfferedType {
         let key = cluster.offers.capacity_type?;
         CAPACITY_TYPES.iter().find_map(|capacity_type| {
             let wanted = cluster.names.find(capacity_type)?;
-            let has_capacity_type =
-                |offer: &&Offer| offer.requirements.get(key).is_some_and(|of| of.allows(&cluster.names, wanted));
+            let has_capacity_type = |offer: &&Offer| {
+                offer
+                    .requirements
+                    .get(key)
+                    .is_some_and(|of| of.allows(&cluster.names, wanted))
+            };
             let mut offers = self
                 .offers
                 .iter()
@@ -102,7 +112,13 @@ pub fn replace(
     node: &NewNode,
     as_karpenter: bool,
 ) -> Result<Replacement, NoReplacement> {
-    replace_with_gate(cluster, removed, node, as_karpenter, cluster.options.spot_to_spot)
+    replace_with_gate(
+        cluster,
+        removed,
+        node,
+        as_karpenter,
+        cluster.options.spot_to_spot,
+    )
 }
 
 /// Like [`replace`], with this value of the `SpotToSpotConsolidation` feature gate.
@@ -119,7 +135,14 @@ pub fn replace_with_gate(
 ) -> Result<Replacement, NoReplacement> {
     let names = &cluster.names;
     let price_with = |requirements: Requirements| {
-        cheaper_types(cluster, removed, node, requirements, as_karpenter, is_spot_to_spot_enabled)
+        cheaper_types(
+            cluster,
+            removed,
+            node,
+            requirements,
+            as_karpenter,
+            is_spot_to_spot_enabled,
+        )
     };
     let Some((key, reserved)) = cluster.offers.capacity_type.zip(names.find(RESERVED)) else {
         return price_with(node.requirements.clone());
@@ -128,7 +151,10 @@ pub fn replace_with_gate(
         let mut requirements = node.requirements.clone();
         requirements.add(names, key, &capacity_types);
         let is_offered = node.types.iter().any(|(type_id, _)| {
-            cluster.offers.types[*type_id as usize].offers_for(cluster, &requirements).next().is_some()
+            cluster.offers.types[*type_id as usize]
+                .offers_for(cluster, &requirements)
+                .next()
+                .is_some()
         });
         is_offered.then_some(requirements)
     };
@@ -137,8 +163,13 @@ pub fn replace_with_gate(
     };
     // Karpenter's metrics merge the reservations of all node classes, so require that the NodePool lists the capacity
     // type. A reserved node is already paid for, and replacing it with another reserved node could repeat forever.
-    let may_reserve = node.requirements.get(key).is_some_and(Requirement::is_listed)
-        && removed.iter().all(|source| cluster.nodes[*source].capacity_type != Some(reserved));
+    let may_reserve = node
+        .requirements
+        .get(key)
+        .is_some_and(Requirement::is_listed)
+        && removed
+            .iter()
+            .all(|source| cluster.nodes[*source].capacity_type != Some(reserved));
     if may_reserve && let Ok(replacement) = price_with(only_reserved) {
         return Ok(replacement);
     }
@@ -158,41 +189,68 @@ fn cheaper_types(
     let capacity_type = cluster.offers.capacity_type.unwrap_or(Name::NONE);
     let nodes = removed.iter().map(|node| &cluster.nodes[*node]);
     let price: Option<f64> = nodes.clone().map(|node| node.price).sum();
-    let price = price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { PRICE_EPSILON };
+    let price =
+        price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { PRICE_EPSILON };
     let [spot, on_demand] = ["spot", "on-demand"].map(|text| names.find(text));
     let may_be = |candidate: &Requirements, value: Option<Name>| {
         value.is_some_and(|value| candidate.get_or_exists(capacity_type).allows(names, value))
     };
-    let all_types = || node.types.iter().map(|(id, _)| (*id, &cluster.offers.types[*id as usize]));
+    let all_types = || {
+        node.types
+            .iter()
+            .map(|(id, _)| (*id, &cluster.offers.types[*id as usize]))
+    };
     // Matching offers with requirements is slow, and most types of a real price list have no offer that is cheap enough.
-    let may_be_cheaper = |one: &OfferedType| one.offers.iter().filter_map(|offer| offer.price).any(|own| own < price);
-    let mut types: Vec<u32> = all_types().filter(|(_, one)| may_be_cheaper(one)).map(|(id, _)| id).collect();
+    let may_be_cheaper = |one: &OfferedType| {
+        one.offers
+            .iter()
+            .filter_map(|offer| offer.price)
+            .any(|own| own < price)
+    };
+    let mut types: Vec<u32> = all_types()
+        .filter(|(_, one)| may_be_cheaper(one))
+        .map(|(id, _)| id)
+        .collect();
     sort_by_price(cluster, &requirements, &mut types);
     types.truncate(MAX_INSTANCE_TYPES);
     let only_spot = |requirements: &mut Requirements| {
-        requirements.add(names, capacity_type, &Requirement::one_of(spot.into_iter().collect()));
+        requirements.add(
+            names,
+            capacity_type,
+            &Requirement::one_of(spot.into_iter().collect()),
+        );
     };
-    let spot_to_spot = nodes.clone().all(|node| node.capacity_type == spot) && may_be(&requirements, spot);
+    let spot_to_spot =
+        nodes.clone().all(|node| node.capacity_type == spot) && may_be(&requirements, spot);
     if spot_to_spot {
         if !is_spot_to_spot_enabled {
             return Err(NoReplacement::SpotToSpot);
         }
         only_spot(&mut requirements);
         types.retain(|number| {
-            cluster.offers.types[*number as usize].offers_for(cluster, &requirements).next().is_some()
+            cluster.offers.types[*number as usize]
+                .offers_for(cluster, &requirements)
+                .next()
+                .is_some()
         });
     }
     if !retain_cheaper_than(cluster, &requirements, &mut types, price) {
-        let is_known = all_types().any(|(_, one)| one.highest_price(cluster, &requirements).is_some());
-        return Err(if is_known { NoReplacement::NotCheaper } else { NoReplacement::UnknownPrice });
+        let is_known =
+            all_types().any(|(_, one)| one.highest_price(cluster, &requirements).is_some());
+        return Err(if is_known {
+            NoReplacement::NotCheaper
+        } else {
+            NoReplacement::UnknownPrice
+        });
     }
     if spot_to_spot && removed.len() == 1 {
         if types.len() < MIN_SPOT_TYPES {
             return Err(NoReplacement::FewSpotTypes);
         }
         // The API server rejects a NodeClaim with fewer values than its `minValues`.
-        let count = (MIN_SPOT_TYPES..types.len())
-            .find(|count| satisfies_min_values(cluster, &requirements, &types[..*count].iter().copied()));
+        let count = (MIN_SPOT_TYPES..types.len()).find(|count| {
+            satisfies_min_values(cluster, &requirements, &types[..*count].iter().copied())
+        });
         types.truncate(count.unwrap_or(usize::MAX));
     } else if !spot_to_spot && may_be(&requirements, spot) && may_be(&requirements, on_demand) {
         // The price check used spot prices, so the node may not be cheaper on demand.
@@ -214,17 +272,28 @@ fn cheaper_types(
             return Err(NoReplacement::OwnType);
         }
     }
-    let cheapest =
-        types.first().and_then(|number| cluster.offers.types[*number as usize].cheapest(cluster, &requirements));
+    let cheapest = types
+        .first()
+        .and_then(|number| cluster.offers.types[*number as usize].cheapest(cluster, &requirements));
     let price = cheapest.ok_or(NoReplacement::UnknownPrice)?;
-    Ok(Replacement { template: node.template, requirements, types, price })
+    Ok(Replacement {
+        template: node.template,
+        requirements,
+        types,
+        price,
+    })
 }
 
 /// Sorts instance types by price, then by name.
 pub fn sort_by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
     let key = |type_id: u32| {
         let instance_type = &cluster.offers.types[type_id as usize];
-        (instance_type.cheapest(cluster, requirements).unwrap_or(f64::MAX), cluster.text(instance_type.name))
+        (
+            instance_type
+                .cheapest(cluster, requirements)
+                .unwrap_or(f64::MAX),
+            cluster.text(instance_type.name),
+        )
     };
     let mut keyed: Vec<_> = types.iter().map(|number| (key(*number), *number)).collect();
     keyed.sort_by(|((one, a), _), ((other, b), _)| one.total_cmp(other).then_with(|| a.cmp(b)));
@@ -232,8 +301,14 @@ pub fn sort_by_price(cluster: &Cluster, requirements: &Requirements, types: &mut
 }
 
 /// Returns whether enough types remain.
-fn retain_cheaper_than(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>, price: f64) -> bool {
-    let highest_price = |number: &u32| cluster.offers.types[*number as usize].highest_price(cluster, requirements);
+fn retain_cheaper_than(
+    cluster: &Cluster,
+    requirements: &Requirements,
+    types: &mut Vec<u32>,
+    price: f64,
+) -> bool {
+    let highest_price =
+        |number: &u32| cluster.offers.types[*number as usize].highest_price(cluster, requirements);
     types.retain(|number| highest_price(number).is_some_and(|highest_price| highest_price < price));
     !types.is_empty() && satisfies_min_values(cluster, requirements, &types.iter().copied())
 }

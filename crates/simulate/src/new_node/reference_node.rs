@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use belay_core::labels::HOSTNAME;
 use belay_core::taints::{
-    CLOUD_UNINITIALIZED, DELETION_CANDIDATE, IMPENDING_TERMINATION, KARPENTER_UNREGISTERED, NETWORK_UNAVAILABLE,
-    NOT_READY, REMOVING,
+    CLOUD_UNINITIALIZED, DELETION_CANDIDATE, IMPENDING_TERMINATION, KARPENTER_UNREGISTERED,
+    NETWORK_UNAVAILABLE, NOT_READY, REMOVING,
 };
 
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
@@ -17,7 +17,11 @@ use crate::model::{Node, Pod, Taint, machine};
 use crate::names::{Name, Names};
 
 /// Taints that report a node's state or are set only during startup (Cluster Autoscaler, `utils/taints/taints.go`).
-const EPHEMERAL_TAINTS: [&str; 3] = [DELETION_CANDIDATE, IMPENDING_TERMINATION, "NodeWithImpairedVolumes"];
+const EPHEMERAL_TAINTS: [&str; 3] = [
+    DELETION_CANDIDATE,
+    IMPENDING_TERMINATION,
+    "NodeWithImpairedVolumes",
+];
 
 /// Key prefixes of other taints that report a node's state: those of Kubernetes controllers, those that operators use
 /// to mark taints for Cluster Autoscaler, and those of interruption handlers.
@@ -69,7 +73,13 @@ impl ReferenceNode {
         let mut peers: Vec<NodeId> = among.filter(|node| nodes[*node].has_node_object).collect();
         peers.sort_by_key(|node| {
             let node = &nodes[*node];
-            let flaws = (!node.is_initialized, !node.is_ready, node.is_drifted, node.is_deleting, node.is_starting);
+            let flaws = (
+                !node.is_initialized,
+                !node.is_ready,
+                node.is_drifted,
+                node.is_deleting,
+                node.is_starting,
+            );
             (flaws, Reverse(node.created), names.text(node.name))
         });
         let node = *peers.first()?;
@@ -78,32 +88,55 @@ impl ReferenceNode {
     }
 
     /// Selects the reference node of a pool.
-    pub(crate) fn for_pool(names: &Names, nodes: &IdVec<NodeId, Node>, pool: PoolId) -> Option<Self> {
+    pub(crate) fn for_pool(
+        names: &Names,
+        nodes: &IdVec<NodeId, Node>,
+        pool: PoolId,
+    ) -> Option<Self> {
         Self::select(
             names,
             nodes,
-            nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool)).map(|(number, _)| number),
+            nodes
+                .iter_enumerated()
+                .filter(|(_, node)| node.pool == Some(pool))
+                .map(|(number, _)| number),
         )
     }
 
     /// Returns the reference node's labels, adjusted for a node called `name`.
     pub(crate) fn labels(&self, names: &Names, nodes: &IdVec<NodeId, Node>, name: Name) -> Labels {
         let reference = &nodes[self.node];
-        let is_node_name =
-            |key, value| (value == reference.name && !is_zonal(names.text(key))) || names.text(key) == HOSTNAME;
+        let is_node_name = |key, value| {
+            (value == reference.name && !is_zonal(names.text(key))) || names.text(key) == HOSTNAME
+        };
         reference
             .labels
             .iter()
             .filter(|(key, _)| !is_job_label(names.text(*key)))
-            .map(|(key, value)| (*key, if is_node_name(*key, *value) { name } else { *value }))
+            .map(|(key, value)| {
+                (
+                    *key,
+                    if is_node_name(*key, *value) {
+                        name
+                    } else {
+                        *value
+                    },
+                )
+            })
             .collect()
     }
 
     /// Returns the non-ephemeral taints that all peers have. A taint that some peers lack was added after launch.
     pub(crate) fn taints(&self, names: &Names, nodes: &IdVec<NodeId, Node>) -> Box<[Taint]> {
-        let is_on_all_peers = |taint: &Taint| self.peers.iter().all(|peer| nodes[*peer].taints.contains(taint));
+        let is_on_all_peers = |taint: &Taint| {
+            self.peers
+                .iter()
+                .all(|peer| nodes[*peer].taints.contains(taint))
+        };
         let taints = nodes[self.node].taints.iter().copied();
-        taints.filter(|taint| !taint.is_ephemeral(names) && is_on_all_peers(taint)).collect()
+        taints
+            .filter(|taint| !taint.is_ephemeral(names) && is_on_all_peers(taint))
+            .collect()
     }
 
     /// Returns the reference node's static pods, plus any that all other peers have, because the reference node's
@@ -116,13 +149,25 @@ impl ReferenceNode {
     ) -> Vec<Daemon> {
         let mut counts: BTreeMap<(&str, &str), (&Pod, usize)> = BTreeMap::new();
         for node in self.peers.iter().map(|peer| &nodes[*peer]) {
-            for pod in node.pods.iter().map(|pod| &pods[*pod]).filter(|pod| pod.is_static()) {
-                counts.entry((names.text(pod.namespace), static_name(names, pod, node))).or_insert((pod, 0)).1 += 1;
+            for pod in node
+                .pods
+                .iter()
+                .map(|pod| &pods[*pod])
+                .filter(|pod| pod.is_static())
+            {
+                counts
+                    .entry((names.text(pod.namespace), static_name(names, pod, node)))
+                    .or_insert((pod, 0))
+                    .1 += 1;
             }
         }
-        counts.retain(|_, (pod, count)| pod.node == Some(self.node) || *count + 1 == self.peers.len());
-        let static_pods: Vec<(String, &Pod)> =
-            counts.into_iter().map(|((_, name), (pod, _))| (name.to_owned(), pod)).collect();
+        counts.retain(|_, (pod, count)| {
+            pod.node == Some(self.node) || *count + 1 == self.peers.len()
+        });
+        let static_pods: Vec<(String, &Pod)> = counts
+            .into_iter()
+            .map(|((_, name), (pod, _))| (name.to_owned(), pod))
+            .collect();
         let daemon = |(name, pod): (String, &Pod)| Daemon {
             namespace: pod.namespace,
             name: names.intern(&name),
@@ -139,7 +184,10 @@ impl ReferenceNode {
 
 /// Returns whether a taint with this key is removed when the node has started.
 pub(crate) fn is_startup_taint(key: &str) -> bool {
-    STARTUP_TAINT_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) || key.ends_with(STARTUP_TAINT_SUFFIX)
+    STARTUP_TAINT_PREFIXES
+        .iter()
+        .any(|prefix| key.starts_with(prefix))
+        || key.ends_with(STARTUP_TAINT_SUFFIX)
 }
 
 /// Returns whether a node has this label only while it runs a job. NVIDIA's DRA driver labels the nodes of each
@@ -156,7 +204,9 @@ pub(crate) fn is_zonal(key: &str) -> bool {
 /// Returns a static pod's name without the node name suffix that the kubelet adds (`pkg/kubelet/config/common.go`).
 pub(crate) fn static_name<'a>(names: &'a Names, pod: &Pod, node: &Node) -> &'a str {
     let name = names.text(pod.name);
-    name.strip_suffix(names.text(node.name)).and_then(|name| name.strip_suffix('-')).unwrap_or(name)
+    name.strip_suffix(names.text(node.name))
+        .and_then(|name| name.strip_suffix('-'))
+        .unwrap_or(name)
 }
 
 impl Taint {
@@ -165,7 +215,9 @@ impl Taint {
         let key = names.text(self.key);
         EPHEMERAL_TAINTS.contains(&key)
             || REMOVING.contains(&key)
-            || EPHEMERAL_TAINT_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+            || EPHEMERAL_TAINT_PREFIXES
+                .iter()
+                .any(|prefix| key.starts_with(prefix))
             || is_startup_taint(key)
     }
 }

@@ -35,20 +35,34 @@ impl UncertaintyCheck<'_> {
         refusal: AllocationError,
     ) -> Option<Uncertainty> {
         let mut first = None;
-        for (index, (spec, claim_index)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
+        for (index, (spec, claim_index)) in unallocated
+            .specs
+            .iter()
+            .zip(&unallocated.places)
+            .enumerate()
+        {
             let claim = &claims.all[*claim_index];
             let findings = match self.devices.catalog.fault(*spec) {
                 Some(fault @ ClaimError::InvalidSelector { .. }) => {
-                    vec![Finding::Uncertainty(Reason::InvalidSelector, fault.to_string())]
+                    vec![Finding::Uncertainty(
+                        Reason::InvalidSelector,
+                        fault.to_string(),
+                    )]
                 }
-                Some(ClaimError::ClassNotFound { .. }) if self.devices.unread.contains(&Kind::DeviceClass) => {
-                    vec![Finding::Uncertainty(Reason::UnknownDevices, "the input contains no DeviceClasses".into())]
+                Some(ClaimError::ClassNotFound { .. })
+                    if self.devices.unread.contains(&Kind::DeviceClass) =>
+                {
+                    vec![Finding::Uncertainty(
+                        Reason::UnknownDevices,
+                        "the input contains no DeviceClasses".into(),
+                    )]
                 }
                 Some(_) => vec![Finding::Nothing],
                 None if refusal.is_limit_reached() && refusal.claim() == index => {
                     vec![Finding::Uncertainty(
                         Reason::SearchLimit,
-                        "device search stopped at its limit; a valid allocation may still exist".into(),
+                        "device search stopped at its limit; a valid allocation may still exist"
+                            .into(),
                     )]
                 }
                 None if refusal.is_for_all_nodes() => continue,
@@ -60,8 +74,14 @@ impl UncertaintyCheck<'_> {
                     // The failure is certain, regardless of the other requests.
                     Finding::Nothing => return None,
                     Finding::Uncertainty(reason, problem) => {
-                        let why = ReasonDetail { reason, message: claim.describe(self.names, problem) };
-                        first = first.or(Some(Uncertainty { claim: claim.name, why }));
+                        let why = ReasonDetail {
+                            reason,
+                            message: claim.describe(self.names, problem),
+                        };
+                        first = first.or(Some(Uncertainty {
+                            claim: claim.name,
+                            why,
+                        }));
                     }
                 }
             }
@@ -70,8 +90,10 @@ impl UncertaintyCheck<'_> {
     }
 
     fn findings(&self, spec: ClaimSpecId) -> Vec<Finding> {
-        let (on_new_node, live) =
-            (self.machine.inventory.selected(&self.devices.catalog, spec), self.devices.selects(spec));
+        let (on_new_node, live) = (
+            self.machine.inventory.selected(&self.devices.catalog, spec),
+            self.devices.selects(spec),
+        );
         on_new_node
             .iter()
             .zip(&*live)
@@ -89,16 +111,25 @@ impl UncertaintyCheck<'_> {
         // The missing slices could contain the devices that this driver publishes on other nodes.
         let is_selected_driver = |driver: &str| {
             live.drivers.contains(driver)
-                || new_node_devices.iter().any(|device| self.machine.inventory.device(*device).driver == driver)
+                || new_node_devices
+                    .iter()
+                    .any(|device| self.machine.inventory.device(*device).driver == driver)
         };
-        let unusable = self.machine.inventory.unusable_pools().find(|pool| is_selected_driver(pool.driver));
+        let unusable = self
+            .machine
+            .inventory
+            .unusable_pools()
+            .find(|pool| is_selected_driver(pool.driver));
         if let Some(pool) = unusable {
             return Finding::Uncertainty(
                 Reason::IncompletePool,
                 describe_unusable_pool(pool.driver, pool.pool, pool.why),
             );
         }
-        if let Some(device) = live.non_local.map(|device| self.devices.inventory.device(device)) {
+        if let Some(device) = live
+            .non_local
+            .map(|device| self.devices.inventory.device(device))
+        {
             let (driver, pool, name) = (device.driver, device.pool, device.name);
             let message = format!(
                 "request {request} matches device {driver}/{pool}/{name}, which is not node-local, so its \
@@ -111,9 +142,13 @@ impl UncertaintyCheck<'_> {
         }
         let matches_similar_nodes = match &self.machine.origin {
             Origin::Node(..)
-                if self.machine.slices.is_empty() && self.devices.unread.contains(&Kind::ResourceSlice) =>
+                if self.machine.slices.is_empty()
+                    && self.devices.unread.contains(&Kind::ResourceSlice) =>
             {
-                return Finding::Uncertainty(Reason::UnknownDevices, "the input contains no ResourceSlices".into());
+                return Finding::Uncertainty(
+                    Reason::UnknownDevices,
+                    "the input contains no ResourceSlices".into(),
+                );
             }
             Origin::Node(_, peers) => peers.iter().any(|node| live.nodes.contains(*node)),
             Origin::InstanceType => true,
@@ -123,11 +158,24 @@ impl UncertaintyCheck<'_> {
                 return Finding::Uncertainty(Reason::UnknownDevices, unknown_type.to_owned());
             }
         };
-        let is_read = |name: &&String| self.devices.catalog.expressions(spec).any(|text| text.contains(&**name));
-        match self.machine.identifying.iter().find(is_read).filter(|_| matches_similar_nodes) {
+        let is_read = |name: &&String| {
+            self.devices
+                .catalog
+                .expressions(spec)
+                .any(|text| text.contains(&**name))
+        };
+        match self
+            .machine
+            .identifying
+            .iter()
+            .find(is_read)
+            .filter(|_| matches_similar_nodes)
+        {
             Some(name) => Finding::Uncertainty(
                 Reason::PinnedDevice,
-                format!("request {request} selects by attribute {name}, which differs on every node"),
+                format!(
+                    "request {request} selects by attribute {name}, which differs on every node"
+                ),
             ),
             None => Finding::Nothing,
         }
@@ -135,7 +183,11 @@ impl UncertaintyCheck<'_> {
 }
 
 /// Describes an unusable device pool of a new node.
-pub(crate) fn describe_unusable_pool(driver: &str, pool: &str, why: impl std::fmt::Display) -> String {
+pub(crate) fn describe_unusable_pool(
+    driver: &str,
+    pool: &str,
+    why: impl std::fmt::Display,
+) -> String {
     match reference_pool_name(pool) {
         "" => format!("the device pool of driver {driver} is {why}"),
         pool => format!("device pool {pool} of driver {driver} is {why}"),

@@ -15,7 +15,11 @@ impl ReferenceNode {
     /// Returns the labels that differ between the peers of the reference node's instance type, sorted by key.
     ///
     /// Omits the labels that contain the node's name, and the zone and capacity type, which the autoscaler chooses.
-    pub(crate) fn varying_labels(&self, names: &Names, nodes: &IdVec<NodeId, Node>) -> Vec<VaryingLabel> {
+    pub(crate) fn varying_labels(
+        &self,
+        names: &Names,
+        nodes: &IdVec<NodeId, Node>,
+    ) -> Vec<VaryingLabel> {
         let reference = &nodes[self.node];
         let peers = self.peers.iter().map(|peer| &nodes[*peer]);
         // A starting node may lack a label only because it is added later.
@@ -50,6 +54,14 @@ impl ReferenceNode {
 /// Removes the labels that only some nodes have. The other varying labels keep the reference node's value, so that a
 /// new node has capacity for the DaemonSet that selects its value.
 pub(crate) fn without_optional(labels: &[(Name, Name)], varying: &[VaryingLabel]) -> Labels {
-    let is_optional = |key: Name| varying.iter().any(|label| label.key == key && label.is_optional);
-    labels.iter().copied().filter(|(key, _)| !is_optional(*key)).collect()
+    let is_optional = |key: Name| {
+        varying
+            .iter()
+            .any(|label| label.key == key && label.is_optional)
+    };
+    labels
+        .iter()
+        .copied()
+        .filter(|(key, _)| !is_optional(*key))
+        .collect()
 }

@@ -30,15 +30,33 @@ struct Bounds {
     names: &'static [&'static str],
 }
 
-const MINUTES: Bounds = Bounds { min: 0, max: 59, names: &[] };
-const HOURS: Bounds = Bounds { min: 0, max: 23, names: &[] };
-const DAYS: Bounds = Bounds { min: 1, max: 31, names: &[] };
+const MINUTES: Bounds = Bounds {
+    min: 0,
+    max: 59,
+    names: &[],
+};
+const HOURS: Bounds = Bounds {
+    min: 0,
+    max: 23,
+    names: &[],
+};
+const DAYS: Bounds = Bounds {
+    min: 1,
+    max: 31,
+    names: &[],
+};
 const MONTHS: Bounds = Bounds {
     min: 1,
     max: 12,
-    names: &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"],
+    names: &[
+        "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+    ],
 };
-const WEEKDAYS: Bounds = Bounds { min: 0, max: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
+const WEEKDAYS: Bounds = Bounds {
+    min: 0,
+    max: 6,
+    names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
+};
 
 impl Schedule {
     /// Parses five fields or a descriptor such as `@daily`. Returns `None` if Karpenter would also reject the schedule.
@@ -52,7 +70,9 @@ impl Schedule {
             fields => fields,
         };
         let fields: Vec<&str> = fields.split_whitespace().collect();
-        let [minutes, hours, days, months, weekdays] = fields[..] else { return None };
+        let [minutes, hours, days, months, weekdays] = fields[..] else {
+            return None;
+        };
         Some(Self {
             minutes: parse_field(minutes, &MINUTES)?,
             hours: parse_field(hours, &HOURS)?,
@@ -68,7 +88,8 @@ impl Schedule {
     /// is later than now, and gets the zero time (`pkg/apis/v1/nodepool.go`, `IsActive`).
     pub(super) fn is_active(&self, length: SignedDuration, now: Timestamp) -> bool {
         let since = now.checked_sub(length).unwrap_or(Timestamp::MIN);
-        self.next_after(since).is_none_or(|occurrence| occurrence <= now)
+        self.next_after(since)
+            .is_none_or(|occurrence| occurrence <= now)
     }
 
     /// Returns the first occurrence after `time`, or `None` if there is none within five years.
@@ -97,13 +118,19 @@ impl Schedule {
             let minutes = (0..60_i8).filter(|&minute| has_bit(self.minutes, minute));
             minutes.map(move |minute| date.at(hour, minute, 0, 0))
         });
-        times.into_iter().find(|&occurrence| after.is_none_or(|after| occurrence > after))
+        times
+            .into_iter()
+            .find(|&occurrence| after.is_none_or(|after| occurrence > after))
     }
 
     fn has_day(&self, date: Date) -> bool {
         let day = has_bit(self.days, date.day());
         let weekday = has_bit(self.weekdays, date.weekday().to_sunday_zero_offset());
-        if self.days & ANY != 0 || self.weekdays & ANY != 0 { day && weekday } else { day || weekday }
+        if self.days & ANY != 0 || self.weekdays & ANY != 0 {
+            day && weekday
+        } else {
+            day || weekday
+        }
     }
 }
 
@@ -112,7 +139,9 @@ fn has_bit(field: u64, number: i8) -> bool {
 }
 
 fn parse_field(text: &str, bounds: &Bounds) -> Option<u64> {
-    text.split(',').filter(|part| !part.is_empty()).try_fold(0, |all, part| Some(all | parse_range(part, bounds)?))
+    text.split(',')
+        .filter(|part| !part.is_empty())
+        .try_fold(0, |all, part| Some(all | parse_range(part, bounds)?))
 }
 
 fn parse_range(text: &str, bounds: &Bounds) -> Option<u64> {
@@ -127,19 +156,35 @@ fn parse_range(text: &str, bounds: &Bounds) -> Option<u64> {
             // `5/15` means from 5 to the end.
             (from, if step.is_some() { bounds.max } else { from }, false)
         }
-        Some((from, to)) => (parse_number(from, bounds)?, parse_number(to, bounds)?, false),
+        Some((from, to)) => (
+            parse_number(from, bounds)?,
+            parse_number(to, bounds)?,
+            false,
+        ),
     };
     let step = step.unwrap_or(1);
     if from < bounds.min || to > bounds.max || from > to || step == 0 {
         return None;
     }
-    let bits = (from..=to).step_by(step as usize).fold(0, |bits, number| bits | 1 << number);
-    Some(if is_wildcard && step == 1 { bits | ANY } else { bits })
+    let bits = (from..=to)
+        .step_by(step as usize)
+        .fold(0, |bits, number| bits | 1 << number);
+    Some(if is_wildcard && step == 1 {
+        bits | ANY
+    } else {
+        bits
+    })
 }
 
 fn parse_number(text: &str, bounds: &Bounds) -> Option<u32> {
-    let named = bounds.names.iter().position(|name| text.eq_ignore_ascii_case(name));
-    named.map_or_else(|| text.parse().ok(), |index| Some(index as u32 + bounds.min))
+    let named = bounds
+        .names
+        .iter()
+        .position(|name| text.eq_ignore_ascii_case(name));
+    named.map_or_else(
+        || text.parse().ok(),
+        |index| Some(index as u32 + bounds.min),
+    )
 }
 
 #[cfg(test)]

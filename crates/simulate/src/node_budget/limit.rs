@@ -52,7 +52,9 @@ impl Limit {
             Some(IntOrPercent::Percent(_)) => {
                 format!("{allowed} of {total} nodes{zone_suffix} allowed at a time ({nodes})")
             }
-            Some(IntOrPercent::Int(_)) => format!("{allowed} of {total} nodes{zone_suffix} allowed at a time"),
+            Some(IntOrPercent::Int(_)) => {
+                format!("{allowed} of {total} nodes{zone_suffix} allowed at a time")
+            }
             None => format!("no nodes allowed because {nodes:?} is not a number or a percentage"),
         };
         Self {
@@ -72,25 +74,37 @@ impl Limit {
     /// Returns the limit of an entry of `Cluster::min_sizes`, of whose nodes this many remain.
     pub fn for_min_size(cluster: &Cluster, index: usize, remaining: usize) -> Option<Self> {
         let size = &cluster.min_sizes[index];
-        let pool = size.nodes.iter().find_map(|node| cluster.nodes[*node].pool)?;
+        let pool = size
+            .nodes
+            .iter()
+            .find_map(|node| cluster.nodes[*node].pool)?;
         let mut nodes = cluster.selection.none();
         size.nodes.iter().for_each(|node| nodes.insert(*node));
         let spare = remaining.saturating_sub(size.min).to_string();
         let limit = Self::new(pool, &spare, &Count::default(), "");
-        Some(Self { min_size: Some((index, nodes)), explanation: size.message.clone(), ..limit })
+        Some(Self {
+            min_size: Some((index, nodes)),
+            explanation: size.message.clone(),
+            ..limit
+        })
     }
 
     /// Restricts the limit to the pool's nodes in one zone.
     #[must_use]
     pub fn in_zone(self, zone: Name) -> Self {
-        Self { zone: Some(zone), ..self }
+        Self {
+            zone: Some(zone),
+            ..self
+        }
     }
 
     /// Returns whether the removal of a node of this pool uses the limit.
     pub fn applies_to(&self, cluster: &Cluster, pool: PoolId, node: NodeId) -> bool {
         match &self.min_size {
             Some((_, nodes)) => nodes.contains(node),
-            None => self.pool == pool && (self.zone.is_none() || self.zone == cluster.nodes[node].zone),
+            None => {
+                self.pool == pool && (self.zone.is_none() || self.zone == cluster.nodes[node].zone)
+            }
         }
     }
 
@@ -100,13 +114,19 @@ impl Limit {
     }
 
     pub fn min_size<'a>(&self, cluster: &'a Cluster) -> Option<&'a MinSize> {
-        self.min_size.as_ref().map(|(index, _)| &cluster.min_sizes[*index])
+        self.min_size
+            .as_ref()
+            .map(|(index, _)| &cluster.min_sizes[*index])
     }
 
     /// Returns the limit after the number of nodes has changed by this much.
     pub fn after_growth(&self, nodes: i32) -> u32 {
-        let resolve = |(value, total): (IntOrPercent, u32)| value.round_up(total.saturating_add_signed(nodes));
-        self.share.map_or(self.allowed, resolve).saturating_sub(self.disrupted.len() as u32)
+        let resolve = |(value, total): (IntOrPercent, u32)| {
+            value.round_up(total.saturating_add_signed(nodes))
+        };
+        self.share
+            .map_or(self.allowed, resolve)
+            .saturating_sub(self.disrupted.len() as u32)
     }
 
     /// Returns whether the limit counts every node of this pool.
@@ -128,16 +148,30 @@ impl Limit {
 
     /// Explains how the limit was computed, and names the nodes that use it.
     pub fn because(&self, cluster: &Cluster) -> String {
-        let schedule = self.schedule.as_ref().map_or(String::new(), |schedule| format!(" by the budget {schedule}"));
-        let until = self.opens_at.map_or(String::new(), |time| format!(" until {}", utc(time)));
+        let schedule = self.schedule.as_ref().map_or(String::new(), |schedule| {
+            format!(" by the budget {schedule}")
+        });
+        let until = self
+            .opens_at
+            .map_or(String::new(), |time| format!(" until {}", utc(time)));
         let users = match &self.disrupted[..] {
             [] => String::new(),
             [first, others @ ..] => {
-                let state = cluster.abnormal_state(&cluster.nodes[*first]).unwrap_or_else(|| "is not Ready".to_owned());
-                let others: Vec<&str> = others.iter().map(|node| cluster.node_name(*node)).collect();
-                let others =
-                    if others.is_empty() { String::new() } else { format!("; also {}", abbreviated_list(&others)) };
-                format!(", {} in use (node {} {state}{others})", self.disrupted.len(), cluster.node_name(*first))
+                let state = cluster
+                    .abnormal_state(&cluster.nodes[*first])
+                    .unwrap_or_else(|| "is not Ready".to_owned());
+                let others: Vec<&str> =
+                    others.iter().map(|node| cluster.node_name(*node)).collect();
+                let others = if others.is_empty() {
+                    String::new()
+                } else {
+                    format!("; also {}", abbreviated_list(&others))
+                };
+                format!(
+                    ", {} in use (node {} {state}{others})",
+                    self.disrupted.len(),
+                    cluster.node_name(*first)
+                )
             }
         };
         format!("{}{schedule}{until}{users}", self.explanation)
@@ -145,18 +179,30 @@ impl Limit {
 
     /// Returns the change that lets an exhausted limit allow a removal, or `None` if it is enough to wait.
     pub fn fix(&self, cluster: &Cluster) -> Option<String> {
-        let is_broken =
-            |node: &&Node| !(node.is_deleting || node.health.is_rebooting) || node.is_stuck_deleting(cluster.now);
-        let broken = self.disrupted.iter().map(|node| &cluster.nodes[*node]).find(is_broken);
+        let is_broken = |node: &&Node| {
+            !(node.is_deleting || node.health.is_rebooting) || node.is_stuck_deleting(cluster.now)
+        };
+        let broken = self
+            .disrupted
+            .iter()
+            .map(|node| &cluster.nodes[*node])
+            .find(is_broken);
         let pool = cluster.pool_name(self.pool);
         match (self.allowed, broken) {
             (0, _) if self.opens_at.is_some() => None,
-            (0, _) if self.zone.is_some() => Some(format!("Raise the entry for {pool} in consolidation.zoneBudgets")),
-            (0, _) => Some(format!("Change spec.disruption.budgets of NodePool {pool} to allow at least 1 node")),
-            (_, Some(node)) if node.is_deleting => {
-                Some(format!("Find the pod or finalizer that blocks the deletion of node {}", cluster.text(node.name)))
+            (0, _) if self.zone.is_some() => Some(format!(
+                "Raise the entry for {pool} in consolidation.zoneBudgets"
+            )),
+            (0, _) => Some(format!(
+                "Change spec.disruption.budgets of NodePool {pool} to allow at least 1 node"
+            )),
+            (_, Some(node)) if node.is_deleting => Some(format!(
+                "Find the pod or finalizer that blocks the deletion of node {}",
+                cluster.text(node.name)
+            )),
+            (_, node) => {
+                node.map(|node| format!("Repair or delete node {}", cluster.text(node.name)))
             }
-            (_, node) => node.map(|node| format!("Repair or delete node {}", cluster.text(node.name))),
         }
     }
 }
@@ -172,10 +218,14 @@ impl Count {
     /// Counts a node that has a [`counting_pool`].
     pub fn add(&mut self, cluster: &Cluster, id: NodeId, horizon: Horizon) {
         let node = &cluster.nodes[id];
-        let will_be_gone = horizon == Horizon::Eventually && node.is_deleting && !node.is_stuck_deleting(cluster.now);
+        let will_be_gone = horizon == Horizon::Eventually
+            && node.is_deleting
+            && !node.is_stuck_deleting(cluster.now);
         if !will_be_gone {
             self.nodes += 1;
-            self.disrupted.extend((node.is_deleting || !node.is_ready || node.health.is_rebooting).then_some(id));
+            self.disrupted.extend(
+                (node.is_deleting || !node.is_ready || node.health.is_rebooting).then_some(id),
+            );
         }
     }
 }
@@ -185,5 +235,6 @@ pub fn counting_pool(cluster: &Cluster, node: &Node) -> Option<PoolId> {
     // Uninitialized and terminated nodes do not count toward a percentage. A reboot resets `Initialized`.
     let has_started = node.is_initialized || node.health.is_rebooting;
     let is_group = |pool: &PoolId| cluster.pools[*pool].kind == PoolKind::NodeGroup;
-    node.pool.filter(|pool| (node.is_managed || is_group(pool)) && has_started && !node.is_terminated)
+    node.pool
+        .filter(|pool| (node.is_managed || is_group(pool)) && has_started && !node.is_terminated)
 }

@@ -22,20 +22,31 @@ pub(super) fn is_active(budget: &Budget, time: Timestamp) -> Option<bool> {
 }
 
 fn parse(budget: &Budget) -> Option<(Schedule, SignedDuration)> {
-    let length = budget.duration.as_deref().map_or(Some(SignedDuration::ZERO), duration::parse)?;
+    let length = budget
+        .duration
+        .as_deref()
+        .map_or(Some(SignedDuration::ZERO), duration::parse)?;
     Some((Schedule::parse(budget.schedule.as_deref()?)?, length))
 }
 
 /// Returns the first time from `now` at which no budget of 0 is active, or `None` if there is no such time.
 pub(super) fn next_open(budgets: &[&Budget], reason: &str, now: Timestamp) -> Option<Timestamp> {
-    let is_zero = |budget: &&&Budget| covers(budget, reason) && matches!(&*nodes_of(budget), "0" | "0%");
+    let is_zero =
+        |budget: &&&Budget| covers(budget, reason) && matches!(&*nodes_of(budget), "0" | "0%");
     let mut time = now;
     for _ in 0..MAX_WINDOWS {
-        let Some(active) = budgets.iter().filter(is_zero).find(|budget| is_active(budget, time) == Some(true)) else {
+        let Some(active) = budgets
+            .iter()
+            .filter(is_zero)
+            .find(|budget| is_active(budget, time) == Some(true))
+        else {
             return Some(time);
         };
         let (schedule, length) = parse(active)?;
-        time = schedule.next_after(time.checked_sub(length).ok()?)?.checked_add(length).ok()?;
+        time = schedule
+            .next_after(time.checked_sub(length).ok()?)?
+            .checked_add(length)
+            .ok()?;
     }
     None
 }
@@ -44,7 +55,9 @@ pub(super) fn next_open(budgets: &[&Budget], reason: &str, now: Timestamp) -> Op
 pub(super) fn next_start(budgets: &[&Budget], now: Timestamp) -> Option<Timestamp> {
     let starts = budgets.iter().map(|budget| {
         let (schedule, length) = parse(budget)?;
-        schedule.next_after(now).filter(|_| !schedule.is_active(length, now))
+        schedule
+            .next_after(now)
+            .filter(|_| !schedule.is_active(length, now))
     });
     starts.collect::<Option<Vec<_>>>()?.into_iter().min()
 }
@@ -54,13 +67,23 @@ pub fn next_window_boundary(budget: &Budget, now: Timestamp) -> Option<Timestamp
     let schedule = Schedule::parse(budget.schedule.as_deref()?)?;
     let length = duration::parse(budget.duration.as_deref()?)?;
     let window_start = schedule.next_after(now.checked_sub(length).ok()?)?;
-    if window_start <= now { window_start.checked_add(length).ok() } else { Some(window_start) }
+    if window_start <= now {
+        window_start.checked_add(length).ok()
+    } else {
+        Some(window_start)
+    }
 }
 
 pub(super) fn covers(budget: &Budget, reason: &str) -> bool {
-    budget.reasons.as_ref().is_none_or(|reasons| reasons.iter().any(|one| one == reason))
+    budget
+        .reasons
+        .as_ref()
+        .is_none_or(|reasons| reasons.iter().any(|one| one == reason))
 }
 
 pub(super) fn nodes_of(budget: &Budget) -> String {
-    budget.nodes.as_ref().map_or_else(|| DEFAULT.to_owned(), ToString::to_string)
+    budget
+        .nodes
+        .as_ref()
+        .map_or_else(|| DEFAULT.to_owned(), ToString::to_string)
 }

@@ -37,7 +37,10 @@ pub(crate) struct InitialState {
 
 impl InitialState {
     pub(crate) fn tolerates_cordon(&self, cluster: &Cluster, pod: PodId) -> bool {
-        self.cordon.is_tolerated(&cluster.names, &cluster.shape(&cluster.pods[pod]).tolerations)
+        self.cordon.is_tolerated(
+            &cluster.names,
+            &cluster.shape(&cluster.pods[pod]).tolerations,
+        )
     }
 }
 
@@ -77,7 +80,10 @@ pub(crate) struct Placer<'a> {
 impl<'a> Placer<'a> {
     pub(crate) fn new(cluster: &'a Cluster, initial: &'a InitialState, scale_up: bool) -> Self {
         let mut state = State::with_attachments(cluster, initial.attached.clone());
-        initial.surge_nodes.iter().for_each(|node| state.set_present(node, false));
+        initial
+            .surge_nodes
+            .iter()
+            .for_each(|node| state.set_present(node, false));
         let scheduler = Scheduler::with_state(state, Rules::for_prediction(cluster));
         let families = families(cluster);
         let bound = cluster.pods.iter().filter(|pod| pod.node.is_some());
@@ -87,7 +93,11 @@ impl<'a> Placer<'a> {
             scheduler,
             scale_up,
             lowest_priority: bound.map(|pod| pod.priority).min().unwrap_or(i32::MAX),
-            occupants: cluster.nodes.ids().map(|node| initial_occupants(cluster, &families, node)).collect(),
+            occupants: cluster
+                .nodes
+                .ids()
+                .map(|node| initial_occupants(cluster, &families, node))
+                .collect(),
             families,
             ranking: Ranking::new(cluster),
             candidates: Candidates::default(),
@@ -116,7 +126,10 @@ impl<'a> Placer<'a> {
 
     /// Returns the pods on a node, oldest first.
     pub(crate) fn pods_on(&self, node: NodeId) -> Vec<PodId> {
-        self.occupants[node].iter().map(|occupant| occupant.pod).collect()
+        self.occupants[node]
+            .iter()
+            .map(|occupant| occupant.pod)
+            .collect()
     }
 
     pub(crate) fn is_cordoned(&self, node: NodeId) -> bool {
@@ -171,7 +184,10 @@ impl<'a> Placer<'a> {
                 }
             }
             self.occupants[node] = restored;
-            state.set_present(node, !initial.surge_nodes.contains(node) && !cluster.nodes[node].is_deleting);
+            state.set_present(
+                node,
+                !initial.surge_nodes.contains(node) && !cluster.nodes[node].is_deleting,
+            );
             self.ranking.update(state, node);
             self.candidates.invalidate(node);
         }

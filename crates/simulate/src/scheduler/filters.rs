@@ -97,12 +97,26 @@ impl<'a> Cycle<'a> {
         let info = &cluster.pods[pod];
         let volumes = state.volumes_of(pod);
         let claims = state.claims_of(pod);
-        Self { cluster, state, rules, pod, info, shape: cluster.shape(info), level, volumes, claims }
+        Self {
+            cluster,
+            state,
+            rules,
+            pod,
+            info,
+            shape: cluster.shape(info),
+            level,
+            volumes,
+            claims,
+        }
     }
 
     /// Returns whether a topology group would count the pod.
     pub(super) fn counts_itself(&self, group: GroupId) -> bool {
-        self.cluster.topology.rules_of(self.info).counted_in.contains(&group)
+        self.cluster
+            .topology
+            .rules_of(self.info)
+            .counted_in
+            .contains(&group)
     }
 }
 
@@ -177,7 +191,9 @@ impl Filter {
         match kind {
             GroupKind::Spread { .. } => Self::TopologySpread,
             GroupKind::Affinity => Self::PodAffinity,
-            GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => Self::PodAntiAffinity,
+            GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
+                Self::PodAntiAffinity
+            }
         }
     }
 
@@ -202,18 +218,32 @@ impl Filter {
     /// that only depend on the pod's shape and the node, such as nodes with an untolerated taint.
     pub(super) fn narrow(self, cycle: &Cycle<'_>, open: &mut NodeSet) {
         match self {
-            Self::Unschedulable | Self::Taints | Self::HostPorts | Self::Resources | Self::VolumeLimits => {}
+            Self::Unschedulable
+            | Self::Taints
+            | Self::HostPorts
+            | Self::Resources
+            | Self::VolumeLimits => {}
             Self::NodeAffinity => node_affinity::narrow(cycle, open),
             Self::VolumeAffinity => volumes::narrow(cycle, open),
-            Self::TopologySpread | Self::PodAffinity | Self::PodAntiAffinity => topology::narrow(self, cycle, open),
+            Self::TopologySpread | Self::PodAffinity | Self::PodAntiAffinity => {
+                topology::narrow(self, cycle, open)
+            }
             Self::Devices => devices::narrow(cycle, open),
         }
     }
 
     /// Checks one node that [`Self::narrow`] has retained. The index of free resources checks the requests first.
-    #[expect(clippy::inline_always, reason = "`all_accept` must compile to the checks alone, without the match")]
+    #[expect(
+        clippy::inline_always,
+        reason = "`all_accept` must compile to the checks alone, without the match"
+    )]
     #[inline(always)]
-    pub(super) fn accepts(self, cycle: &Cycle<'_>, node: NodeId, search: &mut DeviceSearch) -> bool {
+    pub(super) fn accepts(
+        self,
+        cycle: &Cycle<'_>,
+        node: NodeId,
+        search: &mut DeviceSearch,
+    ) -> bool {
         match self {
             Self::Unschedulable
             | Self::Taints
@@ -256,7 +286,9 @@ impl Filter {
             Self::Resources => resources::passing(cycle),
             Self::VolumeLimits => volumes::within_limits(cycle),
             Self::VolumeAffinity => cycle.state.nodes_with_volumes(cycle.pod),
-            Self::TopologySpread | Self::PodAffinity | Self::PodAntiAffinity => topology::passing(self, cycle),
+            Self::TopologySpread | Self::PodAffinity | Self::PodAntiAffinity => {
+                topology::passing(self, cycle)
+            }
             Self::Devices => devices::passing(cycle, candidates),
         }
     }
@@ -285,11 +317,18 @@ impl Filter {
         match self {
             Self::Unschedulable => Some(Complete(taints::explain_cordon(cycle, nodes, node))),
             Self::Taints => Some(Complete(taints::explain(cycle, nodes, node))),
-            Self::NodeAffinity => Some(Example(node_affinity::explain(cycle.cluster, cycle.pod, node))),
+            Self::NodeAffinity => Some(Example(node_affinity::explain(
+                cycle.cluster,
+                cycle.pod,
+                node,
+            ))),
             Self::HostPorts => ports::explain(cycle, node).map(Example),
             Self::Resources => Some(resources::explain(cycle, nodes, node)),
             Self::VolumeLimits => Some(Example(volumes::explain_limit(cycle, node))),
-            Self::VolumeAffinity => cycle.state.volume_refusal(cycle.pod, node).map(|why| Example(why.message)),
+            Self::VolumeAffinity => cycle
+                .state
+                .volume_refusal(cycle.pod, node)
+                .map(|why| Example(why.message)),
             Self::TopologySpread | Self::PodAffinity | Self::PodAntiAffinity => {
                 topology::explain(self, cycle, node).map(Example)
             }
@@ -298,7 +337,12 @@ impl Filter {
     }
 
     /// Checks a new node before its labels and instance types are narrowed.
-    fn check_new_node(self, cluster: &Cluster, pod: &PodRequirements<'_>, node: &NewNode) -> Result<(), NewNodeError> {
+    fn check_new_node(
+        self,
+        cluster: &Cluster,
+        pod: &PodRequirements<'_>,
+        node: &NewNode,
+    ) -> Result<(), NewNodeError> {
         match self {
             Self::Taints => taints::check_new_node(cluster, pod, node),
             Self::NodeAffinity => node_affinity::check_new_node(cluster, pod, node),
@@ -317,7 +361,11 @@ impl Filter {
     }
 
     /// Allocates what the pod needs on a new node that it was added to, and drops the instance types that lack it.
-    fn reserve_on_new_node(self, cycle: &Cycle<'_>, node: &mut NewNode) -> Result<(), NewNodeError> {
+    fn reserve_on_new_node(
+        self,
+        cycle: &Cycle<'_>,
+        node: &mut NewNode,
+    ) -> Result<(), NewNodeError> {
         match self {
             Self::VolumeLimits => volumes::attach_to_new_node(cycle, node),
             Self::Devices => devices::allocate_on_new_node(cycle, node),
@@ -355,7 +403,12 @@ impl Filter {
 
 /// Returns why the first filter rejects a DaemonSet or static pod on a new node, if one does.
 pub(crate) fn daemon_refusal(pod: &DaemonPod<'_>) -> Option<ReasonDetail> {
-    let refusal = |filter: Filter| Some(ReasonDetail { reason: filter.reason(), message: filter.explain_daemon(pod)? });
+    let refusal = |filter: Filter| {
+        Some(ReasonDetail {
+            reason: filter.reason(),
+            message: filter.explain_daemon(pod)?,
+        })
+    };
     Filter::ALL.into_iter().find_map(refusal)
 }
 

@@ -51,32 +51,46 @@ struct ShapeLevels {
 
 impl<'a> LevelCache<'a> {
     pub(super) fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, shapes: cluster.shapes.iter().map(|_| ShapeLevels::default()).collect() }
+        Self {
+            cluster,
+            shapes: cluster
+                .shapes
+                .iter()
+                .map(|_| ShapeLevels::default())
+                .collect(),
+        }
     }
 
     /// See [`required`].
     pub(super) fn required(&self, pod: PodId) -> &Level {
         let (shape, cached) = self.entry(pod);
-        cached.required.get_or_init(|| Box::new(required(self.cluster, shape)))
+        cached
+            .required
+            .get_or_init(|| Box::new(required(self.cluster, shape)))
     }
 
     /// See [`by_terms`].
     pub(super) fn by_terms(&self, pod: PodId) -> &[Level] {
         let (shape, cached) = self.entry(pod);
-        cached.by_terms.get_or_init(|| by_terms(self.cluster, shape).into())
+        cached
+            .by_terms
+            .get_or_init(|| by_terms(self.cluster, shape).into())
     }
 
     /// See [`with_preferences`].
     pub(super) fn with_preferences(&self, pod: PodId) -> &[Level] {
         let (shape, cached) = self.entry(pod);
-        cached.with_preferences.get_or_init(|| with_preferences(self.cluster, shape).into())
+        cached
+            .with_preferences
+            .get_or_init(|| with_preferences(self.cluster, shape).into())
     }
 
     /// See [`levels`].
     pub(super) fn all(&self, pod: PodId, rules: Rules) -> &[Level] {
         let (shape, cached) = self.entry(pod);
         let is_karpenter = rules.is_karpenter();
-        cached.all[usize::from(is_karpenter)].get_or_init(|| levels(self.cluster, shape, is_karpenter).into())
+        cached.all[usize::from(is_karpenter)]
+            .get_or_init(|| levels(self.cluster, shape, is_karpenter).into())
     }
 
     fn entry(&self, pod: PodId) -> (u32, &ShapeLevels) {
@@ -127,7 +141,11 @@ impl<'a> Constraints<'a> {
         let if_respected = |groups: &'a [GroupId]| if respects_preferences { groups } else { &[] };
         Self {
             required: shape.required_terms.as_deref().unwrap_or(&[]),
-            preferred: if respects_preferences { &shape.preferred_terms } else { &[] },
+            preferred: if respects_preferences {
+                &shape.preferred_terms
+            } else {
+                &[]
+            },
             preferred_affinity: if_respected(&rules.preferred_affinity),
             preferred_anti_affinity: if_respected(&rules.preferred_anti_affinity),
             spread: rules
@@ -152,7 +170,16 @@ pub fn required(cluster: &Cluster, shape_index: u32) -> Level {
     };
     // kube-scheduler does not normalize deprecated labels, so the node selector applies only as written.
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
-    level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &constraints, rules)
+    level(
+        cluster,
+        &Shape {
+            node_selector: Box::default(),
+            ..shape.clone()
+        },
+        &allowed,
+        &constraints,
+        rules,
+    )
 }
 
 /// Returns one level without preferences for each required term, because a new node is launched for a single term.
@@ -160,21 +187,37 @@ fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
     relaxed(
         cluster,
         shape,
-        Constraints { tolerates_prefer_no_schedule: true, ..Constraints::new(cluster, shape, false) },
+        Constraints {
+            tolerates_prefer_no_schedule: true,
+            ..Constraints::new(cluster, shape, false)
+        },
         false,
     )
 }
 
 /// Returns a shape's levels, strictest first, or none if no preferences apply.
 fn with_preferences(cluster: &Cluster, shape: u32) -> Vec<Level> {
-    let constraints = Constraints::new(cluster, shape, cluster.options.preferences == Preferences::Respect);
+    let constraints = Constraints::new(
+        cluster,
+        shape,
+        cluster.options.preferences == Preferences::Respect,
+    );
     let has_preferences = !(constraints.preferred.is_empty()
         && constraints.preferred_affinity.is_empty()
         && constraints.preferred_anti_affinity.is_empty())
-        || constraints.spread.iter().any(|(_, is_required)| !is_required)
+        || constraints
+            .spread
+            .iter()
+            .any(|(_, is_required)| !is_required)
         || cluster.offers.has_prefer_no_schedule_taints
-        || cluster.selection.has_prefer_no_schedule_taints(&cluster.names);
-    if has_preferences { relaxed(cluster, shape, constraints, false) } else { Vec::new() }
+        || cluster
+            .selection
+            .has_prefer_no_schedule_taints(&cluster.names);
+    if has_preferences {
+        relaxed(cluster, shape, constraints, false)
+    } else {
+        Vec::new()
+    }
 }
 
 /// Returns all levels of a shape, strictest first.
@@ -183,17 +226,28 @@ pub fn levels(cluster: &Cluster, shape: u32, is_karpenter: bool) -> Vec<Level> {
     let can_relax_taints = if is_karpenter && !cluster.offers.templates.is_empty() {
         cluster.offers.has_prefer_no_schedule_taints
     } else {
-        cluster.selection.has_prefer_no_schedule_taints(&cluster.names)
+        cluster
+            .selection
+            .has_prefer_no_schedule_taints(&cluster.names)
     };
     relaxed(
         cluster,
         shape,
-        Constraints::new(cluster, shape, cluster.options.preferences == Preferences::Respect),
+        Constraints::new(
+            cluster,
+            shape,
+            cluster.options.preferences == Preferences::Respect,
+        ),
         can_relax_taints,
     )
 }
 
-fn relaxed(cluster: &Cluster, shape: u32, mut constraints: Constraints<'_>, can_relax_taints: bool) -> Vec<Level> {
+fn relaxed(
+    cluster: &Cluster,
+    shape: u32,
+    mut constraints: Constraints<'_>,
+    can_relax_taints: bool,
+) -> Vec<Level> {
     let rules = &cluster.topology.rules[shape as usize];
     let shape = &*cluster.shapes[shape as usize];
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
@@ -213,9 +267,18 @@ fn level(
 ) -> Level {
     let names = &cluster.names;
     let mut strict: Vec<Expression> = shape.node_selector.to_vec();
-    strict.extend(constraints.required.first().into_iter().flat_map(|term| term.expressions.iter().cloned()));
-    let preferred_term: Vec<Expression> =
-        constraints.preferred.first().map(|term| term.expressions.to_vec()).unwrap_or_default();
+    strict.extend(
+        constraints
+            .required
+            .first()
+            .into_iter()
+            .flat_map(|term| term.expressions.iter().cloned()),
+    );
+    let preferred_term: Vec<Expression> = constraints
+        .preferred
+        .first()
+        .map(|term| term.expressions.to_vec())
+        .unwrap_or_default();
     let strict_and_preferred = [&*strict, &*preferred_term].concat();
     let mut open = allowed.clone();
     for expression in &strict_and_preferred {
@@ -223,7 +286,11 @@ fn level(
         let expression = cluster.offers.normalize_expression(expression);
         open.intersect_with(&cluster.selection.matching(names, &expression));
     }
-    for nodes in shape.required_features.iter().filter_map(|feature| cluster.declared_features.get(feature)) {
+    for nodes in shape
+        .required_features
+        .iter()
+        .filter_map(|feature| cluster.declared_features.get(feature))
+    {
         open.intersect_with(nodes);
     }
     let selected = open.clone();
@@ -234,16 +301,30 @@ fn level(
         &shape.tolerations,
         !constraints.tolerates_prefer_no_schedule,
     ));
-    let preferred = constraints.preferred_affinity.iter().chain(constraints.preferred_anti_affinity);
-    let terms = rules.affinity.iter().chain(&rules.anti_affinity).chain(preferred);
+    let preferred = constraints
+        .preferred_affinity
+        .iter()
+        .chain(constraints.preferred_anti_affinity);
+    let terms = rules
+        .affinity
+        .iter()
+        .chain(&rules.anti_affinity)
+        .chain(preferred);
     let spread = constraints.spread.iter().map(|(group, _)| group);
     Level {
         open,
         selected,
-        groups: terms.chain(spread).chain(&rules.repelled_by).copied().collect(),
+        groups: terms
+            .chain(spread)
+            .chain(&rules.repelled_by)
+            .copied()
+            .collect(),
         requirements: cluster.offers.requirements(names, &strict_and_preferred),
         strict: cluster.offers.requirements(names, &strict),
         tolerates_prefer_no_schedule: constraints.tolerates_prefer_no_schedule,
-        allows_new_nodes: constraints.required.first().is_none_or(|term| term.allows_new_nodes(names)),
+        allows_new_nodes: constraints
+            .required
+            .first()
+            .is_none_or(|term| term.allows_new_nodes(names)),
     }
 }

@@ -157,8 +157,16 @@ impl<'a> Scheduler<'a> {
     pub(crate) fn blocker(&self, pod: PodId) -> Option<ReasonDetail> {
         let cluster = self.state.cluster;
         let gate = cluster.pods[pod].gate;
-        let message = || format!("the pod is waiting for scheduling gate {} to be removed", cluster.text(gate));
-        let gated = gate.is_some().then(|| ReasonDetail { reason: Reason::SchedulingGates, message: message() });
+        let message = || {
+            format!(
+                "the pod is waiting for scheduling gate {} to be removed",
+                cluster.text(gate)
+            )
+        };
+        let gated = gate.is_some().then(|| ReasonDetail {
+            reason: Reason::SchedulingGates,
+            message: message(),
+        });
         gated.or_else(|| self.state.unresolved_dependency(pod, self.rules))
     }
 
@@ -175,7 +183,10 @@ impl<'a> Scheduler<'a> {
     pub(crate) fn place_on_node(&mut self, pod: PodId) -> Option<Assignment> {
         let levels = self.state.levels();
         let fallback = self.find_node(pod, levels.required(pod))?;
-        let preferred = levels.with_preferences(pod).iter().find_map(|level| self.find_node(pod, level));
+        let preferred = levels
+            .with_preferences(pod)
+            .iter()
+            .find_map(|level| self.find_node(pod, level));
         let node = preferred.unwrap_or(fallback);
         self.state.bind(pod, node);
         Some(Assignment::Node(node))
@@ -192,11 +203,17 @@ impl<'a> Scheduler<'a> {
     ) -> Option<NodeId> {
         let levels = self.state.levels();
         self.find_node(pod, levels.required(pod))?;
-        let mut by_strictness = levels.with_preferences(pod).iter().chain([levels.required(pod)]);
+        let mut by_strictness = levels
+            .with_preferences(pod)
+            .iter()
+            .chain([levels.required(pod)]);
         let level = by_strictness.find(|level| self.find_node(pod, level).is_some())?;
         let (cycle, mut search) = (self.cycle(pod, level), DeviceSearch::default());
-        let suitable = order.filter(|node| self.open.contains(*node) && cycle.has_capacity(*node, &mut search));
-        let node = suitable.take(limit).min_by_key(|node| (rank(*node), requested_share(&self.state, *node)))?;
+        let suitable = order
+            .filter(|node| self.open.contains(*node) && cycle.has_capacity(*node, &mut search));
+        let node = suitable
+            .take(limit)
+            .min_by_key(|node| (rank(*node), requested_share(&self.state, *node)))?;
         self.state.bind(pod, node);
         Some(node)
     }
@@ -218,11 +235,15 @@ impl<'a> Scheduler<'a> {
         // Only Karpenter honors preferences, so the levels without them also apply to node groups.
         let preferences = levels.with_preferences(pod);
         let found = self.as_autoscaler(|this| {
-            preferences.iter().chain(levels.by_terms(pod)).enumerate().find_map(|(level_index, level)| {
-                let allows_node_groups = level_index >= preferences.len();
-                this.try_launched_nodes(pod, (level_index, level), allows_node_groups)
-                    .or_else(|| this.launch(pod, level, allows_node_groups))
-            })
+            preferences
+                .iter()
+                .chain(levels.by_terms(pod))
+                .enumerate()
+                .find_map(|(level_index, level)| {
+                    let allows_node_groups = level_index >= preferences.len();
+                    this.try_launched_nodes(pod, (level_index, level), allows_node_groups)
+                        .or_else(|| this.launch(pod, level, allows_node_groups))
+                })
         });
         let (node_index, node) = found?;
         self.state.bind_to_new_node(pod, &node);
@@ -265,17 +286,23 @@ impl<'a> Scheduler<'a> {
             .map(|group| state.counts(*group))
             .collect();
         // Nodes only fill up, so most rejections are permanent. Later placements can still satisfy affinity or spread.
-        let is_rejection_permanent = level
-            .groups
-            .iter()
-            .all(|group| kind(group).is_anti_affinity() || (is_per_host(group) && kind(group) != GroupKind::Affinity));
-        let unshared_claims = state.claiming(pod).filter(|claiming| claiming.claims.shared().next().is_none());
+        let is_rejection_permanent = level.groups.iter().all(|group| {
+            kind(group).is_anti_affinity()
+                || (is_per_host(group) && kind(group) != GroupKind::Affinity)
+        });
+        let unshared_claims = state
+            .claiming(pod)
+            .filter(|claiming| claiming.claims.shared().next().is_none());
         let mut lacking = pod_info
             .devices
             .zip(unshared_claims)
-            .map(|(claims, claiming_pod)| (claiming_pod, self.lacks_devices.entry(claims).or_default()));
+            .map(|(claims, claiming_pod)| {
+                (claiming_pod, self.lacks_devices.entry(claims).or_default())
+            });
         let mut has_devices = |index: usize, node: &NewNode| {
-            let Some((claiming, lacking)) = &mut lacking else { return true };
+            let Some((claiming, lacking)) = &mut lacking else {
+                return true;
+            };
             lacking.resize(self.new_nodes.len(), false);
             lacking[index] = lacking[index] || !node.has_devices(cluster, *claiming);
             !lacking[index]
@@ -284,14 +311,22 @@ impl<'a> Scheduler<'a> {
             let volumes = &cluster.volumes.by_pod[index as usize];
             (&*volumes.terms, volumes.is_contested.then_some(index))
         });
-        let refused = self.refused.entry((pod_info.shape, level_index, volumes, pod_info.devices)).or_default();
+        let refused = self
+            .refused
+            .entry((pod_info.shape, level_index, volumes, pod_info.devices))
+            .or_default();
         for (node_index, node) in self.new_nodes.iter().enumerate().skip(*refused) {
             let remaining = &self.max_remaining[node_index * width..][..width];
             // Run the cheap checks first, because there can be thousands of nodes for each of thousands of pods.
-            let may_fit = requests.iter().all(|(resource, amount)| *amount <= remaining[resource.0 as usize])
+            let may_fit = requests
+                .iter()
+                .all(|(resource, amount)| *amount <= remaining[resource.0 as usize])
                 && has_devices(node_index, node)
-                && (allows_node_groups || !cluster.offers.templates[node.template as usize].is_node_group)
-                && anti_affinity_counts.iter().all(|counts| counts.get(node.name) == 0)
+                && (allows_node_groups
+                    || !cluster.offers.templates[node.template as usize].is_node_group)
+                && anti_affinity_counts
+                    .iter()
+                    .all(|counts| counts.get(node.name) == 0)
                 && cycle.label_obstacle(node.template).is_none();
             match may_fit.then(|| cycle.with_pod(node)) {
                 Some(Ok(node)) => return Some((node_index, node)),
@@ -302,10 +337,16 @@ impl<'a> Scheduler<'a> {
         None
     }
 
-    fn launch(&mut self, pod: PodId, level: &Level, allows_node_groups: bool) -> Option<(usize, NewNode)> {
+    fn launch(
+        &mut self,
+        pod: PodId,
+        level: &Level,
+        allows_node_groups: bool,
+    ) -> Option<(usize, NewNode)> {
         let cluster = self.state.cluster;
-        let templates =
-            (0..).zip(&cluster.offers.templates).filter(|(_, template)| allows_node_groups || !template.is_node_group);
+        let templates = (0..)
+            .zip(&cluster.offers.templates)
+            .filter(|(_, template)| allows_node_groups || !template.is_node_group);
         let node = templates.into_iter().find_map(|(index, template)| {
             if !self.growth.allows(cluster, index)
                 || self.is_ignored_by(template, pod)
@@ -313,7 +354,8 @@ impl<'a> Scheduler<'a> {
             {
                 return None;
             }
-            self.with_next_node(index, |this, node| this.cycle(pod, level).with_pod(node)).ok()
+            self.with_next_node(index, |this, node| this.cycle(pod, level).with_pod(node))
+                .ok()
         })?;
         self.state.count_daemons(&node, 1);
         self.launched[node.template as usize].add(cluster, &node);
@@ -334,8 +376,14 @@ impl<'a> Scheduler<'a> {
             return Err(NewNodeError::PoolLimits);
         }
         let name = host_name(self.new_nodes.len() as u32);
-        let node = NewNode::within_limits(self.state.cluster, template, &[], &self.launched[template as usize], name)
-            .ok_or(NewNodeError::PoolLimits)?;
+        let node = NewNode::within_limits(
+            self.state.cluster,
+            template,
+            &[],
+            &self.launched[template as usize],
+            name,
+        )
+        .ok_or(NewNodeError::PoolLimits)?;
         self.state.count_daemons(&node, 1);
         let result = action(self, &node);
         self.state.count_daemons(&node, -1);
@@ -344,9 +392,15 @@ impl<'a> Scheduler<'a> {
 
     fn reserve_for_daemons(&mut self, node: &NewNode) {
         let cluster = self.state.cluster;
-        let pods = node.types.first().into_iter().flat_map(|kind| &node.daemon_overhead(cluster, *kind).pods);
+        let pods = node
+            .types
+            .first()
+            .into_iter()
+            .flat_map(|kind| &node.daemon_overhead(cluster, *kind).pods);
         for (daemon, _) in pods.filter(|(_, outcome)| matches!(outcome, Outcome::Runs(_))) {
-            let claims = daemon.claims.map(|index| &cluster.devices.pod_claims[index as usize]);
+            let claims = daemon
+                .claims
+                .map(|index| &cluster.devices.pod_claims[index as usize]);
             for (claim, claim_index) in claims.iter().flat_map(|claims| claims.shared()) {
                 if !self.state.reserve_claim(claim_index) {
                     self.unreserved.push((node.template, daemon, claim.name));

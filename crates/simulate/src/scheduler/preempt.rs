@@ -45,7 +45,9 @@ impl Cycle<'_> {
             for lowest_cost in index.lowest_costs() {
                 let node = lowest_cost.node;
                 let has_enough = suitable_nodes >= ENOUGH_NODES;
-                if best.as_ref().is_some_and(|(cost, _)| cost <= lowest_cost || (has_enough && cost.violations == 0)) {
+                if best.as_ref().is_some_and(|(cost, _)| {
+                    cost <= lowest_cost || (has_enough && cost.violations == 0)
+                }) {
                     break;
                 }
                 let may_fit = dry_run.open.contains(node)
@@ -54,8 +56,12 @@ impl Cycle<'_> {
                 if !may_fit {
                     continue;
                 }
-                let Some(victims) = dry_run.select_victims(node, index.candidates(node)) else { continue };
-                let Some(cost) = Cost::new(node, &victims) else { continue };
+                let Some(victims) = dry_run.select_victims(node, index.candidates(node)) else {
+                    continue;
+                };
+                let Some(cost) = Cost::new(node, &victims) else {
+                    continue;
+                };
                 if !dry_run.passes_unresolvable(node, search) {
                     continue;
                 }
@@ -69,7 +75,11 @@ impl Cycle<'_> {
     }
 
     /// Returns the candidates that must leave one node for the pod. Returns `None` if removing all of them is not enough.
-    pub(super) fn victims_on(&self, node: NodeId, candidates: &[Candidate]) -> Option<Vec<Candidate>> {
+    pub(super) fn victims_on(
+        &self,
+        node: NodeId,
+        candidates: &[Candidate],
+    ) -> Option<Vec<Candidate>> {
         let dry_run = DryRun::new(self, |_| true);
         dry_run
             .select_victims(node, candidates)

@@ -22,7 +22,10 @@ pub(super) struct Ranking {
 impl Ranking {
     /// Creates a ranking without nodes.
     pub(super) fn new(cluster: &Cluster) -> Self {
-        Self { shares: vec![0; cluster.nodes.len()].into(), order: BTreeSet::new() }
+        Self {
+            shares: vec![0; cluster.nodes.len()].into(),
+            order: BTreeSet::new(),
+        }
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {

@@ -16,8 +16,14 @@ pub struct Replay<'a> {
 impl<'a> Replay<'a> {
     /// Starts without the `absent` nodes, and reserves resources for the pods that already need a node.
     pub fn new(cluster: &'a Cluster, absent: &[NodeId]) -> Self {
-        let mut replay = Self { simulator: Simulator::new(cluster), awaited: cluster.selection.none() };
-        cluster.nodes.ids().for_each(|node| replay.simulator.ignore_settling(node));
+        let mut replay = Self {
+            simulator: Simulator::new(cluster),
+            awaited: cluster.selection.none(),
+        };
+        cluster
+            .nodes
+            .ids()
+            .for_each(|node| replay.simulator.ignore_settling(node));
         replay.set_present(absent, false);
         replay.simulator.place_unplaced_pods();
         for (_, node) in replay.simulator.state.placed_on_nodes() {
@@ -43,9 +49,15 @@ impl<'a> Replay<'a> {
         self.set_present(added, true);
         self.set_present(removed, false);
         for (pod, _) in &moves {
-            cluster.pods[*pod].node.into_iter().for_each(|node| self.simulator.state.evict(*pod, node));
+            cluster.pods[*pod]
+                .node
+                .into_iter()
+                .for_each(|node| self.simulator.state.evict(*pod, node));
         }
-        self.simulator.place_in_any_order(&mut moves, |simulator, (pod, node)| simulator.place_on(pod, node));
+        self.simulator
+            .place_in_any_order(&mut moves, |simulator, (pod, node)| {
+                simulator.place_on(pod, node)
+            });
         if moves.is_empty() {
             self.simulator.state.checkpoint();
             return Ok(());

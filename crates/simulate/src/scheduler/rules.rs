@@ -22,17 +22,26 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    pub(super) const KUBE_SCHEDULER: Self =
-        Self { component: Component::KubeScheduler, is_karpenter_search: false, assumes_volumes: false };
+    pub(super) const KUBE_SCHEDULER: Self = Self {
+        component: Component::KubeScheduler,
+        is_karpenter_search: false,
+        assumes_volumes: false,
+    };
 
     /// Returns the rules for a search for nodes to remove.
     pub(super) fn for_search(search: Search) -> Self {
-        Self { is_karpenter_search: search == Search::Prefixes, ..Self::KUBE_SCHEDULER }
+        Self {
+            is_karpenter_search: search == Search::Prefixes,
+            ..Self::KUBE_SCHEDULER
+        }
     }
 
     /// Returns the rules for predicting a component that can read the volumes that the input lacks.
     pub(super) fn for_prediction(cluster: &Cluster) -> Self {
-        Self { assumes_volumes: cluster.lacks_volume_kinds(), ..Self::KUBE_SCHEDULER }
+        Self {
+            assumes_volumes: cluster.lacks_volume_kinds(),
+            ..Self::KUBE_SCHEDULER
+        }
     }
 
     pub(super) fn is_karpenter(self) -> bool {

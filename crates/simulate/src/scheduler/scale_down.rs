@@ -38,7 +38,11 @@ impl<'a> ScaleDown<'a> {
         expendable.for_each(|pod| simulator.ignore_pod(pod));
         // A pod that fits nowhere causes a scale-up instead.
         simulator.place_unplaced_pods();
-        let mut scale_down = Self { simulator, received: HashMap::new(), failure_count: 0 };
+        let mut scale_down = Self {
+            simulator,
+            received: HashMap::new(),
+            failure_count: 0,
+        };
         scale_down.commit();
         scale_down
     }
@@ -50,7 +54,8 @@ impl<'a> ScaleDown<'a> {
             return Ok(());
         };
         self.failure_count += 1;
-        let explanation = (self.failure_count <= MAX_EXPLANATIONS).then(|| self.simulator.explain_pod(pod).message);
+        let explanation = (self.failure_count <= MAX_EXPLANATIONS)
+            .then(|| self.simulator.explain_pod(pod).message);
         self.simulator.state.undo();
         Err(Stranded { pod, explanation })
     }
@@ -65,7 +70,11 @@ impl<'a> ScaleDown<'a> {
     /// Returns the first pod that fits nowhere as the error.
     fn place(&mut self, node: NodeId, pods: &[PodId]) -> Result<(), PodId> {
         let simulator = &mut self.simulator;
-        let mut pods: Vec<PodId> = pods.iter().chain(self.received.get(&node).into_iter().flatten()).copied().collect();
+        let mut pods: Vec<PodId> = pods
+            .iter()
+            .chain(self.received.get(&node).into_iter().flatten())
+            .copied()
+            .collect();
         pods.sort_unstable();
         if simulator.state.present().contains(node) {
             simulator.state.remove_nodes(&[node]);

@@ -116,12 +116,20 @@ impl<'a> Simulator<'a> {
 
     /// Restricts where pods can be placed.
     pub fn set_limits(&mut self, limits: PlacementLimits) {
-        let PlacementLimits { destinations, isolation, search, is_executed, only_deletes } = limits;
+        let PlacementLimits {
+            destinations,
+            isolation,
+            search,
+            is_executed,
+            only_deletes,
+        } = limits;
         let cluster = self.cluster;
         let nodes = &cluster.nodes;
         // A replacement node accepts the pods that it was launched for, as it did in the plan.
         let nodes_in_pool = |pool: PoolId| {
-            NodeSet::from_fn(nodes.len(), |node| nodes[node].pool == Some(pool) || nodes[node].is_replacement)
+            NodeSet::from_fn(nodes.len(), |node| {
+                nodes[node].pool == Some(pool) || nodes[node].is_replacement
+            })
         };
         let is_removable_as_empty = |node: &crate::model::Node| {
             node.is_managed
@@ -129,9 +137,17 @@ impl<'a> Simulator<'a> {
                 && !node.is_replacement
                 && cluster.disruption_cost(node) <= 1.0
         };
-        let avoided = is_executed.then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
-        let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(nodes_in_pool).collect());
-        self.bounds = Bounds { pools, isolation, avoided, only_deletes, counts_removed_nodes: is_executed };
+        let avoided = is_executed
+            .then(|| NodeSet::from_fn(nodes.len(), |node| is_removable_as_empty(&nodes[node])));
+        let pools = (destinations == Destinations::NodePool)
+            .then(|| cluster.pools.ids().map(nodes_in_pool).collect());
+        self.bounds = Bounds {
+            pools,
+            isolation,
+            avoided,
+            only_deletes,
+            counts_removed_nodes: is_executed,
+        };
         self.rules = Rules::for_search(search);
         // Otherwise each command would hide the free capacity of its destinations from the next command
         // (kubernetes-sigs/karpenter#3225).
@@ -144,8 +160,12 @@ impl<'a> Simulator<'a> {
     pub fn commit(&mut self, nodes: &[NodeId], fit: &Fit) {
         let state = &mut self.state;
         state.remove_nodes(nodes);
-        fit.moves.iter().for_each(|(pod, _)| state.release_claims(*pod));
-        fit.grants.iter().for_each(|(pod, grant)| state.grant(*pod, grant));
+        fit.moves
+            .iter()
+            .for_each(|(pod, _)| state.release_claims(*pod));
+        fit.grants
+            .iter()
+            .for_each(|(pod, grant)| state.grant(*pod, grant));
         for &(pod, place) in &fit.moves {
             if let Some(node) = self.cluster.pods[pod].node {
                 state.uncount(pod, node);
@@ -157,8 +177,11 @@ impl<'a> Simulator<'a> {
             }
         }
         if let Some(node) = &fit.new_node {
-            fit.also_on_new_node.iter().for_each(|pod| state.count_on_new_node(*pod, node));
-            self.unplaced_pods.retain(|pod| !fit.also_on_new_node.contains(pod));
+            fit.also_on_new_node
+                .iter()
+                .for_each(|pod| state.count_on_new_node(*pod, node));
+            self.unplaced_pods
+                .retain(|pod| !fit.also_on_new_node.contains(pod));
             self.launched += 1;
         }
         state.checkpoint();
@@ -169,13 +192,24 @@ impl<'a> Simulator<'a> {
     /// Simulates removing these nodes, and then restores the previous state.
     pub fn simulate_removal(&mut self, nodes: &[NodeId]) -> Result<Fit, Failure> {
         let fit = self.run(nodes).map(|()| {
-            let is_moved =
-                |(pod, _): &&(PodId, Place)| self.cluster.pods[*pod].node.is_some_and(|node| nodes.contains(&node));
+            let is_moved = |(pod, _): &&(PodId, Place)| {
+                self.cluster.pods[*pod]
+                    .node
+                    .is_some_and(|node| nodes.contains(&node))
+            };
             let (moves, others): (Vec<_>, Vec<_>) = self.state.placed().iter().partition(is_moved);
-            let others = others.into_iter().filter(|(_, place)| *place == Place::NewNode).map(|(pod, _)| pod);
+            let others = others
+                .into_iter()
+                .filter(|(_, place)| *place == Place::NewNode)
+                .map(|(pod, _)| pod);
             let (new_node, mut grants) = self.state.take_results();
             grants.retain(|(pod, _)| moves.iter().any(|(moved, _)| moved == pod));
-            Fit { moves, also_on_new_node: others.collect(), grants, new_node }
+            Fit {
+                moves,
+                also_on_new_node: others.collect(),
+                grants,
+                new_node,
+            }
         });
         self.state.undo();
         fit
@@ -192,19 +226,29 @@ impl<'a> Simulator<'a> {
     /// Returns a pod whose node selector or node affinity matches no other existing node than this one.
     pub fn pinned_pod(&self, node: NodeId) -> Option<PodId> {
         let cluster = self.cluster;
-        cluster.nodes[node].pods.iter().copied().filter(|pod| cluster.pods[*pod].is_movable).find(|pod| {
-            cluster
-                .selection
-                .by_affinity(&cluster.names, cluster.shape(&cluster.pods[*pod]))
-                .iter()
-                .all(|other| other == node)
-        })
+        cluster.nodes[node]
+            .pods
+            .iter()
+            .copied()
+            .filter(|pod| cluster.pods[*pod].is_movable)
+            .find(|pod| {
+                cluster
+                    .selection
+                    .by_affinity(&cluster.names, cluster.shape(&cluster.pods[*pod]))
+                    .iter()
+                    .all(|other| other == node)
+            })
     }
 
     /// Returns the first pod that needs a new node if these nodes are removed, and why no existing node accepts it.
     pub fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, ReasonDetail)> {
         let _ = self.run(nodes);
-        let first = self.state.placed().iter().find(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
+        let first = self
+            .state
+            .placed()
+            .iter()
+            .find(|(_, place)| *place == Place::NewNode)
+            .map(|(pod, _)| *pod);
         let explained = first.map(|pod| (pod, self.explain_pod(pod)));
         self.state.undo();
         explained
@@ -213,12 +257,21 @@ impl<'a> Simulator<'a> {
     /// Returns whether removing the node needs a new node only for pods that fit elsewhere without their preferences.
     pub fn is_kept_by_preferences(&mut self, node: NodeId) -> bool {
         let levels = self.state.levels();
-        if self.cluster.nodes[node].pods.iter().all(|pod| levels.with_preferences(*pod).is_empty()) {
+        if self.cluster.nodes[node]
+            .pods
+            .iter()
+            .all(|pod| levels.with_preferences(*pod).is_empty())
+        {
             return false;
         }
         let _ = self.run(&[node]);
-        let on_new_node =
-            || self.state.placed().iter().filter(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
+        let on_new_node = || {
+            self.state
+                .placed()
+                .iter()
+                .filter(|(_, place)| *place == Place::NewNode)
+                .map(|(pod, _)| *pod)
+        };
         let fits_without = |pod: PodId| {
             let mut open = self.state.present().clone();
             for (_, passing) in self.cycle(pod, levels.required(pod)).passing_by_filter() {
@@ -234,7 +287,11 @@ impl<'a> Simulator<'a> {
     /// Returns the existing nodes on which pending pods and the pods of nodes that are being removed would be placed.
     pub fn nodes_for_unplaced_pods(&mut self) -> HashMap<NodeId, PodId> {
         self.place_unplaced_pods();
-        let nodes = self.state.placed_on_nodes().map(|(pod, node)| (node, pod)).collect();
+        let nodes = self
+            .state
+            .placed_on_nodes()
+            .map(|(pod, node)| (node, pod))
+            .collect();
         self.state.undo();
         nodes
     }
@@ -273,11 +330,24 @@ impl<'a> Simulator<'a> {
         let cluster = self.cluster;
         let mut pools = nodes.iter().filter_map(|node| cluster.nodes[*node].pool);
         let is_karpenter = pools.any(|pool| cluster.pools[pool].kind == PoolKind::NodePool);
-        self.rules.component = if is_karpenter { Component::Karpenter } else { Component::KubeScheduler };
-        let mut pods = if is_karpenter { self.unplaced_pods.clone() } else { self.placeable() };
+        self.rules.component = if is_karpenter {
+            Component::Karpenter
+        } else {
+            Component::KubeScheduler
+        };
+        let mut pods = if is_karpenter {
+            self.unplaced_pods.clone()
+        } else {
+            self.placeable()
+        };
         self.state.remove_nodes(nodes);
         for node in nodes {
-            pods.extend(cluster.nodes[*node].pods.iter().filter(|pod| cluster.pods[**pod].is_movable));
+            pods.extend(
+                cluster.nodes[*node]
+                    .pods
+                    .iter()
+                    .filter(|pod| cluster.pods[**pod].is_movable),
+            );
         }
         pods.sort_unstable();
         for &pod in &pods {
@@ -313,7 +383,9 @@ impl<'a> Simulator<'a> {
             }
             match self.place(pod) {
                 Ok(()) => {}
-                Err(Cause::NoPlace) if may_fit_later(self.cluster, pod) => queue.push_back((pod, queue.len() + 1)),
+                Err(Cause::NoPlace) if may_fit_later(self.cluster, pod) => {
+                    queue.push_back((pod, queue.len() + 1))
+                }
                 Err(Cause::NoPlace) if self.may_wait(pod) => {}
                 Err(cause) => return Err(Failure { pod, cause }),
             }
@@ -330,12 +402,15 @@ impl<'a> Simulator<'a> {
     fn place(&mut self, pod: PodId) -> Result<(), Cause> {
         let info = &self.cluster.pods[pod];
         let has_claims = self.state.has_claims(pod);
-        if (has_claims && !self.rules.moves_claims()) || self.state.unresolved_dependency(pod, self.rules).is_some() {
+        if (has_claims && !self.rules.moves_claims())
+            || self.state.unresolved_dependency(pod, self.rules).is_some()
+        {
             return Err(Cause::NoPlace);
         }
         // By default, Karpenter launches no node for a pending pod with ResourceClaims.
-        let may_launch =
-            self.rules.is_karpenter() && !self.bounds.only_deletes && !(info.is_provisionable && has_claims);
+        let may_launch = self.rules.is_karpenter()
+            && !self.bounds.only_deletes
+            && !(info.is_provisionable && has_claims);
         let levels = self.state.levels();
         for level in levels.all(pod, self.rules) {
             match self.find_node(pod, level, None) {
@@ -358,7 +433,12 @@ impl<'a> Simulator<'a> {
     }
 
     /// Returns the first node that the planning rules and the filters allow. Only tries the node `only`, if it is set.
-    fn find_node(&mut self, pod: PodId, level: &Level, only: Option<NodeId>) -> Result<Option<NodeId>, SelectorFailed> {
+    fn find_node(
+        &mut self,
+        pod: PodId,
+        level: &Level,
+        only: Option<NodeId>,
+    ) -> Result<Option<NodeId>, SelectorFailed> {
         let info = &self.cluster.pods[pod];
         let mut open = std::mem::take(&mut self.open);
         open.copy_from(self.state.present());
@@ -386,7 +466,10 @@ impl<'a> Simulator<'a> {
 
     /// Returns the nodes of a pod's pool, if the pod must remain in that pool.
     fn own_pool(&self, pod: &Pod) -> Option<&NodeSet> {
-        self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node?].pool?)
+        self.bounds
+            .pools
+            .as_ref()?
+            .get(self.cluster.nodes[pod.node?].pool?)
     }
 
     fn cycle<'s>(&'s self, pod: PodId, level: &'s Level) -> Cycle<'s> {
@@ -395,14 +478,21 @@ impl<'a> Simulator<'a> {
 
     /// Returns whether the pod's node is already being removed.
     fn is_on_deleting_node(&self, pod: &Pod) -> bool {
-        pod.node.is_some_and(|node| self.cluster.nodes[node].is_deleting)
+        pod.node
+            .is_some_and(|node| self.cluster.nodes[node].is_deleting)
     }
 }
 
 /// Returns the pods that need a node regardless of which nodes are removed.
 fn unplaced_pods(cluster: &Cluster) -> Vec<PodId> {
     let moves_anyway = |pod: &Pod| {
-        pod.is_provisionable || (pod.moves_on_drain && pod.node.is_some_and(|node| cluster.nodes[node].is_deleting))
+        pod.is_provisionable
+            || (pod.moves_on_drain && pod.node.is_some_and(|node| cluster.nodes[node].is_deleting))
     };
-    cluster.pods.iter_enumerated().filter(|(_, pod)| moves_anyway(pod)).map(|(id, _)| id).collect()
+    cluster
+        .pods
+        .iter_enumerated()
+        .filter(|(_, pod)| moves_anyway(pod))
+        .map(|(id, _)| id)
+        .collect()
 }

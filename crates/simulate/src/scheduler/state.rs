@@ -85,12 +85,18 @@ impl<'a> State<'a> {
 
     /// Creates a state in which devices are never freed, so that failed allocations can be cached.
     pub(super) fn append_only(cluster: &'a Cluster) -> Self {
-        Self { lacks_devices: Some(RefCell::default()), ..Self::new(cluster) }
+        Self {
+            lacks_devices: Some(RefCell::default()),
+            ..Self::new(cluster)
+        }
     }
 
     /// Creates a state in which these volumes are attached, and can be detached.
     pub(super) fn with_attachments(cluster: &'a Cluster, attached: Attachments) -> Self {
-        Self { attached, ..Self::new(cluster) }
+        Self {
+            attached,
+            ..Self::new(cluster)
+        }
     }
 
     fn with_levels(cluster: &'a Cluster, levels: Rc<LevelCache<'a>>) -> Self {
@@ -146,10 +152,13 @@ impl<'a> State<'a> {
 
     /// Returns those of [`Self::placed`] that are on existing nodes.
     pub(super) fn placed_on_nodes(&self) -> impl Iterator<Item = (PodId, NodeId)> {
-        self.log.placed.iter().filter_map(|&(pod, place)| match place {
-            Place::Node(node) => Some((pod, node)),
-            Place::NewNode => None,
-        })
+        self.log
+            .placed
+            .iter()
+            .filter_map(|&(pod, place)| match place {
+                Place::Node(node) => Some((pod, node)),
+                Place::NewNode => None,
+            })
     }
 
     /// Returns the devices that were allocated since the last checkpoint.
@@ -159,8 +168,14 @@ impl<'a> State<'a> {
 
     /// Returns why a pod cannot be scheduled on any node, if one of its ResourceClaims or volumes is unusable.
     pub(super) fn unresolved_dependency(&self, pod: PodId, rules: Rules) -> Option<ReasonDetail> {
-        let volume_problem = if rules.assumes_volumes() { None } else { self.volume_problem(pod) };
-        self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(volume_problem)
+        let volume_problem = if rules.assumes_volumes() {
+            None
+        } else {
+            self.volume_problem(pod)
+        };
+        self.claims_of(pod)
+            .and_then(|claims| Some(claims.not_found()?.1))
+            .or(volume_problem)
     }
 
     /// Removes nodes. Their pods remain counted until they are [evicted](Self::evict).
@@ -173,7 +188,11 @@ impl<'a> State<'a> {
 
     /// Adds or removes a node. This is not logged.
     pub(super) fn set_present(&mut self, node: NodeId, is_present: bool) {
-        if is_present { self.present.insert(node) } else { self.present.remove(node) }
+        if is_present {
+            self.present.insert(node)
+        } else {
+            self.present.remove(node)
+        }
     }
 
     /// Releases the devices and topology counts of a pod whose node is removed. That node's capacity no longer matters.
@@ -265,7 +284,11 @@ impl<'a> State<'a> {
 
     /// Subtracts a pod's requests from a node `times` times. This is not logged.
     pub(super) fn take_resources(&mut self, pod: PodId, node: NodeId, times: i64) {
-        self.free.take(node, &self.cluster.shape(&self.cluster.pods[pod]).requests, times);
+        self.free.take(
+            node,
+            &self.cluster.shape(&self.cluster.pods[pod]).requests,
+            times,
+        );
     }
 
     /// Makes the changes so far permanent.
@@ -307,7 +330,12 @@ impl<'a> State<'a> {
         for (group, value, delta) in self.log.counts.drain(..) {
             self.counts[group].add(value, -delta);
         }
-        for node in self.log.removed.drain(..).filter(|node| !cluster.nodes[*node].is_deleting) {
+        for node in self
+            .log
+            .removed
+            .drain(..)
+            .filter(|node| !cluster.nodes[*node].is_deleting)
+        {
             self.present.insert(node);
         }
         for key in self.log.attachments.drain(..) {
@@ -322,7 +350,8 @@ impl<'a> State<'a> {
     /// Like [`Self::undo`], after pods were unbound. The caller restores the resources of the pods that it tracks.
     pub(super) fn undo_tracked(&mut self, initial: &Attachments) {
         for key in self.log.attachments.drain(..) {
-            self.attached.insert(key, initial.get(&key).cloned().unwrap_or_default());
+            self.attached
+                .insert(key, initial.get(&key).cloned().unwrap_or_default());
         }
         self.neighbors.clear();
         self.unbound.clear();

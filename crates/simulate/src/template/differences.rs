@@ -33,38 +33,67 @@ pub(super) fn differences(
     published: &PublishedDevices<'_>,
     predicted: &PredictedNode,
 ) -> Vec<String> {
-    let Some(model) = &predicted.reference else { return Vec::new() };
+    let Some(model) = &predicted.reference else {
+        return Vec::new();
+    };
     let reference_facts = facts(cluster, published, predicted, model.node, true);
     let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
-    let pool_nodes =
-        cluster.nodes.iter_enumerated().filter(|(_, node)| node.pool.is_some() && node.pool == predicted.pool);
-    for (node_id, node) in
-        pool_nodes.filter(|(id, node)| *id != model.node && node.has_node_object && node.is_initialized)
+    let pool_nodes = cluster
+        .nodes
+        .iter_enumerated()
+        .filter(|(_, node)| node.pool.is_some() && node.pool == predicted.pool);
+    for (node_id, node) in pool_nodes
+        .filter(|(id, node)| *id != model.node && node.has_node_object && node.is_initialized)
     {
         // Nodes of another instance type are expected to differ in all properties that depend on the type.
         let is_same_type = node.instance_type == predicted.instance_type;
         let its = facts(cluster, published, predicted, node_id, is_same_type);
-        let topics =
-            its.keys().chain(reference_facts.keys().filter(|(order, _)| is_same_type || *order < FIRST_TYPE_DEPENDENT));
-        for topic in
-            topics.collect::<BTreeSet<_>>().into_iter().filter(|topic| reference_facts.get(*topic) != its.get(*topic))
+        let topics = its.keys().chain(
+            reference_facts
+                .keys()
+                .filter(|(order, _)| is_same_type || *order < FIRST_TYPE_DEPENDENT),
+        );
+        for topic in topics
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .filter(|topic| reference_facts.get(*topic) != its.get(*topic))
         {
             let value = its.get(topic).map_or(NONE, String::as_str).to_owned();
-            others.entry(topic.clone()).or_default().entry(value).or_default().push(node_id);
+            others
+                .entry(topic.clone())
+                .or_default()
+                .entry(value)
+                .or_default()
+                .push(node_id);
         }
     }
     let sentence = |(topic, values): (&(u8, String), &BTreeMap<String, Vec<NodeId>>)| {
         let mut values: Vec<_> = values.iter().collect();
         values.sort_by_key(|(_, nodes)| std::cmp::Reverse(nodes.len()));
         let named = values.iter().take(MAX_LISTED_VALUES).map(|(value, nodes)| {
-            format!(", {value} on {}", list_at_most(nodes.iter().map(|node| cluster.node_name(*node)), 1))
+            format!(
+                ", {value} on {}",
+                list_at_most(nodes.iter().map(|node| cluster.node_name(*node)), 1)
+            )
         });
-        let more = if values.len() > MAX_LISTED_VALUES { ", and others" } else { "" };
-        let (its, model) = (reference_facts.get(topic).map_or(NONE, String::as_str), cluster.node_name(model.node));
-        format!("{}: {its} on {model}{}{more}", topic.1, named.collect::<String>())
+        let more = if values.len() > MAX_LISTED_VALUES {
+            ", and others"
+        } else {
+            ""
+        };
+        let (its, model) = (
+            reference_facts.get(topic).map_or(NONE, String::as_str),
+            cluster.node_name(model.node),
+        );
+        format!(
+            "{}: {its} on {model}{}{more}",
+            topic.1,
+            named.collect::<String>()
+        )
     };
     let mut sentences: Vec<String> = others.iter().take(MAX_SENTENCES).map(sentence).collect();
-    sentences.extend((others.len() > MAX_SENTENCES).then(|| and_more(others.len() - MAX_SENTENCES)));
+    sentences
+        .extend((others.len() > MAX_SENTENCES).then(|| and_more(others.len() - MAX_SENTENCES)));
     sentences
 }
 
@@ -80,9 +109,21 @@ fn facts(
 ) -> Facts {
     let (node, names) = (&cluster.nodes[node_id], &cluster.names);
     let mut facts = Facts::new();
-    facts.extend(node.instance_type.map(|name| ((0, "instance type".to_owned()), cluster.text(name).to_owned())));
-    for taint in node.taints.iter().filter(|taint| !taint.is_ephemeral(names)) {
-        facts.insert((1, format!("taint {}", taint.text(names))), "set".to_owned());
+    facts.extend(node.instance_type.map(|name| {
+        (
+            (0, "instance type".to_owned()),
+            cluster.text(name).to_owned(),
+        )
+    }));
+    for taint in node
+        .taints
+        .iter()
+        .filter(|taint| !taint.is_ephemeral(names))
+    {
+        facts.insert(
+            (1, format!("taint {}", taint.text(names))),
+            "set".to_owned(),
+        );
     }
     for pod in node.pods.iter().map(|pod| &cluster.pods[*pod]) {
         let namespace = cluster.text(pod.namespace);
@@ -90,7 +131,13 @@ fn facts(
             let topic = format!("static pod {namespace}/{}", static_name(names, pod, node));
             facts.insert((2, topic), "present".to_owned());
         } else if pod.is_daemon() && is_same_type {
-            facts.insert((6, format!("DaemonSet pod {namespace}/{}", cluster.text(pod.owner))), "present".to_owned());
+            facts.insert(
+                (
+                    6,
+                    format!("DaemonSet pod {namespace}/{}", cluster.text(pod.owner)),
+                ),
+                "present".to_owned(),
+            );
         }
     }
     if !is_same_type {
@@ -98,34 +145,56 @@ fn facts(
     }
     devices(&mut facts, published, predicted, cluster.text(node.name));
     let allocatable = &cluster.allocatables[node_id];
-    for ((resource, name), amount) in (0..).map(crate::model::Resource).zip(&cluster.resources).zip(allocatable) {
+    for ((resource, name), amount) in (0..)
+        .map(crate::model::Resource)
+        .zip(&cluster.resources)
+        .zip(allocatable)
+    {
         if *amount > 0 && !is_class_backed(allocatable, resource) {
-            facts.insert((5, format!("allocatable {}", cluster.text(*name))), humanize(cluster.text(*name), *amount));
+            facts.insert(
+                (5, format!("allocatable {}", cluster.text(*name))),
+                humanize(cluster.text(*name), *amount),
+            );
         }
     }
     for (key, value) in node.labels.iter().filter(|(_, value)| *value != node.name) {
         let key = cluster.text(*key);
         // Pools normally span zones, so zonal labels are not reported.
         if key != HOSTNAME && attribute_id(key) != attribute_id(INSTANCE_TYPE) && !is_zonal(key) {
-            facts.insert((7, format!("label {key}")), format!("{:?}", cluster.text(*value)));
+            facts.insert(
+                (7, format!("label {key}")),
+                format!("{:?}", cluster.text(*value)),
+            );
         }
     }
     facts
 }
 
-fn devices(facts: &mut Facts, published: &PublishedDevices<'_>, predicted: &PredictedNode, node: &str) {
+fn devices(
+    facts: &mut Facts,
+    published: &PublishedDevices<'_>,
+    predicted: &PredictedNode,
+    node: &str,
+) {
     let slices = published.slices_for_node(node);
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (driver, device) in slices.iter().flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device)))
+    for (driver, device) in slices
+        .iter()
+        .flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device)))
     {
         *counts.entry(driver).or_default() += 1;
-        for (name, value) in device
-            .attributes
-            .iter()
-            .filter(|(name, _)| !predicted.overhead.machine.identifying.contains(attribute_id(name)))
-        {
-            values.entry(format!("attribute {name} of {driver}")).or_default().insert(attribute(value));
+        for (name, value) in device.attributes.iter().filter(|(name, _)| {
+            !predicted
+                .overhead
+                .machine
+                .identifying
+                .contains(attribute_id(name))
+        }) {
+            values
+                .entry(format!("attribute {name} of {driver}"))
+                .or_default()
+                .insert(attribute(value));
         }
         for (name, capacity) in &device.capacity {
             values
@@ -134,20 +203,42 @@ fn devices(facts: &mut Facts, published: &PublishedDevices<'_>, predicted: &Pred
                 .insert(humanize(name, capacity.value.milli()));
         }
         for taint in &device.taints {
-            values.entry(format!("device taint {} of {driver}", taint.key)).or_default().insert(device.name.clone());
+            values
+                .entry(format!("device taint {} of {driver}", taint.key))
+                .or_default()
+                .insert(device.name.clone());
         }
     }
+    facts.extend(counts.into_iter().map(|(driver, count)| {
+        (
+            (FIRST_TYPE_DEPENDENT, format!("devices of {driver}")),
+            count.to_string(),
+        )
+    }));
     facts.extend(
-        counts
+        values
             .into_iter()
-            .map(|(driver, count)| ((FIRST_TYPE_DEPENDENT, format!("devices of {driver}")), count.to_string())),
+            .map(|(topic, values)| ((4, topic), Vec::from_iter(values).join(" and "))),
     );
-    facts.extend(values.into_iter().map(|(topic, values)| ((4, topic), Vec::from_iter(values).join(" and "))));
 }
 
 fn attribute(value: &DeviceAttribute) -> String {
-    let texts = value.string.iter().chain(&value.version).chain(&value.strings).chain(&value.versions).cloned();
+    let texts = value
+        .string
+        .iter()
+        .chain(&value.version)
+        .chain(&value.strings)
+        .chain(&value.versions)
+        .cloned();
     let numbers = value.int.iter().chain(&value.ints).map(ToString::to_string);
-    let booleans = value.bool.iter().chain(&value.bools).map(ToString::to_string);
-    texts.chain(numbers).chain(booleans).collect::<Vec<_>>().join("/")
+    let booleans = value
+        .bool
+        .iter()
+        .chain(&value.bools)
+        .map(ToString::to_string);
+    texts
+        .chain(numbers)
+        .chain(booleans)
+        .collect::<Vec<_>>()
+        .join("/")
 }

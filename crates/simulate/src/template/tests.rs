@@ -9,7 +9,9 @@ use crate::testing::devices::spec;
 use crate::testing::{Scene, now};
 
 fn group(names: &[&str]) -> Scene {
-    names.iter().fold(Scene::default(), |scene, name| scene.group_node(name, "general", &json!({})))
+    names.iter().fold(Scene::default(), |scene, name| {
+        scene.group_node(name, "general", &json!({}))
+    })
 }
 
 fn template(scene: &Scene) -> NodeTemplate {
@@ -18,7 +20,17 @@ fn template(scene: &Scene) -> NodeTemplate {
 
 /// Returns each pod's name, whether it is missing, and why it does not fit.
 fn pods(template: &NodeTemplate) -> Vec<(&str, bool, Option<Reason>)> {
-    template.pods.iter().map(|pod| (&*pod.pod, pod.missing, pod.because.as_ref().map(|why| why.reason))).collect()
+    template
+        .pods
+        .iter()
+        .map(|pod| {
+            (
+                &*pod.pod,
+                pod.missing,
+                pod.because.as_ref().map(|why| why.reason),
+            )
+        })
+        .collect()
 }
 
 fn created(day: u8) -> Value {
@@ -26,34 +38,56 @@ fn created(day: u8) -> Value {
 }
 
 fn taints(keys: &[&str]) -> Value {
-    keys.iter().map(|key| json!({"key": key, "effect": "NoSchedule"})).collect()
+    keys.iter()
+        .map(|key| json!({"key": key, "effect": "NoSchedule"}))
+        .collect()
 }
 
 #[test]
 fn reference_node_is_newest_healthy_node_then_by_name() {
-    let scene = Scene::default().pool("general", &json!({})).node("a", "general", &created(1)).node(
-        "c",
-        "general",
-        &created(2),
-    );
+    let scene = Scene::default()
+        .pool("general", &json!({}))
+        .node("a", "general", &created(1))
+        .node("c", "general", &created(2));
     let table = [
         (3, "b", json!({}), "b"),
         (2, "b", json!({}), "b"),
         (1, "b", json!({}), "c"),
-        (3, "b", json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}}), "c"),
-        (3, "b", json!({"metadata": {"labels": {"karpenter.sh/initialized": "false"}}}), "c"),
-        (3, "claim-b", json!({"status": {"conditions": [{"type": "Drifted", "status": "True"}]}}), "c"),
+        (
+            3,
+            "b",
+            json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}}),
+            "c",
+        ),
+        (
+            3,
+            "b",
+            json!({"metadata": {"labels": {"karpenter.sh/initialized": "false"}}}),
+            "c",
+        ),
+        (
+            3,
+            "claim-b",
+            json!({"status": {"conditions": [{"type": "Drifted", "status": "True"}]}}),
+            "c",
+        ),
     ];
     for (day, changed, overrides, expected) in table {
-        let scene = scene.clone().node("b", "general", &created(day)).change(changed, &overrides);
+        let scene = scene
+            .clone()
+            .node("b", "general", &created(day))
+            .change(changed, &overrides);
         assert_eq!(template(&scene).from, expected, "{day} {overrides}");
     }
 }
 
 #[test]
 fn new_node_has_own_name_and_only_common_taints() {
-    let transient_taints =
-        ["node.kubernetes.io/disk-pressure", "node.cilium.io/agent-not-ready", "DeletionCandidateOfClusterAutoscaler"];
+    let transient_taints = [
+        "node.kubernetes.io/disk-pressure",
+        "node.cilium.io/agent-not-ready",
+        "DeletionCandidateOfClusterAutoscaler",
+    ];
     let scene = group(&["a", "b"])
         .change(
             "a",
@@ -61,9 +95,19 @@ fn new_node_has_own_name_and_only_common_taints() {
         )
         .change("b", &spec(json!({"taints": taints(&[&["team"][..], &transient_taints].concat())})));
     let template = template(&scene);
-    assert_eq!(template.taints.iter().map(|taint| &*taint.key).collect::<Vec<_>>(), ["team"]);
+    assert_eq!(
+        template
+            .taints
+            .iter()
+            .map(|taint| &*taint.key)
+            .collect::<Vec<_>>(),
+        ["team"]
+    );
     assert_eq!(template.labels["kubernetes.io/hostname"], "general (new 1)");
-    assert_eq!(template.differences, ["taint repair:NoSchedule: set on a, none on b"]);
+    assert_eq!(
+        template.differences,
+        ["taint repair:NoSchedule: set on a, none on b"]
+    );
 }
 
 #[test]
@@ -74,15 +118,35 @@ fn empty_node_pool_uses_cheapest_type_that_fits_daemon_sets() {
         .pool("ml", &spec(json!({"template": pool_template})))
         .daemon_set("agent", "3", &tolerant)
         .daemon_set("intolerant", "1", &json!({}));
-    let typed =
-        template(&scene.clone().offer("m8", 8, 0.2, &["a"]).offer("m2", 2, 0.05, &["a"]).offer("m4", 4, 0.1, &["b"]));
-    assert_eq!((&*typed.from, typed.instance_type.as_deref()), ("NodePool ml", Some("m4")));
-    assert_eq!((&*typed.labels["topology.kubernetes.io/zone"], typed.taints.len()), ("b", 1));
+    let typed = template(
+        &scene
+            .clone()
+            .offer("m8", 8, 0.2, &["a"])
+            .offer("m2", 2, 0.05, &["a"])
+            .offer("m4", 4, 0.1, &["b"]),
+    );
+    assert_eq!(
+        (&*typed.from, typed.instance_type.as_deref()),
+        ("NodePool ml", Some("m4"))
+    );
+    assert_eq!(
+        (
+            &*typed.labels["topology.kubernetes.io/zone"],
+            typed.taints.len()
+        ),
+        ("b", 1)
+    );
     assert_eq!(pods(&typed), [("shop/agent", true, None)]);
-    assert_eq!(json!(typed.free), json!({"cpu": "1", "memory": "16Gi", "pods": "109"}));
+    assert_eq!(
+        json!(typed.free),
+        json!({"cpu": "1", "memory": "16Gi", "pods": "109"})
+    );
     let untyped = scene.templates();
     assert_eq!(pods(&untyped.templates[0]), [("shop/agent", true, None)]);
-    assert!(untyped.templates[0].free.is_empty() && untyped.unread.iter().any(|one| one.kind == "InstanceType"));
+    assert!(
+        untyped.templates[0].free.is_empty()
+            && untyped.unread.iter().any(|one| one.kind == "InstanceType")
+    );
 }
 
 #[test]
@@ -95,7 +159,11 @@ fn static_pods_are_placed_before_daemon_sets_by_priority() {
         .pod("web-1", "a", "1", &json!({}))
         .daemon_set("agent", "2", &json!({}))
         .daemon_set("ingress", "0", &port)
-        .daemon_set("network", "2", &json!({"priorityClassName": "system-node-critical"}))
+        .daemon_set(
+            "network",
+            "2",
+            &json!({"priorityClassName": "system-node-critical"}),
+        )
         .daemon_set("small", "250m", &json!({}))
         .daemon_pod("small", "a", "250m", &json!({}));
     let template = template(&scene);
@@ -107,18 +175,32 @@ fn static_pods_are_placed_before_daemon_sets_by_priority() {
         ("shop/small", false, None),
     ];
     assert_eq!(pods(&template), expected);
-    assert_eq!((&*template.free["cpu"], &*template.free["pods"]), ("750m", "107"));
+    assert_eq!(
+        (&*template.free["cpu"], &*template.free["pods"]),
+        ("750m", "107")
+    );
 }
 
 #[test]
 fn live_pod_requests_are_used_only_for_current_template() {
-    let generation = |number: &str| json!({"metadata": {"labels": {"pod-template-generation": number}}});
-    let scene = group(&["a"])
-        .daemon_set("agent", "1", &json!({}))
-        .change("agent", &json!({"metadata": {"annotations": {"deprecated.daemonset.template.generation": "2"}}}));
-    for (pod_metadata, free_cpu) in [(generation("2"), "2500m"), (generation("1"), "3"), (json!({}), "2500m")] {
+    let generation =
+        |number: &str| json!({"metadata": {"labels": {"pod-template-generation": number}}});
+    let scene = group(&["a"]).daemon_set("agent", "1", &json!({})).change(
+        "agent",
+        &json!({"metadata": {"annotations": {"deprecated.daemonset.template.generation": "2"}}}),
+    );
+    for (pod_metadata, free_cpu) in [
+        (generation("2"), "2500m"),
+        (generation("1"), "3"),
+        (json!({}), "2500m"),
+    ] {
         assert_eq!(
-            template(&scene.clone().daemon_pod("agent", "a", "1500m", &pod_metadata)).free["cpu"],
+            template(
+                &scene
+                    .clone()
+                    .daemon_pod("agent", "a", "1500m", &pod_metadata)
+            )
+            .free["cpu"],
             free_cpu,
             "{pod_metadata}"
         );
@@ -127,9 +209,19 @@ fn live_pod_requests_are_used_only_for_current_template() {
 
 #[test]
 fn missing_pod_gets_admission_defaults_or_reports_unread_kinds() {
-    let scene =
-        group(&["a"]).daemon_set("agent", "0", &json!({"runtimeClassName": "kata", "containers": [{"name": "main"}]}));
-    let unread = |scene: &Scene| scene.templates().unread.into_iter().map(|one| one.kind).collect::<Vec<_>>();
+    let scene = group(&["a"]).daemon_set(
+        "agent",
+        "0",
+        &json!({"runtimeClassName": "kata", "containers": [{"name": "main"}]}),
+    );
+    let unread = |scene: &Scene| {
+        scene
+            .templates()
+            .unread
+            .into_iter()
+            .map(|one| one.kind)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(unread(&scene), ["Pod", "LimitRange", "RuntimeClass"]);
     let limits = json!([{"type": "Container", "defaultRequest": {"cpu": "500m"}}]);
     let scene = scene
@@ -142,10 +234,20 @@ fn missing_pod_gets_admission_defaults_or_reports_unread_kinds() {
 #[test]
 fn named_node_is_reference_and_unknown_name_gives_advice() {
     let scene = group(&["a", "b"]).change("b", &json!({"status": {"allocatable": {"cpu": "3"}}}));
-    let templates_for = |name: &str| templates(scene.builder(), now(), Options::default(), &[name.to_owned()]);
+    let templates_for = |name: &str| {
+        templates(
+            scene.builder(),
+            now(),
+            Options::default(),
+            &[name.to_owned()],
+        )
+    };
     let template = templates_for("b").unwrap().templates.remove(0);
     assert_eq!((&*template.from, &*template.free["cpu"]), ("b", "3"));
     assert_eq!(template.differences, ["allocatable cpu: 3 on b, 4 on a"]);
     let unknown = templates_for("gpu").unwrap_err().0;
-    assert!(unknown.contains("known pools: general") && unknown.contains("earlier dump"), "{unknown}");
+    assert!(
+        unknown.contains("known pools: general") && unknown.contains("earlier dump"),
+        "{unknown}"
+    );
 }

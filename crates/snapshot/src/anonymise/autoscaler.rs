@@ -19,9 +19,15 @@ impl Groups {
 
     /// Records the groups in a pod's `--nodes` flags.
     pub(super) fn record(&mut self, object: &Value) {
-        let containers = object["spec"]["containers"].as_array().into_iter().flatten();
-        let args = containers.filter_map(|container| container["args"].as_array()).flatten();
-        self.0.extend(args.filter_map(|arg| AutoscalerGroup::from_flag(arg.as_str()?)));
+        let containers = object["spec"]["containers"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let args = containers
+            .filter_map(|container| container["args"].as_array())
+            .flatten();
+        self.0
+            .extend(args.filter_map(|arg| AutoscalerGroup::from_flag(arg.as_str()?)));
     }
 
     /// Annotates a node with its group. Call this before the node is renamed.
@@ -30,7 +36,8 @@ impl Groups {
             && let Ok(meta) = Meta::deserialize(&object["metadata"])
             && let Some(index) = AutoscalerGroup::position(&self.0, &meta, meta.pool_name())
         {
-            object["metadata"]["annotations"][Annotations::AUTOSCALER_GROUP] = self.0[index].name.as_str().into();
+            object["metadata"]["annotations"][Annotations::AUTOSCALER_GROUP] =
+                self.0[index].name.as_str().into();
         }
     }
 }
@@ -47,7 +54,11 @@ pub(super) fn renamed_status(status: &str, names: &mut Names) -> String {
 /// Replaces the name in `--nodes`. The other retained flags have only numbers, durations and keywords.
 pub(super) fn renamed_flag(flag: &str, names: &mut Names) -> String {
     match AutoscalerGroup::from_flag(flag) {
-        Some(group) => AutoscalerGroup { name: names.name(&group.name), ..group }.to_flag(),
+        Some(group) => AutoscalerGroup {
+            name: names.name(&group.name),
+            ..group
+        }
+        .to_flag(),
         None => flag.to_owned(),
     }
 }

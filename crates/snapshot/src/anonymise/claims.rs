@@ -33,7 +33,13 @@ impl Claims {
         for volume in volumes.filter(|volume| !volume["ephemeral"].is_null()) {
             let volume = text(&volume["name"]);
             let name = format!("{pod}-{volume}");
-            self.0.insert((text(&object["metadata"]["namespace"]), name), Claim { pod: pod.clone(), volume });
+            self.0.insert(
+                (text(&object["metadata"]["namespace"]), name),
+                Claim {
+                    pod: pod.clone(),
+                    volume,
+                },
+            );
         }
     }
 
@@ -41,7 +47,8 @@ impl Claims {
     pub(super) fn find(&self, kind: Kind, object: &Value) -> Option<&Claim> {
         let pointer = claim_pointer(kind)?;
         let claim = object.pointer(pointer)?;
-        self.0.get(&(text(&claim["namespace"]), text(&claim["name"])))
+        self.0
+            .get(&(text(&claim["namespace"]), text(&claim["name"])))
     }
 }
 
@@ -58,7 +65,8 @@ impl Claim {
     /// Rebuilds the claim's name from the new names of its pod and volume.
     pub(super) fn rename(&self, kind: Kind, object: &mut Value, names: &mut Names) {
         if let Some(claim) = claim_pointer(kind).and_then(|pointer| object.pointer_mut(pointer)) {
-            claim["name"] = format!("{}-{}", names.name(&self.pod), names.name(&self.volume)).into();
+            claim["name"] =
+                format!("{}-{}", names.name(&self.pod), names.name(&self.volume)).into();
         }
     }
 }

@@ -12,7 +12,17 @@ const RETAINED_SECTIONS: [&str; 3] = ["consolidation", "certs", "webhookConfigur
 /// The sections that a forecast also reads, with their retained keys.
 const FORECAST_SECTIONS: [(&str, &[&str]); 3] = [
     ("scope", &["namespaces"]),
-    ("evictionHold", &["enabled", "excludedNamespaces", "defaultPolicy", "restart", "scale", "detach"]),
+    (
+        "evictionHold",
+        &[
+            "enabled",
+            "excludedNamespaces",
+            "defaultPolicy",
+            "restart",
+            "scale",
+            "detach",
+        ],
+    ),
     ("leaderElection", &["leaseName"]),
 ];
 
@@ -22,18 +32,26 @@ pub(super) fn renamed(
     for_forecast: bool,
     names: &mut Names,
 ) -> Result<Configuration, String> {
-    let mut kept: Map<String, Value> = serde_saphyr::from_str(&configuration.text)
-        .map_err(|error| belay_core::wording::without_value(&error.without_snippet().to_string()))?;
-    kept.retain(|section, value| match (FORECAST_SECTIONS.iter().find(|(name, _)| name == section), value) {
-        (Some((_, keys)), Value::Object(entries)) => {
-            entries.retain(|key, _| keys.contains(&key.as_str()));
-            for_forecast
+    let mut kept: Map<String, Value> =
+        serde_saphyr::from_str(&configuration.text).map_err(|error| {
+            belay_core::wording::without_value(&error.without_snippet().to_string())
+        })?;
+    kept.retain(|section, value| {
+        match (
+            FORECAST_SECTIONS.iter().find(|(name, _)| name == section),
+            value,
+        ) {
+            (Some((_, keys)), Value::Object(entries)) => {
+                entries.retain(|key, _| keys.contains(&key.as_str()));
+                for_forecast
+            }
+            _ => RETAINED_SECTIONS.contains(&section.as_str()),
         }
-        _ => RETAINED_SECTIONS.contains(&section.as_str()),
     });
     if for_forecast {
         // Without this section, an older `belay plan` parses all others, and rejects the values that it does not know.
-        kept.entry("consolidation").or_insert_with(|| Value::Object(Map::new()));
+        kept.entry("consolidation")
+            .or_insert_with(|| Value::Object(Map::new()));
     }
     let mut kept = Value::from(kept);
     rename_document(&mut kept, names);

@@ -11,7 +11,9 @@ use super::{Names, autoscaler};
 pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut Names) {
     let name = match kind {
         // Volumes refer to a CSIDriver by its name.
-        Kind::CsiDriver => object["metadata"]["name"].as_str().map(|name| names.key(name)),
+        Kind::CsiDriver => object["metadata"]["name"]
+            .as_str()
+            .map(|name| names.key(name)),
         Kind::Pod => static_pod_name(object, names),
         _ => None,
     };
@@ -25,7 +27,10 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut Names) {
 fn static_pod_name(pod: &Value, names: &mut Names) -> Option<String> {
     pod["metadata"]["annotations"].get(MIRROR)?;
     let node = pod["spec"]["nodeName"].as_str()?;
-    let base_name = pod["metadata"]["name"].as_str()?.strip_suffix(node)?.strip_suffix('-')?;
+    let base_name = pod["metadata"]["name"]
+        .as_str()?
+        .strip_suffix(node)?
+        .strip_suffix('-')?;
     Some(format!("{}-{}", names.name(base_name), names.name(node)))
 }
 
@@ -35,9 +40,18 @@ pub(super) fn rename_document(document: &mut Value, names: &mut Names) {
 }
 
 /// Anonymizes the value of `field`. If the field has values of a label or taint, `label` is its key.
-fn rename_value(value: &mut Value, field: &str, rule: Rule, label: Option<&str>, names: &mut Names) {
+fn rename_value(
+    value: &mut Value,
+    field: &str,
+    rule: Rule,
+    label: Option<&str>,
+    names: &mut Names,
+) {
     let is_nested = |item: &Value| item.is_object() || item.is_array();
-    let is_amount = |item: &Value| item.as_str().is_some_and(|text| Quantity::parse(text).is_ok());
+    let is_amount = |item: &Value| {
+        item.as_str()
+            .is_some_and(|text| Quantity::parse(text).is_ok())
+    };
     match value {
         _ if rule.has("<any>") => {}
         Value::String(text) => {
@@ -46,16 +60,26 @@ fn rename_value(value: &mut Value, field: &str, rule: Rule, label: Option<&str>,
                 None => renamed_text(text, rule, names),
             };
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| rename_value(item, field, rule, label, names)),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| rename_value(item, field, rule, label, names)),
         // A `selector` or `nodeSelector` contains labels in some kinds, and selector terms in others.
         Value::Object(map) if rule.has("<labels>") && !map.values().any(is_nested) => {
             for (key, item) in std::mem::take(map) {
-                map.insert(names.key(&key), item.as_str().map(|text| names.label_value(&key, text)).into());
+                map.insert(
+                    names.key(&key),
+                    item.as_str()
+                        .map(|text| names.label_value(&key, text))
+                        .into(),
+                );
             }
         }
         // The `limits` of a LimitRange, for example, are not quantities.
         Value::Object(map) if rule.has("<resources>") && map.values().all(is_amount) => {
-            *map = std::mem::take(map).into_iter().map(|(name, amount)| (names.resource(&name), amount)).collect();
+            *map = std::mem::take(map)
+                .into_iter()
+                .map(|(name, amount)| (names.resource(&name), amount))
+                .collect();
         }
         Value::Object(map) => rename_fields(map, field, names),
         _ => {}
@@ -64,7 +88,10 @@ fn rename_value(value: &mut Value, field: &str, rule: Rule, label: Option<&str>,
 
 fn rename_fields(map: &mut Map<String, Value>, parent: &str, names: &mut Names) {
     let key = map.get("key").and_then(Value::as_str).map(str::to_owned);
-    if matches!(map.get("operator").and_then(Value::as_str), Some("Gt" | "Gte" | "Lt" | "Lte")) {
+    if matches!(
+        map.get("operator").and_then(Value::as_str),
+        Some("Gt" | "Gte" | "Lt" | "Lte")
+    ) {
         names.compared_keys.extend(key.clone());
     }
     for (field, mut value) in std::mem::take(map) {
@@ -72,9 +99,18 @@ fn rename_fields(map: &mut Map<String, Value>, parent: &str, names: &mut Names) 
         if rule.is_some_and(|rule| rule.has("<omitted>")) {
             continue;
         }
-        let label = key.as_deref().filter(|_| matches!(&*field, "value" | "values"));
+        let label = key
+            .as_deref()
+            .filter(|_| matches!(&*field, "value" | "values"));
         rename_value(&mut value, &field, rule.unwrap_or_default(), label, names);
-        map.insert(if rule.is_some() { field } else { names.name(&field) }, value);
+        map.insert(
+            if rule.is_some() {
+                field
+            } else {
+                names.name(&field)
+            },
+            value,
+        );
     }
 }
 
@@ -99,14 +135,24 @@ fn renamed_text(text: &str, rule: Rule, names: &mut Names) -> String {
 /// Returns a Kubernetes version without the suffix that identifies its build.
 pub(super) fn plain_version(text: &str) -> Option<String> {
     text.parse::<KubernetesVersion>().ok()?;
-    Some(text.trim().chars().take_while(|symbol| matches!(symbol, 'v' | '.' | '0'..='9')).collect())
+    Some(
+        text.trim()
+            .chars()
+            .take_while(|symbol| matches!(symbol, 'v' | '.' | '0'..='9'))
+            .collect(),
+    )
 }
 
 /// Rebuilds the message of Karpenter's `Nominated` Event from the nodes that it lists.
 fn renamed_nomination(text: &str, names: &mut Names) -> String {
-    let targets = text.split([' ', ',']).filter_map(|word| match word.split_once('/')? {
-        (kind @ ("node" | "nodeclaim"), name) => Some(format!("{kind}/{}", names.name(name))),
-        _ => None,
-    });
-    format!("Pod should schedule on: {}", targets.collect::<Vec<_>>().join(", "))
+    let targets = text
+        .split([' ', ','])
+        .filter_map(|word| match word.split_once('/')? {
+            (kind @ ("node" | "nodeclaim"), name) => Some(format!("{kind}/{}", names.name(name))),
+            _ => None,
+        });
+    format!(
+        "Pod should schedule on: {}",
+        targets.collect::<Vec<_>>().join(", ")
+    )
 }

@@ -12,23 +12,41 @@ use super::known::{Rule, is_key_part};
 const DEVICE_CLASS_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 
 /// What follows the name of a StorageClass or DeviceClass in the resource name of a ResourceQuota.
-const CLASS_DOMAINS: [&str; 2] = [".storageclass.storage.k8s.io/", ".deviceclass.resource.k8s.io/"];
+const CLASS_DOMAINS: [&str; 2] = [
+    ".storageclass.storage.k8s.io/",
+    ".deviceclass.resource.k8s.io/",
+];
 
 /// The simulation classifies unknown keys by these prefixes, suffixes and accelerators, so a pseudonym retains them.
 const PREFIXES: [&str; 3] = ["instance-", "sku-", "zone"];
-const SUFFIXES: [&str; 5] = ["belay.dev", "kubernetes.io", "not-ready", "nvidia.com", "region"];
+const SUFFIXES: [&str; 5] = [
+    "belay.dev",
+    "kubernetes.io",
+    "not-ready",
+    "nvidia.com",
+    "region",
+];
 const ACCELERATORS: [&str; 4] = ["gaudi", "gpu", "neuron", "tpu"];
 
 /// Keys whose values are object names, even if they look like numbers.
-const OBJECT_NAME_KEYS: [&str; 5] =
-    [HOSTNAME, node_pool::KARPENTER, Annotations::AUTOSCALER_GROUP, NAMESPACE_NAME, "metadata.name"];
+const OBJECT_NAME_KEYS: [&str; 5] = [
+    HOSTNAME,
+    node_pool::KARPENTER,
+    Annotations::AUTOSCALER_GROUP,
+    NAMESPACE_NAME,
+    "metadata.name",
+];
 
 impl Names {
     /// Replaces the unknown parts of a key. The slashes remain, because they identify extended resources and API groups.
     pub(super) fn key(&mut self, key: &str) -> String {
         match key.strip_prefix(DEVICE_CLASS_PREFIX) {
             Some(class) => format!("{DEVICE_CLASS_PREFIX}{}", self.name(class)),
-            None => key.split('/').map(|part| self.key_part(part)).collect::<Vec<_>>().join("/"),
+            None => key
+                .split('/')
+                .map(|part| self.key_part(part))
+                .collect::<Vec<_>>()
+                .join("/"),
         }
     }
 
@@ -36,7 +54,10 @@ impl Names {
         if is_key_part(part) {
             return part.to_owned();
         }
-        let prefix = PREFIXES.into_iter().find(|prefix| part.starts_with(prefix)).unwrap_or_default();
+        let prefix = PREFIXES
+            .into_iter()
+            .find(|prefix| part.starts_with(prefix))
+            .unwrap_or_default();
         let name = format!("{prefix}{}", self.name(part));
         let words = [
             Some(name.as_str()),
@@ -55,7 +76,9 @@ impl Names {
             }
         }
         match key.split_once('.') {
-            Some((prefix @ ("requests" | "limits"), resource)) => format!("{prefix}.{}", self.key(resource)),
+            Some((prefix @ ("requests" | "limits"), resource)) => {
+                format!("{prefix}.{}", self.key(resource))
+            }
             _ => self.key(key),
         }
     }
@@ -65,13 +88,18 @@ impl Names {
         if key == SAFE_LOCAL_VOLUMES {
             return self.list(value, ",");
         }
-        if let Some(set) = node_group::machine_set(value).filter(|_| key == node_group::OPENSHIFT_MACHINE) {
+        if let Some(set) =
+            node_group::machine_set(value).filter(|_| key == node_group::OPENSHIFT_MACHINE)
+        {
             return format!("{}-machine", self.name(set));
         }
-        let is_object_name =
-            OBJECT_NAME_KEYS.contains(&key) || node_pool::GROUPS.contains(&key) || node_group::KEYS.contains(&key);
+        let is_object_name = OBJECT_NAME_KEYS.contains(&key)
+            || node_pool::GROUPS.contains(&key)
+            || node_group::KEYS.contains(&key);
         let is_compared = self.compared_keys.contains(key) && value.parse::<i64>().is_ok();
-        if Rule::for_key(key).allows(value) || (!is_object_name && (is_compared || matches!(value, "true" | "false"))) {
+        if Rule::for_key(key).allows(value)
+            || (!is_object_name && (is_compared || matches!(value, "true" | "false")))
+        {
             value.to_owned()
         } else {
             self.name(value)

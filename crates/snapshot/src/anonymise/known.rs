@@ -17,7 +17,12 @@ static FIELDS: LazyLock<List> = LazyLock::new(|| parse(include_str!("fields.txt"
 static KEYS: LazyLock<List> = LazyLock::new(|| parse(include_str!("keys.txt")));
 
 static KEY_PARTS: LazyLock<HashSet<&str>> = LazyLock::new(|| {
-    let keys = KEYS.keys().copied().chain(Annotations::RETAINED_KEYS).chain(node_pool::GROUPS).chain(node_group::KEYS);
+    let keys = KEYS
+        .keys()
+        .copied()
+        .chain(Annotations::RETAINED_KEYS)
+        .chain(node_pool::GROUPS)
+        .chain(node_group::KEYS);
     keys.flat_map(|key| key.split('/')).collect()
 });
 
@@ -26,7 +31,9 @@ fn parse(text: &'static str) -> List {
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let (names, values) = line.split_once('=').unwrap_or((line, ""));
         for name in names.split_whitespace() {
-            list.entry(name).or_default().extend(values.split_whitespace());
+            list.entry(name)
+                .or_default()
+                .extend(values.split_whitespace());
         }
     }
     list
@@ -39,16 +46,23 @@ pub(super) struct Rule(&'static [&'static str]);
 impl Rule {
     /// Returns the rule for a field of the object in `parent`, or `None` if the field is unknown.
     pub(super) fn for_field(parent: &str, field: &str) -> Option<Self> {
-        FIELDS.get(&*format!("{parent}.{field}")).or_else(|| FIELDS.get(field)).map(|values| Self(values))
+        FIELDS
+            .get(&*format!("{parent}.{field}"))
+            .or_else(|| FIELDS.get(field))
+            .map(|values| Self(values))
     }
 
     /// Returns the rule for the values of a label, annotation or taint.
     pub(super) fn for_key(key: &str) -> Self {
         let in_any_domain = || {
-            let (_, name) = key.split_once('/').filter(|(domain, _)| is_key_part(domain))?;
+            let (_, name) = key
+                .split_once('/')
+                .filter(|(domain, _)| is_key_part(domain))?;
             KEYS.get(&*format!("*/{name}"))
         };
-        KEYS.get(key).or_else(in_any_domain).map_or_else(Self::default, |values| Self(values))
+        KEYS.get(key)
+            .or_else(in_any_domain)
+            .map_or_else(Self::default, |values| Self(values))
     }
 
     pub(super) fn has(self, format: &str) -> bool {
@@ -57,13 +71,17 @@ impl Rule {
 
     /// Returns whether `text` is preserved.
     pub(super) fn allows(self, text: &str) -> bool {
-        let is_keyword = |word: &str| word.is_empty() || self.0.iter().any(|known| known.eq_ignore_ascii_case(word));
+        let is_keyword = |word: &str| {
+            word.is_empty() || self.0.iter().any(|known| known.eq_ignore_ascii_case(word))
+        };
         let has_format = |format: &&str| match *format {
             "<any>" => true,
             "<duration>" => duration::parse(text).is_some(),
             "<number>" => Quantity::parse(text.trim().trim_end_matches('%').trim()).is_ok(),
             "<time>" => text.parse::<Timestamp>().is_ok(),
-            "<words>" => text.split(|symbol: char| !symbol.is_alphabetic()).all(is_keyword),
+            "<words>" => text
+                .split(|symbol: char| !symbol.is_alphabetic())
+                .all(is_keyword),
             _ => false,
         };
         is_keyword(text.trim()) || self.0.iter().any(has_format)

@@ -15,7 +15,12 @@ pub(super) fn renamed(related: &Related, names: &mut Names) -> Result<Related, C
         let mut object = parse_json(&json)?;
         rename_document(&mut object, names);
         let text = |key: &str| object["metadata"][key].as_str().unwrap_or_default();
-        store.add(Entry::uncompressed(kind, &object.to_string(), text("namespace"), text("name")))?;
+        store.add(Entry::uncompressed(
+            kind,
+            &object.to_string(),
+            text("namespace"),
+            text("name"),
+        ))?;
     }
     store.sort_and_dedup();
     let mut header = related.header.clone();
@@ -29,13 +34,22 @@ pub(super) fn renamed(related: &Related, names: &mut Names) -> Result<Related, C
         }
     }
     for (namespace, clients) in std::mem::take(&mut header.used_services) {
-        let renamed = header.used_services.entry(names.name(&namespace)).or_default();
+        let renamed = header
+            .used_services
+            .entry(names.name(&namespace))
+            .or_default();
         for (client, services) in clients {
             let client = names.name(&client);
-            let rename =
-                |one: &ServiceRef| ServiceRef { namespace: names.name(&one.namespace), name: names.name(&one.name) };
+            let rename = |one: &ServiceRef| ServiceRef {
+                namespace: names.name(&one.namespace),
+                name: names.name(&one.name),
+            };
             renamed.insert(client, services.iter().map(rename).collect());
         }
     }
-    Ok(Related { header, store, ..*related })
+    Ok(Related {
+        header,
+        store,
+        ..*related
+    })
 }

@@ -11,7 +11,10 @@ use crate::{Cluster, Progress, ReadError, Source};
 
 fn try_read(text: &str) -> Result<Cluster, ReadError> {
     let directory = TempDir::new();
-    Cluster::read_with_related(&[Source::from(directory.write("cluster.json", text))], &Progress::default())
+    Cluster::read_with_related(
+        &[Source::from(directory.write("cluster.json", text))],
+        &Progress::default(),
+    )
 }
 
 fn written(cluster: &Cluster) -> String {
@@ -29,14 +32,23 @@ fn headline(text: &str) -> Vec<String> {
     let (cluster, mut builder) = (try_read(text).unwrap(), Builder::default());
     builder.set_context(cluster.info.context());
     let options = cluster.info.options();
-    cluster.for_each_object(&mut |object| builder.add_object(object)).unwrap();
+    cluster
+        .for_each_object(&mut |object| builder.add_object(object))
+        .unwrap();
     let now = "2026-12-24T12:00:00Z".parse().unwrap();
-    let savings = savings(builder, now, &options, &PlanOptions::default(), &mut || true);
-    let verdicts = savings
-        .nodes
-        .iter()
-        .map(|node| format!("{:?} {:?}", node.verdict, node.autoscaler.as_ref().map(|autoscaler| autoscaler.reason)));
-    verdicts.chain([format!("{:?}", savings.target.nodes)]).collect()
+    let savings = savings(builder, now, &options, &PlanOptions::default(), &mut || {
+        true
+    });
+    let verdicts = savings.nodes.iter().map(|node| {
+        format!(
+            "{:?} {:?}",
+            node.verdict,
+            node.autoscaler.as_ref().map(|autoscaler| autoscaler.reason)
+        )
+    });
+    verdicts
+        .chain([format!("{:?}", savings.target.nodes)])
+        .collect()
 }
 
 fn node(name: &str, metadata: &Value) -> Value {
@@ -67,7 +79,10 @@ fn keys_keep_only_their_known_parts() {
         ("acme.com/acme-not-ready", "N/N.not-ready"),
         ("acme.com/vgpu-count", "N/N.gpu"),
         ("csi.acme.com", "N.csi"),
-        ("karpenter.k8s.aws/instance-acme", "karpenter.k8s.aws/instance-N"),
+        (
+            "karpenter.k8s.aws/instance-acme",
+            "karpenter.k8s.aws/instance-N",
+        ),
         ("nvidia.com/mig-1g.5gb", "nvidia.com/mig-1g.5gb"),
         ("nvidia.com/mig-acme", "nvidia.com/N"),
         ("lke.linode.com/pool-id", "lke.linode.com/pool-id"),
@@ -75,7 +90,12 @@ fn keys_keep_only_their_known_parts() {
     let pseudonym = regex::Regex::new("n[0-9]+").unwrap();
     for (key, expected) in table {
         let text = anonymised(&json!([node("a", &json!({"labels": {key: "x"}}))]));
-        assert!(pseudonym.replace_all(&text, "N").contains(&format!(r#"{{"{expected}":"N"}}"#)), "{key}: {text}");
+        assert!(
+            pseudonym
+                .replace_all(&text, "N")
+                .contains(&format!(r#"{{"{expected}":"N"}}"#)),
+            "{key}: {text}"
+        );
     }
 }
 
@@ -119,8 +139,16 @@ fn groups_limits_and_autoscaler_verdicts_survive() {
             "metadata": {"name": "cluster-autoscaler-status", "namespace": "kube-system"}},
     ]);
     let (expected, text) = (headline(&items.to_string()), anonymised(&items));
-    for reason in ["NodeGroupMinSizeReached", "UnmovableKubeSystemPod", "LocalStorageRequested", "Ignored"] {
-        assert!(expected.iter().any(|line| line.contains(reason)), "{reason}: {expected:?}");
+    for reason in [
+        "NodeGroupMinSizeReached",
+        "UnmovableKubeSystemPod",
+        "LocalStorageRequested",
+        "Ignored",
+    ] {
+        assert!(
+            expected.iter().any(|line| line.contains(reason)),
+            "{reason}: {expected:?}"
+        );
     }
     assert!(!text.contains("acme"), "{text}");
     assert_eq!(headline(&text), expected);
@@ -132,7 +160,12 @@ fn quotas_and_capacities_keep_their_meaning_and_scheduler_messages_are_removed()
         "requests.acme.com/fpga": "5", "count/widgets.acme.com": "6",
         "acme-ssd.storageclass.storage.k8s.io/requests.storage": "7", "acme.deviceclass.resource.k8s.io/devices": "8"});
     let scope = json!({"scopeName": "PriorityClass", "operator": "In", "values": ["acme-high"]});
-    let mut pending = pod("web", "acme", "", json!({"schedulerName": "acme", "preemptionPolicy": "Never"}));
+    let mut pending = pod(
+        "web",
+        "acme",
+        "",
+        json!({"schedulerName": "acme", "preemptionPolicy": "Never"}),
+    );
     pending["status"]["conditions"] =
         json!([{"type": "PodScheduled", "status": "False", "message": "queue acme is full"}]);
     let metadata = json!({"name": "acme", "namespace": "acme"});
@@ -145,7 +178,10 @@ fn quotas_and_capacities_keep_their_meaning_and_scheduler_messages_are_removed()
         {"apiVersion": "storage.k8s.io/v1", "kind": "CSIStorageCapacity", "metadata": metadata,
             "storageClassName": "acme-ssd", "capacity": "11", "maximumVolumeSize": "10"},
     ]));
-    assert!(!text.contains("acme") && !text.contains("is full"), "{text}");
+    assert!(
+        !text.contains("acme") && !text.contains("is full"),
+        "{text}"
+    );
     let preserved = [
         r#""requests.cpu":"2""#,
         r#""count/pods":"3""#,
@@ -186,19 +222,34 @@ fn private_conditions_and_node_classes_are_replaced() {
     ];
     for (items, kept) in table {
         let text = anonymised(&items);
-        assert!(text.contains(kept) && !text.to_lowercase().contains("acme"), "{text}");
+        assert!(
+            text.contains(kept) && !text.to_lowercase().contains("acme"),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn scope_and_enabled_methods_are_kept_for_a_forecast() {
     let methods = serde_json::json!({"restart": {"enabled": false}, "detach": {"enabled": true}});
-    let text = serde_json::json!({"scope": {"namespaces": ["shop"]}, "evictionHold": methods}).to_string();
-    let (original, mut names) =
-        (crate::Configuration { namespace: "a".into(), name: "b".into(), text }, Names::default());
+    let text =
+        serde_json::json!({"scope": {"namespaces": ["shop"]}, "evictionHold": methods}).to_string();
+    let (original, mut names) = (
+        crate::Configuration {
+            namespace: "a".into(),
+            name: "b".into(),
+            text,
+        },
+        Names::default(),
+    );
     configuration::renamed(&original, true, &mut names).unwrap();
     names.assign_pseudonyms();
-    let renamed = parse_json(&configuration::renamed(&original, true, &mut names).unwrap().text).unwrap();
+    let renamed = parse_json(
+        &configuration::renamed(&original, true, &mut names)
+            .unwrap()
+            .text,
+    )
+    .unwrap();
     assert_eq!(renamed["scope"]["namespaces"][0], names.name("shop"));
     assert_eq!(renamed["evictionHold"], methods);
 }

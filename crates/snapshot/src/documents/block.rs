@@ -98,12 +98,19 @@ fn list_after_items_key(
         type_meta.kind = trailing_type.kind;
     }
     if type_meta.is_truncated_list() {
-        return Err(LineError::at(text.line_at(offset), stray_line.unwrap_or(Cause::Truncated("a list"))));
+        return Err(LineError::at(
+            text.line_at(offset),
+            stray_line.unwrap_or(Cause::Truncated("a list")),
+        ));
     }
     text.advance(offset);
     // Any other stray line can continue a value of the last item, so the error belongs to this document.
-    let is_next_section = [CLOSING_LINE, b"null"].iter().any(|start| text.rest().starts_with(start));
-    stray_line.filter(|_| !is_next_section).map_or(Ok(()), |cause| Err(LineError::at(text.line(), cause)))
+    let is_next_section = [CLOSING_LINE, b"null"]
+        .iter()
+        .any(|start| text.rest().starts_with(start));
+    stray_line
+        .filter(|_| !is_next_section)
+        .map_or(Ok(()), |cause| Err(LineError::at(text.line(), cause)))
 }
 
 /// Returns the `apiVersion` and `kind` in a part of a document.
@@ -112,16 +119,24 @@ fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
         return Ok(TypeMeta::default());
     }
     let text = std::str::from_utf8(text).map_err(|_| LineError::at(line, Cause::Encoding))?;
-    type_of(text, Syntax::Block).map_err(|error| LineError::at(line + error.line - 1, error.flaw.into()))
+    type_of(text, Syntax::Block)
+        .map_err(|error| LineError::at(line + error.line - 1, error.flaw.into()))
 }
 
 /// Reads the list items whose dashes are in `column`. If `expects_more` is set, the list's `kind` has not been read
 /// yet, so input that ends with an item is truncated.
-fn items(text: &mut Text<'_>, column: usize, list: &mut ListReader<'_>, expects_more: bool) -> Result<(), LineError> {
+fn items(
+    text: &mut Text<'_>,
+    column: usize,
+    list: &mut ListReader<'_>,
+    expects_more: bool,
+) -> Result<(), LineError> {
     let mut item = Vec::new();
     while text.byte(column + 1)?.is_some() && is_item(text.rest(), column) {
         let line = text.line();
-        let end = text.line_end(0).and_then(|end| block_end(text, end, column + 1, false));
+        let end = text
+            .line_end(0)
+            .and_then(|end| block_end(text, end, column + 1, false));
         let end = end.map_err(|cause| LineError::at(line, cause))?;
         if expects_more {
             ensure_item_is_complete(text, end, column)?;
@@ -141,21 +156,29 @@ fn items(text: &mut Text<'_>, column: usize, list: &mut ListReader<'_>, expects_
 }
 
 /// Fails unless the item that ends at `end` is followed by another item or entry of its list.
-fn ensure_item_is_complete(text: &mut Text<'_>, end: usize, column: usize) -> Result<(), LineError> {
+fn ensure_item_is_complete(
+    text: &mut Text<'_>,
+    end: usize,
+    column: usize,
+) -> Result<(), LineError> {
     let next_end = text.line_end(end)?;
     let next = &text.rest()[end..next_end];
     if is_item(next, column) && next.len() > column + 1 {
         return Ok(());
     }
-    let is_cut =
-        !next.ends_with(b"\n") && next.trim_ascii().iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'-');
+    let is_cut = !next.ends_with(b"\n")
+        && next
+            .trim_ascii()
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || *byte == b'-');
     if is_cut || next.starts_with(LOG_START) {
         let line = text.line();
         // Skip the item, so that reading does not resume at its dash.
         text.advance(end);
         return Err(LineError::at(line, Cause::Truncated("a list item")));
     }
-    stray_lines::check_line(next.trim_ascii_end()).map_or(Ok(()), |cause| Err(LineError::at(text.line_at(end), cause)))
+    stray_lines::check_line(next.trim_ascii_end())
+        .map_or(Ok(()), |cause| Err(LineError::at(text.line_at(end), cause)))
 }
 
 /// Advances past blank lines and comments.
@@ -179,9 +202,16 @@ fn is_item(line: &[u8], column: usize) -> bool {
 
 /// Returns the offset of the first content line from `offset` that is indented by less than `min_indent`. If `is_list`
 /// is set, list items one column to the left are still part of the block.
-fn block_end(text: &mut Text<'_>, mut offset: usize, min_indent: usize, is_list: bool) -> Result<usize, Cause> {
+fn block_end(
+    text: &mut Text<'_>,
+    mut offset: usize,
+    min_indent: usize,
+    is_list: bool,
+) -> Result<usize, Cause> {
     loop {
-        if text.rest().len() <= offset.saturating_add(min_indent).saturating_add(2) && text.read_more()? {
+        if text.rest().len() <= offset.saturating_add(min_indent).saturating_add(2)
+            && text.read_more()?
+        {
             continue;
         }
         let line = text.rest().get(offset..).unwrap_or_default();
@@ -194,7 +224,9 @@ fn block_end(text: &mut Text<'_>, mut offset: usize, min_indent: usize, is_list:
 
 /// Returns the document's first key if it is `apiVersion` or `kind`.
 pub(super) fn first_key(document: &[u8]) -> Option<&'static [u8]> {
-    [&b"apiVersion:"[..], b"kind:"].into_iter().find(|key| document.starts_with(key))
+    [&b"apiVersion:"[..], b"kind:"]
+        .into_iter()
+        .find(|key| document.starts_with(key))
 }
 
 /// Returns whether the document ends before the line at `offset`. A repeat of the first key starts a new document,
@@ -210,7 +242,8 @@ fn is_end(text: &mut Text<'_>, offset: usize, opening_key: Option<&[u8]>) -> Res
 
 /// Returns whether the line is a document marker (`---` or `...`).
 pub(super) fn is_document_marker(line: &[u8]) -> bool {
-    (line.starts_with(b"---") || line.starts_with(b"...")) && line.get(3).is_none_or(u8::is_ascii_whitespace)
+    (line.starts_with(b"---") || line.starts_with(b"..."))
+        && line.get(3).is_none_or(u8::is_ascii_whitespace)
 }
 
 /// Returns the end offset of the current document.

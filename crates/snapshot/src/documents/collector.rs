@@ -21,7 +21,8 @@ use crate::text::Text;
 use crate::untyped::is_unrelated_data;
 use crate::warnings::InputWarning;
 
-const UNSPLITTABLE_LIST: &str = "this list is too large to parse unless each item starts on a separate line";
+const UNSPLITTABLE_LIST: &str =
+    "this list is too large to parse unless each item starts on a separate line";
 
 /// An object of a manifest, in the type of the crate that reads it.
 type Manifest = Box<dyn Any + Send>;
@@ -91,7 +92,10 @@ pub(crate) struct Mark {
 impl Collector {
     /// Creates a collector for manifests.
     pub(crate) fn for_manifests(reader: ManifestReader) -> Self {
-        Self { manifest_reader: Some(reader), ..Self::default() }
+        Self {
+            manifest_reader: Some(reader),
+            ..Self::default()
+        }
     }
 
     pub(super) fn reads_manifests(&self) -> bool {
@@ -118,8 +122,18 @@ impl Collector {
     }
 
     pub(crate) fn mark(&self) -> Mark {
-        let (stored, related, manifests) = (self.store.len(), self.related.store.len(), self.manifests.len());
-        Mark { stored, related, manifests, objects: self.file.objects, skipped: self.file.skipped.mark() }
+        let (stored, related, manifests) = (
+            self.store.len(),
+            self.related.store.len(),
+            self.manifests.len(),
+        );
+        Mark {
+            stored,
+            related,
+            manifests,
+            objects: self.file.objects,
+            skipped: self.file.skipped.mark(),
+        }
     }
 
     /// Forgets the objects and errors that were added after `mark`.
@@ -152,7 +166,9 @@ impl Collector {
     fn type_of(&self, text: &str, syntax: Syntax, line: u64) -> Result<TypeMeta, LineError> {
         match type_of(text, syntax) {
             Err(_) if !self.reads_manifests() && is_well_formed(text) => Ok(TypeMeta::default()),
-            result => result.map_err(|error| LineError::at(line + error.line - 1, error.flaw.into())),
+            result => {
+                result.map_err(|error| LineError::at(line + error.line - 1, error.flaw.into()))
+            }
         }
     }
 
@@ -165,7 +181,12 @@ impl Collector {
     }
 
     /// Reads a document that is one object.
-    pub(crate) fn read_single(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), LineError> {
+    pub(crate) fn read_single(
+        &mut self,
+        text: &[u8],
+        syntax: Syntax,
+        line: u64,
+    ) -> Result<(), LineError> {
         let text = utf8(text, line)?;
         let type_ = self.type_of(text, syntax, line)?;
         if let Some(reader) = self.manifest_reader {
@@ -173,7 +194,10 @@ impl Collector {
         }
         match self.read_as(&type_) {
             // A version without a group can belong to another file in the directory, such as Helm's Chart.yaml.
-            _ if self.reads_manifests() && type_.kind.is_empty() && type_.api_version.contains('/') => {
+            _ if self.reads_manifests()
+                && type_.kind.is_empty()
+                && type_.api_version.contains('/') =>
+            {
                 let problem = format!("object with apiVersion {:?} has no kind", type_.api_version);
                 Err(LineError::at(line, Cause::InvalidManifest(problem)))
             }
@@ -186,7 +210,10 @@ impl Collector {
                 inferred.map_or(Ok(()), |read_as| self.object(text, syntax, read_as, line))
             }
             // The list may have items in a form that the splitter did not recognize.
-            ReadAs::List => Err(LineError::at(line, Cause::Malformed(UNSPLITTABLE_LIST.to_owned()))),
+            ReadAs::List => Err(LineError::at(
+                line,
+                Cause::Malformed(UNSPLITTABLE_LIST.to_owned()),
+            )),
             read_as => {
                 let unreadable = self.file.skipped.object_count;
                 self.object(text, syntax, read_as, line)?;
@@ -195,17 +222,34 @@ impl Collector {
                     && syntax == Syntax::Block
                     && self.file.skipped.object_count == unreadable
                     && !(text.contains("metadata") && is_well_formed(text));
-                if is_cut { self.skip(LineError::at(line, Cause::Truncated("a document")).into()) } else { Ok(()) }
+                if is_cut {
+                    self.skip(LineError::at(line, Cause::Truncated("a document")).into())
+                } else {
+                    Ok(())
+                }
             }
         }
     }
 
-    fn object(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<(), LineError> {
+    fn object(
+        &mut self,
+        text: &str,
+        syntax: Syntax,
+        read_as: ReadAs,
+        line: u64,
+    ) -> Result<(), LineError> {
         self.file.objects += 1;
-        decode_for_storage(text, syntax, read_as, line, &mut self.replicas).map_or(Ok(()), |decoded| self.add(decoded))
+        decode_for_storage(text, syntax, read_as, line, &mut self.replicas)
+            .map_or(Ok(()), |decoded| self.add(decoded))
     }
 
-    fn manifest(&mut self, type_meta: &TypeMeta, text: &str, syntax: Syntax, line: u64) -> Result<(), LineError> {
+    fn manifest(
+        &mut self,
+        type_meta: &TypeMeta,
+        text: &str,
+        syntax: Syntax,
+        line: u64,
+    ) -> Result<(), LineError> {
         self.file.objects += usize::from(!type_meta.kind.is_empty());
         if text.len() > limits::MAX_MANIFEST_BYTES {
             return Err(LineError::at(line, Cause::ManifestTooLarge));
@@ -213,7 +257,10 @@ impl Collector {
         if self.manifests.len() >= limits::MAX_MANIFEST_OBJECTS {
             return Err(Cause::TooManyManifests.into());
         }
-        let manifest = self.manifest_reader.map(|reader| (reader.read)(type_meta, text, syntax, line)).transpose()?;
+        let manifest = self
+            .manifest_reader
+            .map(|reader| (reader.read)(type_meta, text, syntax, line))
+            .transpose()?;
         self.manifests.extend(manifest);
         Ok(())
     }
@@ -238,13 +285,20 @@ impl Collector {
             Decoded::AutoscalerPriorities(text) => self.autoscaler_priorities = Some(text),
             Decoded::Unreadable(unreadable) => self.skip(*unreadable)?,
             Decoded::Header(mut header) => {
-                self.related.add_snapshot(header.forecast.take().map(|forecast| *forecast));
+                self.related
+                    .add_snapshot(header.forecast.take().map(|forecast| *forecast));
                 for warning in header.warnings.drain(..) {
-                    if !self.warnings.contains(&warning) && self.warnings.len() < limits::MAX_SNAPSHOT_WARNINGS {
+                    if !self.warnings.contains(&warning)
+                        && self.warnings.len() < limits::MAX_SNAPSHOT_WARNINGS
+                    {
                         self.warnings.push(warning);
                     }
                 }
-                if self.header.as_ref().is_none_or(|other| other.taken_at <= header.taken_at) {
+                if self
+                    .header
+                    .as_ref()
+                    .is_none_or(|other| other.taken_at <= header.taken_at)
+                {
                     self.header = Some(*header);
                 }
             }
@@ -280,7 +334,12 @@ pub(super) struct ListReader<'a> {
 }
 
 impl<'a> ListReader<'a> {
-    pub(super) fn new(collector: &'a mut Collector, syntax: Syntax, line: u64, type_meta: &TypeMeta) -> Self {
+    pub(super) fn new(
+        collector: &'a mut Collector,
+        syntax: Syntax,
+        line: u64,
+        type_meta: &TypeMeta,
+    ) -> Self {
         let items = type_meta.items().map(|items| collector.read_as(&items));
         let item_type = type_meta.items().unwrap_or_default();
         Self {
@@ -310,7 +369,8 @@ impl<'a> ListReader<'a> {
             // A JSON array of other values than objects is unrelated data.
             Err(_)
                 if self.collector.reads_all_manifests()
-                    && serde_json::from_str(item_text).is_ok_and(|item: serde_json::Value| !item.is_object()) =>
+                    && serde_json::from_str(item_text)
+                        .is_ok_and(|item: serde_json::Value| !item.is_object()) =>
             {
                 return Ok(());
             }
@@ -337,23 +397,36 @@ impl<'a> ListReader<'a> {
     }
 
     fn skip_item(&mut self, error: LineError, is_syntax_error: bool) -> Result<(), LineError> {
-        self.collector.skip(Unreadable { object: Some("list item".to_owned()), error, is_syntax_error })
+        self.collector.skip(Unreadable {
+            object: Some("list item".to_owned()),
+            error,
+            is_syntax_error,
+        })
     }
 
     fn add(&mut self, text: &str, read_as: ReadAs, line: u64) -> Result<(), LineError> {
         if matches!(read_as, ReadAs::Manifest) {
-            return self.collector.manifest(&self.item_type, text, self.syntax, line);
+            return self
+                .collector
+                .manifest(&self.item_type, text, self.syntax, line);
         }
         self.collector.file.objects += 1;
         if !matches!(read_as, ReadAs::Other) {
             self.batch.add(text, self.syntax, read_as, line);
         }
-        if self.batch.is_full() { self.flush() } else { Ok(()) }
+        if self.batch.is_full() {
+            self.flush()
+        } else {
+            Ok(())
+        }
     }
 
     /// Decodes the pending batch.
     fn flush(&mut self) -> Result<(), LineError> {
-        self.batch.read().into_iter().try_for_each(|decoded| self.collector.add(decoded))
+        self.batch
+            .read()
+            .into_iter()
+            .try_for_each(|decoded| self.collector.add(decoded))
     }
 
     /// Reads a nested list.
@@ -373,14 +446,19 @@ impl<'a> ListReader<'a> {
         if !type_meta.kind.is_empty() {
             self.collector.file.objects += 1;
         }
-        let items = type_meta.items().map(|items| self.collector.read_as(&items));
+        let items = type_meta
+            .items()
+            .map(|items| self.collector.read_as(&items));
         self.item_type = type_meta.items().unwrap_or_default();
         for (line, text) in std::mem::take(&mut self.untyped) {
             match items.or_else(|| self.collector.infer(&text, self.syntax)) {
                 Some(read_as) => self.add(&text, read_as, line)?,
                 // Any other array can be unrelated data.
                 None if type_meta.kind == "List" && !self.collector.reads_manifests() => {
-                    self.skip_item(LineError::at(line, Cause::Malformed("item has no `kind`".to_owned())), false)?;
+                    self.skip_item(
+                        LineError::at(line, Cause::Malformed("item has no `kind`".to_owned())),
+                        false,
+                    )?;
                 }
                 None => {}
             }
@@ -389,9 +467,15 @@ impl<'a> ListReader<'a> {
     }
 
     /// Finishes a list that was split with `result`. After a recoverable error, the earlier items are kept.
-    pub(super) fn end_with(self, result: Result<(), LineError>, type_meta: &TypeMeta) -> Result<(), LineError> {
+    pub(super) fn end_with(
+        self,
+        result: Result<(), LineError>,
+        type_meta: &TypeMeta,
+    ) -> Result<(), LineError> {
         match &result {
-            Err(error) if self.collector.reads_manifests() || !error.cause.is_recoverable() => result,
+            Err(error) if self.collector.reads_manifests() || !error.cause.is_recoverable() => {
+                result
+            }
             _ => self.end(type_meta).and(result),
         }
     }
@@ -400,6 +484,9 @@ impl<'a> ListReader<'a> {
 fn utf8(text: &[u8], line: u64) -> Result<&str, LineError> {
     std::str::from_utf8(text).map_err(|error| {
         let before = text.get(..error.valid_up_to()).unwrap_or_default();
-        LineError::at(line + memchr::memchr_iter(b'\n', before).count() as u64, Cause::Encoding)
+        LineError::at(
+            line + memchr::memchr_iter(b'\n', before).count() as u64,
+            Cause::Encoding,
+        )
     })
 }

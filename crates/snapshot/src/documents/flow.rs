@@ -20,7 +20,8 @@ const NULL: &[u8] = b"null";
 pub(super) fn document(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError> {
     match text.byte(0)? {
         Some(b'[') => {
-            let mut list = ListReader::new(collector, Syntax::Flow, text.line(), &TypeMeta::default());
+            let mut list =
+                ListReader::new(collector, Syntax::Flow, text.line(), &TypeMeta::default());
             let result = items(text, &mut list);
             list.end_with(result, &TypeMeta::default())
         }
@@ -34,9 +35,11 @@ fn object(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineErro
     let mut offset = 1;
     while let Some((key, value_start)) = entry(text, offset)? {
         // `kubectl cluster-info dump` writes `null` for no items.
-        let is_list = key == "items" && (type_meta.kind.is_empty() || type_meta.kind.ends_with("List"));
-        let is_null =
-            is_list && text.byte(value_start + NULL.len())?.is_some() && text.rest()[value_start..].starts_with(NULL);
+        let is_list =
+            key == "items" && (type_meta.kind.is_empty() || type_meta.kind.ends_with("List"));
+        let is_null = is_list
+            && text.byte(value_start + NULL.len())?.is_some()
+            && text.rest()[value_start..].starts_with(NULL);
         if is_null || (is_list && text.byte(value_start)? == Some(b'[')) {
             let line = text.line();
             text.advance(value_start);
@@ -77,7 +80,11 @@ fn items(text: &mut Text<'_>, list: &mut ListReader<'_>) -> Result<(), LineError
     let mut is_indented = true;
     loop {
         let start = skip_whitespace(text, 0, b",")?;
-        let indent = text.rest()[..start].iter().rev().take_while(|byte| **byte == b' ').count();
+        let indent = text.rest()[..start]
+            .iter()
+            .rev()
+            .take_while(|byte| **byte == b' ')
+            .count();
         text.advance(start);
         match text.byte(0)? {
             Some(b']') => {
@@ -85,7 +92,11 @@ fn items(text: &mut Text<'_>, list: &mut ListReader<'_>) -> Result<(), LineError
                 return Ok(());
             }
             Some(_) => {
-                let end_by_indent = if is_indented { indented_end(text, indent)? } else { None };
+                let end_by_indent = if is_indented {
+                    indented_end(text, indent)?
+                } else {
+                    None
+                };
                 is_indented = end_by_indent.is_some();
                 let end = end_by_indent.map_or_else(|| value_end(text, 0), Ok)?;
                 list.item(&text.rest()[..end], text.line())?;
@@ -116,17 +127,23 @@ fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(&'static str, usi
     }
     let end = value_end(text, key_start)?;
     let key = match &text.rest()[key_start..end] {
-        [b'"', key @ .., b'"'] | key => {
-            ["apiVersion", "kind", "items"].into_iter().find(|known| known.as_bytes() == key)
-        }
+        [b'"', key @ .., b'"'] | key => ["apiVersion", "kind", "items"]
+            .into_iter()
+            .find(|known| known.as_bytes() == key),
     };
     let colon = skip_whitespace(text, end, b"")?;
     match text.byte(colon)? {
         None => Err(truncated_error(text, colon)),
-        Some(b':') => Ok(Some((key.unwrap_or_default(), skip_whitespace(text, colon + 1, b"")?))),
+        Some(b':') => Ok(Some((
+            key.unwrap_or_default(),
+            skip_whitespace(text, colon + 1, b"")?,
+        ))),
         Some(_) => {
             let message = "invalid JSON or YAML: expected `:` after a key";
-            Err(LineError::at(text.line_at(colon), Cause::Malformed(message.to_owned())))
+            Err(LineError::at(
+                text.line_at(colon),
+                Cause::Malformed(message.to_owned()),
+            ))
         }
     }
 }
@@ -141,8 +158,15 @@ fn truncated_error(text: &Text<'_>, offset: usize) -> LineError {
 }
 
 /// Returns the first offset from `offset` whose byte is neither whitespace nor in `also_skip`.
-fn skip_whitespace(text: &mut Text<'_>, mut offset: usize, also_skip: &[u8]) -> Result<usize, Cause> {
-    while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace() || also_skip.contains(&byte)) {
+fn skip_whitespace(
+    text: &mut Text<'_>,
+    mut offset: usize,
+    also_skip: &[u8],
+) -> Result<usize, Cause> {
+    while text
+        .byte(offset)?
+        .is_some_and(|byte| byte.is_ascii_whitespace() || also_skip.contains(&byte))
+    {
         offset += 1;
     }
     Ok(offset)
@@ -179,8 +203,15 @@ fn value_end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
         if scan.run(text.rest()) {
             return Ok(scan.offset);
         }
-        if !text.read_more().map_err(|cause| LineError::at(text.line_at(offset), cause))? {
-            return if scan.is_in_word() { Ok(scan.offset) } else { Err(truncated_error(text, scan.offset)) };
+        if !text
+            .read_more()
+            .map_err(|cause| LineError::at(text.line_at(offset), cause))?
+        {
+            return if scan.is_in_word() {
+                Ok(scan.offset)
+            } else {
+                Err(truncated_error(text, scan.offset))
+            };
         }
     }
 }

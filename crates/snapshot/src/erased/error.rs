@@ -26,8 +26,12 @@ impl Error {
     pub(super) fn convert<E: de::Error>(self) -> E {
         match *self.0 {
             Kind::Custom(message) => E::custom(message),
-            Kind::InvalidType(found, expected) => E::invalid_type(Unexpected::Other(&found), &expected.as_str()),
-            Kind::InvalidValue(found, expected) => E::invalid_value(Unexpected::Other(&found), &expected.as_str()),
+            Kind::InvalidType(found, expected) => {
+                E::invalid_type(Unexpected::Other(&found), &expected.as_str())
+            }
+            Kind::InvalidValue(found, expected) => {
+                E::invalid_value(Unexpected::Other(&found), &expected.as_str())
+            }
             Kind::UnknownVariant(name, known) => E::unknown_variant(&name, known),
             Kind::MissingField(name) => E::missing_field(name),
         }
@@ -48,12 +52,19 @@ impl de::Error for Error {
     }
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        let found = if found == Unexpected::Unit { "null".to_owned() } else { found.to_string() };
+        let found = if found == Unexpected::Unit {
+            "null".to_owned()
+        } else {
+            found.to_string()
+        };
         Self(Box::new(Kind::InvalidType(found, expected.to_string())))
     }
 
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self(Box::new(Kind::InvalidValue(found.to_string(), expected.to_string())))
+        Self(Box::new(Kind::InvalidValue(
+            found.to_string(),
+            expected.to_string(),
+        )))
     }
 
     fn unknown_variant(name: &str, known: &'static [&'static str]) -> Self {

@@ -11,10 +11,14 @@ type OnToken<'a, 'de> = &'a mut dyn FnMut(Token<'_, 'de>) -> Result<(), Error>;
 type OnValue<'a, 'de> = &'a mut dyn FnMut(Erased<'_, 'de>) -> Result<(), Error>;
 
 /// A value that has not been parsed yet.
-pub(super) struct Erased<'a, 'de>(pub(super) &'a mut dyn FnMut(Hint, OnToken<'_, 'de>) -> Result<(), Error>);
+pub(super) struct Erased<'a, 'de>(
+    pub(super) &'a mut dyn FnMut(Hint, OnToken<'_, 'de>) -> Result<(), Error>,
+);
 
 /// A list or a map. At its end, the callback is not called.
-pub(super) struct Collection<'a, 'de>(pub(super) &'a mut dyn FnMut(Part, OnValue<'_, 'de>) -> Result<(), Error>);
+pub(super) struct Collection<'a, 'de>(
+    pub(super) &'a mut dyn FnMut(Part, OnValue<'_, 'de>) -> Result<(), Error>,
+);
 
 pub(super) enum Part {
     Key,
@@ -54,7 +58,10 @@ pub(super) enum Token<'a, 'de> {
     Map(Collection<'a, 'de>),
 }
 
-pub(super) fn erase<'de, D: Deserializer<'de>>(parser: D, on_value: OnValue<'_, 'de>) -> Result<(), D::Error> {
+pub(super) fn erase<'de, D: Deserializer<'de>>(
+    parser: D,
+    on_value: OnValue<'_, 'de>,
+) -> Result<(), D::Error> {
     let mut parser = Some(parser);
     on_value(Erased(&mut |hint, on_token| {
         let parser = parser.take().ok_or_else(Error::unpaired_call)?;
@@ -128,7 +135,10 @@ impl<'de> Visitor<'de> for TokenVisitor<'_, 'de> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         (self.0)(Token::Seq(Collection(&mut |_, on_value| {
-            items.next_element_seed(ValueSeed(on_value)).map(drop).map_err(Error::custom)
+            items
+                .next_element_seed(ValueSeed(on_value))
+                .map(drop)
+                .map_err(Error::custom)
         })))
         .map_err(Error::convert)
     }

@@ -26,7 +26,11 @@ enum Policy {
 
 #[test]
 fn erased_parser_returns_the_same_values_and_errors_as_the_generic_one() {
-    let deep = format!("containers: []\nother: {}{}\n", "[".repeat(MAX_DEPTH + 1), "]".repeat(MAX_DEPTH + 1));
+    let deep = format!(
+        "containers: []\nother: {}{}\n",
+        "[".repeat(MAX_DEPTH + 1),
+        "]".repeat(MAX_DEPTH + 1)
+    );
     for text in [
         "labels: {version: 1.0, enabled: true, zip: 012}\ncontainers: [{name: 7, port: 80}]\n",
         "containers:\n- name: a\n- name: b\n  port: http\n",
@@ -49,7 +53,12 @@ fn erased_parser_returns_the_same_values_and_errors_as_the_generic_one() {
         &deep,
     ] {
         let seed = PhantomData::<Workload>;
-        let comparable = |result: Result<Workload, Malformed>| result.map_err(|error| (error.line, error.flaw));
-        assert_eq!(comparable(read_erased(text, seed)), comparable(read(text, seed)), "{text}");
+        let comparable =
+            |result: Result<Workload, Malformed>| result.map_err(|error| (error.line, error.flaw));
+        assert_eq!(
+            comparable(read_erased(text, seed)),
+            comparable(read(text, seed)),
+            "{text}"
+        );
     }
 }

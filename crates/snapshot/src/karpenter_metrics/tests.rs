@@ -27,8 +27,14 @@ fn metrics_are_parsed_with_any_line_ending_or_bom() {
         "instanceTypes": {"m5.large": {"cpuCores": 2, "memoryBytes": 8_u64 << 30, "offerings": {"a": {
             "reserved": {"price": null, "available": false}, "spot": {"price": 0.035, "available": true}}}}},
     });
-    for text in [METRICS.to_owned(), format!("\u{feff}{}\r\n", METRICS.replace('\n', "\r\n"))] {
-        assert_eq!(json!(load(&TempDir::new().write("metrics.txt", &text)).unwrap()), expected);
+    for text in [
+        METRICS.to_owned(),
+        format!("\u{feff}{}\r\n", METRICS.replace('\n', "\r\n")),
+    ] {
+        assert_eq!(
+            json!(load(&TempDir::new().write("metrics.txt", &text)).unwrap()),
+            expected
+        );
     }
 }
 
@@ -40,7 +46,9 @@ fn unrelated_text_and_truncated_sample_are_rejected() {
         (&METRICS[..METRICS.len() - 1], "line 15: invalid sample of"),
     ];
     for (text, expected) in table {
-        let error = load(&TempDir::new().write("metrics.txt", text)).unwrap_err().to_string();
+        let error = load(&TempDir::new().write("metrics.txt", text))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -43,7 +43,9 @@ impl UnreadFile {
     /// Recognizes the files whose name tells Kustomize or Helm to render a directory.
     pub(super) fn from_name(path: &Path) -> Option<Self> {
         match path.file_name()?.to_str()? {
-            "kustomization.yaml" | "kustomization.yml" | "Kustomization" => Some(Self::Kustomization),
+            "kustomization.yaml" | "kustomization.yml" | "Kustomization" => {
+                Some(Self::Kustomization)
+            }
             "Chart.yaml" => Some(Self::Chart),
             "helmfile.yaml" | "helmfile.yml" | "fleet.yaml" | "fleet.yml" => Some(Self::Template),
             _ => None,
@@ -52,7 +54,11 @@ impl UnreadFile {
 
     /// Classifies an entry of a directory that is not read.
     pub(super) fn from_skipped(path: &Path) -> Self {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .to_lowercase();
         let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
         let is_documentation = matches!(extension, "md" | "rst" | "adoc") || name == "license";
         if let Some(unread) = Self::from_name(path) {
@@ -63,7 +69,12 @@ impl UnreadFile {
             Self::Template.unless_harmless(path)
         } else if unsupported::entry(path).is_some() {
             Self::MayHaveObjects.unless_harmless(path)
-        } else if is_documentation || matches!(&*name, ".git" | ".gitattributes" | ".gitignore" | ".gitkeep") {
+        } else if is_documentation
+            || matches!(
+                &*name,
+                ".git" | ".gitattributes" | ".gitignore" | ".gitkeep"
+            )
+        {
             Self::Irrelevant
         } else if may_have_objects(path) {
             Self::MayHaveObjects.unless_harmless(path)
@@ -73,7 +84,11 @@ impl UnreadFile {
     }
 
     fn unless_harmless(self, path: &Path) -> Self {
-        if defines_no_workload(path) { Self::NoWorkloads } else { self }
+        if defines_no_workload(path) {
+            Self::NoWorkloads
+        } else {
+            self
+        }
     }
 
     /// Returns the reason if an error means that the file is empty or not rendered, rather than wrong.
@@ -87,16 +102,21 @@ impl UnreadFile {
             _ => {
                 let path = file.path().filter(|path| path.is_file())?;
                 let text = prefix(path)?;
-                let has_expression =
-                    |line: &str| line.starts_with("{{") || line.starts_with("{%") || line.contains(": {{");
-                text.lines().any(has_expression).then(|| Self::Template.unless_harmless(path))
+                let has_expression = |line: &str| {
+                    line.starts_with("{{") || line.starts_with("{%") || line.contains(": {{")
+                };
+                text.lines()
+                    .any(has_expression)
+                    .then(|| Self::Template.unless_harmless(path))
             }
         }
     }
 }
 
 fn may_have_objects(path: &Path) -> bool {
-    let has_object = |path: &Path| path.is_file() && prefix(path).is_none_or(|text| text.lines().any(starts_object));
+    let has_object = |path: &Path| {
+        path.is_file() && prefix(path).is_none_or(|text| text.lines().any(starts_object))
+    };
     match Source::Path(path.to_owned()).files(&mut Ignore::default(), &mut Vec::new()) {
         Ok(files) => files.iter().filter_map(InputFile::path).any(has_object),
         Err(error) => !matches!(error.cause, Cause::NoFile),
@@ -104,11 +124,16 @@ fn may_have_objects(path: &Path) -> bool {
 }
 
 fn starts_object(line: &str) -> bool {
-    line.trim_start_matches([' ', '{', '[', '-', '"']).starts_with("apiVersion")
+    line.trim_start_matches([' ', '{', '[', '-', '"'])
+        .starts_with("apiVersion")
 }
 
 fn prefix(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
-    File::open(path).ok()?.take(SEARCHED_BYTES).read_to_end(&mut bytes).ok()?;
+    File::open(path)
+        .ok()?
+        .take(SEARCHED_BYTES)
+        .read_to_end(&mut bytes)
+        .ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -21,7 +21,10 @@ pub(super) struct Lines<'de> {
 
 impl<'de> Lines<'de> {
     pub(super) fn new(text: &'de str) -> Self {
-        Self { line: None, rest: text }
+        Self {
+            line: None,
+            rest: text,
+        }
     }
 
     /// Advances to the next line that is not blank or a comment.
@@ -54,7 +57,9 @@ impl<'de> Lines<'de> {
     /// left. Returns the last skipped line that has content.
     pub(super) fn skip(&mut self, min_indent: usize, is_list: bool) -> &'de str {
         let mut last = "";
-        while let Some(has_content) = block_line_has_content(self.rest.as_bytes(), min_indent, is_list) {
+        while let Some(has_content) =
+            block_line_has_content(self.rest.as_bytes(), min_indent, is_list)
+        {
             let (line, _) = self.next_raw();
             if has_content {
                 last = line;
@@ -86,14 +91,19 @@ impl<'de> Lines<'de> {
 }
 
 /// Returns whether the first line has content, or `None` if it is outside the block that is indented by `min_indent`.
-pub(crate) fn block_line_has_content(text: &[u8], min_indent: usize, is_list: bool) -> Option<bool> {
+pub(crate) fn block_line_has_content(
+    text: &[u8],
+    min_indent: usize,
+    is_list: bool,
+) -> Option<bool> {
     for (column, byte) in text.iter().enumerate() {
         match byte {
             _ if column == min_indent => return Some(true),
             b' ' => {}
             b'\n' | b'\r' | b'#' => return Some(false),
             b'-' if is_list && column + 1 == min_indent => {
-                return matches!(text.get(min_indent), None | Some(b' ' | b'\n' | b'\r')).then_some(true);
+                return matches!(text.get(min_indent), None | Some(b' ' | b'\n' | b'\r'))
+                    .then_some(true);
             }
             _ => return None,
         }

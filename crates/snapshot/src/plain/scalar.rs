@@ -28,20 +28,28 @@ pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser>
     let (key, after_colon) = match text.as_bytes() {
         [quote @ (b'"' | b'\''), ..] => {
             let (key, after_key) = quoted(text, *quote).ok_or(NeedsFullParser)?;
-            let Some(rest) = after_key.strip_prefix(':') else { return Ok(None) };
+            let Some(rest) = after_key.strip_prefix(':') else {
+                return Ok(None);
+            };
             match key {
                 Cow::Borrowed(key) => (key, rest),
                 Cow::Owned(_) => return Err(NeedsFullParser),
             }
         }
         [b'{' | b'[', ..] => return Ok(None),
-        [b'?' | b'&' | b'*' | b'!' | b'|' | b'>' | b'%' | b'@' | b'`' | b'}' | b']' | b',' | b'#' | b'<', ..] => {
+        [
+            b'?' | b'&' | b'*' | b'!' | b'|' | b'>' | b'%' | b'@' | b'`' | b'}' | b']' | b','
+            | b'#' | b'<',
+            ..,
+        ] => {
             return Err(NeedsFullParser);
         }
         bytes => {
             let mut colon = 0;
             loop {
-                let Some(next) = memchr(b':', bytes.get(colon..).unwrap_or_default()) else { return Ok(None) };
+                let Some(next) = memchr(b':', bytes.get(colon..).unwrap_or_default()) else {
+                    return Ok(None);
+                };
                 colon += next;
                 if matches!(bytes.get(colon + 1), None | Some(b' ')) {
                     break;
@@ -119,12 +127,14 @@ impl<'de> Scalar<'de> {
                 _ => Err(NeedsFullParser),
             },
             [
-                b'?' | b'&' | b'*' | b'!' | b'|' | b'>' | b'%' | b'@' | b'`' | b'{' | b'}' | b'[' | b']' | b',' | b'#'
-                | b':',
+                b'?' | b'&' | b'*' | b'!' | b'|' | b'>' | b'%' | b'@' | b'`' | b'{' | b'}' | b'['
+                | b']' | b',' | b'#' | b':',
                 ..,
             ] => Err(NeedsFullParser),
             _ if is_null(text) => Ok(Self::Null),
-            _ if super::is_item(text) || entry(text)?.is_some() || has_comment(text) => Err(NeedsFullParser),
+            _ if super::is_item(text) || entry(text)?.is_some() || has_comment(text) => {
+                Err(NeedsFullParser)
+            }
             _ => Ok(Self::Plain(text)),
         }
     }
@@ -142,14 +152,24 @@ impl<'de> Scalar<'de> {
 
     /// Parses a decimal integer.
     pub(super) fn integer(&self) -> Result<i64, NeedsFullParser> {
-        let Self::Plain(text) = self else { return Err(NeedsFullParser) };
+        let Self::Plain(text) = self else {
+            return Err(NeedsFullParser);
+        };
         let digits = text.strip_prefix('-').unwrap_or(text);
-        let is_simple = digits.bytes().all(|byte| byte.is_ascii_digit()) && (digits == "0" || !digits.starts_with('0'));
-        if is_simple { text.parse().map_err(|_| NeedsFullParser) } else { Err(NeedsFullParser) }
+        let is_simple = digits.bytes().all(|byte| byte.is_ascii_digit())
+            && (digits == "0" || !digits.starts_with('0'));
+        if is_simple {
+            text.parse().map_err(|_| NeedsFullParser)
+        } else {
+            Err(NeedsFullParser)
+        }
     }
 
     /// Visits the scalar as a string, even if it looks like a number.
-    pub(super) fn visit_text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
+    pub(super) fn visit_text<V: Visitor<'de>>(
+        self,
+        visitor: V,
+    ) -> Result<V::Value, NeedsFullParser> {
         match self {
             Self::Plain(text) | Self::Text(Cow::Borrowed(text)) => visitor.visit_borrowed_str(text),
             Self::Text(Cow::Owned(text)) => visitor.visit_string(text),
@@ -174,7 +194,10 @@ fn is_surely_text(text: &str) -> bool {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let rest = text.get(digits..).unwrap_or_default();
     if digits > 0 {
-        return matches!(rest, "m" | "k" | "M" | "G" | "T" | "P" | "Ki" | "Mi" | "Gi" | "Ti" | "Pi" | "%");
+        return matches!(
+            rest,
+            "m" | "k" | "M" | "G" | "T" | "P" | "Ki" | "Mi" | "Gi" | "Ti" | "Pi" | "%"
+        );
     }
     rest.len() > 5 && rest.bytes().all(|byte| byte.is_ascii_alphabetic())
 }

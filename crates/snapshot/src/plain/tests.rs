@@ -79,7 +79,11 @@ fn unsupported_syntax_needs_full_parser() {
         "ignored: [a,\n  b]\n",
     ];
     for text in table {
-        assert_eq!(parse_fast(text).filter(|thing| thing.text.is_some()), None, "{text}");
+        assert_eq!(
+            parse_fast(text).filter(|thing| thing.text.is_some()),
+            None,
+            "{text}"
+        );
     }
 }
 

@@ -2,7 +2,10 @@ use super::*;
 
 #[test]
 fn each_group_gets_its_highest_priority() {
-    let groups = ["eks-spot-1", "eks-main-1"].map(|name| AutoscalerGroup { name: name.into(), ..Default::default() });
+    let groups = ["eks-spot-1", "eks-main-1"].map(|name| AutoscalerGroup {
+        name: name.into(),
+        ..Default::default()
+    });
     let status = AutoscalerGroup::to_status(&groups);
     let cases = [
         ("9:\n  - .*\n50:\n  - .*spot.*\n", Some(vec![9, 50])),
@@ -11,6 +14,10 @@ fn each_group_gets_its_highest_priority() {
         ("high:\n- .*", None),
     ];
     for (text, expected) in cases {
-        assert_eq!(by_group(text, &status).map(|found| found.into_values().collect()), expected, "{text}");
+        assert_eq!(
+            by_group(text, &status).map(|found| found.into_values().collect()),
+            expected,
+            "{text}"
+        );
     }
 }

@@ -20,7 +20,10 @@ impl Ignore {
             Pattern::new(glob.trim_start_matches("./").trim_end_matches('/'))
                 .map_err(|error| format!("{glob:?}: {}", error.msg))
         };
-        Ok(Self { patterns: globs.iter().map(compile).collect::<Result<_, _>>()?, excluded: BTreeSet::new() })
+        Ok(Self {
+            patterns: globs.iter().map(compile).collect::<Result<_, _>>()?,
+            excluded: BTreeSet::new(),
+        })
     }
 
     /// Returns the number of files and directories that were excluded.
@@ -30,9 +33,20 @@ impl Ignore {
 
     /// Returns whether a pattern matches the last components of the path, and counts it if so.
     pub(super) fn excludes(&mut self, path: &Path) -> bool {
-        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-        let endings = || path.ancestors().skip(1).filter_map(|start| path.strip_prefix(start).ok()).chain([path]);
-        let is_match = self.patterns.iter().any(|pattern| endings().any(|end| pattern.matches_path_with(end, options)));
+        let options = MatchOptions {
+            require_literal_separator: true,
+            ..MatchOptions::new()
+        };
+        let endings = || {
+            path.ancestors()
+                .skip(1)
+                .filter_map(|start| path.strip_prefix(start).ok())
+                .chain([path])
+        };
+        let is_match = self
+            .patterns
+            .iter()
+            .any(|pattern| endings().any(|end| pattern.matches_path_with(end, options)));
         self.excluded.extend(is_match.then(|| path.to_owned()));
         is_match
     }

@@ -8,8 +8,10 @@ use crate::stream::GZIP;
 use crate::warnings::{Finding, Findings};
 
 /// Extensions of exports and archives. They can be followed by others, as in `pods.yaml.txt`.
-const EXTENSIONS: [&str; 14] =
-    ["yaml", "yml", "kyaml", "json", "jsonl", "ndjson", "tar", "tgz", "zip", "7z", "gz", "xz", "zst", "bz2"];
+const EXTENSIONS: [&str; 14] = [
+    "yaml", "yml", "kyaml", "json", "jsonl", "ndjson", "tar", "tgz", "zip", "7z", "gz", "xz",
+    "zst", "bz2",
+];
 
 /// Number of leading bytes that are searched for the first key of an object.
 const PREFIX_BYTES: u64 = 512;
@@ -22,7 +24,11 @@ pub(crate) fn is_relevant(path: &str) -> bool {
 /// Returns the finding for a skipped entry of a directory.
 pub(crate) fn entry(path: &Path) -> Option<Finding> {
     let name = path.file_name()?.to_string_lossy();
-    if path.is_file() { file(&name, || File::open(path).ok()) } else { link(&name) }
+    if path.is_file() {
+        file(&name, || File::open(path).ok())
+    } else {
+        link(&name)
+    }
 }
 
 /// Adds the findings for the skipped entries of a directory.
@@ -41,7 +47,10 @@ pub(crate) fn link(path: &str) -> Option<Finding> {
 
 /// Returns a finding if the name or the first bytes of a file look like an export.
 pub(crate) fn file<R: Read>(path: &str, open: impl FnOnce() -> Option<R>) -> Option<Finding> {
-    let has_extension = reportable_name(path)?.split('.').skip(1).any(|extension| EXTENSIONS.contains(&extension));
+    let has_extension = reportable_name(path)?
+        .split('.')
+        .skip(1)
+        .any(|extension| EXTENSIONS.contains(&extension));
     (has_extension || open().is_some_and(starts_with_object)).then_some(Finding::SkippedFile)
 }
 
@@ -68,6 +77,13 @@ fn starts_with_object(input: impl Read) -> bool {
             || line.starts_with(b"Warning:")
             || memchr::memmem::find(line, b"kubectl").is_some()
     };
-    let is_key = |line: &[u8]| ["apiVersion:", "kind:", "items:"].iter().any(|key| line.starts_with(key.as_bytes()));
-    prefix.split(|byte| *byte == b'\n').find(|line| is_key(line) || !is_preamble(line)).is_some_and(is_key)
+    let is_key = |line: &[u8]| {
+        ["apiVersion:", "kind:", "items:"]
+            .iter()
+            .any(|key| line.starts_with(key.as_bytes()))
+    };
+    prefix
+        .split(|byte| *byte == b'\n')
+        .find(|line| is_key(line) || !is_preamble(line))
+        .is_some_and(is_key)
 }

@@ -20,7 +20,9 @@ impl Compressed {
             return None;
         }
         let mut bytes = Vec::new();
-        DeflateEncoder::new(text.as_bytes(), Compression::fast()).read_to_end(&mut bytes).ok()?;
+        DeflateEncoder::new(text.as_bytes(), Compression::fast())
+            .read_to_end(&mut bytes)
+            .ok()?;
         // Copy the bytes, because shrinking the allocation may not free its spare capacity.
         Some(Self(Box::from(bytes.as_slice())))
     }

@@ -32,7 +32,12 @@ fn cluster() -> Vec<Value> {
     ]
 }
 
-const NAMES: [&str; 4] = ["Node node-a", "Pod shop/web-1", "PodDisruptionBudget shop/web", "StorageClass gp3"];
+const NAMES: [&str; 4] = [
+    "Node node-a",
+    "Pod shop/web-1",
+    "PodDisruptionBudget shop/web",
+    "StorageClass gp3",
+];
 
 fn list(items: &[Value]) -> Value {
     json!({"apiVersion": "v1", "items": items, "kind": "List", "metadata": {"resourceVersion": ""}})
@@ -44,7 +49,10 @@ fn yaml(value: &Value) -> String {
 
 fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2], with_bom: bool) -> Vec<u8> {
     let bom = Some(0xfeff).filter(|_| with_bom);
-    bom.into_iter().chain(text.encode_utf16()).flat_map(to_bytes).collect()
+    bom.into_iter()
+        .chain(text.encode_utf16())
+        .flat_map(to_bytes)
+        .collect()
 }
 
 pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -58,13 +66,23 @@ fn kyaml(value: &Value) -> String {
     match value {
         Value::Object(map) => {
             let entries = map.iter().fold(String::new(), |mut text, (key, value)| {
-                let key = if key.contains(['.', '/']) || key == "on" { format!("{key:?}") } else { key.clone() };
+                let key = if key.contains(['.', '/']) || key == "on" {
+                    format!("{key:?}")
+                } else {
+                    key.clone()
+                };
                 writeln!(text, "{key}: {},", kyaml(value)).unwrap();
                 text
             });
             format!("{{\n{entries}}}")
         }
-        Value::Array(items) => format!("[{}]", items.iter().map(|item| kyaml(item) + ", ").collect::<String>()),
+        Value::Array(items) => format!(
+            "[{}]",
+            items
+                .iter()
+                .map(|item| kyaml(item) + ", ")
+                .collect::<String>()
+        ),
         other => other.to_string(),
     }
 }
@@ -74,9 +92,16 @@ fn every_format_gives_the_same_cluster() {
     let items = cluster();
     let full_list = list(&items);
     let yaml_list = yaml(&full_list);
-    let documents = items.iter().fold(String::new(), |text, item| text + "---\n" + &yaml(item));
-    let lines = items.iter().fold(String::new(), |text, item| text + &item.to_string() + "\n");
-    let pretty: String = items.iter().map(|item| serde_json::to_string_pretty(item).unwrap()).collect();
+    let documents = items
+        .iter()
+        .fold(String::new(), |text, item| text + "---\n" + &yaml(item));
+    let lines = items
+        .iter()
+        .fold(String::new(), |text, item| text + &item.to_string() + "\n");
+    let pretty: String = items
+        .iter()
+        .map(|item| serde_json::to_string_pretty(item).unwrap())
+        .collect();
     let kind_first = json!({"kind": "List", "apiVersion": "v1", "items": items});
     let logs = "==== START logs for container web of pod shop/web-1 ====\n{\"a\": [\nkind: Pod\nno end==== END logs for \
                 container web of pod shop/web-1 ====\n";
@@ -84,53 +109,137 @@ fn every_format_gives_the_same_cluster() {
     let forms: Vec<(&str, Vec<u8>)> = vec![
         ("a list in YAML", yaml_list.clone().into_bytes()),
         ("a list in JSON", full_list.to_string().into_bytes()),
-        ("a list in indented JSON", serde_json::to_vec_pretty(&full_list).unwrap()),
-        ("a list whose kind comes first", kind_first.to_string().into_bytes()),
-        ("flow-style YAML (kyaml)", format!("---\n{}\n", kyaml(&full_list)).into_bytes()),
-        ("a top-level JSON array", json!(items).to_string().into_bytes()),
-        ("a top-level YAML sequence", yaml(&json!(items)).into_bytes()),
+        (
+            "a list in indented JSON",
+            serde_json::to_vec_pretty(&full_list).unwrap(),
+        ),
+        (
+            "a list whose kind comes first",
+            kind_first.to_string().into_bytes(),
+        ),
+        (
+            "flow-style YAML (kyaml)",
+            format!("---\n{}\n", kyaml(&full_list)).into_bytes(),
+        ),
+        (
+            "a top-level JSON array",
+            json!(items).to_string().into_bytes(),
+        ),
+        (
+            "a top-level YAML sequence",
+            yaml(&json!(items)).into_bytes(),
+        ),
         ("documents", documents.clone().into_bytes()),
-        ("documents with comments", documents.replace("---\n", "# Source: a.yaml\n---  # next\n").into_bytes()),
+        (
+            "documents with comments",
+            documents
+                .replace("---\n", "# Source: a.yaml\n---  # next\n")
+                .into_bytes(),
+        ),
         ("lines of JSON", lines.into_bytes()),
         ("concatenated JSON objects", pretty.into_bytes()),
-        ("mixed YAML and JSON documents", format!("{documents}---\n{}\n", items[0]).into_bytes()),
-        ("lists in a list", list(&[list(&items[..2]), list(&items[2..])]).to_string().into_bytes()),
-        ("YAML lists in a list", yaml(&list(&[list(&items[..2]), list(&items[2..])])).into_bytes()),
-        ("JSON with logs in between", format!("{}\n{logs}{}", items[0], list(&items[1..])).into_bytes()),
-        ("YAML with logs in between", format!("{documents}{logs}---\n{yaml_list}").into_bytes()),
-        ("CRLF line endings", yaml_list.replace('\n', "\r\n").into_bytes()),
-        ("CR line endings", yaml_list.replace('\n', "\r").into_bytes()),
-        ("flow-style items in YAML", format!("apiVersion: v1\nitems: {}\nkind: List\n", json!(items)).into_bytes()),
-        ("keys in quotes", yaml_list.replace("\nitems:", "\n\"items\":").into_bytes()),
-        ("trailing spaces", yaml_list.replace('\n', "  \n").replace("|  \n", "|\n").into_bytes()),
-        ("every line indented", format!("  {}", indented.trim_end()).into_bytes()),
-        ("empty lines", format!("\n\n{}\n\n", yaml_list.replace("\n- ", "\n\n- ")).into_bytes()),
-        ("a byte order mark", format!("\u{feff}{yaml_list}").into_bytes()),
+        (
+            "mixed YAML and JSON documents",
+            format!("{documents}---\n{}\n", items[0]).into_bytes(),
+        ),
+        (
+            "lists in a list",
+            list(&[list(&items[..2]), list(&items[2..])])
+                .to_string()
+                .into_bytes(),
+        ),
+        (
+            "YAML lists in a list",
+            yaml(&list(&[list(&items[..2]), list(&items[2..])])).into_bytes(),
+        ),
+        (
+            "JSON with logs in between",
+            format!("{}\n{logs}{}", items[0], list(&items[1..])).into_bytes(),
+        ),
+        (
+            "YAML with logs in between",
+            format!("{documents}{logs}---\n{yaml_list}").into_bytes(),
+        ),
+        (
+            "CRLF line endings",
+            yaml_list.replace('\n', "\r\n").into_bytes(),
+        ),
+        (
+            "CR line endings",
+            yaml_list.replace('\n', "\r").into_bytes(),
+        ),
+        (
+            "flow-style items in YAML",
+            format!("apiVersion: v1\nitems: {}\nkind: List\n", json!(items)).into_bytes(),
+        ),
+        (
+            "keys in quotes",
+            yaml_list.replace("\nitems:", "\n\"items\":").into_bytes(),
+        ),
+        (
+            "trailing spaces",
+            yaml_list
+                .replace('\n', "  \n")
+                .replace("|  \n", "|\n")
+                .into_bytes(),
+        ),
+        (
+            "every line indented",
+            format!("  {}", indented.trim_end()).into_bytes(),
+        ),
+        (
+            "empty lines",
+            format!("\n\n{}\n\n", yaml_list.replace("\n- ", "\n\n- ")).into_bytes(),
+        ),
+        (
+            "a byte order mark",
+            format!("\u{feff}{yaml_list}").into_bytes(),
+        ),
         ("UTF-16LE", utf16(&yaml_list, u16::to_le_bytes, true)),
-        ("UTF-16BE", utf16(&full_list.to_string(), u16::to_be_bytes, true)),
-        ("UTF-16LE without a byte order mark", utf16(&full_list.to_string(), u16::to_le_bytes, false)),
+        (
+            "UTF-16BE",
+            utf16(&full_list.to_string(), u16::to_be_bytes, true),
+        ),
+        (
+            "UTF-16LE without a byte order mark",
+            utf16(&full_list.to_string(), u16::to_le_bytes, false),
+        ),
         ("gzip", gzip(yaml_list.as_bytes())),
-        ("multi-member gzip", [gzip(&yaml_list.as_bytes()[..99]), gzip(&yaml_list.as_bytes()[99..])].concat()),
-        ("gzip of UTF-16", gzip(&utf16(&yaml_list, u16::to_le_bytes, true))),
+        (
+            "multi-member gzip",
+            [
+                gzip(&yaml_list.as_bytes()[..99]),
+                gzip(&yaml_list.as_bytes()[99..]),
+            ]
+            .concat(),
+        ),
+        (
+            "gzip of UTF-16",
+            gzip(&utf16(&yaml_list, u16::to_le_bytes, true)),
+        ),
     ];
     let (expected, _) = read_bytes("list", yaml_list.as_bytes()).unwrap();
     assert_eq!(names(&expected), NAMES);
     for (form, bytes) in forms {
-        let (objects, info) = read_bytes("any name", &bytes).unwrap_or_else(|error| panic!("{form}: {error}"));
+        let (objects, info) =
+            read_bytes("any name", &bytes).unwrap_or_else(|error| panic!("{form}: {error}"));
         assert_eq!(objects, expected, "{form}");
-        assert_eq!((info.input_warnings(), info.conflict), (vec![], None), "{form}");
+        assert_eq!(
+            (info.input_warnings(), info.conflict),
+            (vec![], None),
+            "{form}"
+        );
     }
 }
 
 #[test]
 fn typed_list_sets_kind_of_its_items() {
     let nodes = json!([{"metadata": {"name": "node-a"}}, {"metadata": {"name": "node-b"}}]);
-    let kind_first = json!({"kind": "NodeList", "apiVersion": "v1", "metadata": {}, "items": nodes}).to_string();
+    let kind_first =
+        json!({"kind": "NodeList", "apiVersion": "v1", "metadata": {}, "items": nodes}).to_string();
     let kind_last = format!(r#"{{"apiVersion": "v1", "items": {nodes}, "kind": "NodeList"}}"#);
-    let block =
-        "apiVersion: v1\nitems:\n- metadata:\n    name: node-a\n- metadata:\n    name: node-b\nkind: NodeList\n";
-    let indented_items =
-        "apiVersion: v1\nkind: NodeList\nitems:\n  - metadata: {name: node-a}\n  - metadata: {name: node-b}\n";
+    let block = "apiVersion: v1\nitems:\n- metadata:\n    name: node-a\n- metadata:\n    name: node-b\nkind: NodeList\n";
+    let indented_items = "apiVersion: v1\nkind: NodeList\nitems:\n  - metadata: {name: node-a}\n  - metadata: {name: node-b}\n";
     for text in [&kind_first, &kind_last, block, indented_items] {
         let (objects, _) = read_bytes("nodes.json", text.as_bytes()).unwrap();
         assert_eq!(names(&objects), ["Node node-a", "Node node-b"], "{text}");
@@ -147,20 +256,36 @@ fn empty_list_records_its_kind() {
         "apiVersion: v1\nitems:\nkind: PodList\n",
     ] {
         let (objects, info) = read_bytes("pods.json", text.as_bytes()).unwrap();
-        assert_eq!((objects.len(), info.kinds.into_iter().collect::<Vec<_>>()), (0, vec![Kind::Pod]), "{text}");
+        assert_eq!(
+            (objects.len(), info.kinds.into_iter().collect::<Vec<_>>()),
+            (0, vec![Kind::Pod]),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn concatenated_documents_without_separator_are_read() {
     let node = |name: &str| format!("apiVersion: v1\nkind: Node\nmetadata:\n  name: {name}\n");
-    let list =
-        |name: &str| format!("apiVersion: v1\nitems:\n- {}\nkind: List\n", node(name).trim().replace('\n', "\n  "));
+    let list = |name: &str| {
+        format!(
+            "apiVersion: v1\nitems:\n- {}\nkind: List\n",
+            node(name).trim().replace('\n', "\n  ")
+        )
+    };
     let empty = "apiVersion: v1\nitems: []\nkind: List\n".to_owned();
     let text = [list("a"), list("b"), empty, node("c"), node("d"), list("e")].concat();
-    assert_eq!(names(&read_bytes("x", text.as_bytes()).unwrap().0), ["Node a", "Node b", "Node c", "Node d", "Node e"]);
+    assert_eq!(
+        names(&read_bytes("x", text.as_bytes()).unwrap().0),
+        ["Node a", "Node b", "Node c", "Node d", "Node e"]
+    );
     let (_, info) = read_bytes("x", (list("a") + "items:\n- {}\n").as_bytes()).unwrap();
-    assert!(info.input_warnings()[0].message.contains("line 8: found a second `items` key"), "{info:?}");
+    assert!(
+        info.input_warnings()[0]
+            .message
+            .contains("line 8: found a second `items` key"),
+        "{info:?}"
+    );
 }
 
 #[test]
@@ -168,17 +293,24 @@ fn list_with_null_items_can_precede_other_lists() {
     let text = r#"{"kind": "PodList", "apiVersion": "v1", "items": null}
 {"kind": "NodeList", "apiVersion": "v1", "items": [{"metadata": {"name": "a"}}]}"#;
     let (objects, info) = read_bytes("x", text.as_bytes()).unwrap();
-    assert_eq!((names(&objects), info.has_read(Kind::Pod)), (vec!["Node a".to_owned()], true));
+    assert_eq!(
+        (names(&objects), info.has_read(Kind::Pod)),
+        (vec!["Node a".to_owned()], true)
+    );
 }
 
 #[test]
 fn byte_order_marks_between_documents_are_ignored() {
     let joined = |format: fn(&Value) -> String| {
-        cluster().iter().fold(String::new(), |text, item| text + "\u{feff}" + &format(item))
+        cluster().iter().fold(String::new(), |text, item| {
+            text + "\u{feff}" + &format(item)
+        })
     };
     let json = joined(Value::to_string);
-    let mut table =
-        vec![joined(|item| format!("---\n{}", yaml(item))).into_bytes(), utf16(&json, u16::to_le_bytes, false)];
+    let mut table = vec![
+        joined(|item| format!("---\n{}", yaml(item))).into_bytes(),
+        utf16(&json, u16::to_le_bytes, false),
+    ];
     // The first mark spans two reads.
     table.extend((0..4).map(|offset| (" ".repeat((256 << 10) - offset) + &json).into_bytes()));
     for bytes in table {
@@ -194,16 +326,28 @@ fn environment_value_of_any_type_is_readable() {
         let pod = format!(
             "apiVersion: v1\nkind: Pod\nmetadata: {{name: a, namespace: b}}\nspec:\n  containers:\n  - name: a\n    env:\n    - value: {value}\n"
         );
-        assert_eq!(names(&read_bytes("pod.yaml", pod.as_bytes()).unwrap().0), ["Pod b/a"], "{value}");
+        assert_eq!(
+            names(&read_bytes("pod.yaml", pod.as_bytes()).unwrap().0),
+            ["Pod b/a"],
+            "{value}"
+        );
     }
 }
 
 #[test]
 fn empty_list_is_read_as_an_empty_struct() {
-    for field in ["  affinity: []", "  securityContext: []", "    resources: []"] {
+    for field in [
+        "  affinity: []",
+        "  securityContext: []",
+        "    resources: []",
+    ] {
         let pod = format!(
             "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\n  namespace: b\nspec:\n  containers:\n  - name: a\n{field}\n"
         );
-        assert_eq!(names(&read_bytes("pod.yaml", pod.as_bytes()).unwrap().0), ["Pod b/a"], "{field}");
+        assert_eq!(
+            names(&read_bytes("pod.yaml", pod.as_bytes()).unwrap().0),
+            ["Pod b/a"],
+            "{field}"
+        );
     }
 }

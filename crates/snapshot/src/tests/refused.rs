@@ -8,10 +8,13 @@ use flate2::write::GzEncoder;
 use super::*;
 
 /// A list of one node, without the list's trailing `kind`.
-const LIST: &str = "apiVersion: v1\nitems:\n- apiVersion: v1\n  kind: Node\n  metadata:\n    name: a\n";
+const LIST: &str =
+    "apiVersion: v1\nitems:\n- apiVersion: v1\n  kind: Node\n  metadata:\n    name: a\n";
 
 fn read_error(bytes: &[u8]) -> String {
-    read_bytes("f", bytes).map(|(objects, _)| names(&objects)).unwrap_err()
+    read_bytes("f", bytes)
+        .map(|(objects, _)| names(&objects))
+        .unwrap_err()
 }
 
 fn stray_line_error(line: u64) -> String {
@@ -116,43 +119,73 @@ fn invalid_input_is_rejected_with_line_and_fix() {
         ),
     ];
     for (text, expected) in &table {
-        assert_eq!(read_error(text.as_bytes()), format!("cannot read f{expected}"), "{text}");
+        assert_eq!(
+            read_error(text.as_bytes()),
+            format!("cannot read f{expected}"),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn corrupt_gzip_is_rejected() {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(format!("{LIST}kind: List\n").as_bytes()).unwrap();
+    encoder
+        .write_all(format!("{LIST}kind: List\n").as_bytes())
+        .unwrap();
     let compressed = encoder.finish().unwrap();
     for bytes in [&compressed[..20], &[0x1f, 0x8b, 8, 0][..]] {
         let error = read_error(bytes);
-        assert!(error.contains("compressed data is corrupt or truncated"), "{error}");
+        assert!(
+            error.contains("compressed data is corrupt or truncated"),
+            "{error}"
+        );
     }
     let mut corrupted = compressed.clone();
     corrupted[15] ^= 0x55;
     let error = read_error(&corrupted);
-    assert!(error.contains("compressed data is corrupt or truncated"), "{error}");
+    assert!(
+        error.contains("compressed data is corrupt or truncated"),
+        "{error}"
+    );
 }
 
 #[test]
 fn gzip_nesting_and_alias_bombs_are_rejected() {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    let secret = format!("- apiVersion: v1\n  kind: Secret\n  data: {}\n", "a".repeat(1 << 20));
-    encoder.write_all(b"apiVersion: v1\nkind: List\nitems:\n").unwrap();
+    let secret = format!(
+        "- apiVersion: v1\n  kind: Secret\n  data: {}\n",
+        "a".repeat(1 << 20)
+    );
+    encoder
+        .write_all(b"apiVersion: v1\nkind: List\nitems:\n")
+        .unwrap();
     (0..20).for_each(|_| encoder.write_all(secret.as_bytes()).unwrap());
     let bomb = read_error(&encoder.finish().unwrap());
-    assert!(bomb.contains("compression ratio exceeds the limit of 200:1"), "{bomb}");
+    assert!(
+        bomb.contains("compression ratio exceeds the limit of 200:1"),
+        "{bomb}"
+    );
 
-    let deep = |open: &str, close: &str| format!("{}{}", open.repeat(100_000), close.repeat(100_000));
-    let aliases = (1..12).fold("a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned(), |text, level| {
-        let before = format!("*a{}, ", level - 1).repeat(9);
-        format!("{text}a{level}: &a{level} [{before}]\n")
-    });
+    let deep =
+        |open: &str, close: &str| format!("{}{}", open.repeat(100_000), close.repeat(100_000));
+    let aliases = (1..12).fold(
+        "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned(),
+        |text, level| {
+            let before = format!("*a{}, ", level - 1).repeat(9);
+            format!("{text}a{level}: &a{level} [{before}]\n")
+        },
+    );
     let table = [
         (deep("[", "]"), "line 1: recursion limit exceeded"),
-        (deep("{\"a\":", "}"), "line 1: values are nested more than 64 levels deep"),
-        (format!("kind: Node\nmetadata:\n  name: a\n  x: {}", deep("[", "]")), "line 4: recursion limit exceeded"),
+        (
+            deep("{\"a\":", "}"),
+            "line 1: values are nested more than 64 levels deep",
+        ),
+        (
+            format!("kind: Node\nmetadata:\n  name: a\n  x: {}", deep("[", "]")),
+            "line 4: recursion limit exceeded",
+        ),
         (
             format!("apiVersion: v1\nkind: Node\n{aliases}metadata: {{name: *a11}}\n"),
             "line 9: YAML alias expansion exceeds the size limit",
@@ -160,22 +193,36 @@ fn gzip_nesting_and_alias_bombs_are_rejected() {
     ];
     for (text, expected) in table {
         let error = read_error(text.as_bytes());
-        assert_eq!(error, format!("cannot read f, {expected}; fix the input, or export it again"));
+        assert_eq!(
+            error,
+            format!("cannot read f, {expected}; fix the input, or export it again")
+        );
     }
 }
 
 #[test]
 fn repeated_stdin_is_rejected() {
-    let error = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
-    assert!(error.contains("standard input") && error.contains("specify `-` only once"), "{error}");
+    let error = Cluster::read(&[Source::Stdin, Source::Stdin])
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("standard input") && error.contains("specify `-` only once"),
+        "{error}"
+    );
 }
 
 #[test]
 fn double_compression_and_color_codes_are_named() {
     let table = [
         (forms::gzip(&forms::gzip(LIST.as_bytes())), "gzip twice"),
-        (b"\x1b[1;39m{\n  \x1b[0m\x1b[34;1m\"apiVersion\"\x1b[0m: 1}".to_vec(), "color codes"),
-        (b"{\n  \"\x1b[96mapiVersion\x1b[0m\": 1}".to_vec(), "color codes"),
+        (
+            b"\x1b[1;39m{\n  \x1b[0m\x1b[34;1m\"apiVersion\"\x1b[0m: 1}".to_vec(),
+            "color codes",
+        ),
+        (
+            b"{\n  \"\x1b[96mapiVersion\x1b[0m\": 1}".to_vec(),
+            "color codes",
+        ),
         (b"\x1b[36mapiVersion\x1b[0m: v1\n".to_vec(), "color codes"),
     ];
     for (bytes, expected) in table {
@@ -200,9 +247,15 @@ fn lists_can_be_nested_four_deep() {
 
 #[test]
 fn large_document_is_rejected_only_if_it_has_aliases() {
-    let padding = format!("- apiVersion: v1\n  kind: Secret\n  data: {}\n", "a".repeat(1 << 20)).repeat(33);
+    let padding = format!(
+        "- apiVersion: v1\n  kind: Secret\n  data: {}\n",
+        "a".repeat(1 << 20)
+    )
+    .repeat(33);
     let document = |labels: &str| {
-        let node = format!("- apiVersion: v1\n  kind: Node\n  metadata:\n    name: b\n    labels: {labels}\n");
+        let node = format!(
+            "- apiVersion: v1\n  kind: Node\n  metadata:\n    name: b\n    labels: {labels}\n"
+        );
         format!("{LIST}    labels: &shared {{a: b}}\n{padding}{node}kind: List\n")
     };
     assert!(read_error(document("*shared").as_bytes()).contains("limit of 32 MiB"));

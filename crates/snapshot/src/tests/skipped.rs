@@ -24,7 +24,10 @@ fn yaml(value: &Value) -> String {
 }
 
 pub(super) fn reasons(info: &InputInfo) -> Vec<WarningReason> {
-    info.input_warnings().iter().map(|warning| warning.reason).collect()
+    info.input_warnings()
+        .iter()
+        .map(|warning| warning.reason)
+        .collect()
 }
 
 #[test]
@@ -34,31 +37,90 @@ fn damaged_input_gives_intact_objects_and_one_warning() {
     let with_bad = list(&[a.clone(), bad_pod("x"), b.clone()]);
     let log = "==== START logs for container c of pod shop/x ====\n{\"level\": ";
     let closing = "Cluster info dumped to standard output";
-    let item = |name: &str| format!("- apiVersion: v1\n  kind: Node\n  metadata:\n    name: {name}\n");
-    let yaml_list = |middle: &str| format!("apiVersion: v1\nitems:\n{}{middle}{}kind: List\n", item("a"), item("b"));
+    let item =
+        |name: &str| format!("- apiVersion: v1\n  kind: Node\n  metadata:\n    name: {name}\n");
+    let yaml_list = |middle: &str| {
+        format!(
+            "apiVersion: v1\nitems:\n{}{middle}{}kind: List\n",
+            item("a"),
+            item("b")
+        )
+    };
     let table = [
-        (format!("{both:#}\n{log}"), PartialInput, "1 file is truncated"),
+        (
+            format!("{both:#}\n{log}"),
+            PartialInput,
+            "1 file is truncated",
+        ),
         (yaml(&both) + log, PartialInput, "1 file is truncated"),
-        (format!("{both:#}\n{closing}"), PartialInput, "cluster-info dump"),
-        (format!("{}{closing}\n", yaml(&both)), PartialInput, "cluster-info dump"),
-        (format!("{}---\n{}", yaml(&a), yaml(&b).trim_end()), PartialInput, "does not end with a newline"),
-        (with_bad.to_string(), UnreadableObject, "line 1): invalid value, expected"),
+        (
+            format!("{both:#}\n{closing}"),
+            PartialInput,
+            "cluster-info dump",
+        ),
+        (
+            format!("{}{closing}\n", yaml(&both)),
+            PartialInput,
+            "cluster-info dump",
+        ),
+        (
+            format!("{}---\n{}", yaml(&a), yaml(&b).trim_end()),
+            PartialInput,
+            "does not end with a newline",
+        ),
+        (
+            with_bad.to_string(),
+            UnreadableObject,
+            "line 1): invalid value, expected",
+        ),
         (format!("{with_bad:#}"), UnreadableObject, "Pod shop/x ("),
         (yaml(&with_bad), UnreadableObject, "Pod shop/x ("),
-        (format!("{a}\n{}\n{b}\n", bad_pod("x")), UnreadableObject, "Pod shop/x ("),
-        (format!("{a}\n{{\"kind\" 1}}\n{b}\n"), UnreadableObject, "f, line 2: invalid JSON"),
-        (format!("{}---\nmetadata: \"\n---\n{}", yaml(&a), yaml(&b)), UnreadableObject, "all or part of 1 file"),
-        (yaml_list(&(item("x") + "  status: \"\n")), UnreadableObject, "f, line 11): unclosed quote"),
-        (yaml_list("- metadata:\n    name: x\n"), UnreadableObject, "f, line 7): item has no `kind`"),
-        (format!("$ kubectl get nodes -o yaml\n{}", yaml(&both)), UnreadableObject, "f, line 1: this line is not"),
-        (yaml(&both) + "Error from server (Forbidden): pods is forbidden\n", UnreadableObject, "pods is forbidden"),
+        (
+            format!("{a}\n{}\n{b}\n", bad_pod("x")),
+            UnreadableObject,
+            "Pod shop/x (",
+        ),
+        (
+            format!("{a}\n{{\"kind\" 1}}\n{b}\n"),
+            UnreadableObject,
+            "f, line 2: invalid JSON",
+        ),
+        (
+            format!("{}---\nmetadata: \"\n---\n{}", yaml(&a), yaml(&b)),
+            UnreadableObject,
+            "all or part of 1 file",
+        ),
+        (
+            yaml_list(&(item("x") + "  status: \"\n")),
+            UnreadableObject,
+            "f, line 11): unclosed quote",
+        ),
+        (
+            yaml_list("- metadata:\n    name: x\n"),
+            UnreadableObject,
+            "f, line 7): item has no `kind`",
+        ),
+        (
+            format!("$ kubectl get nodes -o yaml\n{}", yaml(&both)),
+            UnreadableObject,
+            "f, line 1: this line is not",
+        ),
+        (
+            yaml(&both) + "Error from server (Forbidden): pods is forbidden\n",
+            UnreadableObject,
+            "pods is forbidden",
+        ),
     ];
     for (text, reason, expected) in table {
-        let (objects, info) = read_bytes("f", text.as_bytes()).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        let (objects, info) =
+            read_bytes("f", text.as_bytes()).unwrap_or_else(|error| panic!("{error}\n{text}"));
         assert_eq!(names(&objects), ["Node a", "Node b"], "{text}");
         let warnings = info.input_warnings();
         assert_eq!(reasons(&info), [reason], "{text}\n{warnings:?}");
-        assert!(warnings[0].message.contains(expected), "{text}\n{warnings:?}");
+        assert!(
+            warnings[0].message.contains(expected),
+            "{text}\n{warnings:?}"
+        );
     }
 }
 
@@ -70,10 +132,16 @@ fn list_cut_at_any_byte_gives_only_whole_objects_and_a_warning() {
         let expected = super::written::objects(Cluster::from_reader("f", text.as_bytes()).unwrap());
         let mut most = 0;
         for end in 0..text.rfind("kind").unwrap() {
-            let Ok(cluster) = Cluster::from_reader("f", &text.as_bytes()[..end]) else { continue };
+            let Ok(cluster) = Cluster::from_reader("f", &text.as_bytes()[..end]) else {
+                continue;
+            };
             let warnings = reasons(&cluster.info);
             let objects = super::written::objects(cluster);
-            assert!(expected.starts_with(&objects) && !objects.is_empty(), "{}", &text[..end]);
+            assert!(
+                expected.starts_with(&objects) && !objects.is_empty(),
+                "{}",
+                &text[..end]
+            );
             assert_eq!(warnings, [PartialInput], "{}", &text[..end]);
             most = most.max(objects.len());
         }
@@ -83,11 +151,20 @@ fn list_cut_at_any_byte_gives_only_whole_objects_and_a_warning() {
 
 #[test]
 fn many_unreadable_objects_give_one_short_warning() {
-    let items: Vec<Value> = (0..10_000).map(|index| bad_pod(&format!("p{index}"))).chain([node("a")]).collect();
+    let items: Vec<Value> = (0..10_000)
+        .map(|index| bad_pod(&format!("p{index}")))
+        .chain([node("a")])
+        .collect();
     let cluster = Cluster::from_reader("f", list(&items).to_string().as_bytes()).unwrap();
     let [warning] = cluster.info.input_warnings().try_into().unwrap();
-    assert!(warning.message.contains("skipped 10000 objects") && warning.message.len() < 600, "{warning:?}");
-    assert_eq!((warning.objects.len(), &*warning.objects[0]), (20, "Pod shop/p0"));
+    assert!(
+        warning.message.contains("skipped 10000 objects") && warning.message.len() < 600,
+        "{warning:?}"
+    );
+    assert_eq!(
+        (warning.objects.len(), &*warning.objects[0]),
+        (20, "Pod shop/p0")
+    );
 }
 
 #[test]
@@ -95,10 +172,24 @@ fn source_without_readable_objects_is_rejected() {
     let dir = TempDir::new();
     let nodes = dir.write("nodes.json", &node("a").to_string());
     let bad = dir.write("bad.json", &bad_pod("x").to_string());
-    let failed = dir.write("failed.yaml", "error: You must be logged in to the server\n");
-    assert!(read_paths(&[&bad]).unwrap_err().contains("bad.json, line 1: invalid value"));
-    assert!(read_paths(&[&nodes, &failed]).unwrap_err().contains("failed.yaml, line 1: input contains an error"));
-    assert_eq!(reasons(&read_paths(&[&nodes, &bad]).unwrap().1), [UnreadableObject]);
+    let failed = dir.write(
+        "failed.yaml",
+        "error: You must be logged in to the server\n",
+    );
+    assert!(
+        read_paths(&[&bad])
+            .unwrap_err()
+            .contains("bad.json, line 1: invalid value")
+    );
+    assert!(
+        read_paths(&[&nodes, &failed])
+            .unwrap_err()
+            .contains("failed.yaml, line 1: input contains an error")
+    );
+    assert_eq!(
+        reasons(&read_paths(&[&nodes, &bad]).unwrap().1),
+        [UnreadableObject]
+    );
     std::fs::remove_file(nodes).unwrap();
     assert!(read_paths(&[dir.path()]).is_err());
 }
@@ -107,23 +198,54 @@ fn source_without_readable_objects_is_rejected() {
 fn objects_without_kind_are_recognized_by_their_fields() {
     let table = [
         (Some("Pod"), json!({"spec": {"containers": []}})),
-        (Some("Node"), json!({"status": {"allocatable": {"cpu": "1"}}})),
-        (Some("DaemonSet"), json!({"spec": {"selector": {}}, "status": {"desiredNumberScheduled": 0}})),
-        (Some("PodDisruptionBudget"), json!({"spec": {"selector": {}, "minAvailable": 1}})),
-        (Some("PersistentVolume"), json!({"spec": {"accessModes": [], "capacity": {}}})),
-        (Some("PersistentVolumeClaim"), json!({"spec": {"accessModes": [], "resources": {}}})),
-        (Some("StorageClass"), json!({"provisioner": "ebs.csi.aws.com"})),
+        (
+            Some("Node"),
+            json!({"status": {"allocatable": {"cpu": "1"}}}),
+        ),
+        (
+            Some("DaemonSet"),
+            json!({"spec": {"selector": {}}, "status": {"desiredNumberScheduled": 0}}),
+        ),
+        (
+            Some("PodDisruptionBudget"),
+            json!({"spec": {"selector": {}, "minAvailable": 1}}),
+        ),
+        (
+            Some("PersistentVolume"),
+            json!({"spec": {"accessModes": [], "capacity": {}}}),
+        ),
+        (
+            Some("PersistentVolumeClaim"),
+            json!({"spec": {"accessModes": [], "resources": {}}}),
+        ),
+        (
+            Some("StorageClass"),
+            json!({"provisioner": "ebs.csi.aws.com"}),
+        ),
         (Some("LimitRange"), json!({"spec": {"limits": []}})),
         (Some("ResourceQuota"), json!({"spec": {"hard": {}}})),
-        (Some("Namespace"), json!({"spec": {"finalizers": ["kubernetes"]}})),
-        (None, json!({"spec": {"selector": {}, "replicas": 1, "template": {"spec": {"containers": []}}}})),
+        (
+            Some("Namespace"),
+            json!({"spec": {"finalizers": ["kubernetes"]}}),
+        ),
+        (
+            None,
+            json!({"spec": {"selector": {}, "replicas": 1, "template": {"spec": {"containers": []}}}}),
+        ),
         (None, json!({"spec": "text"})),
     ];
     for (kind, mut object) in table {
         object["metadata"] = json!({"name": "x"});
         let array = json!([object]);
-        for text in [object.to_string(), array.to_string(), yaml(&object), yaml(&array)] {
-            let found = read_bytes("f", text.as_bytes()).ok().map(|(objects, _)| names(&objects));
+        for text in [
+            object.to_string(),
+            array.to_string(),
+            yaml(&object),
+            yaml(&array),
+        ] {
+            let found = read_bytes("f", text.as_bytes())
+                .ok()
+                .map(|(objects, _)| names(&objects));
             assert_eq!(found, kind.map(|kind| vec![format!("{kind} x")]), "{text}");
         }
     }
@@ -136,28 +258,58 @@ fn old_karpenter_objects_and_budgets_give_no_warning() {
     let pool = json!({"limits": {"cpu": 1000}, "template": {"spec": {"nodeClassRef": class, "kubelet": {"maxPods": 9}}},
         "disruption": {"consolidationPolicy": "WhenEmpty", "consolidateAfter": "30s", "expireAfter": "Never"}});
     let items = [
-        object("karpenter.sh/v1alpha5", "Provisioner", json!({"limits": {"resources": {"cpu": 1}}})),
-        object("karpenter.sh/v1alpha5", "Machine", json!({"machineTemplateRef": {"name": "default"}})),
+        object(
+            "karpenter.sh/v1alpha5",
+            "Provisioner",
+            json!({"limits": {"resources": {"cpu": 1}}}),
+        ),
+        object(
+            "karpenter.sh/v1alpha5",
+            "Machine",
+            json!({"machineTemplateRef": {"name": "default"}}),
+        ),
         object("karpenter.sh/v1beta1", "NodePool", pool),
-        object("karpenter.sh/v1beta1", "NodeClaim", json!({"nodeClassRef": class})),
-        object("policy/v1beta1", "PodDisruptionBudget", json!({"minAvailable": "50%"})),
+        object(
+            "karpenter.sh/v1beta1",
+            "NodeClaim",
+            json!({"nodeClassRef": class}),
+        ),
+        object(
+            "policy/v1beta1",
+            "PodDisruptionBudget",
+            json!({"minAvailable": "50%"}),
+        ),
     ];
     let (objects, info) = read_bytes("f", yaml(&list(&items)).as_bytes()).unwrap();
-    assert_eq!(names(&objects), ["NodePool old", "NodeClaim old", "PodDisruptionBudget old"]);
+    assert_eq!(
+        names(&objects),
+        ["NodePool old", "NodeClaim old", "PodDisruptionBudget old"]
+    );
     assert_eq!(info.input_warnings(), []);
 }
 
 #[test]
 fn snapshot_keeps_warnings_and_anonymised_snapshot_omits_their_names() {
-    let (_dir, cluster) = cluster(&format!("{}\n{{\"items\": [", list(&[node("a"), bad_pod("secret")])));
+    let (_dir, cluster) = cluster(&format!(
+        "{}\n{{\"items\": [",
+        list(&[node("a"), bad_pod("secret")])
+    ));
     let warnings = cluster.info.input_warnings();
     assert_eq!(reasons(&cluster.info), [PartialInput, UnreadableObject]);
     let text = written(&cluster);
     let reread = Cluster::from_reader("snapshot", text.as_bytes()).unwrap();
-    assert_eq!((reread.info.input_warnings(), written(&reread)), (warnings, text));
+    assert_eq!(
+        (reread.info.input_warnings(), written(&reread)),
+        (warnings, text)
+    );
 
     let text = written(&reread.anonymised().unwrap());
-    assert!(["secret", "shop", "many", "cluster.yaml"].iter().all(|name| !text.contains(name)), "{text}");
+    assert!(
+        ["secret", "shop", "many", "cluster.yaml"]
+            .iter()
+            .all(|name| !text.contains(name)),
+        "{text}"
+    );
     let reread = Cluster::from_reader("snapshot", text.as_bytes()).unwrap();
     assert_eq!(reasons(&reread.info), [PartialInput, UnreadableObject]);
 }
@@ -169,7 +321,10 @@ fn autoscaler_status_is_read_from_any_namespace_and_kept_in_snapshot() {
             "data": {"status": status}})
     };
     let status = "autoscalerStatus: Running\nnodeGroups: []\n";
-    let (_dir, cluster) = cluster(&yaml(&list(&[config_map(AUTOSCALER_STATUS, status), config_map("other", "x")])));
+    let (_dir, cluster) = cluster(&yaml(&list(&[
+        config_map(AUTOSCALER_STATUS, status),
+        config_map("other", "x"),
+    ])));
     let reread = Cluster::from_reader("snapshot", written(&cluster).as_bytes()).unwrap();
     assert_eq!(reread.info.autoscaler_status.as_deref(), Some(status));
 }
@@ -177,12 +332,24 @@ fn autoscaler_status_is_read_from_any_namespace_and_kept_in_snapshot() {
 #[test]
 fn anonymised_snapshot_still_warns_about_platform_pods() {
     let pod = |namespace| json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "namespace": namespace}});
-    let table = [(["openshift-dns", "kube-system"], 1), (["openshift-dns", "shop"], 0), (["kube-system"; 2], 0)];
+    let table = [
+        (["openshift-dns", "kube-system"], 1),
+        (["openshift-dns", "shop"], 0),
+        (["kube-system"; 2], 0),
+    ];
     for (namespaces, warnings) in table {
         let (_dir, mut cluster) = cluster(&yaml(&list(&namespaces.map(pod))));
         cluster.store_namespace_warnings();
-        let reread = Cluster::from_reader("snapshot", written(&cluster.anonymised().unwrap()).as_bytes()).unwrap();
-        assert_eq!(reasons(&reread.info), vec![PartialInput; warnings], "{namespaces:?}");
+        let reread = Cluster::from_reader(
+            "snapshot",
+            written(&cluster.anonymised().unwrap()).as_bytes(),
+        )
+        .unwrap();
+        assert_eq!(
+            reasons(&reread.info),
+            vec![PartialInput; warnings],
+            "{namespaces:?}"
+        );
     }
 }
 
@@ -198,8 +365,13 @@ fn plan_reports_old_snapshot_and_ignores_manifest_without_namespace() {
         (pod("", "a"), "pods from default and kube-system.", true),
     ];
     for (item, text, expected) in table {
-        let (objects, info) =
-            read_bytes("f", list(&[item, node("a"), pod("kube-system", "a")]).to_string().as_bytes()).unwrap();
+        let (objects, info) = read_bytes(
+            "f",
+            list(&[item, node("a"), pod("kube-system", "a")])
+                .to_string()
+                .as_bytes(),
+        )
+        .unwrap();
         let mut builder = belay_simulate::Builder::default();
         builder.set_context(info.context());
         for object in objects {
@@ -214,17 +386,28 @@ fn plan_reports_old_snapshot_and_ignores_manifest_without_namespace() {
 #[test]
 fn input_that_ends_after_a_dash_is_truncated() {
     for end in ["-", "---\n-", "---\n  -", "--- -"] {
-        assert!(read_bytes("f", end.as_bytes()).unwrap_err().contains("unexpected end of input"), "{end}");
+        assert!(
+            read_bytes("f", end.as_bytes())
+                .unwrap_err()
+                .contains("unexpected end of input"),
+            "{end}"
+        );
         let (objects, info) = read_bytes("f", format!("{}\n{end}", node("a")).as_bytes()).unwrap();
         assert_eq!(names(&objects), ["Node a"], "{end}");
-        assert!(info.input_warnings()[0].message.contains("1 file is truncated"), "{end}");
+        assert!(
+            info.input_warnings()[0]
+                .message
+                .contains("1 file is truncated"),
+            "{end}"
+        );
     }
 }
 
 #[test]
 fn document_on_the_line_of_its_marker_is_not_skipped() {
     for end in ["", "\n", " \r\n"] {
-        let (objects, info) = read_bytes("f", format!("--- {}{end}", node("a")).as_bytes()).unwrap();
+        let (objects, info) =
+            read_bytes("f", format!("--- {}{end}", node("a")).as_bytes()).unwrap();
         assert_eq!(names(&objects), ["Node a"], "{end:?}");
         assert!(info.input_warnings().is_empty(), "{end:?}");
     }

@@ -21,7 +21,9 @@ pub(super) fn written(cluster: &Cluster) -> String {
 
 pub(super) fn objects(cluster: Cluster) -> Vec<Object> {
     let mut objects = Vec::new();
-    cluster.for_each_object(&mut |object| objects.push(object)).unwrap();
+    cluster
+        .for_each_object(&mut |object| objects.push(object))
+        .unwrap();
     objects
 }
 
@@ -71,15 +73,29 @@ fn snapshot_round_trips() {
     let expected = objects(cluster);
     let reread = Cluster::read(&[Source::from(dir.write("snapshot.json", &text))]).unwrap();
     assert_eq!(reread.info.configurations, info.configurations);
-    assert_eq!(written(&reread), text, "rewriting a snapshot gives the same text");
+    assert_eq!(
+        written(&reread),
+        text,
+        "rewriting a snapshot gives the same text"
+    );
     assert_eq!(objects(reread), expected);
 
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines.len(), 2 + 1 + 1 + expected.len(), "one object per line");
+    assert_eq!(
+        lines.len(),
+        2 + 1 + 1 + expected.len(),
+        "one object per line"
+    );
     let snapshot: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(snapshot["items"][0]["kind"], "ClusterSnapshot");
     assert_eq!(snapshot["items"][0]["format"], 1);
-    assert!(snapshot["items"].as_array().unwrap().iter().all(|item| item["apiVersion"].is_string()));
+    assert!(
+        snapshot["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|item| item["apiVersion"].is_string())
+    );
 }
 
 #[test]
@@ -93,16 +109,23 @@ fn collect_strings(value: &Value, path: &str, strings: &mut BTreeMap<String, Str
     match value {
         Value::String(text) => drop(strings.insert(path.to_owned(), text.clone())),
         Value::Array(items) => {
-            items
-                .iter()
-                .enumerate()
-                .for_each(|(index, item)| collect_strings(item, &format!("{path}/{index}"), strings));
+            items.iter().enumerate().for_each(|(index, item)| {
+                collect_strings(item, &format!("{path}/{index}"), strings)
+            });
         }
         Value::Object(map) => {
             for (key, item) in map {
-                let is_renamed = ["acme.example", "blue"].iter().any(|name| key.starts_with(name))
-                    || key.strip_prefix('n').is_some_and(|rest| rest.starts_with(char::is_numeric));
-                let key = if is_renamed { format!("renamed-{}", key.split('/').count()) } else { key.clone() };
+                let is_renamed = ["acme.example", "blue"]
+                    .iter()
+                    .any(|name| key.starts_with(name))
+                    || key
+                        .strip_prefix('n')
+                        .is_some_and(|rest| rest.starts_with(char::is_numeric));
+                let key = if is_renamed {
+                    format!("renamed-{}", key.split('/').count())
+                } else {
+                    key.clone()
+                };
                 collect_strings(item, &format!("{path}/{key}"), strings);
             }
         }
@@ -115,13 +138,37 @@ fn anonymization_hides_names_and_preserves_their_order() {
     let (_dir, cluster) = cluster(&shop());
     let before = written(&cluster);
     let after = written(&cluster.anonymised().unwrap());
-    for secret in
-        ["acme", "payments", "shop", "web", "node-a", "node-b", "uid-of", "belay-system", "\"data\"}", "fast", "blue"]
-    {
-        assert!(before.contains(secret) && !after.contains(secret), "{secret}: {after}");
+    for secret in [
+        "acme",
+        "payments",
+        "shop",
+        "web",
+        "node-a",
+        "node-b",
+        "uid-of",
+        "belay-system",
+        "\"data\"}",
+        "fast",
+        "blue",
+    ] {
+        assert!(
+            before.contains(secret) && !after.contains(secret),
+            "{secret}: {after}"
+        );
     }
-    for word in ["eu-west-1a", "10%", "ebs.csi.aws.com", "Advise", "NoSchedule", "karpenter.sh/nodepool", ":\"true\""] {
-        assert!(before.contains(word) && after.contains(word), "{word}: {after}");
+    for word in [
+        "eu-west-1a",
+        "10%",
+        "ebs.csi.aws.com",
+        "Advise",
+        "NoSchedule",
+        "karpenter.sh/nodepool",
+        ":\"true\"",
+    ] {
+        assert!(
+            before.contains(word) && after.contains(word),
+            "{word}: {after}"
+        );
     }
 
     let values = |text: &str| {
@@ -135,15 +182,28 @@ fn anonymization_hides_names_and_preserves_their_order() {
         strings
     };
     let (before, after) = (values(&before), values(&after));
-    assert_eq!(before.keys().collect::<Vec<_>>(), after.keys().collect::<Vec<_>>());
-    let renamed: Vec<(&String, &String)> =
-        before.values().zip(after.values()).filter(|(old, new)| old != new).collect();
+    assert_eq!(
+        before.keys().collect::<Vec<_>>(),
+        after.keys().collect::<Vec<_>>()
+    );
+    let renamed: Vec<(&String, &String)> = before
+        .values()
+        .zip(after.values())
+        .filter(|(old, new)| old != new)
+        .collect();
     assert!(renamed.len() > 40, "{}", renamed.len());
     for (old, new) in &renamed {
         for (other, other_new) in &renamed {
             // Ephemeral claim names, keys and messages are built from several names.
-            if [new, other_new].iter().all(|name| !name.contains(['-', ' ', '/'])) {
-                assert_eq!(old.cmp(other), new.cmp(other_new), "{old} {other}: {new} {other_new}");
+            if [new, other_new]
+                .iter()
+                .all(|name| !name.contains(['-', ' ', '/']))
+            {
+                assert_eq!(
+                    old.cmp(other),
+                    new.cmp(other_new),
+                    "{old} {other}: {new} {other_new}"
+                );
             }
         }
     }
@@ -158,9 +218,21 @@ fn anonymized_ephemeral_claim_matches_its_pod_and_volume() {
         _ => None,
     });
     let pod = pod.unwrap();
-    let volume = pod.spec.volumes.iter().find(|volume| volume.ephemeral.is_some()).unwrap();
-    let claim = format!("PersistentVolumeClaim {}/{}-{}", pod.metadata.namespace, pod.metadata.name, volume.name);
-    assert!(names(&objects).contains(&claim), "{claim}: {:?}", names(&objects));
+    let volume = pod
+        .spec
+        .volumes
+        .iter()
+        .find(|volume| volume.ephemeral.is_some())
+        .unwrap();
+    let claim = format!(
+        "PersistentVolumeClaim {}/{}-{}",
+        pod.metadata.namespace, pod.metadata.name, volume.name
+    );
+    assert!(
+        names(&objects).contains(&claim),
+        "{claim}: {:?}",
+        names(&objects)
+    );
 }
 
 #[test]
@@ -176,7 +248,10 @@ fn anonymization_replaces_hosts_and_pools_but_keeps_zones() {
         let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a", "labels": {key: value}}});
         let text = written(&cluster(&node.to_string()).1.anonymised().unwrap());
         assert_eq!(
-            (text.contains(value), text.contains(&format!("{key:?}:{value:?}"))),
+            (
+                text.contains(value),
+                text.contains(&format!("{key:?}:{value:?}"))
+            ),
             (is_preserved, is_preserved),
             "{text}"
         );

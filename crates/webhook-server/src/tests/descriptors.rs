@@ -29,10 +29,16 @@ async fn a_server_out_of_descriptors_does_not_spin_and_recovers() {
     let before = cpu_seconds(server.pid());
     tokio::time::sleep(Duration::from_secs(1)).await;
     let used = cpu_seconds(server.pid()) - before;
-    assert!(used < 0.3, "the server used {used} s of CPU time in one second, so it is spinning");
+    assert!(
+        used < 0.3,
+        "the server used {used} s of CPU time in one second, so it is spinning"
+    );
 
     // The server recovers once descriptors are free.
     drop(connections);
-    assert_eq!(server.client().await.post("/size", "x").await.unwrap().text, "1");
+    assert_eq!(
+        server.client().await.post("/size", "x").await.unwrap().text,
+        "1"
+    );
     server.end().await;
 }

@@ -17,7 +17,10 @@ struct Gate {
 
 impl Gate {
     fn new() -> Arc<Self> {
-        Arc::new(Self { entered: Notify::new(), release: Notify::new() })
+        Arc::new(Self {
+            entered: Notify::new(),
+            release: Notify::new(),
+        })
     }
 
     fn router(self: &Arc<Self>) -> Router {
@@ -37,8 +40,19 @@ impl Gate {
 async fn a_request_in_flight_is_answered_after_the_linger() {
     for http2 in [false, true] {
         let gate = Gate::new();
-        let server = start(gate.router(), Options { drain: PATIENCE, ..quick() }).await;
-        let mut client = if http2 { server.http2().await } else { server.http1().await };
+        let server = start(
+            gate.router(),
+            Options {
+                drain: PATIENCE,
+                ..quick()
+            },
+        )
+        .await;
+        let mut client = if http2 {
+            server.http2().await
+        } else {
+            server.http1().await
+        };
         let request = tokio::spawn(async move { client.post("/wait", "").await });
         gate.entered.notified().await;
         server.terminate.cancel();
@@ -48,7 +62,13 @@ async fn a_request_in_flight_is_answered_after_the_linger() {
         }
         gate.release.notify_one();
         assert_eq!(request.await.unwrap().unwrap().text, "served");
-        assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
+        assert_eq!(
+            server.ended().await,
+            ShutdownReport {
+                aborted_connections: 0,
+                aborted_requests: 0
+            }
+        );
     }
 }
 
@@ -61,28 +81,55 @@ async fn connections_left_after_drain_are_aborted_and_counted() {
     gate.entered.notified().await;
     let _handshaking = TcpStream::connect(server.address).await.unwrap();
     server.terminate.cancel();
-    assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 2, aborted_requests: 1 });
+    assert_eq!(
+        server.ended().await,
+        ShutdownReport {
+            aborted_connections: 2,
+            aborted_requests: 1
+        }
+    );
     request.await.unwrap().unwrap_err();
 }
 
 #[tokio::test]
 async fn linger_serves_http1_with_connection_close() {
-    let server = start(sizes(), Options { linger: ENDLESS, ..quick() }).await;
+    let server = start(
+        sizes(),
+        Options {
+            linger: ENDLESS,
+            ..quick()
+        },
+    )
+    .await;
     let mut existing = server.http1().await;
-    assert_eq!(existing.post("/size", "x").await.unwrap().headers.get(header::CONNECTION), None);
+    assert_eq!(
+        existing
+            .post("/size", "x")
+            .await
+            .unwrap()
+            .headers
+            .get(header::CONNECTION),
+        None
+    );
     server.terminate.cancel();
     tokio::task::yield_now().await;
 
     // The idle connection still serves one more request.
     let response = existing.post("/size", "xx").await.unwrap();
     assert_eq!(
-        (response.text.as_str(), response.headers.get(header::CONNECTION)),
+        (
+            response.text.as_str(),
+            response.headers.get(header::CONNECTION)
+        ),
         ("2", Some(&"close".parse().unwrap()))
     );
     existing.post("/size", "x").await.unwrap_err();
     let response = server.http1().await.post("/size", "xxx").await.unwrap();
     assert_eq!(
-        (response.text.as_str(), response.headers.get(header::CONNECTION)),
+        (
+            response.text.as_str(),
+            response.headers.get(header::CONNECTION)
+        ),
         ("3", Some(&"close".parse().unwrap()))
     );
 }
@@ -90,7 +137,14 @@ async fn linger_serves_http1_with_connection_close() {
 #[tokio::test]
 async fn linger_sends_goaway_and_loses_no_http2_request() {
     let gate = Gate::new();
-    let server = start(gate.router(), Options { linger: ENDLESS, ..quick() }).await;
+    let server = start(
+        gate.router(),
+        Options {
+            linger: ENDLESS,
+            ..quick()
+        },
+    )
+    .await;
     let mut existing = server.http2().await;
     let mut waiting = existing.sibling();
     let waiting = tokio::spawn(async move { waiting.post("/wait", "").await });
@@ -106,17 +160,30 @@ async fn linger_sends_goaway_and_loses_no_http2_request() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, refused).await.expect("the server sent no GOAWAY");
+    tokio::time::timeout(PATIENCE, refused)
+        .await
+        .expect("the server sent no GOAWAY");
     gate.release.notify_one();
     assert_eq!(waiting.await.unwrap().unwrap().text, "served");
 
     // A new connection serves its first request.
-    assert_eq!(server.http2().await.post("/size", "xx").await.unwrap().text, "2");
+    assert_eq!(
+        server.http2().await.post("/size", "xx").await.unwrap().text,
+        "2"
+    );
 }
 
 #[tokio::test]
 async fn first_request_is_served_even_after_linger() {
-    let server = start(sizes(), Options { linger: Duration::from_secs(2), drain: PATIENCE, ..quick() }).await;
+    let server = start(
+        sizes(),
+        Options {
+            linger: Duration::from_secs(2),
+            drain: PATIENCE,
+            ..quick()
+        },
+    )
+    .await;
     let opened_before = server.clients().await;
     server.terminate.cancel();
     let opened_during_linger = server.clients().await;
@@ -126,12 +193,25 @@ async fn first_request_is_served_even_after_linger() {
     for mut client in opened_before.into_iter().chain(opened_during_linger) {
         assert_eq!(client.post("/size", "x").await.unwrap().text, "1");
     }
-    assert_eq!(server.ended().await, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
+    assert_eq!(
+        server.ended().await,
+        ShutdownReport {
+            aborted_connections: 0,
+            aborted_requests: 0
+        }
+    );
 }
 
 #[tokio::test]
 async fn idle_connections_close_after_linger_and_server_returns() {
-    let server = start(sizes(), Options { drain: PATIENCE, ..quick() }).await;
+    let server = start(
+        sizes(),
+        Options {
+            drain: PATIENCE,
+            ..quick()
+        },
+    )
+    .await;
     let mut clients = server.clients().await;
     for client in &mut clients {
         client.post("/size", "x").await.unwrap();
@@ -139,7 +219,13 @@ async fn idle_connections_close_after_linger_and_server_returns() {
     let terminated_at = Instant::now();
     server.terminate.cancel();
     let report = server.ended().await;
-    assert_eq!(report, ShutdownReport { aborted_connections: 0, aborted_requests: 0 });
+    assert_eq!(
+        report,
+        ShutdownReport {
+            aborted_connections: 0,
+            aborted_requests: 0
+        }
+    );
     let elapsed = terminated_at.elapsed();
     assert!(
         elapsed >= quick().linger && elapsed < PATIENCE / 2,
@@ -160,9 +246,19 @@ async fn a_termination_under_load_fails_no_request() {
             }
         }),
     );
-    let server = start(router, Options { linger: ENDLESS, ..quick() }).await;
+    let server = start(
+        router,
+        Options {
+            linger: ENDLESS,
+            ..quick()
+        },
+    )
+    .await;
     let address = server.address;
-    let (is_in_endpoints, answered) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+    let (is_in_endpoints, answered) = (
+        Arc::new(AtomicBool::new(true)),
+        Arc::new(AtomicUsize::new(0)),
+    );
     // Behave like an API server: reuse connections, and reconnect as long as the server is listed in the endpoints. The
     // linger period must outlast that, which it does here.
     let workers: Vec<_> = (0..8)
@@ -173,7 +269,8 @@ async fn a_termination_under_load_fails_no_request() {
             tokio::spawn(async move {
                 let mut connections = 0;
                 while is_in_endpoints.load(Ordering::Relaxed) {
-                    let mut client = client_over(connect(address, &connector).await.unwrap(), protocol).await;
+                    let mut client =
+                        client_over(connect(address, &connector).await.unwrap(), protocol).await;
                     connections += 1;
                     while is_in_endpoints.load(Ordering::Relaxed) && client.is_usable().await {
                         let response = match client.post("/size", "12345678").await {
@@ -194,21 +291,37 @@ async fn a_termination_under_load_fails_no_request() {
             })
         })
         .collect();
-    eventually("requests are answered", || answered.load(Ordering::Relaxed) > 500).await;
+    eventually("requests are answered", || {
+        answered.load(Ordering::Relaxed) > 500
+    })
+    .await;
     server.terminate.cancel();
     let before = answered.load(Ordering::Relaxed);
-    eventually("requests are answered after termination", || answered.load(Ordering::Relaxed) > before + 100).await;
+    eventually("requests are answered after termination", || {
+        answered.load(Ordering::Relaxed) > before + 100
+    })
+    .await;
     is_in_endpoints.store(false, Ordering::Relaxed);
     let mut connections = 0;
     for worker in workers {
         connections += worker.await.expect("a request failed");
     }
-    eventually("all connections are closed", || server.telemetry.open_connections() == 0).await;
+    eventually("all connections are closed", || {
+        server.telemetry.open_connections() == 0
+    })
+    .await;
     let answered = answered.load(Ordering::Relaxed);
     println!(
         "{answered} requests on {connections} connections, {} of them after termination, 0 failed",
         answered - before
     );
-    assert_eq!(answered, handled.load(Ordering::Relaxed), "every handled request must get its response");
-    assert!(connections > 8, "no client was asked to reconnect during shutdown");
+    assert_eq!(
+        answered,
+        handled.load(Ordering::Relaxed),
+        "every handled request must get its response"
+    );
+    assert!(
+        connections > 8,
+        "no client was asked to reconnect during shutdown"
+    );
 }

@@ -35,10 +35,20 @@ fn issue(directory: &TempDir, ca: &Authority, name: &str) {
 
 /// Creates a replica that reads `directory`, with one webhook entry that trusts the CA `trusted`.
 fn replica(directory: &TempDir, trusted: &Authority) -> (ServingLeaf, Arc<CertResolver>) {
-    let entry = Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: "eviction.belay.dev".into() };
-    let trust = Trust::with_bundles(vec![LiveCaBundle { entry, ca_bundle: trusted.pem().into_bytes() }]);
+    let entry = Entry {
+        kind: ConfigKind::Validating,
+        config: "belay".into(),
+        webhook: "eviction.belay.dev".into(),
+    };
+    let trust = Trust::with_bundles(vec![LiveCaBundle {
+        entry,
+        ca_bundle: trusted.pem().into_bytes(),
+    }]);
     let source = Source::Files(directory.path().to_owned(), vec![NAME.to_owned()]);
-    (ServingLeaf::new(trust, source, Arc::new(Metrics::default())), CertResolver::new())
+    (
+        ServingLeaf::new(trust, source, Arc::new(Metrics::default())),
+        CertResolver::new(),
+    )
 }
 
 fn at(seconds: i64) -> Timestamp {
@@ -47,7 +57,8 @@ fn at(seconds: i64) -> Timestamp {
 
 fn metric_value(leaf: &ServingLeaf, series: &str) -> Option<f64> {
     let text = leaf.metrics.encode().unwrap();
-    text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
+    text.lines()
+        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
 }
 
 fn ready(leaf: &ServingLeaf) -> Result<(), String> {
@@ -64,23 +75,48 @@ fn missing_files_are_reported_once_and_valid_files_are_served() {
         leaf.tick(&resolver, at(second));
     }
     let reason = ready(&leaf).unwrap_err();
-    assert!(reason.contains("no serving certificate yet: cannot read") && reason.contains("ca.crt"), "{reason}");
+    assert!(
+        reason.contains("no serving certificate yet: cannot read") && reason.contains("ca.crt"),
+        "{reason}"
+    );
     assert!(!resolver.is_set());
-    assert_eq!(metric_value(&leaf, REFUSED), Some(1.0), "a repeated error is counted once");
-    assert_eq!(metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}"), None);
+    assert_eq!(
+        metric_value(&leaf, REFUSED),
+        Some(1.0),
+        "a repeated error is counted once"
+    );
+    assert_eq!(
+        metric_value(
+            &leaf,
+            "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}"
+        ),
+        None
+    );
 
     issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(20));
     ready(&leaf).unwrap();
     assert!(resolver.is_set());
     let not_after: Timestamp = "2026-06-01T00:00:00Z".parse().unwrap();
-    let exported_not_after = metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
+    let exported_not_after = metric_value(
+        &leaf,
+        "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}",
+    );
     assert_eq!(exported_not_after, Some(not_after.as_second() as f64));
     assert!(
-        metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Authority\"}") > exported_not_after
+        metric_value(
+            &leaf,
+            "belay_certificate_not_after_timestamp_seconds{role=\"Authority\"}"
+        ) > exported_not_after
     );
-    let exported_not_before = metric_value(&leaf, "belay_certificate_not_before_timestamp_seconds{role=\"Leaf\"}");
-    assert!(exported_not_before < Some(today().as_second() as f64), "{exported_not_before:?}");
+    let exported_not_before = metric_value(
+        &leaf,
+        "belay_certificate_not_before_timestamp_seconds{role=\"Leaf\"}",
+    );
+    assert!(
+        exported_not_before < Some(today().as_second() as f64),
+        "{exported_not_before:?}"
+    );
 }
 
 #[test]
@@ -99,7 +135,11 @@ fn invalid_file_update_is_ignored_and_counted() {
 }
 
 fn effect(leaf: &ServingLeaf) -> Option<Effect> {
-    leaf.state.lock().last_error.as_ref().map(|error| error.effect)
+    leaf.state
+        .lock()
+        .last_error
+        .as_ref()
+        .map(|error| error.effect)
 }
 
 #[test]
@@ -107,34 +147,63 @@ fn refresh_error_reports_its_effect() {
     let (directory, ca) = (TempDir::new(), new_ca());
     let (leaf, resolver) = replica(&directory, &ca);
     leaf.tick(&resolver, at(0));
-    assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "the certificate files do not exist yet");
+    assert_eq!(
+        effect(&leaf),
+        Some(Effect::NoCertificate),
+        "the certificate files do not exist yet"
+    );
     issue(&directory, &ca, "elsewhere.svc");
     leaf.tick(&resolver, at(10));
-    assert_eq!(effect(&leaf), Some(Effect::NoCertificate), "the certificate is for another DNS name");
+    assert_eq!(
+        effect(&leaf),
+        Some(Effect::NoCertificate),
+        "the certificate is for another DNS name"
+    );
     issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(20));
     assert_eq!(effect(&leaf), None);
     std::fs::remove_file(directory.path().join("tls.key")).unwrap();
     leaf.tick(&resolver, at(30));
-    assert_eq!(effect(&leaf), Some(Effect::NotRenewed), "tls.key was deleted");
+    assert_eq!(
+        effect(&leaf),
+        Some(Effect::NotRenewed),
+        "tls.key was deleted"
+    );
 }
 
 #[test]
 fn last_valid_ca_signs_while_secret_is_invalid() {
-    let request = LeafRequest { dns_names: vec![NAME.to_owned()], ips: Vec::new(), jitter: Jitter::NONE };
+    let request = LeafRequest {
+        dns_names: vec![NAME.to_owned()],
+        ips: Vec::new(),
+        jitter: Jitter::NONE,
+    };
     let trust = Trust::with_bundles(Vec::new());
     let metrics = Arc::new(Metrics::default());
-    let (leaf, resolver) = (ServingLeaf::new(trust.clone(), Source::Own(request), metrics), CertResolver::new());
+    let (leaf, resolver) = (
+        ServingLeaf::new(trust.clone(), Source::Own(request), metrics),
+        CertResolver::new(),
+    );
     trust.set_secret(Some(Err("damaged".to_owned())));
     leaf.tick(&resolver, at(0));
-    assert_eq!((effect(&leaf), resolver.is_set()), (Some(Effect::NoCertificate), false));
-    let secret = Step::Create { keep: Vec::new() }.apply(None, "belay", today()).unwrap();
+    assert_eq!(
+        (effect(&leaf), resolver.is_set()),
+        (Some(Effect::NoCertificate), false)
+    );
+    let secret = Step::Create { keep: Vec::new() }
+        .apply(None, "belay", today())
+        .unwrap();
     trust.set_secret(secret.map(Ok));
     leaf.tick(&resolver, at(10));
     assert_eq!((effect(&leaf), resolver.is_set()), (None, true));
     trust.set_secret(Some(Err("damaged".to_owned())));
     let week = 7 * 24 * 3600;
-    let not_after = || metric_value(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
+    let not_after = || {
+        metric_value(
+            &leaf,
+            "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}",
+        )
+    };
     let before = not_after();
     leaf.tick(&resolver, at(week));
     assert_eq!(effect(&leaf), Some(Effect::LastValidCa));
@@ -150,7 +219,8 @@ fn chain_error_is_reported_and_counted_once() {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_after = rcgen::date_time_ymd(2026, 2, 1);
-    let intermediate = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    let intermediate =
+        CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
     issue(&directory, &intermediate, NAME);
     let leaf_pem = std::fs::read_to_string(directory.path().join("tls.crt")).unwrap();
     directory.write("tls.crt", &format!("{leaf_pem}{}", intermediate.pem()));
@@ -159,7 +229,11 @@ fn chain_error_is_reported_and_counted_once() {
     for second in [0, 10, 20] {
         leaf.tick(&resolver, at(second));
     }
-    assert!(ready(&leaf).unwrap_err().contains("in the chain expired at 2026-02-01T00:00:00Z"));
+    assert!(
+        ready(&leaf)
+            .unwrap_err()
+            .contains("in the chain expired at 2026-02-01T00:00:00Z")
+    );
     assert_eq!(metric_value(&leaf, REFUSED), Some(1.0));
 }
 
@@ -171,7 +245,10 @@ fn missing_ca_file_is_rejected_with_a_hint() {
     std::fs::remove_file(directory.path().join("ca.crt")).unwrap();
     leaf.tick(&resolver, at(0));
     let reason = ready(&leaf).unwrap_err();
-    assert!(reason.contains("ca.crt is missing or empty") && reason.contains("must contain the CA"), "{reason}");
+    assert!(
+        reason.contains("ca.crt is missing or empty") && reason.contains("must contain the CA"),
+        "{reason}"
+    );
     assert_eq!(metric_value(&leaf, REFUSED), Some(1.0));
 }
 
@@ -182,8 +259,7 @@ fn untrusted_certificate_is_served_but_not_ready() {
     issue(&directory, &ca, NAME);
     leaf.tick(&resolver, at(0));
     let reason = ready(&leaf).unwrap_err();
-    let expected =
-        "ValidatingWebhookConfiguration belay, webhook eviction.belay.dev: the serving certificate failed verification";
+    let expected = "ValidatingWebhookConfiguration belay, webhook eviction.belay.dev: the serving certificate failed verification";
     assert!(reason.starts_with(expected), "{reason}");
     assert_eq!(metric_value(&leaf, REFUSED), Some(0.0));
 }

@@ -8,8 +8,16 @@ fn oldest_entries_are_dropped_at_capacity() {
     let victims = PodMemory::default();
     let mut memory = victims.lock();
     for second in 0..(CAPACITY as u64 * 2) {
-        let first = Moment { wall: Timestamp::UNIX_EPOCH, uptime: Duration::from_secs(second) };
-        let state = LocalHoldState { first, last: first.uptime, limit: Duration::from_mins(10), released: false };
+        let first = Moment {
+            wall: Timestamp::UNIX_EPOCH,
+            uptime: Duration::from_secs(second),
+        };
+        let state = LocalHoldState {
+            first,
+            last: first.uptime,
+            limit: Duration::from_mins(10),
+            released: false,
+        };
         memory.put(&format!("uid-{second}"), state);
         assert!(memory.by_uid.len() <= CAPACITY);
     }

@@ -15,7 +15,10 @@ fn start() -> Timestamp {
 /// Returns the moment `seconds` after the start, on both clocks.
 fn after(seconds: u64) -> Moment {
     let uptime = Duration::from_secs(seconds);
-    Moment { wall: start() + uptime, uptime }
+    Moment {
+        wall: start() + uptime,
+        uptime,
+    }
 }
 
 fn hold(trigger: HoldTrigger, last_requested: Option<u64>) -> HoldView {
@@ -58,17 +61,35 @@ fn retry_is_recorded_if_last_request_is_a_minute_old() {
     let table = [
         ("requestedAt is recent", Eviction, None, 59, false),
         ("requestedAt is a minute old", Eviction, None, 60, true),
-        ("recent update by another replica", Eviction, Some(50), 60, false),
-        ("old update by another replica", Eviction, Some(50), 110, true),
+        (
+            "recent update by another replica",
+            Eviction,
+            Some(50),
+            60,
+            false,
+        ),
+        (
+            "old update by another replica",
+            Eviction,
+            Some(50),
+            110,
+            true,
+        ),
         ("no earlier request", NodeRemoval, None, 1, true),
         ("recent earlier request", NodeRemoval, Some(1), 60, false),
     ];
     for (name, trigger, last_requested, now_seconds, expects_update) in table {
         let (recorder, mut entries) = queue();
         recorder.record_retry(&hold(trigger, last_requested), after(now_seconds));
-        let expected =
-            Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: after(now_seconds).wall };
-        let expected = expects_update.then(|| Entry { namespace: "shop".into(), operation: expected });
+        let expected = Operation::SetLastRequestedAt {
+            name: "web-1-u".into(),
+            uid: "e".into(),
+            at: after(now_seconds).wall,
+        };
+        let expected = expects_update.then(|| Entry {
+            namespace: "shop".into(),
+            operation: expected,
+        });
         assert_eq!(entries.try_recv().ok(), expected, "{name}");
     }
 }
@@ -76,8 +97,13 @@ fn retry_is_recorded_if_last_request_is_a_minute_old() {
 #[test]
 fn status_is_updated_once_a_minute_despite_stale_cache() {
     let (recorder, mut entries) = queue();
-    let (first_hold, other_hold) =
-        (hold(HoldTrigger::Eviction, None), HoldView { uid: "f".into(), ..hold(HoldTrigger::NodeRemoval, None) });
+    let (first_hold, other_hold) = (
+        hold(HoldTrigger::Eviction, None),
+        HoldView {
+            uid: "f".into(),
+            ..hold(HoldTrigger::NodeRemoval, None)
+        },
+    );
     let mut update_seconds = Vec::new();
     for second in 0..200 {
         recorder.record_retry(&first_hold, after(second));
@@ -97,7 +123,13 @@ fn queue_deduplicates_and_counts_overflow() {
     let spec = hold(HoldTrigger::Eviction, None).spec;
     recorder.record("shop", spec.clone());
     recorder.record("shop", spec.clone());
-    recorder.record("shop", HoldSpec { reason: HoldReason::Busy, ..spec.clone() });
+    recorder.record(
+        "shop",
+        HoldSpec {
+            reason: HoldReason::Busy,
+            ..spec.clone()
+        },
+    );
     let reasons: Vec<_> = std::iter::from_fn(|| entries.try_recv().ok())
         .map(|entry| match entry.operation {
             Operation::CreateHold(spec, _) => spec.reason,
@@ -106,18 +138,38 @@ fn queue_deduplicates_and_counts_overflow() {
         .collect();
     assert_eq!(reasons, [HoldReason::Handover, HoldReason::Busy]);
     for number in 0..=QUEUE_CAPACITY {
-        recorder.record("shop", HoldSpec { victim_uid: format!("u-{number}"), ..spec.clone() });
+        recorder.record(
+            "shop",
+            HoldSpec {
+                victim_uid: format!("u-{number}"),
+                ..spec.clone()
+            },
+        );
     }
     let text = recorder.metrics.encode().unwrap();
-    assert!(text.contains("belay_hold_records_total{result=\"QueueFull\"} 1"), "{text}");
+    assert!(
+        text.contains("belay_hold_records_total{result=\"QueueFull\"} 1"),
+        "{text}"
+    );
 }
 
 async fn write_status(
     reply: impl Fn(&RecordedRequest) -> Reply + Send + Sync + 'static,
 ) -> (Result<WriteOutcome, ApplyError>, Vec<RecordedRequest>) {
     let api = ApiServer::start(reply).await;
-    let operation = Operation::SetLastRequestedAt { name: "web-1-u".into(), uid: "e".into(), at: start() };
-    let result = write_with_retries(&api.client, &Entry { namespace: "shop".into(), operation }).await;
+    let operation = Operation::SetLastRequestedAt {
+        name: "web-1-u".into(),
+        uid: "e".into(),
+        at: start(),
+    };
+    let result = write_with_retries(
+        &api.client,
+        &Entry {
+            namespace: "shop".into(),
+            operation,
+        },
+    )
+    .await;
     (result, api.take_requests())
 }
 
@@ -129,19 +181,34 @@ async fn status_patch_sets_one_field_with_uid_precondition() {
     assert_eq!(result.unwrap(), WriteOutcome::Noted);
     assert_eq!(requests.len(), 1);
     assert_eq!(
-        (requests[0].method_and_path.as_str(), requests[0].content_type.as_str()),
+        (
+            requests[0].method_and_path.as_str(),
+            requests[0].content_type.as_str()
+        ),
         (STATUS, "application/merge-patch+json")
     );
-    let expected = json!({"metadata": {"uid": "e"}, "status": {"lastRequestedAt": "2026-11-30T12:00:00Z"}});
+    let expected =
+        json!({"metadata": {"uid": "e"}, "status": {"lastRequestedAt": "2026-11-30T12:00:00Z"}});
     assert_eq!(requests[0].body, expected);
 }
 
 #[tokio::test]
 async fn deleted_hold_is_benign_but_forbidden_is_not() {
-    for (code, label, benign) in [(404, "Gone", true), (409, "Conflict", true), (403, "Forbidden", false)] {
+    for (code, label, benign) in [
+        (404, "Gone", true),
+        (409, "Conflict", true),
+        (403, "Forbidden", false),
+    ] {
         let (result, requests) = write_status(move |_| Reply::Status(code, "words")).await;
         let error = result.unwrap_err();
-        assert_eq!((error.label(), error.is_benign(), requests.len()), (label, benign, 1), "{code}");
-        assert!(error.to_string().contains("EvictionHold shop/web-1-u"), "{error}");
+        assert_eq!(
+            (error.label(), error.is_benign(), requests.len()),
+            (label, benign, 1),
+            "{code}"
+        );
+        assert!(
+            error.to_string().contains("EvictionHold shop/web-1-u"),
+            "{error}"
+        );
     }
 }

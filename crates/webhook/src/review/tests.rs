@@ -17,13 +17,32 @@ fn eviction_bodies_of_all_clients_are_parsed() {
             false,
             None,
         ),
-        ("Karpenter sends the UID", r#"{"deleteOptions":{"preconditions":{"uid":"u-1"}}}"#, false, Some("u-1")),
-        ("an empty dryRun list is not a dry run", r#"{"deleteOptions":{"dryRun":[]}}"#, false, None),
-        ("metadata and deleteOptions are null", r#"{"metadata":null,"deleteOptions":null}"#, false, None),
+        (
+            "Karpenter sends the UID",
+            r#"{"deleteOptions":{"preconditions":{"uid":"u-1"}}}"#,
+            false,
+            Some("u-1"),
+        ),
+        (
+            "an empty dryRun list is not a dry run",
+            r#"{"deleteOptions":{"dryRun":[]}}"#,
+            false,
+            None,
+        ),
+        (
+            "metadata and deleteOptions are null",
+            r#"{"metadata":null,"deleteOptions":null}"#,
+            false,
+            None,
+        ),
     ];
     for (name, body, dry_run, uid) in table {
         let eviction: Eviction<'_> = serde_json::from_str(body).expect(name);
-        assert_eq!((eviction.is_dry_run(), eviction.uid()), (dry_run, uid), "{name}");
+        assert_eq!(
+            (eviction.is_dry_run(), eviction.uid()),
+            (dry_run, uid),
+            "{name}"
+        );
     }
 }
 
@@ -31,24 +50,37 @@ fn eviction_bodies_of_all_clients_are_parsed() {
 fn request_requires_only_uid() {
     let review = Review::parse(br#"{"request":{"uid":"u","escaped":"\u0041"}}"#).unwrap();
     let request = review.request.unwrap();
-    assert_eq!((&*request.uid, request.user(), request.dry_run), ("u", "", None));
-    let escaped = Review::parse(br#"{"request":{"uid":"\u0041b","userInfo":{"username":"\u0043"}}}"#).unwrap();
+    assert_eq!(
+        (&*request.uid, request.user(), request.dry_run),
+        ("u", "", None)
+    );
+    let escaped =
+        Review::parse(br#"{"request":{"uid":"\u0041b","userInfo":{"username":"\u0043"}}}"#)
+            .unwrap();
     let request = escaped.request.unwrap();
     assert_eq!((&*request.uid, request.user()), ("Ab", "C"));
 }
 
 #[test]
 fn skimmed_review_matches_serde_json() {
-    let text = include_str!("../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+    let text = include_str!(
+        "../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json"
+    );
     let parsed: Review<'_> = serde_json::from_str(text).unwrap();
     let skimmed: Review<'_> = Review::parse_with_object(text.as_bytes()).unwrap();
     assert_eq!(format!("{skimmed:?}"), format!("{parsed:?}"));
-    assert!(!format!("{parsed:?}").contains("None"), "the fixture must set every field: {parsed:?}");
+    assert!(
+        !format!("{parsed:?}").contains("None"),
+        "the fixture must set every field: {parsed:?}"
+    );
 }
 
 #[test]
 fn string_without_escapes_is_borrowed() {
-    let request = Review::parse(br#"{"request":{"uid":"u","name":"web"}}"#).unwrap().request.unwrap();
+    let request = Review::parse(br#"{"request":{"uid":"u","name":"web"}}"#)
+        .unwrap()
+        .request
+        .unwrap();
     assert!(matches!(request.name, Some(Cow::Borrowed("web"))));
 }
 
@@ -57,7 +89,10 @@ fn echoed_version_and_uid_are_escaped() {
     let wire: serde_json::Value =
         serde_json::from_slice(&AdmissionResponse::default().encode(Some("v\"2"), "\\")).unwrap();
     let response = serde_json::json!({"uid": "\\", "allowed": true});
-    assert_eq!(wire, serde_json::json!({"apiVersion": "v\"2", "kind": "AdmissionReview", "response": response}));
+    assert_eq!(
+        wire,
+        serde_json::json!({"apiVersion": "v\"2", "kind": "AdmissionReview", "response": response})
+    );
 }
 
 #[test]
@@ -85,9 +120,18 @@ fn denial_has_the_shape_of_a_pdb_denial() {
 #[test]
 fn patch_of_any_length_round_trips() {
     for length in [0, 1, 2, 3, 4, 5, INITIAL_CAPACITY, 5000] {
-        let answer = AdmissionResponse { patch: Some(vec![0xfb; length]), ..AdmissionResponse::default() };
-        let wire: serde_json::Value = serde_json::from_slice(&answer.encode(None, r#"u"}}"#)).unwrap();
-        assert_eq!(BASE64_STANDARD.decode(wire["response"]["patch"].as_str().unwrap()).ok(), answer.patch);
+        let answer = AdmissionResponse {
+            patch: Some(vec![0xfb; length]),
+            ..AdmissionResponse::default()
+        };
+        let wire: serde_json::Value =
+            serde_json::from_slice(&answer.encode(None, r#"u"}}"#)).unwrap();
+        assert_eq!(
+            BASE64_STANDARD
+                .decode(wire["response"]["patch"].as_str().unwrap())
+                .ok(),
+            answer.patch
+        );
     }
 }
 
@@ -97,7 +141,8 @@ fn allowed_response_includes_warnings_and_patch() {
         patch: Some(b"[]".to_vec()),
         ..AdmissionResponse::allow_with_warning("belay: look".into())
     };
-    let wire: serde_json::Value = serde_json::from_slice(&answer.encode(Some("admission.k8s.io/v1"), "u")).unwrap();
+    let wire: serde_json::Value =
+        serde_json::from_slice(&answer.encode(Some("admission.k8s.io/v1"), "u")).unwrap();
     assert_eq!(
         wire["response"],
         serde_json::json!({"uid": "u", "allowed": true, "warnings": ["belay: look"], "patchType": "JSONPatch", "patch": "W10="})

@@ -15,7 +15,8 @@ pub(super) fn value<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
         b'"' => string(simd, json),
         open @ (b'{' | b'[') => container(simd, json, open, if open == b'{' { b'}' } else { b']' }),
         _ => {
-            let is_inside = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.');
+            let is_inside =
+                |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.');
             Some(json.iter().take_while(is_inside).count()).filter(|length| *length > 0)
         }
     }
@@ -63,7 +64,11 @@ fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize
         }
         while brackets != 0 {
             let offset = brackets.trailing_zeros();
-            depth = if opening >> offset & 1 == 1 { depth + 1 } else { depth.saturating_sub(1) };
+            depth = if opening >> offset & 1 == 1 {
+                depth + 1
+            } else {
+                depth.saturating_sub(1)
+            };
             if depth == 0 {
                 return Some(start + offset as usize + 1);
             }
@@ -78,7 +83,9 @@ fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize
 /// and Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
 #[inline(always)]
 fn prefix_xor(mask: u64) -> u64 {
-    [1, 2, 4, 8, 16, 32].into_iter().fold(mask, |odd, shift| odd ^ odd << shift)
+    [1, 2, 4, 8, 16, 32]
+        .into_iter()
+        .fold(mask, |odd, shift| odd ^ odd << shift)
 }
 
 #[derive(Clone, Copy)]

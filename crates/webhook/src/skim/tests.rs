@@ -40,17 +40,29 @@ fn debug_string(sample: Option<Sample<'_>>) -> Option<String> {
 }
 
 fn length(level: Level, json: &str) -> Option<usize> {
-    Json { rest: json.as_bytes(), level }.value().map(<[u8]>::len)
+    Json {
+        rest: json.as_bytes(),
+        level,
+    }
+    .value()
+    .map(<[u8]>::len)
 }
 
 /// Returns every SIMD level that this CPU supports.
 fn levels() -> Vec<Level> {
     let best = Level::new();
     #[cfg(target_arch = "x86_64")]
-    let between = [best.as_sse4_2().map(Level::Sse4_2), best.as_avx2().map(Level::Avx2)];
+    let between = [
+        best.as_sse4_2().map(Level::Sse4_2),
+        best.as_avx2().map(Level::Avx2),
+    ];
     #[cfg(not(target_arch = "x86_64"))]
     let between = [None];
-    between.into_iter().flatten().chain([Level::baseline(), best]).collect()
+    between
+        .into_iter()
+        .flatten()
+        .chain([Level::baseline(), best])
+        .collect()
 }
 
 /// Generates strings that consist mostly of delimiters and are long enough to cross blocks.
@@ -60,8 +72,12 @@ fn text() -> impl Strategy<Value = String> {
 
 fn any_json() -> impl Strategy<Value = Value> {
     let numbers = prop_oneof![any::<i64>().prop_map(Value::from), Just(json!(-1.5e+300))];
-    let leaves =
-        prop_oneof![Just(Value::Null), any::<bool>().prop_map(Value::from), numbers, text().prop_map(Value::from)];
+    let leaves = prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        numbers,
+        text().prop_map(Value::from)
+    ];
     leaves.prop_recursive(4, 24, 4, |inner| {
         prop_oneof![
             vec(inner.clone(), 0..4).prop_map(Value::from),
@@ -127,7 +143,11 @@ fn escape_is_handled_at_any_block_offset() {
             for suffix in [String::new(), format!(r#","{}""#, "x".repeat(200))] {
                 let json = format!(r#"["{}{escape}"{suffix},"]"]"#, "x".repeat(prefix_length));
                 for level in levels() {
-                    assert_eq!(length(level, &format!("{json}]")), Some(json.len()), "{json}");
+                    assert_eq!(
+                        length(level, &format!("{json}]")),
+                        Some(json.len()),
+                        "{json}"
+                    );
                 }
             }
         }
@@ -136,8 +156,16 @@ fn escape_is_handled_at_any_block_offset() {
 
 #[test]
 fn field_is_found_despite_escapes_and_whitespace() {
-    for json in [r#"{"n\u0061me":"a"}"#, r#"{"o\"":1,"name":"a"}"#, r#"{"o":1 ,"p" :2,"q": 3, "name":"a"}"#] {
-        assert_eq!(from_slice::<Sample<'_>>(json.as_bytes()).unwrap().name, "a", "{json}");
+    for json in [
+        r#"{"n\u0061me":"a"}"#,
+        r#"{"o\"":1,"name":"a"}"#,
+        r#"{"o":1 ,"p" :2,"q": 3, "name":"a"}"#,
+    ] {
+        assert_eq!(
+            from_slice::<Sample<'_>>(json.as_bytes()).unwrap().name,
+            "a",
+            "{json}"
+        );
     }
 }
 
@@ -164,7 +192,13 @@ fn invalid_json_outside_skipped_values_is_rejected() {
         r#"{"name":"\ud800"}"#,
         r#"{"name":"a"}{}"#,
     ] {
-        assert!(from_slice::<Sample<'_>>(json.as_bytes()).is_none(), "{json}");
+        assert!(
+            from_slice::<Sample<'_>>(json.as_bytes()).is_none(),
+            "{json}"
+        );
     }
-    assert!(from_slice::<Sample<'_>>(b"{\"name\":\"\xff\"}").is_none(), "parsed strings must be valid UTF-8");
+    assert!(
+        from_slice::<Sample<'_>>(b"{\"name\":\"\xff\"}").is_none(),
+        "parsed strings must be valid UTF-8"
+    );
 }

@@ -103,14 +103,19 @@ fn job(minutes_old: i64, phase: &str) -> Value {
 }
 
 fn list(items: &[Value]) -> Reply {
-    Reply::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}))
+    Reply::Json(
+        json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}),
+    )
 }
 
 /// Starts a fake API server that returns these replies, and 404 for any other request.
 pub(super) async fn api(replies: &[(&'static str, Reply)]) -> ApiServer {
     let replies: BTreeMap<_, _> = replies.iter().cloned().collect();
     ApiServer::start(move |request: &RecordedRequest| {
-        replies.get(request.method_and_path.as_str()).cloned().unwrap_or(Reply::Status(404, "there is no such thing"))
+        replies
+            .get(request.method_and_path.as_str())
+            .cloned()
+            .unwrap_or(Reply::Status(404, "there is no such thing"))
     })
     .await
 }
@@ -125,11 +130,20 @@ pub(super) async fn webhook_with_rules_and(
     set_up: impl FnOnce(&mut Handlers),
 ) -> Webhook {
     let rules = RULES.replace('\n', "\n    ");
-    let config = testing::config(&format!("{extra_config}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"));
+    let config = testing::config(&format!(
+        "{extra_config}\nbusyHints:\n  enabled: true\n  rules:\n    {rules}"
+    ));
     let live = match api {
         Some(api) => {
-            let kinds = [("ci.example", "Runner"), ("ci.example", "Pool"), ("apps", "Set")];
-            Some(LiveReader::new(api.client.clone(), api.resources(&kinds).await).with_long_timeout())
+            let kinds = [
+                ("ci.example", "Runner"),
+                ("ci.example", "Pool"),
+                ("apps", "Set"),
+            ];
+            Some(
+                LiveReader::new(api.client.clone(), api.resources(&kinds).await)
+                    .with_long_timeout(),
+            )
         }
         None => None,
     };
@@ -143,17 +157,32 @@ impl Webhook {
     /// Adds the pod to both its rule's cache and the cache of all pods.
     pub(super) fn cache_pod(&self, rule: usize, pod: Value) {
         let index = self.handlers.index.clone();
-        let view = project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false);
+        let view = project::pod(
+            &serde_json::from_value::<PodSubset>(pod.clone()).unwrap(),
+            false,
+        );
         IndexSink(index.clone()).apply(view);
-        let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[rule], Clock::wall());
+        let pod = project::busy::pod(
+            &serde_json::from_value(pod).unwrap(),
+            &index.rules()[rule],
+            Clock::wall(),
+        );
         BusyPodSink { index, rule }.apply(pod);
     }
 
     /// Adds an owner or an intermediate owner to the cache.
     fn cache_owner(&self, owner: Value) {
-        let group = owner["apiVersion"].as_str().unwrap().split('/').next().unwrap();
+        let group = owner["apiVersion"]
+            .as_str()
+            .unwrap()
+            .split('/')
+            .next()
+            .unwrap();
         let kind = belay_decide::view::GroupKind::new(group, owner["kind"].as_str().unwrap());
-        let mut sink = OwnerSink { index: self.handlers.index.clone(), kind };
+        let mut sink = OwnerSink {
+            index: self.handlers.index.clone(),
+            kind,
+        };
         let owner = project::busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
         sink.apply(owner);
     }
@@ -173,7 +202,11 @@ impl Webhook {
 
     /// Adds a pod and its owners to the cache, in a state that this rule treats as idle.
     fn cache_idle_pod(&self, rule: usize) {
-        let controller = if rule == MEMBER { controller("apps/v1", "Set", "s", "s-1") } else { runner_ref() };
+        let controller = if rule == MEMBER {
+            controller("apps/v1", "Set", "s", "s-1")
+        } else {
+            runner_ref()
+        };
         self.cache_pod(rule, pod("p", &controller, &json!({})));
         self.cache_owner(runner("r-1", &json!({"phase": "Online"})));
         self.cache_owner(set());
@@ -199,7 +232,9 @@ impl Webhook {
 
     fn review_counters(&self) -> Vec<String> {
         let text = self.handlers.metrics.encode().unwrap();
-        let lines = text.lines().filter_map(|line| line.strip_prefix("belay_eviction_reviews_total{"));
+        let lines = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("belay_eviction_reviews_total{"));
         lines.map(str::to_owned).collect()
     }
 
@@ -207,12 +242,23 @@ impl Webhook {
     fn recorded(&mut self) -> Vec<(&'static str, String)> {
         let mut holds = Vec::new();
         while let Ok(entry) = self.records.try_recv() {
-            let Operation::CreateHold(spec, _) = entry.operation else { panic!("{entry:?}") };
-            assert_eq!((entry.namespace.as_str(), spec.victim_name.as_str()), ("default", NAME));
-            assert_eq!((spec.victim_uid.as_str(), spec.victim_node.as_str()), ("p", "node-1"));
+            let Operation::CreateHold(spec, _) = entry.operation else {
+                panic!("{entry:?}")
+            };
+            assert_eq!(
+                (entry.namespace.as_str(), spec.victim_name.as_str()),
+                ("default", NAME)
+            );
+            assert_eq!(
+                (spec.victim_uid.as_str(), spec.victim_node.as_str()),
+                ("p", "node-1")
+            );
             assert_eq!(spec.evictor, "drainer");
             let workload = &spec.workload;
-            let owner = format!("{}.{} {} {}", workload.kind, workload.group, workload.name, workload.uid);
+            let owner = format!(
+                "{}.{} {} {}",
+                workload.kind, workload.group, workload.name, workload.uid
+            );
             holds.push((spec.reason.as_str(), owner));
         }
         holds

@@ -44,16 +44,28 @@ impl Webhook {
             "metadata": {"namespace": "default", "name": "rec-6dbcd878fd", "uid": "78f0a190-87aa-4d62-9c8b-d4a5292d369f"},
             "status": {"busy": busy},
         });
-        let mut sink = OwnerSink { index: self.handlers.index.clone(), kind: GroupKind::new("apps", "ReplicaSet") };
-        let fields = OwnerFields { read: sink.fields().read, job_fields: Vec::new() };
-        sink.apply(project::busy::owner(&serde_json::from_value(set).unwrap(), &fields));
+        let mut sink = OwnerSink {
+            index: self.handlers.index.clone(),
+            kind: GroupKind::new("apps", "ReplicaSet"),
+        };
+        let fields = OwnerFields {
+            read: sink.fields().read,
+            job_fields: Vec::new(),
+        };
+        sink.apply(project::busy::owner(
+            &serde_json::from_value(set).unwrap(),
+            &fields,
+        ));
     }
 
     /// Returns the number of pods that got hints at creation.
     fn pods_given_hints(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
-        let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_stamped_total "));
-        line.expect("the counter must be exported from startup").to_owned()
+        let line = text
+            .lines()
+            .find_map(|line| line.strip_prefix("belay_pods_stamped_total "));
+        line.expect("the counter must be exported from startup")
+            .to_owned()
     }
 }
 
@@ -81,12 +93,24 @@ fn creation_with_metadata(labels: Option<Value>, annotations: Option<Value>) -> 
 async fn new_pod_is_marked_safe_to_evict() {
     let webhook = webhook_with_rules();
     let review = creation(|_| {});
-    assert_eq!(review["request"]["name"], Value::Null, "the API server generates the name");
+    assert_eq!(
+        review["request"]["name"],
+        Value::Null,
+        "the API server generates the name"
+    );
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
-    assert_eq!((&response["allowed"], &response["patchType"]), (&json!(true), &json!("JSONPatch")));
+    assert_eq!(
+        (&response["allowed"], &response["patchType"]),
+        (&json!(true), &json!("JSONPatch"))
+    );
     let mut expected = review["request"]["object"].clone();
-    expected["metadata"]["annotations"] = json!({SAFE: "true", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")});
-    assert_eq!(patched(&review, &response), expected, "the patch must add only these annotations");
+    expected["metadata"]["annotations"] =
+        json!({SAFE: "true", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")});
+    assert_eq!(
+        patched(&review, &response),
+        expected,
+        "the patch must add only these annotations"
+    );
     assert_eq!(webhook.pods_given_hints(), "1");
 }
 
@@ -96,7 +120,10 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
     webhook.cache_replica_set(false);
     let review = creation(|_| {});
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
-    assert_eq!(patched(&review, &response)["metadata"]["annotations"][SAFE], "true");
+    assert_eq!(
+        patched(&review, &response)["metadata"]["annotations"][SAFE],
+        "true"
+    );
 
     webhook.cache_replica_set(true);
     let before = Clock::wall();
@@ -107,8 +134,15 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
         pod["metadata"]["labels"],
         json!({"app": "rec", "pod-template-hash": "6dbcd878fd", "belay.dev/busy": "true"})
     );
-    let since: jiff::Timestamp = annotations["belay.dev/busy-since"].as_str().unwrap().parse().unwrap();
-    assert!(before.as_second() <= since.as_second() && since <= Clock::wall(), "{since}");
+    let since: jiff::Timestamp = annotations["belay.dev/busy-since"]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    assert!(
+        before.as_second() <= since.as_second() && since <= Clock::wall(),
+        "{since}"
+    );
     let expected_hints = json!({
         SAFE: "false",
         "karpenter.sh/do-not-disrupt": "true",
@@ -116,17 +150,30 @@ async fn new_pod_of_busy_owner_gets_busy_hints() {
         "belay.dev/busy-since": since.to_string(),
     });
     let mut without_record = annotations.clone();
-    let record = without_record.as_object_mut().unwrap().remove(MANAGED).unwrap();
+    let record = without_record
+        .as_object_mut()
+        .unwrap()
+        .remove(MANAGED)
+        .unwrap();
     assert_eq!(without_record, expected_hints);
     let mut recorded = expected_hints;
     recorded["label:belay.dev/busy"] = json!("true");
-    assert_eq!(serde_json::from_str::<Value>(record.as_str().unwrap()).unwrap(), recorded, "every hint is recorded");
+    assert_eq!(
+        serde_json::from_str::<Value>(record.as_str().unwrap()).unwrap(),
+        recorded,
+        "every hint is recorded"
+    );
 }
 
 #[tokio::test]
 async fn metadata_maps_are_created_or_preserved() {
     let webhook = webhook_with_rules();
-    let given = [None, Some(Value::Null), Some(json!({})), Some(json!({"other.example/a~b": "x", "": ""}))];
+    let given = [
+        None,
+        Some(Value::Null),
+        Some(json!({})),
+        Some(json!({"other.example/a~b": "x", "": ""})),
+    ];
     for labels in &given {
         for annotations in &given {
             let review = creation_with_metadata(labels.clone(), annotations.clone());
@@ -134,8 +181,17 @@ async fn metadata_maps_are_created_or_preserved() {
             let pod = patched(&review, &response);
             for (field, given, added) in [("labels", labels, 3), ("annotations", annotations, 6)] {
                 let after = pod["metadata"][field].as_object().expect(field);
-                let before = given.as_ref().and_then(Value::as_object).cloned().unwrap_or_default();
-                assert!(before.iter().all(|(key, value)| after.get(key) == Some(value)), "{field} of {pod}");
+                let before = given
+                    .as_ref()
+                    .and_then(Value::as_object)
+                    .cloned()
+                    .unwrap_or_default();
+                assert!(
+                    before
+                        .iter()
+                        .all(|(key, value)| after.get(key) == Some(value)),
+                    "{field} of {pod}"
+                );
                 assert_eq!(after.len(), before.len() + added, "{field} of {pod}");
             }
         }
@@ -161,7 +217,10 @@ async fn reinvocation_adds_nothing() {
 async fn template_values_are_preserved_and_not_managed() {
     let webhook = webhook_with_rules();
     let template_annotations = json!({SAFE: "false", "karpenter.sh/do-not-disrupt": "false"});
-    let review = creation_with_metadata(Some(json!({"belay.dev/busy": "maybe"})), Some(template_annotations.clone()));
+    let review = creation_with_metadata(
+        Some(json!({"belay.dev/busy": "maybe"})),
+        Some(template_annotations.clone()),
+    );
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
     let annotations = &pod["metadata"]["annotations"];
@@ -180,31 +239,60 @@ async fn template_values_are_preserved_and_not_managed() {
     ];
     assert_eq!(names, expected);
 
-    let already_hinted = creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({SAFE: "false"})));
+    let already_hinted = creation_with_metadata(
+        Some(json!({"app": "sleeping"})),
+        Some(json!({SAFE: "false"})),
+    );
     let response = webhook.review(BUSY_PATH, already_hinted.to_string()).await;
-    assert!(response["patch"].is_null(), "with nothing to add there is nothing to record: {response}");
+    assert!(
+        response["patch"].is_null(),
+        "with nothing to add there is nothing to record: {response}"
+    );
     assert_eq!(webhook.pods_given_hints(), "1");
 }
 
 #[tokio::test]
 async fn ineligible_pods_are_allowed_unchanged() {
     let labelled = |labels: Value| creation_with_metadata(Some(labels), None);
-    let in_namespace = |namespace: &str| creation(|request| request["namespace"] = json!(namespace));
-    let annotated = |key: &str| creation_with_metadata(Some(json!({"app": "rec"})), Some(json!({key: "{}"})));
+    let in_namespace =
+        |namespace: &str| creation(|request| request["namespace"] = json!(namespace));
+    let annotated =
+        |key: &str| creation_with_metadata(Some(json!({"app": "rec"})), Some(json!({key: "{}"})));
     let table = [
         ("no rule selects the pod", labelled(json!({"app": "web"}))),
-        ("the rule does not list the pod's namespace", in_namespace("other")),
+        (
+            "the rule does not list the pod's namespace",
+            in_namespace("other"),
+        ),
         ("a pod in kube-system", in_namespace("kube-system")),
         ("a pod in Belay's namespace", in_namespace("belay-system")),
         ("a pod in an excluded namespace", in_namespace("ours")),
-        ("the mirror of a static pod", annotated("kubernetes.io/config.mirror")),
+        (
+            "the mirror of a static pod",
+            annotated("kubernetes.io/config.mirror"),
+        ),
         ("an existing ownership record", annotated(MANAGED)),
-        ("neither name nor generateName", creation(|request| request["object"] = json!({"metadata": {}}))),
-        ("no metadata", creation(|request| request["object"] = json!({}))),
-        ("an array as the object", creation(|request| request["object"] = json!(["a", "list"]))),
-        ("a null object", creation(|request| request["object"] = Value::Null)),
+        (
+            "neither name nor generateName",
+            creation(|request| request["object"] = json!({"metadata": {}})),
+        ),
+        (
+            "no metadata",
+            creation(|request| request["object"] = json!({})),
+        ),
+        (
+            "an array as the object",
+            creation(|request| request["object"] = json!(["a", "list"])),
+        ),
+        (
+            "a null object",
+            creation(|request| request["object"] = Value::Null),
+        ),
         ("an array as the labels", labelled(json!(["app", "rec"]))),
-        ("a label that is not a string", labelled(json!({"app": "rec", "more": 1}))),
+        (
+            "a label that is not a string",
+            labelled(json!({"app": "rec", "more": 1})),
+        ),
     ];
     let config = format!(
         "evictionHold: {{excludedNamespaces: [ours]}}\nbusyHints:\n  enabled: true\n  rules:\n    {}",
@@ -213,7 +301,11 @@ async fn ineligible_pods_are_allowed_unchanged() {
     let webhook = Webhook::new(&testing::config(&config));
     for (name, review) in table {
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
-        assert_eq!((&response["allowed"], &response["patch"]), (&json!(true), &Value::Null), "{name}");
+        assert_eq!(
+            (&response["allowed"], &response["patch"]),
+            (&json!(true), &Value::Null),
+            "{name}"
+        );
     }
     assert_eq!(webhook.pods_given_hints(), "0");
     let without_rules = Webhook::new(&testing::config(""));
@@ -221,9 +313,15 @@ async fn ineligible_pods_are_allowed_unchanged() {
         without_rules.review(BUSY_PATH, CREATION).await["patch"].is_null(),
         "patched a pod although no busy rules exist"
     );
-    let no_request_namespace = creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
-    let response = webhook.review(BUSY_PATH, no_request_namespace.to_string()).await;
-    assert!(response["patch"].is_string(), "the pod's namespace is used if the request has none");
+    let no_request_namespace =
+        creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
+    let response = webhook
+        .review(BUSY_PATH, no_request_namespace.to_string())
+        .await;
+    assert!(
+        response["patch"].is_string(),
+        "the pod's namespace is used if the request has none"
+    );
 }
 
 #[tokio::test]
@@ -231,7 +329,10 @@ async fn a_dry_run_gets_its_hints_and_is_not_counted() {
     let webhook = webhook_with_rules();
     let review = creation(|request| request["dryRun"] = json!(true));
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
-    assert_eq!(patched(&review, &response)["metadata"]["annotations"][SAFE], "true");
+    assert_eq!(
+        patched(&review, &response)["metadata"]["annotations"][SAFE],
+        "true"
+    );
     assert_eq!(webhook.pods_given_hints(), "0");
 }
 
@@ -240,18 +341,26 @@ async fn pod_at_annotation_size_limit_is_allowed_unchanged() {
     let webhook = webhook_with_rules();
     // The API server allows 256 KiB of annotations in total, including keys.
     let with_annotation_bytes = |bytes: usize| {
-        creation_with_metadata(Some(json!({"app": "sleeping"})), Some(json!({"a": "x".repeat(bytes - 1)})))
+        creation_with_metadata(
+            Some(json!({"app": "sleeping"})),
+            Some(json!({"a": "x".repeat(bytes - 1)})),
+        )
     };
-    for (name, bytes, gets_hints) in
-        [("half full", 128 << 10, true), ("nearly full", (256 << 10) - 100, false), ("full", 256 << 10, false)]
-    {
+    for (name, bytes, gets_hints) in [
+        ("half full", 128 << 10, true),
+        ("nearly full", (256 << 10) - 100, false),
+        ("full", 256 << 10, false),
+    ] {
         let review = with_annotation_bytes(bytes);
         let response = webhook.review(BUSY_PATH, review.to_string()).await;
         assert_eq!(response["patch"].is_string(), gets_hints, "{name}");
         if gets_hints {
             let pod = patched(&review, &response);
             let annotations = pod["metadata"]["annotations"].as_object().unwrap();
-            let size: usize = annotations.iter().map(|(key, value)| key.len() + value.as_str().unwrap().len()).sum();
+            let size: usize = annotations
+                .iter()
+                .map(|(key, value)| key.len() + value.as_str().unwrap().len())
+                .sum();
             assert!(size <= 256 << 10, "{name}: {size}");
         }
     }
@@ -290,9 +399,17 @@ fn any_object() -> impl Strategy<Value = Value> {
         ]
     });
     let string_maps = || {
-        let keys: Vec<_> = hints::keys().iter().map(|key| key.name().to_owned()).chain([MANAGED.to_owned()]).collect();
+        let keys: Vec<_> = hints::keys()
+            .iter()
+            .map(|key| key.name().to_owned())
+            .chain([MANAGED.to_owned()])
+            .collect();
         let key = prop_oneof![proptest::sample::select(keys), "[a-z~/.]{0,4}"];
-        let texts = proptest::collection::btree_map(key, prop_oneof![Just("true".to_owned()), ".{0,5}"], 0..4);
+        let texts = proptest::collection::btree_map(
+            key,
+            prop_oneof![Just("true".to_owned()), ".{0,5}"],
+            0..4,
+        );
         let texts = texts.prop_map(|texts: BTreeMap<_, _>| json!(texts));
         prop_oneof![3 => texts, 1 => Just(Value::Null)]
     };
@@ -312,11 +429,18 @@ fn only_adds(object: &Value, response: &Value) -> Result<(), String> {
     let operations: Vec<Value> = serde_json::from_slice(&decoded(response)).unwrap();
     for operation in operations {
         let pointer = operation["path"].as_str().unwrap();
-        if operation["op"] != "add" || object.pointer(pointer).is_some_and(|present| !present.is_null()) {
-            return Err(format!("{operation} overwrites or removes a value in {object}"));
+        if operation["op"] != "add"
+            || object
+                .pointer(pointer)
+                .is_some_and(|present| !present.is_null())
+        {
+            return Err(format!(
+                "{operation} overwrites or removes a value in {object}"
+            ));
         }
         let patch: json_patch::Patch = serde_json::from_value(json!([operation])).unwrap();
-        json_patch::patch(&mut object, &patch).map_err(|error| format!("{operation} fails on {object}: {error}"))?;
+        json_patch::patch(&mut object, &patch)
+            .map_err(|error| format!("{operation} fails on {object}: {error}"))?;
     }
     Ok(())
 }

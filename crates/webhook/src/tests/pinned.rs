@@ -34,8 +34,10 @@ fn database(patch: &Value) -> Value {
 fn volume(requirements: &[(&str, &[&str])]) -> Reply {
     let term = |(key, values): &(&str, &[&str])| json!({"matchExpressions": [{"key": key, "operator": "In", "values": values}]});
     let terms: Vec<_> = requirements.iter().map(term).collect();
-    Reply::Json(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"},
-        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}}}))
+    Reply::Json(
+        json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"},
+        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}}}),
+    )
 }
 
 fn local_volume() -> Reply {
@@ -44,8 +46,14 @@ fn local_volume() -> Reply {
 
 /// Lists two nodes, or only `node-1` if the selector has a value that starts with `unique`.
 fn nodes(selector: Option<&String>) -> Reply {
-    let count = if selector.is_some_and(|selector| selector.contains("unique")) { 1 } else { 2 };
-    let items: Vec<_> = (1..=count).map(|number| json!({"metadata": {"name": format!("node-{number}")}})).collect();
+    let count = if selector.is_some_and(|selector| selector.contains("unique")) {
+        1
+    } else {
+        2
+    };
+    let items: Vec<_> = (1..=count)
+        .map(|number| json!({"metadata": {"name": format!("node-{number}")}}))
+        .collect();
     Reply::Json(json!({"apiVersion": "v1", "kind": "NodeList", "metadata": {}, "items": items}))
 }
 
@@ -67,13 +75,15 @@ impl Drain {
         let is_cordoned = Arc::clone(&is_live_node_cordoned);
         let api = ApiServer::start(move |request| match request.method_and_path.as_str() {
             POD => served.lock().clone(),
-            "GET /api/v1/namespaces/default/pods/db-1" => {
-                Reply::Json(database(&json!({"metadata": {"name": "db-1", "uid": "db-1"}})))
-            }
+            "GET /api/v1/namespaces/default/pods/db-1" => Reply::Json(database(
+                &json!({"metadata": {"name": "db-1", "uid": "db-1"}}),
+            )),
             CLAIM => Reply::Json(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
                 "metadata": {"name": "data"}, "spec": {"volumeName": "disk"}})),
-            NODE => Reply::Json(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"},
-                "spec": {"unschedulable": is_cordoned.load(Ordering::Relaxed)}})),
+            NODE => Reply::Json(
+                json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-1"},
+                "spec": {"unschedulable": is_cordoned.load(Ordering::Relaxed)}}),
+            ),
             VOLUME => volume.clone(),
             "GET /api/v1/nodes" => nodes(request.query.get("labelSelector")),
             _ => Reply::Status(404, "not found"),
@@ -86,7 +96,10 @@ impl Drain {
             is_live_node_cordoned,
         };
         drain.webhook.cache_deployment();
-        drain.sink().apply(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
+        drain.sink().apply(project::pod(
+            &serde_json::from_value::<PodSubset>(pod).unwrap(),
+            false,
+        ));
         drain.set_cordoned(true);
         drain
     }
@@ -102,7 +115,10 @@ impl Drain {
     fn set_cordoned(&self, is_cordoned: bool) {
         let node = json!({"metadata": {"name": "node-1"}, "spec": {"unschedulable": is_cordoned}});
         let node: NodeSubset = serde_json::from_value(node).unwrap();
-        self.sink().apply(ObservedNode { view: project::node(&node), at: Clock::wall() });
+        self.sink().apply(ObservedNode {
+            view: project::node(&node),
+            at: Clock::wall(),
+        });
     }
 
     async fn evict(&self) -> (String, Value) {
@@ -110,7 +126,11 @@ impl Drain {
     }
 
     fn take_reads(&self) -> Vec<String> {
-        self.api.take_requests().into_iter().map(|request| request.method_and_path).collect()
+        self.api
+            .take_requests()
+            .into_iter()
+            .map(|request| request.method_and_path)
+            .collect()
     }
 }
 
@@ -120,12 +140,37 @@ async fn pod_is_held_if_its_replacement_needs_the_node() {
     let zonal = || volume(&[("topology.kubernetes.io/zone", &["a"])]);
     let table = [
         ("a local volume", json!({}), local_volume(), HELD),
-        ("a CSI driver's node key", json!({}), volume(&[("topology.topolvm.io/node", &["node-1"])]), HELD),
-        ("a hostname selector", json!({"spec": {"nodeSelector": {HOSTNAME: "node-1"}}}), zonal(), HELD),
-        ("a hostname that is not the node's name", json!({}), volume(&[(HOSTNAME, &["unique-host"])]), HELD),
-        ("a zone of one node", json!({}), volume(&[("topology.kubernetes.io/zone", &["unique-zone"])]), HELD),
+        (
+            "a CSI driver's node key",
+            json!({}),
+            volume(&[("topology.topolvm.io/node", &["node-1"])]),
+            HELD,
+        ),
+        (
+            "a hostname selector",
+            json!({"spec": {"nodeSelector": {HOSTNAME: "node-1"}}}),
+            zonal(),
+            HELD,
+        ),
+        (
+            "a hostname that is not the node's name",
+            json!({}),
+            volume(&[(HOSTNAME, &["unique-host"])]),
+            HELD,
+        ),
+        (
+            "a zone of one node",
+            json!({}),
+            volume(&[("topology.kubernetes.io/zone", &["unique-zone"])]),
+            HELD,
+        ),
         ("a zonal volume", json!({}), zonal(), ALLOWED),
-        ("a volume on two nodes", json!({}), volume(&[(HOSTNAME, &["node-1", "node-2"])]), ALLOWED),
+        (
+            "a volume on two nodes",
+            json!({}),
+            volume(&[(HOSTNAME, &["node-1", "node-2"])]),
+            ALLOWED,
+        ),
         (
             "a term for each of two nodes",
             json!({}),
@@ -133,15 +178,33 @@ async fn pod_is_held_if_its_replacement_needs_the_node() {
             ALLOWED,
         ),
         ("a volume without affinity", json!({}), volume(&[]), ALLOWED),
-        ("no volume", json!({"spec": {"volumes": null}}), local_volume(), ALLOWED),
-        ("a DaemonSet's pod", owned_by("DaemonSet"), local_volume(), ALLOWED),
+        (
+            "no volume",
+            json!({"spec": {"volumes": null}}),
+            local_volume(),
+            ALLOWED,
+        ),
+        (
+            "a DaemonSet's pod",
+            owned_by("DaemonSet"),
+            local_volume(),
+            ALLOWED,
+        ),
         ("a mirror pod", owned_by("Node"), local_volume(), ALLOWED),
-        ("no controller", json!({"metadata": {"ownerReferences": null}}), local_volume(), ALLOWED),
+        (
+            "no controller",
+            json!({"metadata": {"ownerReferences": null}}),
+            local_volume(),
+            ALLOWED,
+        ),
     ];
     for (name, patch, volume, expected) in table {
         let mut drain = Drain::new("", database(&patch), volume).await;
         assert_eq!(drain.evict().await.0, expected, "{name}");
-        assert!(drain.webhook.records.try_recv().is_err(), "{name}: a hold was recorded");
+        assert!(
+            drain.webhook.records.try_recv().is_err(),
+            "{name}: a hold was recorded"
+        );
     }
 }
 
@@ -150,31 +213,47 @@ async fn node_is_read_if_the_cache_shows_no_cordon() {
     for (is_cordoned, expected) in [(true, HELD), (false, ALLOWED)] {
         let drain = Drain::with_local_volume().await;
         drain.set_cordoned(false);
-        drain.is_live_node_cordoned.store(is_cordoned, Ordering::Relaxed);
-        assert_eq!((&*drain.evict().await.0, &*drain.take_reads()[0]), (expected, NODE));
+        drain
+            .is_live_node_cordoned
+            .store(is_cordoned, Ordering::Relaxed);
+        assert_eq!(
+            (&*drain.evict().await.0, &*drain.take_reads()[0]),
+            (expected, NODE)
+        );
     }
 }
 
 #[tokio::test]
 async fn pod_without_a_reason_to_wait_costs_no_read() {
     fn opt_out_stateful_set(drain: &Drain) {
-        let set =
-            json!({"metadata": {"namespace": "default", "name": "db", "annotations": {"belay.dev/handover": "Off"}}});
-        drain.sink().apply(project::stateful_set(&serde_json::from_value::<StatefulSetSubset>(set).unwrap()));
+        let set = json!({"metadata": {"namespace": "default", "name": "db", "annotations": {"belay.dev/handover": "Off"}}});
+        drain.sink().apply(project::stateful_set(
+            &serde_json::from_value::<StatefulSetSubset>(set).unwrap(),
+        ));
     }
     let table: [(_, _, fn(&Drain)); 5] = [
         ("disabled", "evictionHold: {pinnedPodsLast: false}", |_| {}),
-        ("the namespace is ignored", "", |drain| drain.sink().apply(IgnoredNamespace("default".into()))),
+        ("the namespace is ignored", "", |drain| {
+            drain.sink().apply(IgnoredNamespace("default".into()))
+        }),
         ("the StatefulSet opted out", "", opt_out_stateful_set),
-        ("the other hold timed out", "", |drain| drain.webhook.cache_handover_hold()),
+        ("the other hold timed out", "", |drain| {
+            drain.webhook.cache_handover_hold()
+        }),
         ("the other policy ignores the client", "", |drain| {
-            drain.webhook.protect(&json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drainer"]}));
+            drain
+                .webhook
+                .protect(&json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drainer"]}));
         }),
     ];
     for (name, config, change) in table {
         let drain = Drain::new(config, database(&json!({})), local_volume()).await;
         change(&drain);
-        assert_eq!((&*drain.evict().await.0, drain.take_reads()), (ALLOWED, Vec::new()), "{name}");
+        assert_eq!(
+            (&*drain.evict().await.0, drain.take_reads()),
+            (ALLOWED, Vec::new()),
+            "{name}"
+        );
     }
 }
 
@@ -182,11 +261,16 @@ async fn pod_without_a_reason_to_wait_costs_no_read() {
 async fn pod_waits_for_a_busy_pod_until_it_is_idle() {
     let drain = Drain::with_local_volume().await;
     drain.webhook.cache_handover_hold();
-    let worker =
-        |annotations| database(&json!({"metadata": {"name": "worker", "uid": "w", "annotations": annotations}}));
+    let worker = |annotations| {
+        database(&json!({"metadata": {"name": "worker", "uid": "w", "annotations": annotations}}))
+    };
     drain.webhook.cache_pod(PLAIN, worker(json!({"work": "7"})));
     let (_, response) = drain.evict().await;
-    assert!(message(&response).contains("evicted last; waiting for the eviction of pod default/worker;"), "{response}");
+    assert!(
+        message(&response)
+            .contains("evicted last; waiting for the eviction of pod default/worker;"),
+        "{response}"
+    );
     drain.webhook.cache_pod(PLAIN, worker(json!({})));
     assert_eq!(drain.evict().await.0, ALLOWED);
 }
@@ -200,8 +284,9 @@ async fn held_pod_stays_held_if_a_read_fails_and_is_released_by_an_opt_out() {
     assert_eq!(drain.take_reads(), [POD]);
     *drain.live_pod.lock() = Reply::Status(500, "etcdserver: request timed out");
     assert_eq!(drain.evict().await.0, HELD);
-    *drain.live_pod.lock() =
-        Reply::Json(database(&json!({"metadata": {"annotations": {"belay.dev/handover": "Off"}}})));
+    *drain.live_pod.lock() = Reply::Json(database(
+        &json!({"metadata": {"annotations": {"belay.dev/handover": "Off"}}}),
+    ));
     assert_eq!(drain.evict().await.0, ALLOWED);
 }
 
@@ -216,23 +301,45 @@ async fn pod_is_held_until_a_read_shows_that_it_is_not_pinned() {
 
 #[tokio::test]
 async fn unreadable_volume_fails_open_with_a_warning() {
-    let drain = Drain::new("", database(&json!({})), Reply::Status(403, "persistentvolumes is forbidden")).await;
+    let drain = Drain::new(
+        "",
+        database(&json!({})),
+        Reply::Status(403, "persistentvolumes is forbidden"),
+    )
+    .await;
     let (decision, response) = drain.evict().await;
     let warning = response["warnings"][0].as_str().unwrap();
     assert_eq!(decision, ALLOWED);
-    assert!(warning.contains("not evicted last") && warning.contains("persistentvolumes is forbidden"), "{warning}");
+    assert!(
+        warning.contains("not evicted last") && warning.contains("persistentvolumes is forbidden"),
+        "{warning}"
+    );
 }
 
 #[tokio::test]
 async fn dry_run_reports_the_hold_and_stores_nothing() {
     let drain = Drain::with_local_volume().await;
-    let (decision, response) = drain.webhook.evict(&DRY_RUN.replace("rec-6dbcd878fd-98q5c", "db-0")).await;
+    let (decision, response) = drain
+        .webhook
+        .evict(&DRY_RUN.replace("rec-6dbcd878fd-98q5c", "db-0"))
+        .await;
     assert_eq!(decision, "Allow DryRun");
     assert!(
-        response["warnings"][0].as_str().unwrap().contains("db-0 would be held: the pod can run only"),
+        response["warnings"][0]
+            .as_str()
+            .unwrap()
+            .contains("db-0 would be held: the pod can run only"),
         "{response}"
     );
-    assert!(drain.webhook.handlers.pinned_pods.lock().get("db").is_none());
+    assert!(
+        drain
+            .webhook
+            .handlers
+            .pinned_pods
+            .lock()
+            .get("db")
+            .is_none()
+    );
 }
 
 #[tokio::test]
@@ -247,10 +354,16 @@ async fn pod_waits_for_a_terminating_neighbor_only_after_a_hold_and_unless_that_
         ("db-1", 9, Some(9), ALLOWED),
     ] {
         let drain = Drain::with_local_volume().await;
-        let view =
-            |metadata| project::pod(&serde_json::from_value(database(&json!({"metadata": metadata}))).unwrap(), false);
+        let view = |metadata| {
+            project::pod(
+                &serde_json::from_value(database(&json!({"metadata": metadata}))).unwrap(),
+                false,
+            )
+        };
         drain.sink().delete(view(json!({"name": NAME})));
-        drain.sink().apply(view(json!({"name": name, "uid": name, "deletionTimestamp": in_minutes(grace)})));
+        drain.sink().apply(view(
+            json!({"name": name, "uid": name, "deletionTimestamp": in_minutes(grace)}),
+        ));
         if let Some(minutes) = deadline {
             let status = json!({"phase": "Completed", "outcome": "HandedOver", "deadline": in_minutes(minutes)});
             drain.webhook.cache_handover_hold_with(&status);

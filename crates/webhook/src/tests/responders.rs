@@ -31,27 +31,37 @@ impl Webhook {
     /// Marks the lifecycle API's Evictions as served.
     fn enable_lifecycle_api(&self) {
         let served = ServedKind::new(&lifecycle::eviction(), lifecycle::VERSION, "evictions");
-        self.handlers.resources.set(&lifecycle::eviction(), Some(served));
+        self.handlers
+            .resources
+            .set(&lifecycle::eviction(), Some(served));
     }
 
     /// Returns the number of pods that got the responder entry.
     fn responders_added(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
-        let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_given_responder_total "));
-        line.expect("the counter must be exported from startup").to_owned()
+        let line = text
+            .lines()
+            .find_map(|line| line.strip_prefix("belay_pods_given_responder_total "));
+        line.expect("the counter must be exported from startup")
+            .to_owned()
     }
 
     /// Posts the review and returns the pod as it would be created.
     async fn created(&self, path: &str, review: &Value) -> Value {
         let response = self.review(path, review.to_string()).await;
         assert_eq!(response["allowed"], true);
-        if response["patch"].is_null() { review["request"]["object"].clone() } else { patched(review, &response) }
+        if response["patch"].is_null() {
+            review["request"]["object"].clone()
+        } else {
+            patched(review, &response)
+        }
     }
 }
 
 /// Returns the recorded pod creation for a pod of `web`, with its request modified by the closure.
 fn web_pod_creation(modify: impl FnOnce(&mut Value)) -> Value {
-    let mut review: Value = serde_json::from_str(&CREATION.replace("rec-6dbcd878fd", "web-6dbcd878fd")).unwrap();
+    let mut review: Value =
+        serde_json::from_str(&CREATION.replace("rec-6dbcd878fd", "web-6dbcd878fd")).unwrap();
     modify(&mut review["request"]);
     review
 }
@@ -66,17 +76,28 @@ async fn protected_pod_gets_responder_entry() {
     let review = web_pod_creation(|_| {});
     let mut expected = review["request"]["object"].clone();
     expected["spec"]["evictionResponders"] = json!([entry()]);
-    assert_eq!(webhook.created(PODS_PATH, &review).await, expected, "the patch must add only the responder entry");
+    assert_eq!(
+        webhook.created(PODS_PATH, &review).await,
+        expected,
+        "the patch must add only the responder entry"
+    );
     assert_eq!(webhook.responders_added(), "1");
 
     let dry = web_pod_creation(|request| request["dryRun"] = json!(true));
-    assert_eq!(webhook.created(PODS_PATH, &dry).await, expected, "a dry run must get the same patch");
+    assert_eq!(
+        webhook.created(PODS_PATH, &dry).await,
+        expected,
+        "a dry run must get the same patch"
+    );
     assert_eq!(webhook.responders_added(), "1");
 
     webhook.cache_handover_hold();
     let replacement = webhook.created(PODS_PATH, &review).await;
     assert_eq!(replacement["spec"]["evictionResponders"], json!([entry()]));
-    assert!(replacement["spec"]["affinity"]["nodeAffinity"].is_object(), "expected a node affinity too: {replacement}");
+    assert!(
+        replacement["spec"]["affinity"]["nodeAffinity"].is_object(),
+        "expected a node affinity too: {replacement}"
+    );
 }
 
 #[tokio::test]
@@ -85,10 +106,17 @@ async fn pod_selected_by_rule_gets_responder_entry_once() {
     let review: Value = serde_json::from_str(CREATION).unwrap();
     let created = webhook.created(BUSY_PATH, &review).await;
     assert_eq!(created["spec"]["evictionResponders"], json!([entry()]));
-    assert!(created["metadata"]["annotations"]["belay.dev/managed"].is_string(), "{created}");
+    assert!(
+        created["metadata"]["annotations"]["belay.dev/managed"].is_string(),
+        "{created}"
+    );
     let mut again = review.clone();
     again["request"]["object"] = created.clone();
-    assert_eq!(webhook.created(BUSY_PATH, &again).await, created, "a reinvocation must add nothing");
+    assert_eq!(
+        webhook.created(BUSY_PATH, &again).await,
+        created,
+        "a reinvocation must add nothing"
+    );
     assert_eq!(webhook.responders_added(), "1");
 }
 
@@ -97,34 +125,68 @@ async fn other_pods_get_no_responder_entry() {
     let mirror = |request: &mut Value| {
         request["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     };
-    let grouped = |request: &mut Value| request["object"]["spec"]["schedulingGroup"] = json!({"podGroupName": "g"});
-    let ten_responders: Value =
-        (0..10).map(|number| json!({"name": format!("a.io/{number}"), "priority": 2000})).collect();
-    let full = move |request: &mut Value| request["object"]["spec"]["evictionResponders"] = ten_responders.clone();
+    let grouped = |request: &mut Value| {
+        request["object"]["spec"]["schedulingGroup"] = json!({"podGroupName": "g"})
+    };
+    let ten_responders: Value = (0..10)
+        .map(|number| json!({"name": format!("a.io/{number}"), "priority": 2000}))
+        .collect();
+    let full = move |request: &mut Value| {
+        request["object"]["spec"]["evictionResponders"] = ten_responders.clone()
+    };
     let elsewhere = |request: &mut Value| request["namespace"] = json!("other");
     let excluded = "evictionHold: {excludedNamespaces: [default]}\n";
     let table: [(&str, &str, Value); 8] = [
         ("a mirror pod", "", web_pod_creation(mirror)),
         ("a pod of a PodGroup", "", web_pod_creation(grouped)),
-        ("a pod that already has ten responders", "", web_pod_creation(full)),
-        ("a pod of a Deployment of another namespace", "", web_pod_creation(elsewhere)),
-        ("a pod of another Deployment", "", serde_json::from_str(CREATION).unwrap()),
+        (
+            "a pod that already has ten responders",
+            "",
+            web_pod_creation(full),
+        ),
+        (
+            "a pod of a Deployment of another namespace",
+            "",
+            web_pod_creation(elsewhere),
+        ),
+        (
+            "a pod of another Deployment",
+            "",
+            serde_json::from_str(CREATION).unwrap(),
+        ),
         (
             "a pod of no Deployment",
             "",
-            web_pod_creation(|request| request["object"]["metadata"]["ownerReferences"] = json!([])),
+            web_pod_creation(|request| {
+                request["object"]["metadata"]["ownerReferences"] = json!([])
+            }),
         ),
-        ("a pod in an excluded namespace", excluded, web_pod_creation(|_| {})),
-        ("eviction holds are disabled", "evictionHold: {enabled: false}\n", web_pod_creation(|_| {})),
+        (
+            "a pod in an excluded namespace",
+            excluded,
+            web_pod_creation(|_| {}),
+        ),
+        (
+            "eviction holds are disabled",
+            "evictionHold: {enabled: false}\n",
+            web_pod_creation(|_| {}),
+        ),
     ];
     for (name, config, review) in table {
         let created = protected_webhook(config).created(PODS_PATH, &review).await;
         assert_eq!(created, review["request"]["object"], "{name}");
     }
     let unserved = protected_webhook("");
-    unserved.handlers.resources.set(&lifecycle::eviction(), None);
+    unserved
+        .handlers
+        .resources
+        .set(&lifecycle::eviction(), None);
     let review = web_pod_creation(|_| {});
-    assert_eq!(unserved.created(PODS_PATH, &review).await, review["request"]["object"], "the API is not served");
+    assert_eq!(
+        unserved.created(PODS_PATH, &review).await,
+        review["request"]["object"],
+        "the API is not served"
+    );
     let table = [
         (
             "a mirror pod",
@@ -142,7 +204,9 @@ async fn other_pods_get_no_responder_entry() {
         ),
     ];
     for (name, review) in table {
-        let created = webhook_with_rule().created(BUSY_PATH, &review.unwrap()).await;
+        let created = webhook_with_rule()
+            .created(BUSY_PATH, &review.unwrap())
+            .await;
         assert!(created["spec"]["evictionResponders"].is_null(), "{name}");
     }
 }

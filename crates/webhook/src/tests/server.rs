@@ -23,12 +23,19 @@ async fn start_webhook(options: Options) -> Running {
     let webhook = Webhook::new(&testing::config(""));
     webhook.cache_deployment();
     let router = webhook::router(Arc::clone(&webhook.handlers));
-    start_with(router, options, |server| server.fallback(webhook::fail_open)).await
+    start_with(router, options, |server| {
+        server.fallback(webhook::fail_open)
+    })
+    .await
 }
 
 /// Asserts that the webhook works, by checking that it holds the recorded eviction.
 async fn assert_held(client: &mut Client) {
     let response = client.post(webhook::EVICTION_PATH, EVICTION).await.unwrap();
     let answer: serde_json::Value = serde_json::from_str(&response.text).unwrap();
-    assert_eq!((response.status, &answer["response"]["status"]["code"]), (StatusCode::OK, &429.into()), "{answer}");
+    assert_eq!(
+        (response.status, &answer["response"]["status"]["code"]),
+        (StatusCode::OK, &429.into()),
+        "{answer}"
+    );
 }

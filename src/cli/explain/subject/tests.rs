@@ -20,9 +20,20 @@ fn kubectl_type_names_are_accepted() {
     ];
     for (names, kind) in table {
         for name in names {
-            assert_eq!(Subject::parse(name), Some(Subject { kind, name: None }), "{name}");
-            let with_name = Subject { kind, name: Some("x".to_owned()) };
-            assert_eq!(Subject::parse(&format!("{name}/x")), Some(with_name), "{name}");
+            assert_eq!(
+                Subject::parse(name),
+                Some(Subject { kind, name: None }),
+                "{name}"
+            );
+            let with_name = Subject {
+                kind,
+                name: Some("x".to_owned()),
+            };
+            assert_eq!(
+                Subject::parse(&format!("{name}/x")),
+                Some(with_name),
+                "{name}"
+            );
         }
     }
     for name in ["", "statefulset", "pods.v1", "p", "/x"] {
@@ -39,12 +50,22 @@ fn name_and_namespace_are_parsed_in_every_form() {
         ("pod", Some("ci/w"), None, Ok((Some("ci"), "w"))),
         ("pod/ci/w", None, Some("ci"), Ok((Some("ci"), "w"))),
         ("node", Some("n"), Some("ci"), Ok((Some("ci"), "n"))),
-        ("pod", Some("ci/w"), Some("other"), Err("does not match --namespace \"other\"")),
+        (
+            "pod",
+            Some("ci/w"),
+            Some("other"),
+            Err("does not match --namespace \"other\""),
+        ),
         ("pod", None, None, Err("missing pod name")),
         ("pod/w", Some("w"), None, Err("name specified twice")),
         ("pod/", None, None, Err("not a valid pod name")),
         ("pod", Some("/w"), None, Err("not a valid pod name")),
-        ("deploy", Some("a/b/c"), None, Err("not a valid workload name")),
+        (
+            "deploy",
+            Some("a/b/c"),
+            None,
+            Err("not a valid workload name"),
+        ),
         ("node", Some("ci/n"), None, Err("not a valid node name")),
     ];
     for (subject, name, namespace, expected) in table {
@@ -53,7 +74,9 @@ fn name_and_namespace_are_parsed_in_every_form() {
             (Ok(object), Ok((namespace, name))) => {
                 assert_eq!(object, Object { namespace, name }, "{subject} {name}");
             }
-            (Err(error), Err(expected_text)) => assert!(error.to_string().contains(expected_text), "{error}"),
+            (Err(error), Err(expected_text)) => {
+                assert!(error.to_string().contains(expected_text), "{error}")
+            }
             (actual, _) => panic!("{subject} {name:?}: {actual:?}"),
         }
     }

@@ -17,10 +17,25 @@ fn sentence(help: &impl std::fmt::Display) -> String {
 /// Returns an argument as `--help` shows it, for example `-o, --output <OUTPUT>`.
 fn synopsis(arg: &Arg) -> String {
     let short = arg.get_short().map(|short| format!("-{short}"));
-    let longs = arg.get_long_and_visible_aliases().unwrap_or_default().into_iter().map(|long| format!("--{long}"));
-    let mut words = vec![short.into_iter().chain(longs).collect::<Vec<_>>().join(", ")];
+    let longs = arg
+        .get_long_and_visible_aliases()
+        .unwrap_or_default()
+        .into_iter()
+        .map(|long| format!("--{long}"));
+    let mut words = vec![
+        short
+            .into_iter()
+            .chain(longs)
+            .collect::<Vec<_>>()
+            .join(", "),
+    ];
     if arg.get_action().takes_values() {
-        words.extend(arg.get_value_names().unwrap_or_default().iter().map(|name| format!("<{name}>")));
+        words.extend(
+            arg.get_value_names()
+                .unwrap_or_default()
+                .iter()
+                .map(|name| format!("<{name}>")),
+        );
     }
     words.join(" ").trim_start().to_owned()
 }
@@ -30,22 +45,36 @@ fn row(arg: &Arg) -> String {
     let mut values = arg.get_possible_values();
     values.retain(|value| !value.is_hide_set());
     if !values.is_empty() {
-        lines.push(format!("Values: {}.", code_list(values.iter().map(clap::builder::PossibleValue::get_name))));
+        lines.push(format!(
+            "Values: {}.",
+            code_list(values.iter().map(clap::builder::PossibleValue::get_name))
+        ));
     }
     // clap gives every switch the default `false`.
     if arg.get_action().takes_values() && !arg.get_default_values().is_empty() {
-        let defaults = arg.get_default_values().iter().map(|value| value.to_string_lossy());
+        let defaults = arg
+            .get_default_values()
+            .iter()
+            .map(|value| value.to_string_lossy());
         lines.push(format!("Default: {}.", code_list(defaults)));
     }
     if let Some(variable) = arg.get_env() {
         lines.push(format!("Environment variable: `{}`.", variable.display()));
     }
     let lines: Vec<_> = lines.iter().map(|line| cell(line)).collect();
-    format!("| {} | {} |", cell(&format!("`{}`", synopsis(arg))), lines.join(" "))
+    format!(
+        "| {} | {} |",
+        cell(&format!("`{}`", synopsis(arg))),
+        lines.join(" ")
+    )
 }
 
 fn rows(command: &Command) -> Vec<String> {
-    command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_long() != Some("help")).map(row).collect()
+    command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set() && arg.get_long() != Some("help"))
+        .map(row)
+        .collect()
 }
 
 #[test]
@@ -53,18 +82,34 @@ fn page_is_up_to_date() {
     const COLUMNS: [&str; 2] = ["Argument", "Description"];
     let mut root = crate::cli::command();
     root.build();
-    let commands: Vec<&Command> = root.get_subcommands().filter(|command| command.get_name() != "help").collect();
+    let commands: Vec<&Command> = root
+        .get_subcommands()
+        .filter(|command| command.get_name() != "help")
+        .collect();
     let users = |row: &String| -> Vec<&str> {
-        commands.iter().filter(|one| rows(one).contains(row)).map(|one| one.get_name()).collect()
+        commands
+            .iter()
+            .filter(|one| rows(one).contains(row))
+            .map(|one| one.get_name())
+            .collect()
     };
-    let mut blocks = vec![INTRODUCTION.to_owned(), format!("```text\n{}\n```", root.get_after_help().unwrap())];
+    let mut blocks = vec![
+        INTRODUCTION.to_owned(),
+        format!("```text\n{}\n```", root.get_after_help().unwrap()),
+    ];
     let mut shared = Vec::new();
     for command in &commands {
         blocks.push(format!("## belay {}", command.get_name()));
         blocks.extend(command.get_about().map(|about| escape(&sentence(about))));
-        let (own, others): (Vec<_>, Vec<_>) = rows(command).into_iter().partition(|row| users(row).len() == 1);
+        let (own, others): (Vec<_>, Vec<_>) = rows(command)
+            .into_iter()
+            .partition(|row| users(row).len() == 1);
         blocks.extend((!own.is_empty()).then(|| table(&COLUMNS, &own)));
-        shared.extend(others.into_iter().filter(|row| users(row)[0] == command.get_name()));
+        shared.extend(
+            others
+                .into_iter()
+                .filter(|row| users(row)[0] == command.get_name()),
+        );
     }
     blocks.push("## Shared flags".to_owned());
     for (names, rows) in belay_report::words::grouped(shared, users) {
@@ -75,8 +120,19 @@ fn page_is_up_to_date() {
 
 #[test]
 fn short_help_omits_servers_and_rare_flags() {
-    let help = |line: &str| crate::cli::command().try_get_matches_from(line.split(' ')).unwrap_err().to_string();
-    assert!(help("belay -h").contains("Commands:\n  forecast") && !help("belay -h").contains("  controller"));
+    let help = |line: &str| {
+        crate::cli::command()
+            .try_get_matches_from(line.split(' '))
+            .unwrap_err()
+            .to_string()
+    };
+    assert!(
+        help("belay -h").contains("Commands:\n  forecast")
+            && !help("belay -h").contains("  controller")
+    );
     assert!(help("belay controller --help").contains("Run the controller"));
-    assert_eq!(["belay plan -h", "belay plan --help"].map(|line| help(line).contains("--as-group")), [false, true]);
+    assert_eq!(
+        ["belay plan -h", "belay plan --help"].map(|line| help(line).contains("--as-group")),
+        [false, true]
+    );
 }

@@ -18,7 +18,10 @@ response unless one is described. [Reasons](reasons.md) explains the outcomes.";
 fn details(event: &Entry) -> [&str; 3] {
     let parts: Vec<_> = event.details.splitn(3, ", ").collect();
     let [kind @ ("Normal" | "Warning"), action, object] = parts[..] else {
-        panic!("the Event {} needs the details (Normal or Warning, action, object)", event.name)
+        panic!(
+            "the Event {} needs the details (Normal or Warning, action, object)",
+            event.name
+        )
     };
     [kind, action, object]
 }
@@ -26,7 +29,10 @@ fn details(event: &Entry) -> [&str; 3] {
 /// Returns the reasons and actions of all Events.
 pub(super) fn names() -> Vec<String> {
     let events = lists::entries("Events");
-    events.iter().flat_map(|event| [event.name.clone(), details(event)[1].to_owned()]).collect()
+    events
+        .iter()
+        .flat_map(|event| [event.name.clone(), details(event)[1].to_owned()])
+        .collect()
 }
 
 #[test]
@@ -34,14 +40,18 @@ fn page_is_up_to_date() {
     let mut blocks = vec![INTRODUCTION.to_owned()];
     let events = lists::entries("Events");
     for kind in ["Warning", "Normal"] {
-        let items = events.iter().filter(|event| details(event)[0] == kind).map(|event| {
-            let [_, action, object] = details(event);
-            let mut description = event.description.replace('\n', " ");
-            if kind == "Normal" {
-                description = lists::summary(description.trim_end_matches(" No action is needed."));
-            }
-            list_item(&event.name, &format!("{object}, `{action}`"), &description)
-        });
+        let items = events
+            .iter()
+            .filter(|event| details(event)[0] == kind)
+            .map(|event| {
+                let [_, action, object] = details(event);
+                let mut description = event.description.replace('\n', " ");
+                if kind == "Normal" {
+                    description =
+                        lists::summary(description.trim_end_matches(" No action is needed."));
+                }
+                list_item(&event.name, &format!("{object}, `{action}`"), &description)
+            });
         blocks.push(format!("## {kind} Events"));
         blocks.push(items.collect::<Vec<_>>().join("\n"));
     }

@@ -16,8 +16,15 @@ fn row(client: EvictionClient) -> String {
         (Some(seconds), false) => format!("{seconds} s, then gives up"),
     };
     let (name, title) = (client.flag(), cell(&settings.title));
-    let scope = if settings.surges_in_each_zone() { " per zone" } else { "" };
-    format!("| `{name}` | {title} | {}{scope} | {timeout} |", settings.surge)
+    let scope = if settings.surges_in_each_zone() {
+        " per zone"
+    } else {
+        ""
+    };
+    format!(
+        "| `{name}` | {title} | {}{scope} | {timeout} |",
+        settings.surge
+    )
 }
 
 #[test]
@@ -26,6 +33,9 @@ fn client_table_is_up_to_date() {
     let (before, rest) = page.split_once(BEGIN).unwrap();
     let (_, after) = rest.split_once(END).unwrap();
     let columns = ["Value", "Client", "Surge nodes", "Timeout per node"];
-    let clients = table(&columns, &EvictionClient::all().map(row).collect::<Vec<_>>());
+    let clients = table(
+        &columns,
+        &EvictionClient::all().map(row).collect::<Vec<_>>(),
+    );
     assert_generated(PAGE, &format!("{before}{BEGIN}\n{clients}\n\n{END}{after}"));
 }

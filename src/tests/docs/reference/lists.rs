@@ -15,8 +15,12 @@ use crate::tests::docs::{code_lines, product_sources, read_path};
 const ENUM_MARKER: &str = "// Listed in docs/reference/reasons.md as: ";
 
 /// The path and text of each product source file.
-pub(super) static SOURCES: LazyLock<Vec<(PathBuf, String)>> =
-    LazyLock::new(|| product_sources().iter().map(|path| (path.clone(), read_path(path))).collect());
+pub(super) static SOURCES: LazyLock<Vec<(PathBuf, String)>> = LazyLock::new(|| {
+    product_sources()
+        .iter()
+        .map(|path| (path.clone(), read_path(path)))
+        .collect()
+});
 
 /// A published name and its description.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,37 +47,56 @@ pub(super) fn entries(title: &str) -> Vec<Entry> {
     for (path, source) in &*SOURCES {
         for entry in module_entries(source, title) {
             let is_used = literals(source).any(|literal| literal == entry.name);
-            assert!(is_used, "{} lists {}, but has no such string literal", path.display(), entry.name);
+            assert!(
+                is_used,
+                "{} lists {}, but has no such string literal",
+                path.display(),
+                entry.name
+            );
             collected.push(entry);
         }
     }
     collected.sort();
-    collected.extend(SOURCES.iter().flat_map(|(_, source)| enum_entries(source, title)));
-    assert!(!collected.is_empty(), "no source file has the list {title:?}");
+    collected.extend(
+        SOURCES
+            .iter()
+            .flat_map(|(_, source)| enum_entries(source, title)),
+    );
+    assert!(
+        !collected.is_empty(),
+        "no source file has the list {title:?}"
+    );
     collected
 }
 
 /// Returns the string literals that consist of one CamelCase word.
 pub(super) fn literals(source: &str) -> impl Iterator<Item = &str> {
     let between_quotes = code_lines(source).flat_map(|line| line.split_inclusive('"').skip(1));
-    between_quotes.filter_map(|text| text.strip_suffix('"')).filter(|text| {
-        text.starts_with(|letter: char| letter.is_ascii_uppercase())
-            && text.contains(|letter: char| letter.is_ascii_lowercase())
-            && text.chars().all(|letter| letter.is_ascii_alphanumeric())
-    })
+    between_quotes
+        .filter_map(|text| text.strip_suffix('"'))
+        .filter(|text| {
+            text.starts_with(|letter: char| letter.is_ascii_uppercase())
+                && text.contains(|letter: char| letter.is_ascii_lowercase())
+                && text.chars().all(|letter| letter.is_ascii_alphanumeric())
+        })
 }
 
 fn module_entries(source: &str, title: &str) -> Vec<Entry> {
     let heading = format!("//! # {title}");
     let below_heading = source.lines().skip_while(|line| *line != heading).skip(1);
-    let lines = below_heading.map_while(|line| line.strip_prefix("//!")).take_while(|line| !line.starts_with(" # "));
+    let lines = below_heading
+        .map_while(|line| line.strip_prefix("//!"))
+        .take_while(|line| !line.starts_with(" # "));
     let mut items: Vec<Entry> = Vec::new();
     for line in lines.filter(|line| !line.is_empty()) {
         if let (Some(continuation), Some(last)) = (line.strip_prefix("   "), items.last_mut()) {
             last.description.push('\n');
             last.description.push_str(continuation);
         } else {
-            items.push(parse_item(line).unwrap_or_else(|| panic!("invalid item in the list {title:?}: {line}")));
+            items.push(
+                parse_item(line)
+                    .unwrap_or_else(|| panic!("invalid item in the list {title:?}: {line}")),
+            );
         }
     }
     items
@@ -83,18 +106,29 @@ fn parse_item(line: &str) -> Option<Entry> {
     let (name, rest) = line.strip_prefix(" - `")?.split_once('`')?;
     let (details, description) = rest.split_once(": ")?;
     let details = details.trim_matches([' ', '(', ')']).to_owned();
-    Some(Entry { name: name.to_owned(), details, description: description.to_owned() })
+    Some(Entry {
+        name: name.to_owned(),
+        details,
+        description: description.to_owned(),
+    })
 }
 
 /// Omits a variant that has no name, or that shares its name with an earlier variant.
 fn enum_entries(source: &str, title: &str) -> Vec<Entry> {
-    let Some((_, below_marker)) = source.split_once(&format!("{ENUM_MARKER}{title}\n")) else { return Vec::new() };
+    let Some((_, below_marker)) = source.split_once(&format!("{ENUM_MARKER}{title}\n")) else {
+        return Vec::new();
+    };
     let (definition, below_enum) = below_marker.split_once("\n}\n").unwrap();
     let mut named: Vec<Entry> = Vec::new();
     for variant in variants(definition) {
-        let Some(name) = published_name(below_enum, &variant.name) else { continue };
+        let Some(name) = published_name(below_enum, &variant.name) else {
+            continue;
+        };
         if named.iter().all(|entry| entry.name != name) {
-            named.push(Entry { name: name.to_owned(), ..variant });
+            named.push(Entry {
+                name: name.to_owned(),
+                ..variant
+            });
         }
     }
     named
@@ -105,15 +139,30 @@ pub(super) fn variants(definition: &str) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut comment = Vec::new();
     // Only variants and their comments are indented by exactly one level.
-    for line in definition.lines().filter_map(|line| line.strip_prefix("    ")) {
+    for line in definition
+        .lines()
+        .filter_map(|line| line.strip_prefix("    "))
+    {
         if let Some(text) = line.strip_prefix("///") {
             comment.push(text.trim());
         } else if line.starts_with(|letter: char| letter.is_ascii_uppercase()) {
-            let name: String = line.chars().take_while(char::is_ascii_alphanumeric).collect();
-            let paragraph: Vec<_> =
-                std::mem::take(&mut comment).into_iter().take_while(|text| !text.is_empty()).collect();
-            assert!(!paragraph.is_empty(), "the variant {name} needs a doc comment for the manual");
-            entries.push(Entry { name, details: String::new(), description: paragraph.join("\n") });
+            let name: String = line
+                .chars()
+                .take_while(char::is_ascii_alphanumeric)
+                .collect();
+            let paragraph: Vec<_> = std::mem::take(&mut comment)
+                .into_iter()
+                .take_while(|text| !text.is_empty())
+                .collect();
+            assert!(
+                !paragraph.is_empty(),
+                "the variant {name} needs a doc comment for the manual"
+            );
+            entries.push(Entry {
+                name,
+                details: String::new(),
+                description: paragraph.join("\n"),
+            });
         }
     }
     entries
@@ -124,6 +173,8 @@ fn published_name<'a>(code: &'a str, variant: &str) -> Option<&'a str> {
     code.lines().find_map(|line| {
         let (pattern, value) = line.split_once(" => \"")?;
         let mut paths = pattern.split([' ', '(']);
-        paths.any(|path| path.strip_prefix("Self::") == Some(variant)).then_some(value.split_once('"')?.0)
+        paths
+            .any(|path| path.strip_prefix("Self::") == Some(variant))
+            .then_some(value.split_once('"')?.0)
     })
 }

@@ -31,21 +31,40 @@ const LABEL_VALUES: &str = "\
 
 /// Returns the label names of the first sample of a series.
 fn labels<'a>(encoded: &'a str, series: &str) -> Vec<&'a str> {
-    let sample = encoded.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix('{')?.split_once("} "));
+    let sample = encoded.lines().find_map(|line| {
+        line.strip_prefix(series)?
+            .strip_prefix('{')?
+            .split_once("} ")
+    });
     let pairs = sample.into_iter().flat_map(|(pairs, _)| pairs.split("\","));
-    pairs.filter_map(|pair| Some(pair.split_once("=\"")?.0)).collect()
+    pairs
+        .filter_map(|pair| Some(pair.split_once("=\"")?.0))
+        .collect()
 }
 
 /// Returns the heading of a metric's section and its list item, given the rest of its `# TYPE` line.
 fn entry(encoded: &str, declaration: &str) -> (&'static str, String) {
     let (family, kind) = declaration.split_once(' ').unwrap();
     let help_prefix = format!("# HELP {family} ");
-    let help = encoded.lines().find_map(|line| line.strip_prefix(help_prefix.as_str())).unwrap();
-    let name = if kind == "counter" { format!("{family}_total") } else { family.to_owned() };
-    let series = if kind == "histogram" { format!("{family}_count") } else { name.clone() };
+    let help = encoded
+        .lines()
+        .find_map(|line| line.strip_prefix(help_prefix.as_str()))
+        .unwrap();
+    let name = if kind == "counter" {
+        format!("{family}_total")
+    } else {
+        family.to_owned()
+    };
+    let series = if kind == "histogram" {
+        format!("{family}_count")
+    } else {
+        name.clone()
+    };
     let (heading, help) = match (kind, help.strip_suffix(" Reported by the leader.")) {
         ("counter", _) => ("Counters", help),
-        ("gauge", None) if family.starts_with("belay_forecast_") => ("Gauges of `belay forecast --serve`", help),
+        ("gauge", None) if family.starts_with("belay_forecast_") => {
+            ("Gauges of `belay forecast --serve`", help)
+        }
         ("gauge", None) => ("Gauges", help),
         ("gauge", Some(rest)) => ("Gauges that the leader reports", rest),
         ("histogram", _) => ("Histograms", help),
@@ -53,7 +72,9 @@ fn entry(encoded: &str, declaration: &str) -> (&'static str, String) {
     };
     let names = labels(encoded, &series);
     // The section and the list of labels make these phrases redundant.
-    let help = help.trim_start_matches("Number of ").trim_start_matches("Current number of ");
+    let help = help
+        .trim_start_matches("Number of ")
+        .trim_start_matches("Current number of ");
     let mut description = help.replace(&format!(", by {}.", names.join(" and ")), ".");
     description[..1].make_ascii_uppercase();
     (heading, list_item(&name, &code_list(names), &description))
@@ -67,13 +88,23 @@ async fn page_is_up_to_date() {
     metrics.register(Telemetry::register).count_everything();
     let forecast = Summary::default().next(&served(CLUSTER, "").await.unwrap());
     let encoded = metrics.encode().unwrap() + &forecast.encode().unwrap();
-    let declarations = encoded.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-    let mut entries: Vec<_> = declarations.map(|declaration| entry(&encoded, declaration)).collect();
+    let declarations = encoded
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE "));
+    let mut entries: Vec<_> = declarations
+        .map(|declaration| entry(&encoded, declaration))
+        .collect();
     entries.sort();
     let mut blocks = vec![INTRODUCTION.to_owned()];
     for section in entries.chunk_by(|first, second| first.0 == second.0) {
         blocks.push(format!("## {}", section[0].0));
-        blocks.push(section.iter().map(|(_, item)| item.as_str()).collect::<Vec<_>>().join("\n"));
+        blocks.push(
+            section
+                .iter()
+                .map(|(_, item)| item.as_str())
+                .collect::<Vec<_>>()
+                .join("\n"),
+        );
     }
     blocks.push(LABEL_VALUES.to_owned());
     assert_page("metrics", "Metrics", &blocks);

@@ -31,21 +31,54 @@ const OTHER_LITERALS: [&str; 7] = [
 
 /// The title, file and name of each enum whose variants are published under their identifiers.
 const SERIALIZED_ENUMS: [(&str, &str, &str); 7] = [
-    ("Forecast results", "crates/forecast/src/report.rs", "ForecastResult"),
-    ("Forecast node results", "crates/forecast/src/report.rs", "NodeResult"),
-    ("Forecast pod outcomes", "crates/forecast/src/report.rs", "PodOutcome"),
-    ("Forecast severities", "crates/forecast/src/report.rs", "Severity"),
-    ("Forecast findings", "crates/forecast/src/report.rs", "FindingReason"),
-    ("Plan warnings", "crates/plan-types/src/warning.rs", "WarningReason"),
-    ("Price sources", "crates/plan-types/src/prices.rs", "PriceSource"),
+    (
+        "Forecast results",
+        "crates/forecast/src/report.rs",
+        "ForecastResult",
+    ),
+    (
+        "Forecast node results",
+        "crates/forecast/src/report.rs",
+        "NodeResult",
+    ),
+    (
+        "Forecast pod outcomes",
+        "crates/forecast/src/report.rs",
+        "PodOutcome",
+    ),
+    (
+        "Forecast severities",
+        "crates/forecast/src/report.rs",
+        "Severity",
+    ),
+    (
+        "Forecast findings",
+        "crates/forecast/src/report.rs",
+        "FindingReason",
+    ),
+    (
+        "Plan warnings",
+        "crates/plan-types/src/warning.rs",
+        "WarningReason",
+    ),
+    (
+        "Price sources",
+        "crates/plan-types/src/prices.rs",
+        "PriceSource",
+    ),
 ];
 
 /// The files that choose Cluster Autoscaler's reasons, which the template lists.
-const AUTOSCALER_FILES: [&str; 2] = ["crates/planner/src/autoscaler/scale_down.rs", "crates/core/src/drainability.rs"];
+const AUTOSCALER_FILES: [&str; 2] = [
+    "crates/planner/src/autoscaler/scale_down.rs",
+    "crates/core/src/drainability.rs",
+];
 
 fn enum_variants(file: &str, name: &str) -> Vec<Entry> {
     let source = read(file);
-    let (_, definition) = source.split_once(&format!("\npub enum {name} {{\n")).unwrap();
+    let (_, definition) = source
+        .split_once(&format!("\npub enum {name} {{\n"))
+        .unwrap();
     lists::variants(definition.split_once("\n}\n").unwrap().0)
 }
 
@@ -59,13 +92,21 @@ fn simulation_reasons() -> Vec<Entry> {
 /// Returns the entries that a paragraph of the template stands for, or `None` if it is ordinary text.
 fn expand(paragraph: &str) -> Option<Vec<Entry>> {
     let title = paragraph.strip_prefix("{{")?.strip_suffix("}}")?;
-    if let Some((_, file, name)) = SERIALIZED_ENUMS.into_iter().find(|(listed, ..)| *listed == title) {
+    if let Some((_, file, name)) = SERIALIZED_ENUMS
+        .into_iter()
+        .find(|(listed, ..)| *listed == title)
+    {
         return Some(enum_variants(file, name));
     }
-    let Some((first, last)) = title.split_once("..") else { return Some(lists::entries(title)) };
+    let Some((first, last)) = title.split_once("..") else {
+        return Some(lists::entries(title));
+    };
     let mut reasons = simulation_reasons();
     let [start, end] = [first, last].map(|name| {
-        reasons.iter().position(|reason| reason.name == name).unwrap_or_else(|| panic!("there is no reason {name}"))
+        reasons
+            .iter()
+            .position(|reason| reason.name == name)
+            .unwrap_or_else(|| panic!("there is no reason {name}"))
     });
     reasons.truncate(end + 1);
     Some(reasons.split_off(start))
@@ -76,7 +117,11 @@ fn paragraphs() -> impl Iterator<Item = &'static str> {
 }
 
 fn item(entry: &Entry) -> String {
-    list_item(&entry.name, &entry.details, &lists::summary(&entry.description))
+    list_item(
+        &entry.name,
+        &entry.details,
+        &lists::summary(&entry.description),
+    )
 }
 
 #[test]
@@ -90,24 +135,45 @@ fn page_is_up_to_date() {
 
 #[test]
 fn every_cluster_autoscaler_reason_is_listed() {
-    let others = ["ClusterAutoscaler", "DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"];
+    let others = [
+        "ClusterAutoscaler",
+        "DaemonSet",
+        "Job",
+        "ReplicaSet",
+        "ReplicationController",
+        "StatefulSet",
+    ];
     for file in AUTOSCALER_FILES {
         let source = read(file);
         for reason in lists::literals(&source).filter(|word| !others.contains(word)) {
-            assert!(TEMPLATE.contains(&format!("- `{reason}`: ")), "reasons.md.in does not list {reason} in {file}");
+            assert!(
+                TEMPLATE.contains(&format!("- `{reason}`: ")),
+                "reasons.md.in does not list {reason} in {file}"
+            );
         }
     }
 }
 
 #[test]
 fn every_reason_is_listed() {
-    let listed: BTreeSet<_> =
-        paragraphs().filter_map(expand).flatten().map(|entry| entry.name).chain(events::names()).collect();
-    let others: BTreeSet<_> = OTHER_LITERALS.iter().flat_map(|group| group.split(' ')).collect();
+    let listed: BTreeSet<_> = paragraphs()
+        .filter_map(expand)
+        .flatten()
+        .map(|entry| entry.name)
+        .chain(events::names())
+        .collect();
+    let others: BTreeSet<_> = OTHER_LITERALS
+        .iter()
+        .flat_map(|group| group.split(' '))
+        .collect();
     let mut missing = BTreeSet::new();
     for (path, source) in &*SOURCES {
-        if CRATES.iter().any(|directory| path.starts_with(root().join(directory))) {
-            let unlisted = lists::literals(source).filter(|word| !listed.contains(*word) && !others.contains(word));
+        if CRATES
+            .iter()
+            .any(|directory| path.starts_with(root().join(directory)))
+        {
+            let unlisted = lists::literals(source)
+                .filter(|word| !listed.contains(*word) && !others.contains(word));
             missing.extend(unlisted.map(|word| format!("{word} in {}", path.display())));
         }
     }
@@ -117,6 +183,10 @@ fn every_reason_is_listed() {
          are not reasons: {missing:#?}"
     );
     for reason in simulation_reasons() {
-        assert!(listed.contains(&reason.name), "no range in reasons.md.in includes {}", reason.name);
+        assert!(
+            listed.contains(&reason.name),
+            "no range in reasons.md.in includes {}",
+            reason.name
+        );
     }
 }

@@ -10,12 +10,18 @@ use crate::tests::docs::read;
 
 fn assert_schema<T: JsonSchema>(command: &str) {
     // The default settings describe deserialization, and would require lists that are omitted when empty.
-    let mut schema = SchemaSettings::draft2020_12().for_serialize().into_generator().into_root_schema_for::<T>();
+    let mut schema = SchemaSettings::draft2020_12()
+        .for_serialize()
+        .into_generator()
+        .into_root_schema_for::<T>();
     schema.insert("title".to_owned(), format!("belay {command}").into());
     let file = format!("schemas/{}.json", command.replace(' ', "-"));
     let json = serde_json::to_string_pretty(&schema).unwrap();
     assert_generated(format!("docs/reference/{file}"), &format!("{json}\n"));
-    assert!(read("docs/reference/output.md").contains(&format!("]({file})")), "output.md does not link to {file}");
+    assert!(
+        read("docs/reference/output.md").contains(&format!("]({file})")),
+        "output.md does not link to {file}"
+    );
 }
 
 #[test]

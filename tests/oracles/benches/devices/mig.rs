@@ -33,7 +33,14 @@ const PROFILES: [(&str, usize, usize, &[usize]); 8] = [
 
 fn capacity(compute: usize, memory: usize) -> Value {
     let mut amounts = json!({"memory": {"value": format!("{}Mi", memory * 9984)}});
-    for engine in ["multiprocessors", "copyEngines", "decoders", "encoders", "jpegEngines", "ofaEngines"] {
+    for engine in [
+        "multiprocessors",
+        "copyEngines",
+        "decoders",
+        "encoders",
+        "jpegEngines",
+        "ofaEngines",
+    ] {
         amounts[engine] = json!({"value": compute.to_string()});
     }
     amounts
@@ -71,7 +78,10 @@ fn partitions(gpu: usize) -> Value {
 
 /// Returns the JSON of the objects, one per line.
 fn lines(objects: &[Value]) -> String {
-    objects.iter().map(|object| object.to_string() + "\n").collect()
+    objects
+        .iter()
+        .map(|object| object.to_string() + "\n")
+        .collect()
 }
 
 /// Returns a node with the name [`NODE`], and its ResourceSlices.
@@ -83,9 +93,11 @@ fn node_template() -> String {
     let node = json!({"apiVersion": "v1", "kind": "Node",
         "metadata": {"name": NODE, "labels": {"eks.amazonaws.com/nodegroup": "gpu"}},
         "status": {"allocatable": {"cpu": "96", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}]}});
-    let sets = (0..GPUS).map(|gpu| json!({"name": format!("gpu-{gpu}"), "counters": counters(7, 8, 0)}));
+    let sets =
+        (0..GPUS).map(|gpu| json!({"name": format!("gpu-{gpu}"), "counters": counters(7, 8, 0)}));
     let mut objects = vec![node, slice(NODE, "sharedCounters", sets.collect())];
-    objects.extend((0..GPUS).map(|gpu| slice(&format!("{NODE}-{gpu}"), "devices", partitions(gpu))));
+    objects
+        .extend((0..GPUS).map(|gpu| slice(&format!("{NODE}-{gpu}"), "devices", partitions(gpu))));
     lines(&objects)
 }
 
@@ -114,7 +126,10 @@ impl Read for Dump {
         let is_exhausted = self.current.position() == self.current.get_ref().len() as u64;
         if is_exhausted && self.remaining_nodes > 0 {
             self.remaining_nodes -= 1;
-            self.current = Cursor::new(self.template.replace(NODE, &format!("node-{}", self.remaining_nodes)));
+            self.current = Cursor::new(
+                self.template
+                    .replace(NODE, &format!("node-{}", self.remaining_nodes)),
+            );
         }
         self.current.read(buffer)
     }
@@ -122,18 +137,38 @@ impl Read for Dump {
 
 /// Reads a dump and places its pod, like `belay fit --from -`. Prints the peak memory in MiB and the CPU seconds.
 pub(crate) fn run_child(nodes: usize) {
-    let dump = Dump { template: node_template(), remaining_nodes: nodes, current: Cursor::new(pending_pod()) };
-    let cluster = belay_snapshot::Cluster::from_reader("the dump", dump).expect("the generated dump is valid");
+    let dump = Dump {
+        template: node_template(),
+        remaining_nodes: nodes,
+        current: Cursor::new(pending_pod()),
+    };
+    let cluster = belay_snapshot::Cluster::from_reader("the dump", dump)
+        .expect("the generated dump is valid");
     let mut builder = Builder::default();
-    cluster.for_each_object(&mut |object| builder.add_object(object)).expect("the objects were already parsed once");
-    let report = fit(builder, jiff::Timestamp::UNIX_EPOCH, Options::default(), FitQuery::default()).expect("an answer");
-    assert!(report.pods[0].fits && report.pods[0].devices.len() == 1, "the pod gets a partition");
+    cluster
+        .for_each_object(&mut |object| builder.add_object(object))
+        .expect("the objects were already parsed once");
+    let report = fit(
+        builder,
+        jiff::Timestamp::UNIX_EPOCH,
+        Options::default(),
+        FitQuery::default(),
+    )
+    .expect("an answer");
+    assert!(
+        report.pods[0].fits && report.pods[0].devices.len() == 1,
+        "the pod gets a partition"
+    );
     println!("{}", json!([peak_memory(), cpu_seconds()]));
 }
 
 fn start_child(nodes: usize) -> Child {
     let mut command = Command::new(std::env::current_exe().expect("the path of this binary"));
-    command.env(NODES_VARIABLE, nodes.to_string()).stdout(Stdio::piped()).spawn().expect("the child process starts")
+    command
+        .env(NODES_VARIABLE, nodes.to_string())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the child process starts")
 }
 
 fn figures(child: Child) -> (f64, f64) {
@@ -143,10 +178,25 @@ fn figures(child: Child) -> (f64, f64) {
 
 /// Measures peak memory from the text of a dump to the report. Both sizes run concurrently, once each.
 pub(crate) fn measure(table: &mut Table) {
-    let [(medium_mib, medium_seconds), (large_mib, large_seconds)] = [500, 5_000].map(start_child).map(figures);
-    let devices = GPUS * PROFILES.iter().map(|(.., starts)| starts.len()).sum::<usize>();
-    let label = format!("peak memory of fit on 500 nodes with {devices} MIG devices each, including reading the input");
+    let [(medium_mib, medium_seconds), (large_mib, large_seconds)] =
+        [500, 5_000].map(start_child).map(figures);
+    let devices = GPUS
+        * PROFILES
+            .iter()
+            .map(|(.., starts)| starts.len())
+            .sum::<usize>();
+    let label = format!(
+        "peak memory of fit on 500 nodes with {devices} MIG devices each, including reading the input"
+    );
     table.at_most(&label, medium_mib, 300.0, "MiB");
-    table.at_most(&format!("… on 5000 nodes: {large_mib:.0} MiB"), large_mib / medium_mib, 12.0, "times as much");
-    table.note("… CPU time on 500 and 5000 nodes", format!("{medium_seconds:.1} and {large_seconds:.1} s"));
+    table.at_most(
+        &format!("… on 5000 nodes: {large_mib:.0} MiB"),
+        large_mib / medium_mib,
+        12.0,
+        "times as much",
+    );
+    table.note(
+        "… CPU time on 500 and 5000 nodes",
+        format!("{medium_seconds:.1} and {large_seconds:.1} s"),
+    );
 }

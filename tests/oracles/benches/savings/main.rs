@@ -1,7 +1,10 @@
 //! Compares the cost of Belay's target with that of Karpenter's search and with the lower bound, on fragmented
 //! clusters. Run it with `cargo xtask bench savings`.
 
-#![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
+#![expect(
+    clippy::expect_used,
+    reason = "a benchmark reports a failure by panicking"
+)]
 
 #[path = "../devices/peak_memory.rs"]
 mod peak_memory;
@@ -55,7 +58,13 @@ struct Run {
 fn run(family: Family, nodes: usize, seed: u64, search: Search) -> Run {
     let Fragmented { builder, pods } = fragmented(family, nodes, seed);
     let now = Snapshot::empty().now.parse().expect("a time");
-    let (options, started) = (PlanOptions { search, ..PlanOptions::default() }, Instant::now());
+    let (options, started) = (
+        PlanOptions {
+            search,
+            ..PlanOptions::default()
+        },
+        Instant::now(),
+    );
     let target = savings(builder, now, &Options::default(), &options, &mut || true).target;
     let elapsed = started.elapsed();
     Run {
@@ -71,8 +80,11 @@ fn run(family: Family, nodes: usize, seed: u64, search: Search) -> Run {
 }
 
 fn run_in_child_process(family_index: usize) -> Run {
-    let mut command = std::process::Command::new(std::env::current_exe().expect("the path of this binary"));
-    command.env(LARGE_FAMILY, family_index.to_string()).stderr(std::process::Stdio::inherit());
+    let mut command =
+        std::process::Command::new(std::env::current_exe().expect("the path of this binary"));
+    command
+        .env(LARGE_FAMILY, family_index.to_string())
+        .stderr(std::process::Stdio::inherit());
     let output = command.output().expect("the child process starts");
     serde_json::from_slice(&output.stdout).expect("the child process prints its figures")
 }
@@ -85,7 +97,10 @@ struct Case {
 
 /// Returns the mean of a cost as a multiple of the lower bound. Returns `None` if a case has no bound.
 fn mean_ratio(cases: &[Case], cost: fn(&Case) -> f64) -> Option<f64> {
-    let sum: Option<f64> = cases.iter().map(|case| Some(cost(case) / case.belay.bound?)).sum();
+    let sum: Option<f64> = cases
+        .iter()
+        .map(|case| Some(cost(case) / case.belay.bound?))
+        .sum();
     Some(sum? / cases.len() as f64)
 }
 
@@ -93,7 +108,11 @@ fn add_cost_row(table: &mut Table, family: &str, cases: &[Case]) {
     let label = format!("final cost, {family}");
     let before = mean_ratio(cases, |case| case.belay.cost_before);
     let karpenter = mean_ratio(cases, |case| case.karpenter.cost_after);
-    match (before, karpenter, mean_ratio(cases, |case| case.belay.cost_after)) {
+    match (
+        before,
+        karpenter,
+        mean_ratio(cases, |case| case.belay.cost_after),
+    ) {
         (Some(before), Some(karpenter), Some(belay)) => table.note(
             &format!("{label}; before: {before:.3}; Karpenter's search: {karpenter:.3}"),
             format!("{belay:.3} times the lower bound"),
@@ -120,23 +139,59 @@ fn main() {
         add_cost_row(&mut table, label, &cases);
         all.extend(cases);
     }
-    let worse = all.iter().filter(|case| case.belay.cost_after > case.karpenter.cost_after).count();
-    let label = format!("of {} clusters, those that cost more than after Karpenter's search", all.len());
+    let worse = all
+        .iter()
+        .filter(|case| case.belay.cost_after > case.karpenter.cost_after)
+        .count();
+    let label = format!(
+        "of {} clusters, those that cost more than after Karpenter's search",
+        all.len()
+    );
     table.at_most(&label, worse as f64, 0.0, "clusters");
     let total = |count: fn(&Case) -> usize| all.iter().map(count).sum::<usize>() as f64;
     let pods = total(|case| case.belay.pods);
-    let label =
-        format!("pod moves in all clusters; Karpenter's search: {:.2}", total(|case| case.karpenter.moves) / pods);
-    table.at_most(&label, total(|case| case.belay.moves) / pods, 1.0, "per pod");
+    let label = format!(
+        "pod moves in all clusters; Karpenter's search: {:.2}",
+        total(|case| case.karpenter.moves) / pods
+    );
+    table.at_most(
+        &label,
+        total(|case| case.belay.moves) / pods,
+        1.0,
+        "per pod",
+    );
 
-    let small = all.iter().filter(|case| case.belay.nodes == 200).map(|case| case.belay.millis).fold(0.0, f64::max);
-    table.at_most("target of 200 fragmented nodes, slowest cluster, on one core", small, 1_000.0, "ms");
-    let medium = FAMILIES.iter().map(|(family, _)| run(*family, 500, 1, Search::Full).millis).fold(0.0, f64::max);
-    table.at_most("target of 500 fragmented nodes, slowest cluster, on one core", medium, 3_000.0, "ms");
-    for (index, (_, label)) in FAMILIES.iter().enumerate().filter(|(_, (family, _))| LARGE_FAMILIES.contains(family)) {
+    let small = all
+        .iter()
+        .filter(|case| case.belay.nodes == 200)
+        .map(|case| case.belay.millis)
+        .fold(0.0, f64::max);
+    table.at_most(
+        "target of 200 fragmented nodes, slowest cluster, on one core",
+        small,
+        1_000.0,
+        "ms",
+    );
+    let medium = FAMILIES
+        .iter()
+        .map(|(family, _)| run(*family, 500, 1, Search::Full).millis)
+        .fold(0.0, f64::max);
+    table.at_most(
+        "target of 500 fragmented nodes, slowest cluster, on one core",
+        medium,
+        3_000.0,
+        "ms",
+    );
+    for (index, (_, label)) in FAMILIES
+        .iter()
+        .enumerate()
+        .filter(|(_, (family, _))| LARGE_FAMILIES.contains(family))
+    {
         let large = run_in_child_process(index);
-        let label =
-            format!("target of {} fragmented nodes with {} pods, {label}, on one core", large.nodes, large.pods);
+        let label = format!(
+            "target of {} fragmented nodes with {} pods, {label}, on one core",
+            large.nodes, large.pods
+        );
         table.at_most(&label, large.millis, 30_000.0, "ms");
         table.at_most("… peak memory", large.peak_mib, 500.0, "MiB");
     }

@@ -22,7 +22,10 @@ pub(super) fn pod_budgets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         if chance.one_in(3) {
             spec["unhealthyPodEvictionPolicy"] = "AlwaysAllow".into();
             for pod in snapshot.pods_of(&app) {
-                let conditions = pod["status"]["conditions"].as_array_mut().into_iter().flatten();
+                let conditions = pod["status"]["conditions"]
+                    .as_array_mut()
+                    .into_iter()
+                    .flatten();
                 for condition in conditions.filter(|condition| condition["type"] == "Ready") {
                     condition["status"] = chance.choose(&["True", "False"]).into();
                 }
@@ -44,7 +47,9 @@ pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let odds = 1 + pods.len() / 2;
     for pod in pods {
         if chance.one_in(odds) {
-            let value = chance.choose(&["true", "true", "1h", "9h59m", "10h", "10h1s", "1.5h", "yes", "-1h", "2d"]);
+            let value = chance.choose(&[
+                "true", "true", "1h", "9h59m", "10h", "10h1s", "1.5h", "yes", "-1h", "2d",
+            ]);
             pod["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = value.into();
         }
     }
@@ -53,10 +58,21 @@ pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Adds deletion costs and disruption costs, as users or other controllers would set them.
 pub(super) fn deletion_costs(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for pod in snapshot.of_kind_mut("Pod") {
-        let value =
-            chance.choose(&["-1000", "100", "1000000", "134217728", "-134217728", "2147483647", "-2147483647", "much"]);
+        let value = chance.choose(&[
+            "-1000",
+            "100",
+            "1000000",
+            "134217728",
+            "-134217728",
+            "2147483647",
+            "-2147483647",
+            "much",
+        ]);
         match chance.below(6) {
-            0 => pod["metadata"]["annotations"]["controller.kubernetes.io/pod-deletion-cost"] = value.into(),
+            0 => {
+                pod["metadata"]["annotations"]["controller.kubernetes.io/pod-deletion-cost"] =
+                    value.into()
+            }
             1 => pod["metadata"]["annotations"]["karpenter.sh/disruption-cost"] = value.into(),
             _ => {}
         }

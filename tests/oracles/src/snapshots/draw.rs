@@ -9,7 +9,9 @@ use super::objects::name;
 impl Snapshot {
     /// Returns the names of all objects of a kind.
     pub fn names(&self, kind: &str) -> Vec<String> {
-        self.of_kind(kind).map(|object| name(object).to_owned()).collect()
+        self.of_kind(kind)
+            .map(|object| name(object).to_owned())
+            .collect()
     }
 
     /// Returns the name of a random object of a kind.
@@ -20,18 +22,28 @@ impl Snapshot {
 
     /// Returns the object with this kind and name.
     pub fn object_mut(&mut self, kind: &str, object_name: &str) -> &mut Value {
-        self.of_kind_mut(kind).find(|object| name(object) == object_name).expect("the object exists")
+        self.of_kind_mut(kind)
+            .find(|object| name(object) == object_name)
+            .expect("the object exists")
     }
 
     /// Returns the `app` label of a random pod, so Deployments with more pods are more likely.
     pub(super) fn random_app(&self, chance: &mut SeededRng) -> String {
-        let apps: Vec<&str> = self.of_kind("Pod").filter_map(|pod| pod["metadata"]["labels"]["app"].as_str()).collect();
-        if apps.is_empty() { "none".to_owned() } else { chance.choose(&apps).to_owned() }
+        let apps: Vec<&str> = self
+            .of_kind("Pod")
+            .filter_map(|pod| pod["metadata"]["labels"]["app"].as_str())
+            .collect();
+        if apps.is_empty() {
+            "none".to_owned()
+        } else {
+            chance.choose(&apps).to_owned()
+        }
     }
 
     /// Returns the pods with this `app` label.
     pub(super) fn pods_of(&mut self, app: &str) -> impl Iterator<Item = &mut Value> {
-        self.of_kind_mut("Pod").filter(move |pod| pod["metadata"]["labels"]["app"] == *app)
+        self.of_kind_mut("Pod")
+            .filter(move |pod| pod["metadata"]["labels"]["app"] == *app)
     }
 
     /// Sets a label on a Node and its NodeClaim.

@@ -9,7 +9,10 @@ use super::objects::{EARLIER, HOSTNAME, INSTANCE_TYPE, NODE_POOL, ZONE, metadata
 
 /// Returns a node's NodeClaim.
 fn claim<'a>(snapshot: &'a mut Snapshot, node: &str) -> &'a mut Value {
-    snapshot.of_kind_mut("NodeClaim").find(|claim| claim["status"]["nodeName"] == *node).expect("a NodeClaim exists")
+    snapshot
+        .of_kind_mut("NodeClaim")
+        .find(|claim| claim["status"]["nodeName"] == *node)
+        .expect("a NodeClaim exists")
 }
 
 /// Makes a node uninitialized, as if it had just started.
@@ -17,18 +20,27 @@ pub(super) fn uninitialized(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let node = snapshot.random_name("Node", chance);
     for object in &mut snapshot.objects {
         if object["metadata"]["labels"]["kubernetes.io/hostname"] == *node {
-            object["metadata"]["labels"].as_object_mut().expect("labels").remove("karpenter.sh/initialized");
+            object["metadata"]["labels"]
+                .as_object_mut()
+                .expect("labels")
+                .remove("karpenter.sh/initialized");
         }
     }
     let startup = json!({"key": "example.com/agent", "value": "starting", "effect": "NoSchedule"});
     let claim = claim(snapshot, &node);
     claim["spec"]["startupTaints"] = json!([startup]);
-    for condition in claim["status"]["conditions"].as_array_mut().expect("a list") {
+    for condition in claim["status"]["conditions"]
+        .as_array_mut()
+        .expect("a list")
+    {
         if condition["type"] == "Initialized" || condition["type"] == "Ready" {
             condition["status"] = "Unknown".into();
         }
     }
-    push(&mut snapshot.object_mut("Node", &node)["spec"]["taints"], startup);
+    push(
+        &mut snapshot.object_mut("Node", &node)["spec"]["taints"],
+        startup,
+    );
 }
 
 /// Marks a node as being removed: Karpenter is deleting its NodeClaim and has tainted it.
@@ -38,7 +50,10 @@ pub(super) fn deleting(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     claim["metadata"]["deletionTimestamp"] = "2026-12-24T11:59:00Z".into();
     claim["metadata"]["finalizers"] = json!(["karpenter.sh/termination"]);
     let taint = json!({"key": "karpenter.sh/disrupted", "effect": "NoSchedule"});
-    push(&mut snapshot.object_mut("Node", &node)["spec"]["taints"], taint);
+    push(
+        &mut snapshot.object_mut("Node", &node)["spec"]["taints"],
+        taint,
+    );
 }
 
 /// Pins one node's pods to it with a node selector, taints or cordons, and prevents new nodes.
@@ -47,15 +62,25 @@ pub(super) fn pinned_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let pinned_node = snapshot.random_name("Node", chance);
     let method = chance.below(3);
     if method == 0 {
-        let hostname = snapshot.object_mut("Node", &pinned_node)["metadata"]["labels"][HOSTNAME].clone();
-        for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == *pinned_node) {
+        let hostname =
+            snapshot.object_mut("Node", &pinned_node)["metadata"]["labels"][HOSTNAME].clone();
+        for pod in snapshot
+            .of_kind_mut("Pod")
+            .filter(|pod| pod["spec"]["nodeName"] == *pinned_node)
+        {
             pod["spec"]["nodeSelector"][HOSTNAME] = hostname.clone();
         }
         return;
     }
-    for node in snapshot.of_kind_mut("Node").filter(|node| name(node) != pinned_node) {
+    for node in snapshot
+        .of_kind_mut("Node")
+        .filter(|node| name(node) != pinned_node)
+    {
         if method == 1 {
-            push(&mut node["spec"]["taints"], json!({"key": "being-repaired", "effect": "NoSchedule"}));
+            push(
+                &mut node["spec"]["taints"],
+                json!({"key": "being-repaired", "effect": "NoSchedule"}),
+            );
         } else if node["spec"]["unschedulable"] != true {
             node["spec"]["unschedulable"] = true.into();
             push(
@@ -74,7 +99,10 @@ pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         if spec["unschedulable"] != true {
             spec["unschedulable"] = true.into();
             // In a real cluster, the node lifecycle controller adds this taint.
-            push(&mut spec["taints"], json!({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}));
+            push(
+                &mut spec["taints"],
+                json!({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}),
+            );
         }
     }
 }
@@ -96,12 +124,19 @@ pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let node = snapshot.random_name("Node", chance);
     let pending_pod = snapshot.add_pod("meant", 0, "", 100);
-    pending_pod["spec"].as_object_mut().expect("a spec").remove("nodeName");
+    pending_pod["spec"]
+        .as_object_mut()
+        .expect("a spec")
+        .remove("nodeName");
     pending_pod["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"},
     ]});
     let pod = pending_pod["metadata"].clone();
-    let nominated_at = chance.choose(&["2026-12-24T11:59:59Z", "2026-12-24T11:59:41Z", "2026-12-24T11:59:39Z"]);
+    let nominated_at = chance.choose(&[
+        "2026-12-24T11:59:59Z",
+        "2026-12-24T11:59:41Z",
+        "2026-12-24T11:59:39Z",
+    ]);
     snapshot.add(json!({
         "apiVersion": "v1",
         "kind": "Event",
@@ -124,8 +159,13 @@ pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             return;
         }
         let claim = snapshot.random_name("NodeClaim", chance);
-        let node = snapshot.object_mut("NodeClaim", &claim)["status"]["nodeName"].as_str().expect("a name").to_owned();
-        snapshot.objects.retain(|object| object["kind"] != "NodeClaim" || name(object) != claim);
+        let node = snapshot.object_mut("NodeClaim", &claim)["status"]["nodeName"]
+            .as_str()
+            .expect("a name")
+            .to_owned();
+        snapshot
+            .objects
+            .retain(|object| object["kind"] != "NodeClaim" || name(object) != claim);
         let node = snapshot.object_mut("Node", &node);
         let labels = node["metadata"]["labels"].as_object_mut().expect("labels");
         labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
@@ -133,7 +173,10 @@ pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             labels.insert("eks.amazonaws.com/nodegroup".into(), "system".into());
         }
         // Karpenter taints only the nodes that it manages.
-        if let Some(taints) = node["spec"].get_mut("taints").and_then(|taints| taints.as_array_mut()) {
+        if let Some(taints) = node["spec"]
+            .get_mut("taints")
+            .and_then(|taints| taints.as_array_mut())
+        {
             taints.retain(|taint| taint["key"] != "karpenter.sh/disrupted");
         }
         node["spec"]["providerID"] = format!("example:///{}", name(node)).into();
@@ -145,7 +188,8 @@ pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..=chance.below(3) {
         let node = snapshot.random_name("Node", chance);
         let value = chance.choose(&["true", "true", "true", "false"]);
-        snapshot.object_mut("Node", &node)["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = value.into();
+        snapshot.object_mut("Node", &node)["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] =
+            value.into();
     }
 }
 
@@ -158,7 +202,10 @@ pub(super) fn unknown(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         _ => {
             for object in &mut snapshot.objects {
                 if object["metadata"]["labels"]["kubernetes.io/hostname"] == *node {
-                    object["metadata"]["labels"].as_object_mut().expect("labels").remove(ZONE);
+                    object["metadata"]["labels"]
+                        .as_object_mut()
+                        .expect("labels")
+                        .remove(ZONE);
                 }
             }
         }

@@ -44,7 +44,10 @@ impl Machine {
         };
         let offerings = (0..ZONES.len()).flat_map(|zone| {
             let spot = self.price * 2 / 3 + zone;
-            [offering(zone, "on-demand", self.price), offering(zone, "spot", spot)]
+            [
+                offering(zone, "on-demand", self.price),
+                offering(zone, "spot", spot),
+            ]
         });
         json!({
             "name": self.name,
@@ -165,7 +168,13 @@ pub(crate) fn node(name: &str, pool: &str, machine: &Machine, zone: &str) -> [Va
         },
     });
     node["metadata"]["labels"] = labels.clone();
-    let conditions = ["Launched", "Registered", "Initialized", "Consolidatable", "Ready"];
+    let conditions = [
+        "Launched",
+        "Registered",
+        "Initialized",
+        "Consolidatable",
+        "Ready",
+    ];
     let mut node_claim = json!({
         "apiVersion": "karpenter.sh/v1",
         "kind": "NodeClaim",

@@ -51,21 +51,36 @@ impl Snapshot {
 
     /// Adds a node of an instance type with its NodeClaim, and returns the node.
     pub fn add_node(&mut self, name: &str, pool: &str, machine: &str, zone: &str) -> &mut Value {
-        let machine =
-            machines().into_iter().find(|candidate| candidate.name == machine).expect("the instance type exists");
+        let machine = machines()
+            .into_iter()
+            .find(|candidate| candidate.name == machine)
+            .expect("the instance type exists");
         let [node, claim] = objects::node(name, pool, &machine, zone);
         self.add(claim);
         self.add(node)
     }
 
     /// Returns the node that a NodePool would create, with the first of these instance types and zones.
-    pub fn new_node(&self, name: &str, pool: &str, types: &[String], zones: &[String]) -> Option<Value> {
-        let machine = machines().into_iter().find(|machine| Some(&machine.name) == types.first())?;
+    pub fn new_node(
+        &self,
+        name: &str,
+        pool: &str,
+        types: &[String],
+        zones: &[String],
+    ) -> Option<Value> {
+        let machine = machines()
+            .into_iter()
+            .find(|machine| Some(&machine.name) == types.first())?;
         let [mut node, _] = objects::node(name, pool, &machine, zones.first()?);
-        let template =
-            &self.of_kind("NodePool").find(|node_pool| objects::name(node_pool) == pool)?["spec"]["template"];
+        let template = &self
+            .of_kind("NodePool")
+            .find(|node_pool| objects::name(node_pool) == pool)?["spec"]["template"];
         node["spec"]["taints"] = template["spec"]["taints"].clone();
-        for (key, value) in template["metadata"]["labels"].as_object().into_iter().flatten() {
+        for (key, value) in template["metadata"]["labels"]
+            .as_object()
+            .into_iter()
+            .flatten()
+        {
             node["metadata"]["labels"][key] = value.clone();
         }
         Some(node)
@@ -91,20 +106,35 @@ pub(super) fn cluster(chance: &mut SeededRng) -> Snapshot {
     let machines = machines();
     let mut snapshot = Snapshot::empty();
     let pools = chance.choose(&[1, 1, 2, 2, 3, 4]);
-    let names: Vec<String> = ["general", "batch", "memory", "web"][..pools].iter().map(|&name| name.into()).collect();
+    let names: Vec<String> = ["general", "batch", "memory", "web"][..pools]
+        .iter()
+        .map(|&name| name.into())
+        .collect();
     for name in &names {
         snapshot.add_pool(name);
     }
     let max_nodes = chance.choose(&[10, 10, 30]);
     let nodes = 3 + chance.below(max_nodes - 2);
     // Real clusters use only a few instance types.
-    let common: Vec<&Machine> = (0..3).map(|_| &machines[chance.below(machines.len())]).collect();
+    let common: Vec<&Machine> = (0..3)
+        .map(|_| &machines[chance.below(machines.len())])
+        .collect();
     let mut free_capacities = Vec::new();
     for number in 0..nodes {
-        let (node, pool, zone) = (format!("node-{number:02}"), &names[chance.below(pools)], chance.choose(&ZONES));
+        let (node, pool, zone) = (
+            format!("node-{number:02}"),
+            &names[chance.below(pools)],
+            chance.choose(&ZONES),
+        );
         let machine = common[chance.below(common.len())];
-        snapshot.objects.extend(objects::node(&node, pool, machine, zone));
-        free_capacities.push(FreeCapacity { node, cpu: machine.cpu * 900, memory: machine.memory * 920 });
+        snapshot
+            .objects
+            .extend(objects::node(&node, pool, machine, zone));
+        free_capacities.push(FreeCapacity {
+            node,
+            cpu: machine.cpu * 900,
+            memory: machine.memory * 920,
+        });
     }
     let total_cpu: usize = free_capacities.iter().map(|free| free.cpu).sum();
     // Pods that do not fit are skipped, so filling a cluster needs a demand above 100%.
@@ -119,7 +149,13 @@ pub(super) fn cluster(chance: &mut SeededRng) -> Snapshot {
             if free.cpu >= cpu && free.memory >= memory {
                 free.cpu -= cpu;
                 free.memory -= memory;
-                snapshot.add(objects::pod(&format!("app-{app}"), number, &free.node, cpu, memory));
+                snapshot.add(objects::pod(
+                    &format!("app-{app}"),
+                    number,
+                    &free.node,
+                    cpu,
+                    memory,
+                ));
             }
         }
         if remaining_demand < cpu * replicas {
@@ -135,19 +171,32 @@ pub fn grid(nodes: usize, pods_per_node: usize, pools: usize) -> Snapshot {
     let chance = &mut SeededRng::from_seed(1);
     let machines = machines();
     let mut snapshot = Snapshot::empty();
-    let names: Vec<String> = (0..pools).map(|number| format!("pool-{number:02}")).collect();
+    let names: Vec<String> = (0..pools)
+        .map(|number| format!("pool-{number:02}"))
+        .collect();
     for name in &names {
         snapshot.add_pool(name);
     }
     for number in 0..nodes {
         let node = format!("node-{number:04}");
         let machine = &machines[SIZES.len() + 1 + chance.below(2)];
-        snapshot.objects.extend(objects::node(&node, &names[number % pools], machine, ZONES[number % ZONES.len()]));
+        snapshot.objects.extend(objects::node(
+            &node,
+            &names[number % pools],
+            machine,
+            ZONES[number % ZONES.len()],
+        ));
         for pod in 0..pods_per_node {
             let share = machine.cpu * 1_000 / pods_per_node;
             let cpu = share / 4 + chance.below(share / 2 + 1);
             let app = format!("app-{}", (number + pod) % (nodes / 2 + 1));
-            snapshot.add(objects::pod(&app, number * pods_per_node + pod, &node, cpu, cpu * 2));
+            snapshot.add(objects::pod(
+                &app,
+                number * pods_per_node + pod,
+                &node,
+                cpu,
+                cpu * 2,
+            ));
         }
     }
     snapshot

@@ -12,20 +12,34 @@ pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let pool = snapshot.random_name("NodePool", chance);
     let effect = chance.choose(&["NoSchedule", "NoSchedule", "NoExecute", "PreferNoSchedule"]);
     let taint = json!({"key": "team", "value": "data", "effect": effect});
-    push(&mut snapshot.object_mut("NodePool", &pool)["spec"]["template"]["spec"]["taints"], taint.clone());
+    push(
+        &mut snapshot.object_mut("NodePool", &pool)["spec"]["template"]["spec"]["taints"],
+        taint.clone(),
+    );
     let mut tainted: Vec<Value> = Vec::new();
-    for object in snapshot.objects.iter_mut().filter(|object| object["metadata"]["labels"][NODE_POOL] == *pool) {
+    for object in snapshot
+        .objects
+        .iter_mut()
+        .filter(|object| object["metadata"]["labels"][NODE_POOL] == *pool)
+    {
         push(&mut object["spec"]["taints"], taint.clone());
         tainted.push(object["metadata"]["name"].clone());
     }
-    let pods_in_pool = snapshot.of_kind("Pod").filter(|pod| tainted.contains(&pod["spec"]["nodeName"]));
-    let apps_in_pool: Vec<Value> = pods_in_pool.map(|pod| pod["metadata"]["labels"]["app"].clone()).collect();
+    let pods_in_pool = snapshot
+        .of_kind("Pod")
+        .filter(|pod| tainted.contains(&pod["spec"]["nodeName"]));
+    let apps_in_pool: Vec<Value> = pods_in_pool
+        .map(|pod| pod["metadata"]["labels"]["app"].clone())
+        .collect();
     let toleration = match chance.below(3) {
         0 => json!({"operator": "Exists"}),
         1 => json!({"key": "team", "operator": "Exists"}),
         _ => json!({"key": "team", "operator": "Equal", "value": "data", "effect": effect}),
     };
-    for pod in snapshot.of_kind_mut("Pod").filter(|pod| apps_in_pool.contains(&pod["metadata"]["labels"]["app"])) {
+    for pod in snapshot
+        .of_kind_mut("Pod")
+        .filter(|pod| apps_in_pool.contains(&pod["metadata"]["labels"]["app"]))
+    {
         push(&mut pod["spec"]["tolerations"], toleration.clone());
     }
 }
@@ -34,8 +48,13 @@ pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 fn add_tier_labels(snapshot: &mut Snapshot) {
     for (tier, pool) in snapshot.names("NodePool").into_iter().enumerate() {
         let tier = tier.to_string();
-        snapshot.object_mut("NodePool", &pool)["spec"]["template"]["metadata"]["labels"]["tier"] = tier.as_str().into();
-        for object in snapshot.objects.iter_mut().filter(|object| object["metadata"]["labels"][NODE_POOL] == *pool) {
+        snapshot.object_mut("NodePool", &pool)["spec"]["template"]["metadata"]["labels"]["tier"] =
+            tier.as_str().into();
+        for object in snapshot
+            .objects
+            .iter_mut()
+            .filter(|object| object["metadata"]["labels"][NODE_POOL] == *pool)
+        {
             object["metadata"]["labels"]["tier"] = tier.as_str().into();
         }
     }
@@ -44,9 +63,17 @@ fn add_tier_labels(snapshot: &mut Snapshot) {
 /// Returns a node selector requirement that usually matches an existing node.
 fn expression(snapshot: &Snapshot, chance: &mut SeededRng) -> Value {
     let key = chance.choose(&[ZONE, ZONE, INSTANCE_TYPE, NODE_POOL, "tier"]);
-    let values: Vec<&Value> = snapshot.of_kind("Node").map(|node| &node["metadata"]["labels"][key]).collect();
-    let values: Vec<&Value> = values.into_iter().filter(|value| value.is_string()).collect();
-    let Some(last) = values.len().checked_sub(1) else { return json!({"key": key, "operator": "Exists"}) };
+    let values: Vec<&Value> = snapshot
+        .of_kind("Node")
+        .map(|node| &node["metadata"]["labels"][key])
+        .collect();
+    let values: Vec<&Value> = values
+        .into_iter()
+        .filter(|value| value.is_string())
+        .collect();
+    let Some(last) = values.len().checked_sub(1) else {
+        return json!({"key": key, "operator": "Exists"});
+    };
     let (random_value, last_value) = (values[chance.below(last + 1)], values[last]);
     match chance.below(8) {
         0 => json!({"key": key, "operator": "NotIn", "values": [random_value]}),
@@ -83,7 +110,8 @@ pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut Seed
         let mut preferred_terms = Vec::new();
         for _ in 0..=chance.below(2) {
             let preference = json!({"matchExpressions": [expression(snapshot, chance)]});
-            preferred_terms.push(json!({"weight": 1 + chance.below(100), "preference": preference}));
+            preferred_terms
+                .push(json!({"weight": 1 + chance.below(100), "preference": preference}));
         }
         for pod in snapshot.pods_of(&app) {
             pod["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =

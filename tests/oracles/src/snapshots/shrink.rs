@@ -46,7 +46,10 @@ impl Snapshot {
             while start < self.of_kind("Pod").count() {
                 let mut pods = 0..;
                 let without_chunk = self.without(|object| {
-                    object["kind"] == "Pod" && pods.next().is_some_and(|pod| (start..start + chunk_size).contains(&pod))
+                    object["kind"] == "Pod"
+                        && pods
+                            .next()
+                            .is_some_and(|pod| (start..start + chunk_size).contains(&pod))
                 });
                 if !keep_if_reproduces(without_chunk, self) {
                     start += chunk_size;
@@ -78,19 +81,19 @@ impl Snapshot {
     fn needs(&self, object: &Value) -> bool {
         let refers_to_object = |text: &Value| *text == object["metadata"]["name"];
         match object["kind"].as_str() {
-            Some("NodePool") => {
-                self.of_kind("Node").any(|node| refers_to_object(&node["metadata"]["labels"][NODE_POOL]))
-            }
+            Some("NodePool") => self
+                .of_kind("Node")
+                .any(|node| refers_to_object(&node["metadata"]["labels"][NODE_POOL])),
             Some("PersistentVolumeClaim") => self
                 .of_kind("Pod")
                 .flat_map(|pod| pod["spec"]["volumes"].as_array().into_iter().flatten())
                 .any(|volume| refers_to_object(&volume["persistentVolumeClaim"]["claimName"])),
-            Some("PersistentVolume") => {
-                self.of_kind("PersistentVolumeClaim").any(|claim| refers_to_object(&claim["spec"]["volumeName"]))
-            }
-            Some("StorageClass") => {
-                self.of_kind("PersistentVolumeClaim").any(|claim| refers_to_object(&claim["spec"]["storageClassName"]))
-            }
+            Some("PersistentVolume") => self
+                .of_kind("PersistentVolumeClaim")
+                .any(|claim| refers_to_object(&claim["spec"]["volumeName"])),
+            Some("StorageClass") => self
+                .of_kind("PersistentVolumeClaim")
+                .any(|claim| refers_to_object(&claim["spec"]["storageClassName"])),
             Some("DaemonSet" | "Event" | "PodDisruptionBudget" | "CSINode" | "Namespace") => false,
             _ => true,
         }
@@ -154,11 +157,16 @@ fn prune(value: &mut Value) {
 /// Prints Karpenter's settings, then one object per line.
 impl fmt::Display for Snapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "preferences {}, spot to spot {}", self.preferences, self.spot_to_spot)?;
+        writeln!(
+            formatter,
+            "preferences {}, spot to spot {}",
+            self.preferences, self.spot_to_spot
+        )?;
         for object in &self.objects {
             let mut pruned = object.clone();
             prune(&mut pruned);
-            let is_uninformative = object["kind"] == "NodeClaim" && pruned["status"]["conditions"].is_null();
+            let is_uninformative =
+                object["kind"] == "NodeClaim" && pruned["status"]["conditions"].is_null();
             if !is_uninformative || object["metadata"].get("deletionTimestamp").is_some() {
                 writeln!(formatter, "{pruned}")?;
             }

@@ -8,7 +8,12 @@ use super::draw::push;
 use super::objects::{HOSTNAME, ZONE};
 
 /// Adds a topology spread constraint to a random Deployment.
-fn spread(snapshot: &mut Snapshot, chance: &mut SeededRng, hard: bool, customize: impl Fn(&mut Value, &mut SeededRng)) {
+fn spread(
+    snapshot: &mut Snapshot,
+    chance: &mut SeededRng,
+    hard: bool,
+    customize: impl Fn(&mut Value, &mut SeededRng),
+) {
     let app = snapshot.random_app(chance);
     let mut constraint = json!({
         "topologyKey": chance.choose(&[ZONE, ZONE, HOSTNAME]),
@@ -18,7 +23,10 @@ fn spread(snapshot: &mut Snapshot, chance: &mut SeededRng, hard: bool, customize
     });
     customize(&mut constraint, chance);
     for pod in snapshot.pods_of(&app) {
-        push(&mut pod["spec"]["topologySpreadConstraints"], constraint.clone());
+        push(
+            &mut pod["spec"]["topologySpreadConstraints"],
+            constraint.clone(),
+        );
     }
 }
 
@@ -41,16 +49,18 @@ pub(super) fn soft_spread(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 
 /// Adds a spread constraint that uses one of the optional fields.
 pub(super) fn spread_details(snapshot: &mut Snapshot, chance: &mut SeededRng) {
-    spread(snapshot, chance, true, |constraint, chance| match chance.below(4) {
-        0 => constraint["minDomains"] = chance.choose(&[2, 3, 4]).into(),
-        1 => {
-            constraint["matchLabelKeys"] = json!(["pod-template-hash"]);
-            // Since Kubernetes 1.34, the API server also merges these keys into the selector.
-            constraint["labelSelector"]["matchExpressions"] =
-                json!([{"key": "pod-template-hash", "operator": "In", "values": ["5d8f"]}]);
+    spread(snapshot, chance, true, |constraint, chance| {
+        match chance.below(4) {
+            0 => constraint["minDomains"] = chance.choose(&[2, 3, 4]).into(),
+            1 => {
+                constraint["matchLabelKeys"] = json!(["pod-template-hash"]);
+                // Since Kubernetes 1.34, the API server also merges these keys into the selector.
+                constraint["labelSelector"]["matchExpressions"] =
+                    json!([{"key": "pod-template-hash", "operator": "In", "values": ["5d8f"]}]);
+            }
+            2 => constraint["nodeTaintsPolicy"] = "Honor".into(),
+            _ => constraint["nodeAffinityPolicy"] = "Ignore".into(),
         }
-        2 => constraint["nodeTaintsPolicy"] = "Honor".into(),
-        _ => constraint["nodeAffinityPolicy"] = "Ignore".into(),
     });
 }
 
@@ -87,7 +97,11 @@ pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         super::pools::full(snapshot, chance);
     }
     let app = snapshot.random_app(chance);
-    let other = if chance.one_in(2) { app.clone() } else { snapshot.random_app(chance) };
+    let other = if chance.one_in(2) {
+        app.clone()
+    } else {
+        snapshot.random_app(chance)
+    };
     let term = term(&other, chance);
     for pod in snapshot.pods_of(&app) {
         push(
@@ -106,7 +120,11 @@ pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut SeededRng)
     }
     let app = snapshot.random_app(chance);
     let with_itself = chance.one_in(2);
-    let other = if with_itself { app.clone() } else { snapshot.random_app(chance) };
+    let other = if with_itself {
+        app.clone()
+    } else {
+        snapshot.random_app(chance)
+    };
     let mut term = term(&other, chance);
     if with_itself {
         term["topologyKey"] = HOSTNAME.into();
@@ -133,7 +151,8 @@ pub(super) fn preferred_pod_affinity(snapshot: &mut Snapshot, chance: &mut Seede
     add_namespaces(snapshot);
     for _ in 0..=chance.below(2) {
         let (app, other) = (snapshot.random_app(chance), snapshot.random_app(chance));
-        let preferred_term = json!({"weight": 1 + chance.below(100), "podAffinityTerm": term(&other, chance)});
+        let preferred_term =
+            json!({"weight": 1 + chance.below(100), "podAffinityTerm": term(&other, chance)});
         let kind = chance.choose(&["podAffinity", "podAntiAffinity"]);
         for pod in snapshot.pods_of(&app) {
             push(

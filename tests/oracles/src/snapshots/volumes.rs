@@ -10,7 +10,11 @@ use super::objects::{HOSTNAME, ZONE, metadata};
 const DRIVER: &str = "disk.example.com";
 
 fn storage_class(snapshot: &mut Snapshot, name: &str, provisioner: &str) {
-    if !snapshot.names("StorageClass").iter().any(|existing| existing == name) {
+    if !snapshot
+        .names("StorageClass")
+        .iter()
+        .any(|existing| existing == name)
+    {
         snapshot.add(json!({
             "apiVersion": "storage.k8s.io/v1",
             "kind": "StorageClass",
@@ -58,7 +62,10 @@ fn claim(snapshot: &mut Snapshot, pod: &str, class: &str, mode: &str, volume: Op
     }
     snapshot.add(claim);
     let volume = json!({"name": class, "persistentVolumeClaim": {"claimName": name}});
-    push(&mut snapshot.object_mut("Pod", pod)["spec"]["volumes"], volume);
+    push(
+        &mut snapshot.object_mut("Pod", pod)["spec"]["volumes"],
+        volume,
+    );
 }
 
 /// Returns a volume node affinity for nodes with this label.
@@ -71,13 +78,22 @@ fn volume_node_affinity(key: &str, value: &Value) -> Value {
 /// Returns the names of a random Deployment's scheduled pods, with the labels of their nodes.
 fn random_app_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) -> Vec<(String, Value)> {
     let app = snapshot.random_app(chance);
-    let placements =
-        snapshot.pods_of(&app).map(|pod| (pod["metadata"]["name"].clone(), pod["spec"]["nodeName"].clone()));
+    let placements = snapshot.pods_of(&app).map(|pod| {
+        (
+            pod["metadata"]["name"].clone(),
+            pod["spec"]["nodeName"].clone(),
+        )
+    });
     let placements: Vec<(Value, Value)> = placements.collect();
     let mut pods_with_labels = Vec::new();
     for (pod, node) in placements {
-        if let (Some(pod), Some(node)) = (pod.as_str(), node.as_str().filter(|node| !node.is_empty())) {
-            pods_with_labels.push((pod.to_owned(), snapshot.object_mut("Node", node)["metadata"]["labels"].clone()));
+        if let (Some(pod), Some(node)) =
+            (pod.as_str(), node.as_str().filter(|node| !node.is_empty()))
+        {
+            pods_with_labels.push((
+                pod.to_owned(),
+                snapshot.object_mut("Node", node)["metadata"]["labels"].clone(),
+            ));
         }
     }
     pods_with_labels
@@ -111,7 +127,10 @@ pub(super) fn local(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for (pod, _) in random_app_pods(snapshot, chance) {
         let volume = json!({"name": "missing", "persistentVolumeClaim": {"claimName": "missing"}});
-        push(&mut snapshot.object_mut("Pod", &pod)["spec"]["volumes"], volume);
+        push(
+            &mut snapshot.object_mut("Pod", &pod)["spec"]["volumes"],
+            volume,
+        );
     }
 }
 
@@ -162,7 +181,10 @@ pub(super) fn unbound(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     storage_class(snapshot, "late", DRIVER);
     let cpu = chance.choose(&[100, 500, 1_000]);
     let pending_pod = snapshot.add_pod("late", 0, "", cpu);
-    pending_pod["spec"].as_object_mut().expect("a spec").remove("nodeName");
+    pending_pod["spec"]
+        .as_object_mut()
+        .expect("a spec")
+        .remove("nodeName");
     pending_pod["status"] = json!({"phase": "Pending", "conditions": [
         {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"},
     ]});

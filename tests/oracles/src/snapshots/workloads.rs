@@ -15,7 +15,9 @@ fn owner(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
 pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for number in 0..=chance.below(2) {
         let name = format!("agent-{number}");
-        let pool = chance.one_in(3).then(|| snapshot.random_name("NodePool", chance));
+        let pool = chance
+            .one_in(3)
+            .then(|| snapshot.random_name("NodePool", chance));
         let mut prototype = pod(&name, 0, "", chance.choose(&[50, 100, 200]), 128);
         let spec = &mut prototype["spec"];
         if let Some(pool) = &pool {
@@ -37,13 +39,17 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             "status": {},
         });
         set["spec"]["template"]["metadata"]["labels"] = json!({"app": name});
-        prototype["metadata"]["ownerReferences"] =
-            owner("apps/v1", "DaemonSet", &name, set["metadata"]["uid"].as_str().expect("a UID"));
+        prototype["metadata"]["ownerReferences"] = owner(
+            "apps/v1",
+            "DaemonSet",
+            &name,
+            set["metadata"]["uid"].as_str().expect("a UID"),
+        );
         snapshot.add(set);
         for (number, node) in snapshot.names("Node").into_iter().enumerate() {
-            let is_selected = pool
-                .as_ref()
-                .is_none_or(|pool| snapshot.object_mut("Node", &node)["metadata"]["labels"][NODE_POOL] == **pool);
+            let is_selected = pool.as_ref().is_none_or(|pool| {
+                snapshot.object_mut("Node", &node)["metadata"]["labels"][NODE_POOL] == **pool
+            });
             if !is_selected || chance.one_in(8) {
                 continue;
             }
@@ -66,7 +72,8 @@ pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) {
             let mut mirror = pod("proxy", 0, &node, 100, 64);
             mirror["metadata"] = metadata("Pod", Some("kube-system"), &format!("proxy-{node}"));
             mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "4f2a"});
-            mirror["metadata"]["ownerReferences"] = owner("v1", "Node", &node, &format!("node-cluster-{node}"));
+            mirror["metadata"]["ownerReferences"] =
+                owner("v1", "Node", &node, &format!("node-cluster-{node}"));
             mirror["spec"]["tolerations"] = json!([{"operator": "Exists", "effect": "NoExecute"}]);
             snapshot.add(mirror);
         }
@@ -76,7 +83,12 @@ pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Turns a Deployment into a StatefulSet. Some of its pods are terminating.
 pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let app = snapshot.random_app(chance);
-    let owner = owner("apps/v1", "StatefulSet", &app, &format!("statefulset-shop-{app}"));
+    let owner = owner(
+        "apps/v1",
+        "StatefulSet",
+        &app,
+        &format!("statefulset-shop-{app}"),
+    );
     for pod in snapshot.pods_of(&app) {
         pod["metadata"]["ownerReferences"] = owner.clone();
         if chance.one_in(4) {
@@ -94,10 +106,19 @@ pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         let spec = pending_pod["spec"].as_object_mut().expect("a spec");
         spec.remove("nodeName");
         let mut scheduled = condition("PodScheduled", "False");
-        scheduled["reason"] =
-            chance.choose(&["Unschedulable", "Unschedulable", "Unschedulable", "SchedulingGated"]).into();
+        scheduled["reason"] = chance
+            .choose(&[
+                "Unschedulable",
+                "Unschedulable",
+                "Unschedulable",
+                "SchedulingGated",
+            ])
+            .into();
         if scheduled["reason"] == "SchedulingGated" {
-            spec.insert("schedulingGates".into(), json!([{"name": "example.com/quota"}]));
+            spec.insert(
+                "schedulingGates".into(),
+                json!([{"name": "example.com/quota"}]),
+            );
         }
         pending_pod["status"] = json!({"phase": "Pending", "conditions": [scheduled]});
     }
@@ -113,7 +134,10 @@ pub(super) fn ended(snapshot: &mut Snapshot, chance: &mut SeededRng) {
                 pod["metadata"]["deletionGracePeriodSeconds"] = 30.into();
             }
             2 => {
-                pod["metadata"].as_object_mut().expect("metadata").remove("ownerReferences");
+                pod["metadata"]
+                    .as_object_mut()
+                    .expect("metadata")
+                    .remove("ownerReferences");
             }
             _ => {}
         }
@@ -129,9 +153,13 @@ pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         for pod in snapshot.pods_of(&app) {
             let spec = &mut pod["spec"];
             match kind {
-                0 => push(&mut spec["initContainers"], json!({"name": "setup", "resources": requests})),
+                0 => push(
+                    &mut spec["initContainers"],
+                    json!({"name": "setup", "resources": requests}),
+                ),
                 1 => {
-                    let sidecar = json!({"name": "proxy", "restartPolicy": "Always", "resources": requests});
+                    let sidecar =
+                        json!({"name": "proxy", "restartPolicy": "Always", "resources": requests});
                     push(&mut spec["initContainers"], sidecar);
                 }
                 2 => {
@@ -148,7 +176,8 @@ pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     for _ in 0..2 {
         let app = snapshot.random_app(chance);
-        let mut port = json!({"containerPort": 80, "hostPort": chance.choose(&[8_080, 8_080, 9_090])});
+        let mut port =
+            json!({"containerPort": 80, "hostPort": chance.choose(&[8_080, 8_080, 9_090])});
         port["protocol"] = chance.choose(&["TCP", "TCP", "UDP"]).into();
         if chance.one_in(3) {
             port["hostIP"] = chance.choose(&["127.0.0.1", "10.0.0.1", "0.0.0.0"]).into();
@@ -167,7 +196,11 @@ pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut SeededRng) {
 /// Adds a ResourceClaimTemplate reference to a Deployment's pods.
 pub(super) fn devices(snapshot: &mut Snapshot, chance: &mut SeededRng) {
     let app = snapshot.random_app(chance);
-    for pod in snapshot.of_kind_mut("Pod").filter(|pod| pod["metadata"]["labels"]["app"] == *app) {
-        pod["spec"]["resourceClaims"] = json!([{"name": "gpu", "resourceClaimTemplateName": "gpu"}]);
+    for pod in snapshot
+        .of_kind_mut("Pod")
+        .filter(|pod| pod["metadata"]["labels"]["app"] == *app)
+    {
+        pod["spec"]["resourceClaims"] =
+            json!([{"name": "gpu", "resourceClaimTemplateName": "gpu"}]);
     }
 }

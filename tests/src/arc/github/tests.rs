@@ -7,10 +7,19 @@ fn busy_runner_stays_registered_and_deregistered_gets_no_job() {
     github.online("idle", "2");
     let job = github.start_job("busy").unwrap();
     assert_eq!(github.job("busy").unwrap(), job);
-    assert!(!github.deregister("busy"), "a runner with a running job must stay registered");
+    assert!(
+        !github.deregister("busy"),
+        "a runner with a running job must stay registered"
+    );
     assert!(github.deregister("idle"));
-    assert!(github.start_job("idle").is_err(), "a deregistered runner must not get a job");
-    assert!(github.start_job("busy").is_err(), "a busy runner must not get a second job");
+    assert!(
+        github.start_job("idle").is_err(),
+        "a deregistered runner must not get a job"
+    );
+    assert!(
+        github.start_job("busy").is_err(),
+        "a busy runner must not get a second job"
+    );
     github.finish_job("busy", Some("1")).unwrap();
     assert!(github.deregister("busy"));
     assert_eq!(github.lost(), Vec::<String>::new());
@@ -19,7 +28,12 @@ fn busy_runner_stays_registered_and_deregistered_gets_no_job() {
 #[test]
 fn deleting_a_pod_loses_its_job_unless_finished() {
     let github = GitHub::default();
-    for (runner, pod) in [("evicted", "1"), ("replaced", "2"), ("finished", "3"), ("idle", "4")] {
+    for (runner, pod) in [
+        ("evicted", "1"),
+        ("replaced", "2"),
+        ("finished", "3"),
+        ("idle", "4"),
+    ] {
         github.online(runner, pod);
         if runner != "idle" {
             github.start_job(runner).unwrap();

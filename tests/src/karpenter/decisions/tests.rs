@@ -19,17 +19,36 @@ fn decisions_are_found_among_other_lines() {
     });
     let other = json!({ "message": "found provisionable pod(s)" });
     let unfinished = &decision.to_string()[..40];
-    std::fs::write(&log, format!("{other}\npanic: not JSON\n{decision}\n{unfinished}")).unwrap();
+    std::fs::write(
+        &log,
+        format!("{other}\npanic: not JSON\n{decision}\n{unfinished}"),
+    )
+    .unwrap();
     let result = read(&log);
     std::fs::remove_file(&log).unwrap();
     let nodes = ["kwok-a-1", "kwok-a-2"].map(str::to_owned).to_vec();
-    assert_eq!(result.unwrap(), [Decision { reason: "Underutilized".into(), pods: 7, replacements: 1, nodes }]);
+    assert_eq!(
+        result.unwrap(),
+        [Decision {
+            reason: "Underutilized".into(),
+            pods: 7,
+            replacements: 1,
+            nodes
+        }]
+    );
 }
 
 #[test]
 fn decision_with_missing_fields_is_an_error() {
     let log = std::env::temp_dir().join(format!("belay-decisions-bad-{}", std::process::id()));
-    std::fs::write(&log, format!("{}\n", json!({ "message": MESSAGE, "command": "Empty/1: delete" }))).unwrap();
+    std::fs::write(
+        &log,
+        format!(
+            "{}\n",
+            json!({ "message": MESSAGE, "command": "Empty/1: delete" })
+        ),
+    )
+    .unwrap();
     let result = read(&log);
     std::fs::remove_file(&log).unwrap();
     assert!(format!("{:#}", result.unwrap_err()).starts_with("invalid decision: "));

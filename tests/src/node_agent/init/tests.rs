@@ -6,13 +6,33 @@ fn containers_wait_while_the_first_init_container_runs() {
     let spec = json!({"containers": [], "initContainers": [{"name": "first"}, {"name": "second"}]});
     let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
     for (finished, path, expected) in [
-        (None, "/initContainerStatuses/0/state/running/startedAt", json!(time(1))),
-        (None, "/initContainerStatuses/1/state/waiting/reason", json!("PodInitializing")),
-        (None, "/containerStatuses/0/state/waiting/reason", json!("PodInitializing")),
+        (
+            None,
+            "/initContainerStatuses/0/state/running/startedAt",
+            json!(time(1)),
+        ),
+        (
+            None,
+            "/initContainerStatuses/1/state/waiting/reason",
+            json!("PodInitializing"),
+        ),
+        (
+            None,
+            "/containerStatuses/0/state/waiting/reason",
+            json!("PodInitializing"),
+        ),
         (None, "/conditions/0/status", json!("False")),
-        (Some(time(9)), "/initContainerStatuses/0/state/terminated/finishedAt", json!(time(9))),
+        (
+            Some(time(9)),
+            "/initContainerStatuses/0/state/terminated/finishedAt",
+            json!(time(9)),
+        ),
         (Some(time(9)), "/conditions/0/status", json!("True")),
-        (Some(time(9)), "/conditions/0/lastTransitionTime", json!(time(9))),
+        (
+            Some(time(9)),
+            "/conditions/0/lastTransitionTime",
+            json!(time(9)),
+        ),
     ] {
         let conditions = json!([{"type": "Initialized", "status": "True"}]);
         let mut patch = json!({"status": {"conditions": conditions, "containerStatuses": [{}]}});

@@ -1,7 +1,8 @@
 use super::*;
 
 fn node(status: &Value) -> Node {
-    serde_json::from_value(json!({ "metadata": { "name": "n", "uid": "u" }, "status": status })).unwrap()
+    serde_json::from_value(json!({ "metadata": { "name": "n", "uid": "u" }, "status": status }))
+        .unwrap()
 }
 
 #[test]
@@ -13,18 +14,42 @@ fn only_an_incomplete_status_is_patched() {
     let capacity = json!({ "cpu": "2" });
     for (case, status, is_complete) in [
         ("new", json!({}), false),
-        ("not ready", json!({ "conditions": unknown, "addresses": addresses, "capacity": capacity }), false),
-        ("no capacity", json!({ "conditions": ready, "addresses": addresses }), false),
-        ("stale address", json!({ "conditions": ready, "capacity": capacity }), false),
-        ("complete", json!({ "conditions": ready, "addresses": addresses, "capacity": capacity }), true),
+        (
+            "not ready",
+            json!({ "conditions": unknown, "addresses": addresses, "capacity": capacity }),
+            false,
+        ),
+        (
+            "no capacity",
+            json!({ "conditions": ready, "addresses": addresses }),
+            false,
+        ),
+        (
+            "stale address",
+            json!({ "conditions": ready, "capacity": capacity }),
+            false,
+        ),
+        (
+            "complete",
+            json!({ "conditions": ready, "addresses": addresses, "capacity": capacity }),
+            true,
+        ),
     ] {
-        assert_eq!(missing_status(&node(&status), address).is_none(), is_complete, "{case}");
+        assert_eq!(
+            missing_status(&node(&status), address).is_none(),
+            is_complete,
+            "{case}"
+        );
     }
 }
 
 #[test]
 fn a_given_capacity_is_kept() {
-    let patch = missing_status(&node(&json!({ "capacity": { "cpu": "2" } })), Ipv4Addr::new(10, 1, 1, 1)).unwrap();
+    let patch = missing_status(
+        &node(&json!({ "capacity": { "cpu": "2" } })),
+        Ipv4Addr::new(10, 1, 1, 1),
+    )
+    .unwrap();
     assert_eq!(patch["status"]["capacity"], json!({ "cpu": "2" }));
     assert_eq!(patch["status"]["allocatable"], json!({ "cpu": "2" }));
 }

@@ -12,8 +12,14 @@ fn pod(namespace: &str, app: &str, name: &str) -> Pod {
 fn gate_blocks_only_its_workload() {
     let gates = ReadinessGates::default();
     let _gate = gates.block("shop", "web");
-    for (namespace, app, is_allowed) in [("shop", "web", false), ("shop", "api", true), ("blog", "web", true)] {
-        let allowed = gates.wait_until_allowed(&pod(namespace, app, "pod")).now_or_never();
+    for (namespace, app, is_allowed) in [
+        ("shop", "web", false),
+        ("shop", "api", true),
+        ("blog", "web", true),
+    ] {
+        let allowed = gates
+            .wait_until_allowed(&pod(namespace, app, "pod"))
+            .now_or_never();
         assert_eq!(allowed.is_some(), is_allowed, "{namespace}/{app}");
     }
 }

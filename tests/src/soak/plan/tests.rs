@@ -14,7 +14,10 @@ fn plan_is_determined_by_its_seed() {
 #[test]
 fn plan_has_the_requested_drains_and_extends_shorter_plans() {
     for drains in [0, 1, 4, 5, 6, 1000] {
-        let count: usize = scenes(1, drains).iter().map(|scene| scene.drains.len()).sum();
+        let count: usize = scenes(1, drains)
+            .iter()
+            .map(|scene| scene.drains.len())
+            .sum();
         assert_eq!(count, drains);
     }
     let (short, long) = (scenes(1, 20), scenes(1, 1000));
@@ -24,16 +27,31 @@ fn plan_has_the_requested_drains_and_extends_shorter_plans() {
 #[test]
 fn a_long_plan_has_every_target_and_every_fault() {
     let scenes = scenes(1, 200);
-    let targets: BTreeSet<_> = scenes.iter().flat_map(|scene| &scene.drains).map(|drain| drain.target).collect();
+    let targets: BTreeSet<_> = scenes
+        .iter()
+        .flat_map(|scene| &scene.drains)
+        .map(|drain| drain.target)
+        .collect();
     assert_eq!(targets, Target::ALL.into());
-    let setbacks: BTreeSet<_> =
-        scenes.iter().flat_map(|scene| &scene.drains).filter_map(|drain| drain.setback).collect();
+    let setbacks: BTreeSet<_> = scenes
+        .iter()
+        .flat_map(|scene| &scene.drains)
+        .filter_map(|drain| drain.setback)
+        .collect();
     assert_eq!(setbacks.len(), 6, "{setbacks:?}");
-    let has_late_drain = |scene: &&Scene| scene.drains.iter().any(|drain| drain.target == Target::Late);
+    let has_late_drain = |scene: &&Scene| {
+        scene
+            .drains
+            .iter()
+            .any(|drain| drain.target == Target::Late)
+    };
     assert!(
         scenes.iter().filter(has_late_drain).all(|scene| scene.late),
         "a drain targets a workload that does not exist"
     );
-    let faults: BTreeSet<_> = Faults::from_seed(1).take(200).map(|fault| fault.kind.label()).collect();
+    let faults: BTreeSet<_> = Faults::from_seed(1)
+        .take(200)
+        .map(|fault| fault.kind.label())
+        .collect();
     assert_eq!(faults.len(), 10, "{faults:?}");
 }

@@ -7,8 +7,16 @@ fn a_rollout_is_complete_when_every_replica_is_new_and_available() {
         ("complete", json!({}), true),
         ("stale status", json!({ "observedGeneration": 1 }), false),
         ("old replicas remain", json!({ "replicas": 3 }), false),
-        ("too few replicas are updated", json!({ "updatedReplicas": 1 }), false),
-        ("a replica is not available yet", json!({ "availableReplicas": 1 }), false),
+        (
+            "too few replicas are updated",
+            json!({ "updatedReplicas": 1 }),
+            false,
+        ),
+        (
+            "a replica is not available yet",
+            json!({ "availableReplicas": 1 }),
+            false,
+        ),
     ] {
         let mut status = complete.clone();
         merge(&mut status, &change);

@@ -4,15 +4,25 @@ use crate::differential::upgrade::{Drain, Measurement, Outcome, Step};
 type Change = fn(&mut Case, &mut Outcome);
 
 fn outcome(outages: [u64; 2]) -> Outcome {
-    let drains = vec![Drain { is_finished: true, duration: Duration::ZERO }];
+    let drains = vec![Drain {
+        is_finished: true,
+        duration: Duration::ZERO,
+    }];
     let measurement = |seconds| Measurement {
         outage: Duration::from_secs(seconds),
         fewest_ready: 1,
         finally_ready: 2,
         ..Measurement::default()
     };
-    let steps = vec![Step { drains, outage: Duration::ZERO }];
-    Outcome { steps, workloads: outages.map(measurement).to_vec(), ..Outcome::default() }
+    let steps = vec![Step {
+        drains,
+        outage: Duration::ZERO,
+    }];
+    Outcome {
+        steps,
+        workloads: outages.map(measurement).to_vec(),
+        ..Outcome::default()
+    }
 }
 
 #[test]
@@ -38,19 +48,51 @@ fn each_way_of_being_worse_is_reported() {
         ([500, 10], |_, _| (), Some("the summed outage is not lower")),
         ([0, 0], fail_drain, Some("the drain of node 1 failed")),
         ([0, 0], cancel, None),
-        ([0, 0], stall, Some("web stopped the drain, although its replacement can become ready")),
+        (
+            [0, 0],
+            stall,
+            Some("web stopped the drain, although its replacement can become ready"),
+        ),
         ([0, 0], stall_on_lock, None),
-        ([0, 0], |_, it| it.workloads[1].fewest_ready = 0, Some("db had fewer ready pods during the upgrade")),
-        ([0, 0], |_, it| it.workloads[0].finally_ready = 1, Some("web has fewer ready pods at the end")),
-        ([0, 0], |_, it| it.leftover = Some("a detached pod".to_owned()), Some("a detached pod")),
-        ([0, 0], |_, it| it.failed_writes.push("a conflict".to_owned()), Some("a conflict")),
+        (
+            [0, 0],
+            |_, it| it.workloads[1].fewest_ready = 0,
+            Some("db had fewer ready pods during the upgrade"),
+        ),
+        (
+            [0, 0],
+            |_, it| it.workloads[0].finally_ready = 1,
+            Some("web has fewer ready pods at the end"),
+        ),
+        (
+            [0, 0],
+            |_, it| it.leftover = Some("a detached pod".to_owned()),
+            Some("a detached pod"),
+        ),
+        (
+            [0, 0],
+            |_, it| it.failed_writes.push("a conflict".to_owned()),
+            Some("a conflict"),
+        ),
     ];
     for (row, (outages, change, expected)) in table.into_iter().enumerate() {
-        let workloads = ["web", "db"].map(|name| Workload { shutdown: 120, ..Workload::new(name, &[0, 1], &[]) });
-        let mut case = Case { is_generated: true, ..Case::new("case", 2, workloads.to_vec()) };
+        let workloads = ["web", "db"].map(|name| Workload {
+            shutdown: 120,
+            ..Workload::new(name, &[0, 1], &[])
+        });
+        let mut case = Case {
+            is_generated: true,
+            ..Case::new("case", 2, workloads.to_vec())
+        };
         let mut belay = outcome(outages);
         change(&mut case, &mut belay);
-        let found = violations(&case, &Pair { plain: outcome([500, 10]), belay });
+        let found = violations(
+            &case,
+            &Pair {
+                plain: outcome([500, 10]),
+                belay,
+            },
+        );
         assert_eq!(found, Vec::from_iter(expected), "row {row}");
     }
 }

@@ -44,7 +44,9 @@ impl Totals {
     }
 
     pub(super) fn covers_every_rule(&self) -> bool {
-        REQUIRED.iter().all(|name| self.counts.get(name).is_some_and(|amount| *amount > 0))
+        REQUIRED
+            .iter()
+            .all(|name| self.counts.get(name).is_some_and(|amount| *amount > 0))
     }
 }
 

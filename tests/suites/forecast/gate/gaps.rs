@@ -3,7 +3,9 @@
 use super::*;
 
 fn protected() -> Dump {
-    Dump::new().deployment("web", &[1, 2]).budget("web", "web", &json!({"maxUnavailable": 1}))
+    Dump::new()
+        .deployment("web", &[1, 2])
+        .budget("web", "web", &json!({"maxUnavailable": 1}))
 }
 
 #[test]
@@ -13,7 +15,10 @@ fn missing_pods_are_proven_missing_budgets_are_suspected_and_a_deleted_node_is_n
             "apps/v1",
             kind,
             "other",
-            &with(controller("other", 2), &json!({"status": {"availableReplicas": available}})),
+            &with(
+                controller("other", 2),
+                &json!({"status": {"availableReplicas": available}}),
+            ),
         )
     };
     let without_budgets = Dump::new().deployment("web", &[1, 2]);
@@ -23,19 +28,39 @@ fn missing_pods_are_proven_missing_budgets_are_suspected_and_a_deleted_node_is_n
         (without_pods("StatefulSet", 2), 1, "cannot check", true),
         (without_pods("Deployment", 0), 0, "have no pods", true),
         (without_budgets, 0, "no PodDisruptionBudgets", true),
-        (protected().deployment("other", &[2, 8, 9]), 0, "missing the nodes", true),
-        (protected().deployment("other", &[2, 9, 9]), 0, "missing the nodes", false),
+        (
+            protected().deployment("other", &[2, 8, 9]),
+            0,
+            "missing the nodes",
+            true,
+        ),
+        (
+            protected().deployment("other", &[2, 9, 9]),
+            0,
+            "missing the nodes",
+            false,
+        ),
     ];
     for (dump, code, text, is_reported) in table {
         let check = check(&dump, &[], "node-1");
-        assert_eq!((check.code, check.stderr.contains(text)), (code, is_reported), "{text}: {check:?}");
+        assert_eq!(
+            (check.code, check.stderr.contains(text)),
+            (code, is_reported),
+            "{text}: {check:?}"
+        );
     }
 }
 
 #[test]
 fn ignore_excludes_and_counts_the_paths_that_end_with_a_pattern() {
     let web = deployment("web", 2).to_string();
-    let files = [("app/web.json", &*web), ("app/keys/db.enc.yaml", "apiVersion: ENC[a/b]\nkind: ENC[c]\n")];
+    let files = [
+        ("app/web.json", &*web),
+        (
+            "app/keys/db.enc.yaml",
+            "apiVersion: ENC[a/b]\nkind: ENC[c]\n",
+        ),
+    ];
     let table = [
         ("*.enc.yaml", 0),
         ("keys/", 0),
@@ -46,21 +71,43 @@ fn ignore_excludes_and_counts_the_paths_that_end_with_a_pattern() {
         ("[", 2),
     ];
     for (pattern, code) in table {
-        let check =
-            check_files(&protected(), &files, &format!("--from snapshot.json -f app -n apps --ignore {pattern}"));
-        assert_eq!((check.code, check.json["ignored"] == 1), (code, code == 0), "{pattern}: {check:?}");
+        let check = check_files(
+            &protected(),
+            &files,
+            &format!("--from snapshot.json -f app -n apps --ignore {pattern}"),
+        );
+        assert_eq!(
+            (check.code, check.json["ignored"] == 1),
+            (code, code == 0),
+            "{pattern}: {check:?}"
+        );
     }
-    let files = [("export/all.json", &*protected().to_json()), ("export/notes.yaml", "")];
-    assert_eq!(check_files(&protected(), &files, "--from export --ignore notes.yaml").code, 0);
+    let files = [
+        ("export/all.json", &*protected().to_json()),
+        ("export/notes.yaml", ""),
+    ];
+    assert_eq!(
+        check_files(&protected(), &files, "--from export --ignore notes.yaml").code,
+        0
+    );
 }
 
 #[test]
 fn allow_partial_never_accepts_a_failed_render() {
-    let table =
-        [("app", ""), ("app", "Error: chart not found\n"), ("app", "# Nothing.\n"), ("app/Chart.yaml", "name: a\n")];
+    let table = [
+        ("app", ""),
+        ("app", "Error: chart not found\n"),
+        ("app", "# Nothing.\n"),
+        ("app/Chart.yaml", "name: a\n"),
+    ];
     for file in table {
         assert_eq!(
-            check_files(&protected(), &[file], "--from snapshot.json -f app --allow-partial").code,
+            check_files(
+                &protected(),
+                &[file],
+                "--from snapshot.json -f app --allow-partial"
+            )
+            .code,
             1,
             "{file:?}"
         );
@@ -74,12 +121,20 @@ fn change_that_the_forecast_would_hide_fails_the_check() {
     let account = |name| manifest("v1", "ServiceAccount", name, &json!({}));
     let labels = json!({"tier": "front"});
     let selector = json!({"spec": {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}}}});
-    let joined = [budget("web", "maxUnavailable", 1), web()].map(|one| serde_saphyr::to_string(&one).unwrap()).concat();
+    let joined = [budget("web", "maxUnavailable", 1), web()]
+        .map(|one| serde_saphyr::to_string(&one).unwrap())
+        .concat();
     let table = [
         (lines(&[web(), account("web")]), ""),
         (lines(&[web(), account("unused")]), "still uses it"),
-        (lines(&[with(web(), &selector), account("web")]), "spec.selector"),
-        (lines(&[web(), account("web"), elsewhere(deployment("ledger", 1))]), "Add -n pay"),
+        (
+            lines(&[with(web(), &selector), account("web")]),
+            "spec.selector",
+        ),
+        (
+            lines(&[web(), account("web"), elsewhere(deployment("ledger", 1))]),
+            "Add -n pay",
+        ),
         (
             lines(&[
                 web(),
@@ -92,9 +147,19 @@ fn change_that_the_forecast_would_hide_fails_the_check() {
         (joined, "`---` is missing"),
     ];
     for (new, error) in table {
-        let files = [("old", &*lines(&[web(), account("web"), account("unused")])), ("new", &new)];
-        let check = check_files(&protected(), &files, "--from snapshot.json -f new --base old -n apps");
-        assert!(check.code == i32::from(!error.is_empty()) && check.stderr.contains(error), "{new}: {check:?}");
+        let files = [
+            ("old", &*lines(&[web(), account("web"), account("unused")])),
+            ("new", &new),
+        ];
+        let check = check_files(
+            &protected(),
+            &files,
+            "--from snapshot.json -f new --base old -n apps",
+        );
+        assert!(
+            check.code == i32::from(!error.is_empty()) && check.stderr.contains(error),
+            "{new}: {check:?}"
+        );
     }
 }
 
@@ -102,7 +167,11 @@ fn change_that_the_forecast_would_hide_fails_the_check() {
 fn baseline_accepts_only_the_reasons_that_its_version_lacked() {
     let dump = Dump::new()
         .stateful_set("db", &[1, 2, 3], &json!({}))
-        .edit("StatefulSet", "db", &json!({"spec": {"minReadySeconds": 60}}))
+        .edit(
+            "StatefulSet",
+            "db",
+            &json!({"spec": {"minReadySeconds": 60}}),
+        )
         .budget("db", "db", &json!({"maxUnavailable": 1}));
     let version = check(&dump, &[], "").json["version"].take();
     assert_eq!(version, env!("CARGO_PKG_VERSION"));
@@ -113,17 +182,36 @@ fn baseline_accepts_only_the_reasons_that_its_version_lacked() {
         (json!({}), 4),
     ];
     for (fields, code) in table {
-        let check = check(&dump, &[with(json!({"findings": []}), &fields)], "--baseline input");
-        assert_eq!((check.code, check.warns("MinReadySecondsIgnored")), (code, code == 0), "{fields}");
+        let check = check(
+            &dump,
+            &[with(json!({"findings": []}), &fields)],
+            "--baseline input",
+        );
+        assert_eq!(
+            (check.code, check.warns("MinReadySecondsIgnored")),
+            (code, code == 0),
+            "{fields}"
+        );
     }
 }
 
 #[test]
 fn snapshot_shows_its_time_and_warns_after_a_day() {
     let header = json!({"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1, "takenAt": "2026-02-01T00:00:00Z"});
-    for (now, is_old) in [("2026-02-01T23:59:00Z", false), ("2026-02-02T00:00:00Z", true)] {
-        let check = check(&protected(), std::slice::from_ref(&header), &format!("--from input --at {now}"));
-        assert_eq!((&check.json["takenAt"], check.warns("1 day old")), (&header["takenAt"], is_old), "{check:?}");
+    for (now, is_old) in [
+        ("2026-02-01T23:59:00Z", false),
+        ("2026-02-02T00:00:00Z", true),
+    ] {
+        let check = check(
+            &protected(),
+            std::slice::from_ref(&header),
+            &format!("--from input --at {now}"),
+        );
+        assert_eq!(
+            (&check.json["takenAt"], check.warns("1 day old")),
+            (&header["takenAt"], is_old),
+            "{check:?}"
+        );
     }
 }
 
@@ -131,6 +219,10 @@ fn snapshot_shows_its_time_and_warns_after_a_day() {
 fn whole_numbers_can_have_a_fraction_or_an_exponent() {
     let dump = protected().edit("Pod", "web", &json!({"spec": {"priority": 1e9}}));
     for (replicas, code) in [(2.0, 0), (2.5, 1)] {
-        assert_eq!(apply(&dump, &[deployment("web", replicas)], "").code, code, "{replicas}");
+        assert_eq!(
+            apply(&dump, &[deployment("web", replicas)], "").code,
+            code,
+            "{replicas}"
+        );
     }
 }

@@ -28,7 +28,11 @@ pub(super) fn nodes(namespace: &str) -> [Value; 3] {
         json!({"metadata": {"labels": {"disk": disk}}, "spec": {"taints": taints},
             "status": {"capacity": resources, "allocatable": resources}})
     };
-    [node("ssd", "512", &[OWNER]), node("hdd", "4", &[OWNER]), node("ssd", "512", &[OWNER, "dedicated"])]
+    [
+        node("ssd", "512", &[OWNER]),
+        node("hdd", "4", &[OWNER]),
+        node("ssd", "512", &[OWNER, "dedicated"]),
+    ]
 }
 
 /// Returns a taint, which is also a valid toleration of itself.
@@ -71,8 +75,13 @@ impl Revision {
     /// Returns the base revision and the changed revision.
     pub(super) fn pair_from_seed(seed: u64) -> (Self, Self) {
         let rng = &mut SeededRng::from_seed(seed);
-        let mut base = Vec::from(["web", "api", "cache", "worker", STORE].map(|app| Component::generate(app, rng)));
-        let mut changed: Vec<Component> = base.iter().map(|component| component.changed(rng)).collect();
+        let mut base = Vec::from(
+            ["web", "api", "cache", "worker", STORE].map(|app| Component::generate(app, rng)),
+        );
+        let mut changed: Vec<Component> = base
+            .iter()
+            .map(|component| component.changed(rng))
+            .collect();
         if rng.one_in(2) {
             changed.remove(rng.below(changed.len()));
         }
@@ -84,31 +93,65 @@ impl Revision {
             changed.push(Component::generate("search", rng).renamed());
         }
         for components in [&mut base, &mut changed] {
-            components.push(Component { app: PRIVILEGED, ..Component::default() });
+            components.push(Component {
+                app: PRIVILEGED,
+                ..Component::default()
+            });
         }
-        let levels = [None, None, Some("baseline"), Some("baseline"), Some("privileged")];
-        [base, changed].map(|components| Self { pod_security: rng.choose(&levels), components }).into()
+        let levels = [
+            None,
+            None,
+            Some("baseline"),
+            Some("baseline"),
+            Some("privileged"),
+        ];
+        [base, changed]
+            .map(|components| Self {
+                pod_security: rng.choose(&levels),
+                components,
+            })
+            .into()
     }
 
     /// Returns this revision without the settings that would prevent the creation of its first pods.
     pub(super) fn initial(&self) -> Self {
-        let components = self.components.iter().map(|component| Component { paused: None, ..component.clone() });
-        Self { pod_security: None, components: components.collect() }
+        let components = self.components.iter().map(|component| Component {
+            paused: None,
+            ..component.clone()
+        });
+        Self {
+            pod_security: None,
+            components: components.collect(),
+        }
     }
 
     /// Returns the number of workloads that get new pods which are only schedulable after admission.
     pub(super) fn rollouts_since(&self, base: &Self) -> usize {
-        let existing = self.components.iter().filter(|new| !new.is_new && new.paused != Some(true));
+        let existing = self
+            .components
+            .iter()
+            .filter(|new| !new.is_new && new.paused != Some(true));
         existing
-            .filter(|new| base.components.iter().any(|old| old.app == new.app && old.template != new.template))
+            .filter(|new| {
+                base.components
+                    .iter()
+                    .any(|old| old.app == new.app && old.template != new.template)
+            })
             .count()
     }
 
     pub(super) fn objects(&self, namespace: &str) -> Vec<Value> {
-        let labels = self.pod_security.map(|level| json!({"pod-security.kubernetes.io/enforce": level}));
-        let mut objects =
-            vec![json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": labels}})];
-        objects.extend(self.components.iter().flat_map(|component| component.objects(namespace)));
+        let labels = self
+            .pod_security
+            .map(|level| json!({"pod-security.kubernetes.io/enforce": level}));
+        let mut objects = vec![
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace, "labels": labels}}),
+        ];
+        objects.extend(
+            self.components
+                .iter()
+                .flat_map(|component| component.objects(namespace)),
+        );
         objects.iter_mut().for_each(remove_nulls);
         objects
     }
@@ -117,14 +160,31 @@ impl Revision {
 impl Component {
     fn generate(app: &'static str, rng: &mut SeededRng) -> Self {
         // The installers apply a StatefulSet after its autoscaler, so both would race for `replicas`.
-        let autoscaler = rng.one_in(4).then(|| rng.choose(&[(1, 2), (2, 4), (3, 4)])).filter(|_| app != STORE);
-        let limits = [("maxUnavailable", 1), ("maxUnavailable", 0), ("minAvailable", 1), ("minAvailable", 2)];
+        let autoscaler = rng
+            .one_in(4)
+            .then(|| rng.choose(&[(1, 2), (2, 4), (3, 4)]))
+            .filter(|_| app != STORE);
+        let limits = [
+            ("maxUnavailable", 1),
+            ("maxUnavailable", 0),
+            ("minAvailable", 1),
+            ("minAvailable", 2),
+        ];
         Self {
             app,
             is_new: false,
-            replicas: rng.choose(&[None, Some(1), Some(2), Some(3)]).filter(|_| autoscaler.is_none()),
-            paused: rng.choose(&[None, None, None, Some(false), Some(true)]).filter(|_| app != STORE),
-            accepted: rng.choose(&[None, None, Some("NoReplicaLeft"), Some("BudgetAllowsNone,NoNodeForReplacement")]),
+            replicas: rng
+                .choose(&[None, Some(1), Some(2), Some(3)])
+                .filter(|_| autoscaler.is_none()),
+            paused: rng
+                .choose(&[None, None, None, Some(false), Some(true)])
+                .filter(|_| app != STORE),
+            accepted: rng.choose(&[
+                None,
+                None,
+                Some("NoReplicaLeft"),
+                Some("BudgetAllowsNone,NoNodeForReplacement"),
+            ]),
             template: Template {
                 disk: rng.choose(&[None, None, Some("ssd")]),
                 toleration: rng.choose(&[None, Some("dedicated"), Some("unused")]),
@@ -143,7 +203,9 @@ impl Component {
         let other = Self::generate(self.app, rng);
         Self {
             // The previous autoscaler would race with the installer for this field.
-            replicas: rng.choose(&[self.replicas, other.replicas]).filter(|_| self.autoscaler.is_none()),
+            replicas: rng
+                .choose(&[self.replicas, other.replicas])
+                .filter(|_| self.autoscaler.is_none()),
             paused: rng.choose(&[self.paused, other.paused]),
             accepted: rng.choose(&[self.accepted, other.accepted]),
             template: Template {
@@ -161,39 +223,75 @@ impl Component {
     }
 
     fn renamed(self) -> Self {
-        Self { is_new: true, paused: None, ..self }
+        Self {
+            is_new: true,
+            paused: None,
+            ..self
+        }
     }
 
     fn objects(&self, namespace: &str) -> Vec<Value> {
         let app = self.app;
-        let name = if self.is_new { format!("{app}-v2") } else { app.to_owned() };
-        let kind = if app == STORE { "StatefulSet" } else { "Deployment" };
+        let name = if self.is_new {
+            format!("{app}-v2")
+        } else {
+            app.to_owned()
+        };
+        let kind = if app == STORE {
+            "StatefulSet"
+        } else {
+            "Deployment"
+        };
         let mut spec = json!({"replicas": self.replicas, "paused": self.paused,
             "selector": {"matchLabels": {"app": app}}, "template": self.pod_template(namespace)});
         if app == STORE {
-            merge(&mut spec, &json!({"serviceName": app, "podManagementPolicy": "Parallel"}));
+            merge(
+                &mut spec,
+                &json!({"serviceName": app, "podManagementPolicy": "Parallel"}),
+            );
         }
         let mut workload = object("apps/v1", kind, &name, &spec);
-        workload["metadata"]["annotations"] = self.accepted.map(|all| json!({"belay.dev/accept-findings": all})).into();
+        workload["metadata"]["annotations"] = self
+            .accepted
+            .map(|all| json!({"belay.dev/accept-findings": all}))
+            .into();
 
         let labels = json!({"app": app, ADMITTED: "true"});
         let budget = self.budget.map(|(field, count)| {
             let spec = json!({field: count, "selector": {"matchLabels": labels}});
-            object("policy/v1", "PodDisruptionBudget", &format!("{app}{}", self.budget_suffix), &spec)
+            object(
+                "policy/v1",
+                "PodDisruptionBudget",
+                &format!("{app}{}", self.budget_suffix),
+                &spec,
+            )
         });
-        let service = self
-            .has_service
-            .then(|| object("v1", "Service", app, &json!({"selector": labels, "ports": [{"port": 80}]})));
+        let service = self.has_service.then(|| {
+            object(
+                "v1",
+                "Service",
+                app,
+                &json!({"selector": labels, "ports": [{"port": 80}]}),
+            )
+        });
         let autoscaler = self.autoscaler.map(|(minimum, maximum)| {
             let spec = json!({"minReplicas": (minimum > 1).then_some(minimum), "maxReplicas": maximum,
                 "scaleTargetRef": {"apiVersion": "apps/v1", "kind": kind, "name": name}});
             object("autoscaling/v2", "HorizontalPodAutoscaler", &name, &spec)
         });
-        [Some(workload), budget, service, autoscaler].into_iter().flatten().collect()
+        [Some(workload), budget, service, autoscaler]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn pod_template(&self, namespace: &str) -> Value {
-        let Template { disk, toleration, cpu, empty_dir } = self.template;
+        let Template {
+            disk,
+            toleration,
+            cpu,
+            empty_dir,
+        } = self.template;
         let keys = toleration.into_iter().chain(self.is_new.then_some(OWNER));
         let tolerations: Vec<Value> = keys.map(|key| taint(key, namespace)).collect();
         json!({

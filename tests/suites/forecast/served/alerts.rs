@@ -19,8 +19,12 @@ async fn rules(ns: &Namespace, flags: &[&str]) -> anyhow::Result<TempDir> {
     let chart = Belay::chart()?;
     let render = "--namespace=belay-system --is-upgrade --values=- --set=prometheusRule.enabled=true \
                   --show-only=templates/prometheusrule.yaml";
-    let args = ["template", "belay", &chart].into_iter().chain(render.split(' ')).chain(flags.iter().copied());
-    let rule: Value = serde_saphyr::from_str(&ns.cluster().helm(args).stdin(READ_ONLY).ok().await?)?;
+    let args = ["template", "belay", &chart]
+        .into_iter()
+        .chain(render.split(' '))
+        .chain(flags.iter().copied());
+    let rule: Value =
+        serde_saphyr::from_str(&ns.cluster().helm(args).stdin(READ_ONLY).ok().await?)?;
     let directory = TempDir::new();
     directory.write("rules.json", &rule["spec"].to_string());
     Ok(directory)
@@ -30,7 +34,13 @@ async fn rules(ns: &Namespace, flags: &[&str]) -> anyhow::Result<TempDir> {
 fn prometheus_fires_and_resolves_the_alert_alongside_the_webhook() {
     test_alone("prometheus", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        ns.web("web").replicas(2).pod_label("job", "idle").create().await?.available(SOON).await?;
+        ns.web("web")
+            .replicas(2)
+            .pod_label("job", "idle")
+            .create()
+            .await?
+            .available(SOON)
+            .await?;
         set_budget(ns, 0).await?;
         let rule = json!({"name": "job", "podSelector": {"matchLabels": {"job": "idle"}},
             "owner": {"group": "apps", "kind": "ReplicaSet"}, "states": [{"state": "Busy", "when": "false"}]});
@@ -39,29 +49,56 @@ fn prometheus_fires_and_resolves_the_alert_alongside_the_webhook() {
         let installed = Installed::new(ns, values).await?;
         installed.next_metrics().await?;
         let result = installed.page("/kubectl.json").await?;
-        ensure!(result.contains(r#""belay":"Installed""#) && !result.contains("PartialInput"), "{result}");
+        ensure!(
+            result.contains(r#""belay":"Installed""#) && !result.contains("PartialInput"),
+            "{result}"
+        );
 
-        let directory = rules(ns, &["--set=prometheusRule.overrides.BelayDrainWouldBlock.for=2s"]).await?;
+        let directory = rules(
+            ns,
+            &["--set=prometheusRule.overrides.BelayDrainWouldBlock.for=2s"],
+        )
+        .await?;
         let target = json!({"targets": [installed.address], "labels": {"namespace": "belay-system", "pod": "a"}});
         let config = json!({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
             "rule_files": ["rules.json"], "scrape_configs": [{"job_name": "belay", "static_configs": [target]}]});
         let address = TcpListener::bind((installed.address.ip(), 0))?.local_addr()?;
         let args = [
-            format!("--config.file={}", directory.write("config.json", &config.to_string()).display()),
-            format!("--storage.tsdb.path={}", directory.path().join("data").display()),
+            format!(
+                "--config.file={}",
+                directory
+                    .write("config.json", &config.to_string())
+                    .display()
+            ),
+            format!(
+                "--storage.tsdb.path={}",
+                directory.path().join("data").display()
+            ),
             format!("--web.listen-address={address}"),
         ];
-        let _prometheus = ns.cluster().tool(&programs::prometheus()?.join("prometheus"), args).start().await?;
+        let _prometheus = ns
+            .cluster()
+            .tool(&programs::prometheus()?.join("prometheus"), args)
+            .start()
+            .await?;
         let alerts_have = async |texts: &[&str]| {
             let alerts = get(address, "/api/v1/alerts").await?;
             ensure!(texts.iter().all(|text| alerts.contains(text)), "{alerts}");
             Ok(())
         };
-        let description =
-            format!("Deployment/{}/web would block a node drain with the reason BudgetAllowsNone", ns.name());
-        ns.eventually("the alert", SOON, async || alerts_have(&["firing", &description]).await).await?;
+        let description = format!(
+            "Deployment/{}/web would block a node drain with the reason BudgetAllowsNone",
+            ns.name()
+        );
+        ns.eventually("the alert", SOON, async || {
+            alerts_have(&["firing", &description]).await
+        })
+        .await?;
         set_budget(ns, 1).await?;
-        ns.eventually("no alert", SOON, async || alerts_have(&[r#""alerts":[]"#]).await).await
+        ns.eventually("no alert", SOON, async || {
+            alerts_have(&[r#""alerts":[]"#]).await
+        })
+        .await
     });
 }
 
@@ -72,9 +109,20 @@ fn promtool_fires_only_for_lasting_findings_and_failing_reads() {
     let scenes = [
         ("ten minutes", vec![("1x10 stale", current)], vec![]),
         ("55 minutes", vec![("1x55 stale", current)], vec![]),
-        ("two rollouts", vec![("1x40 stale _x5 1x40", current)], vec![]),
+        (
+            "two rollouts",
+            vec![("1x40 stale _x5 1x40", current)],
+            vec![],
+        ),
         ("an hour", vec![("1x61 stale", current)], vec![WOULD_BLOCK]),
-        ("a drained pod", vec![("1x40 stale", "0+60x40 stale"), ("_x48 1x42", "_x48 2880+60x42")], vec![WOULD_BLOCK]),
+        (
+            "a drained pod",
+            vec![
+                ("1x40 stale", "0+60x40 stale"),
+                ("_x48 1x42", "_x48 2880+60x42"),
+            ],
+            vec![WOULD_BLOCK],
+        ),
         ("a failing read", vec![("1x90", "0x90")], vec![STALE]),
         ("no first result", vec![], vec![STALE]),
     ];
@@ -93,8 +141,15 @@ fn promtool_fires_only_for_lasting_findings_and_failing_reads() {
     });
     test("promtool", async |ns: &Namespace| {
         let directory = rules(ns, &[]).await?;
-        let file = directory.write("tests.json", &json!({"rule_files": ["rules.json"], "tests": tests}).to_string());
+        let file = directory.write(
+            "tests.json",
+            &json!({"rule_files": ["rules.json"], "tests": tests}).to_string(),
+        );
         let args = ["test", "rules", &file.to_string_lossy()];
-        ns.cluster().tool(&programs::prometheus()?.join("promtool"), args).ok().await.map(drop)
+        ns.cluster()
+            .tool(&programs::prometheus()?.join("promtool"), args)
+            .ok()
+            .await
+            .map(drop)
     });
 }

@@ -39,10 +39,19 @@ pub(super) fn helm_values() -> Value {
 pub(super) async fn check_without_belay(suite: &Suite<'_>) -> anyhow::Result<()> {
     let pod = create_worker(suite).await?;
     let task = start_task(suite, &pod).await?;
-    suite.log(&format!("Draining {} without Belay (busy worker).", pod.node));
+    suite.log(&format!(
+        "Draining {} without Belay (busy worker).",
+        pod.node
+    ));
     let drain = drain::start(suite, &pod.node, SELECTOR).await?;
-    ensure!(!has_finished(&task).await?, "the task survived the drain, so the suite does not detect a lost task");
-    suite.log(&format!("Drained in {:.0} s. The task was lost.", drain::finish(&drain).await?.as_secs_f64()));
+    ensure!(
+        !has_finished(&task).await?,
+        "the task survived the drain, so the suite does not detect a lost task"
+    );
+    suite.log(&format!(
+        "Drained in {:.0} s. The task was lost.",
+        drain::finish(&drain).await?.as_secs_f64()
+    ));
     suite.uncordon().await?;
     drain::delete_workload(suite, WORKER, false).await
 }
@@ -53,32 +62,56 @@ pub(super) async fn check_with_belay(suite: &Suite<'_>) -> anyhow::Result<()> {
     drain::protect(suite, WORKER, "Auto").await?;
     suite.log(&format!("Draining {} with Auto (busy worker).", pod.node));
     let drain = drain::start(suite, &pod.node, SELECTOR).await?;
-    eventually("the handover to start", SETTLED_WITHIN, async || replacement(suite, &pod).await).await?;
+    eventually("the handover to start", SETTLED_WITHIN, async || {
+        replacement(suite, &pod).await
+    })
+    .await?;
     let task = start_task(suite, &pod).await?;
-    ensure!(!replacement(suite, &pod).await?.ready, "the replacement was ready before the task started");
+    ensure!(
+        !replacement(suite, &pod).await?.ready,
+        "the replacement was ready before the task started"
+    );
     ensure!(has_finished(&task).await?, "the task was lost");
-    ensure!(replacement(suite, &pod).await?.ready, "the task finished before the replacement was ready");
+    ensure!(
+        replacement(suite, &pod).await?.ready,
+        "the task finished before the replacement was ready"
+    );
     label(suite, &pod, &format!("{TASK_LABEL}-")).await?;
-    suite.log(&format!("Drained in {:.0} s. The task finished.", drain::finish(&drain).await?.as_secs_f64()));
+    suite.log(&format!(
+        "Drained in {:.0} s. The task finished.",
+        drain::finish(&drain).await?.as_secs_f64()
+    ));
     suite.uncordon().await?;
     drain::delete_workload(suite, WORKER, true).await
 }
 
 async fn create_worker(suite: &Suite<'_>) -> anyhow::Result<PodInfo> {
     let mut worker = web::deployment(WORKER, &suite.args.web_image, suite.args.web_port, true);
-    worker["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["initialDelaySeconds"] = json!(STARTS_IN);
+    worker["spec"]["template"]["spec"]["containers"][0]["readinessProbe"]["initialDelaySeconds"] =
+        json!(STARTS_IN);
     suite.tools.apply(NAMESPACE, &worker).await?;
     drain::wait_for_only_pod(suite, WORKER).await
 }
 
 async fn replacement(suite: &Suite<'_>, old_pod: &PodInfo) -> anyhow::Result<PodInfo> {
     let pods = suite.pods(NAMESPACE, SELECTOR).await?;
-    pods.into_iter().find(|pod| pod.uid != old_pod.uid).context("the worker has no replacement pod")
+    pods.into_iter()
+        .find(|pod| pod.uid != old_pod.uid)
+        .context("the worker has no replacement pod")
 }
 
 async fn start_task(suite: &Suite<'_>, pod: &PodInfo) -> anyhow::Result<Running> {
     label(suite, pod, &format!("{TASK_LABEL}=1")).await?;
-    let args = ["exec", "--namespace", NAMESPACE, &pod.name, "--", "sh", "-c", TASK];
+    let args = [
+        "exec",
+        "--namespace",
+        NAMESPACE,
+        &pod.name,
+        "--",
+        "sh",
+        "-c",
+        TASK,
+    ];
     let task = suite.tools.kubectl(&args).start().await?;
     task.line("started", SETTLED_WITHIN).await?;
     Ok(task)
@@ -86,9 +119,18 @@ async fn start_task(suite: &Suite<'_>, pod: &PodInfo) -> anyhow::Result<Running>
 
 /// Waits until the task has exited, and returns whether it ran to its end.
 async fn has_finished(task: &Running) -> anyhow::Result<bool> {
-    Ok(task.exit(AVAILABLE_WITHIN).await?.stdout().contains("finished"))
+    Ok(task
+        .exit(AVAILABLE_WITHIN)
+        .await?
+        .stdout()
+        .contains("finished"))
 }
 
 async fn label(suite: &Suite<'_>, pod: &PodInfo, change: &str) -> anyhow::Result<()> {
-    suite.tools.kubectl(&["label", "--namespace", NAMESPACE, "pod", &pod.name, change]).ok().await.map(drop)
+    suite
+        .tools
+        .kubectl(&["label", "--namespace", NAMESPACE, "pod", &pod.name, change])
+        .ok()
+        .await
+        .map(drop)
 }

@@ -58,7 +58,10 @@ impl ClientPod {
                 "resources": {"requests": {"cpu": "200m"}},
             }]},
         }))?;
-        let client = Self { pods: Api::namespaced(suite.client.clone(), NAMESPACE), name };
+        let client = Self {
+            pods: Api::namespaced(suite.client.clone(), NAMESPACE),
+            name,
+        };
         client.pods.create(&PostParams::default(), &pod).await?;
         client.wait_for_total(RATE).await?;
         Ok(client)
@@ -71,17 +74,29 @@ impl ClientPod {
     /// Waits until the requests in flight have completed or timed out, deletes the pod, and returns the counts.
     pub(super) async fn stop(self) -> anyhow::Result<Counts> {
         // Three seconds of requests outlast the request timeout of two seconds.
-        let counts = self.wait_for_total(self.counts().await?.total + 3 * RATE).await?;
-        self.pods.delete(&self.name, &DeleteParams::default()).await?;
+        let counts = self
+            .wait_for_total(self.counts().await?.total + 3 * RATE)
+            .await?;
+        self.pods
+            .delete(&self.name, &DeleteParams::default())
+            .await?;
         Ok(counts)
     }
 
     async fn wait_for_total(&self, total: usize) -> anyhow::Result<Counts> {
-        eventually("the client to send requests", AVAILABLE_WITHIN, async || {
-            let counts = self.counts().await?;
-            ensure!(counts.total >= total, "{} of {total} requests have completed", counts.total);
-            Ok(counts)
-        })
+        eventually(
+            "the client to send requests",
+            AVAILABLE_WITHIN,
+            async || {
+                let counts = self.counts().await?;
+                ensure!(
+                    counts.total >= total,
+                    "{} of {total} requests have completed",
+                    counts.total
+                );
+                Ok(counts)
+            },
+        )
         .await
     }
 }

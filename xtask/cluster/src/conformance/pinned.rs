@@ -48,16 +48,28 @@ pub(super) async fn measure(suite: &Suite<'_>, with_belay: bool) -> anyhow::Resu
     if with_belay {
         drain::protect(suite, CATALOG, "Auto").await?;
     }
-    let setup = if with_belay { "with Auto" } else { "without Belay" };
+    let setup = if with_belay {
+        "with Auto"
+    } else {
+        "without Belay"
+    };
     suite.log(&format!("Draining {node} {setup} (pinned database)."));
     let mut outages = Outages::default();
     let drain_time = tokio::select! {
         drain_time = maintain_node(suite, &node) => drain_time?,
         error = record_outages(suite, &mut outages) => return Err(error),
     };
-    suite.log(&format!("Drained in {:.0} s. {outages}.", drain_time.as_secs_f64()));
+    suite.log(&format!(
+        "Drained in {:.0} s. {outages}.",
+        drain_time.as_secs_f64()
+    ));
     drain::delete_workload(suite, CATALOG, with_belay).await?;
-    let objects = [("statefulset", DATABASE), ("service", DATABASE), ("pvc", DATABASE), ("persistentvolume", VOLUME)];
+    let objects = [
+        ("statefulset", DATABASE),
+        ("service", DATABASE),
+        ("pvc", DATABASE),
+        ("persistentvolume", VOLUME),
+    ];
     suite.delete(&objects).await?;
     Ok(outages)
 }
@@ -65,7 +77,10 @@ pub(super) async fn measure(suite: &Suite<'_>, with_belay: bool) -> anyhow::Resu
 /// Returns the node on which both workloads are ready.
 async fn create_workloads(suite: &Suite<'_>) -> anyhow::Result<String> {
     let (image, port) = (&suite.args.web_image, suite.args.web_port);
-    suite.tools.apply(NAMESPACE, &web::service(DATABASE, port)).await?;
+    suite
+        .tools
+        .apply(NAMESPACE, &web::service(DATABASE, port))
+        .await?;
     let mut catalog = web::deployment(CATALOG, image, port, true);
     catalog["spec"]["template"]["spec"]["initContainers"] = json!([{
         "name": "wait-for-database",
@@ -75,17 +90,31 @@ async fn create_workloads(suite: &Suite<'_>) -> anyhow::Result<String> {
     }]);
     suite.tools.apply(NAMESPACE, &catalog).await?;
     // The volume is created on the node that the scheduler chose for the Deployment.
-    let node = eventually("the catalog to be scheduled", AVAILABLE_WITHIN, async || {
-        match suite.pods(NAMESPACE, &format!("app={CATALOG}")).await?.as_slice() {
+    let node = eventually(
+        "the catalog to be scheduled",
+        AVAILABLE_WITHIN,
+        async || match suite
+            .pods(NAMESPACE, &format!("app={CATALOG}"))
+            .await?
+            .as_slice()
+        {
             [pod] if !pod.node.is_empty() => Ok(pod.node.clone()),
             _ => bail!("it has no pod on a node"),
-        }
-    })
+        },
+    )
     .await?;
     let nodes: Api<Node> = Api::all(suite.client.clone());
-    let hostname = nodes.get(&node).await?.labels().get("kubernetes.io/hostname").cloned();
+    let hostname = nodes
+        .get(&node)
+        .await?
+        .labels()
+        .get("kubernetes.io/hostname")
+        .cloned();
     let hostname = hostname.with_context(|| format!("the node {node} has no hostname label"))?;
-    suite.tools.apply(NAMESPACE, &database(image, port, &hostname)).await?;
+    suite
+        .tools
+        .apply(NAMESPACE, &database(image, port, &hostname))
+        .await?;
     wait_until_ready(suite).await?;
     Ok(node)
 }
@@ -137,7 +166,10 @@ async fn record_outages(suite: &Suite<'_>, outages: &mut Outages) -> anyhow::Err
         pods.retain(|pod| pod.ready && !pod.terminating);
         let elapsed = last_check.elapsed();
         last_check += elapsed;
-        for (name, outage) in [(DATABASE, &mut outages.database), (CATALOG, &mut outages.catalog)] {
+        for (name, outage) in [
+            (DATABASE, &mut outages.database),
+            (CATALOG, &mut outages.catalog),
+        ] {
             if !pods.iter().any(|pod| pod.name.starts_with(name)) {
                 *outage += elapsed;
             }
@@ -158,14 +190,20 @@ pub(super) fn compare(without_belay: Outages, with_belay: Outages) -> anyhow::Re
         without_belay.database,
         with_belay.database
     );
-    ensure!(with_belay.catalog.is_zero(), "pinned database: Belay did not protect the catalog. {with_belay}");
+    ensure!(
+        with_belay.catalog.is_zero(),
+        "pinned database: Belay did not protect the catalog. {with_belay}"
+    );
     Ok(())
 }
 
 impl fmt::Display for Outages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (database, catalog) = (self.database.as_secs_f64(), self.catalog.as_secs_f64());
-        write!(f, "Outage of the database: {database:.1} s, of the catalog: {catalog:.1} s")
+        write!(
+            f,
+            "Outage of the database: {database:.1} s, of the catalog: {catalog:.1} s"
+        )
     }
 }
 

@@ -20,12 +20,21 @@ impl Case {
     /// Returns the name of the case's Deployment, Service and HandoverPolicy.
     pub(super) fn name(self) -> String {
         let suffix = if self.has_pre_stop { "-pre-stop" } else { "" };
-        format!("{}{suffix}", self.handover.unwrap_or("baseline").to_lowercase())
+        format!(
+            "{}{suffix}",
+            self.handover.unwrap_or("baseline").to_lowercase()
+        )
     }
 
     /// Returns the method that Belay must use, or `None` without Belay.
     pub(super) fn method(self) -> Option<&'static str> {
-        self.handover.map(|handover| if handover == "Auto" { "Detach" } else { handover })
+        self.handover.map(|handover| {
+            if handover == "Auto" {
+                "Detach"
+            } else {
+                handover
+            }
+        })
     }
 }
 
@@ -35,7 +44,11 @@ impl fmt::Display for Case {
             Some(handover) => write!(f, "with {handover}")?,
             None => f.write_str("without Belay")?,
         }
-        f.write_str(if self.has_pre_stop { " (preStop hook)" } else { " (no preStop hook)" })
+        f.write_str(if self.has_pre_stop {
+            " (preStop hook)"
+        } else {
+            " (no preStop hook)"
+        })
     }
 }
 
@@ -53,12 +66,19 @@ impl Measurement {
     /// Returns the reason why this result fails the suite, if it does.
     pub(super) fn failure(&self) -> Option<String> {
         let (case, failed) = (self.case, self.counts.failed);
-        let limit = if case.has_pre_stop { 0 } else { MAX_FAILED_WITHOUT_PRE_STOP };
+        let limit = if case.has_pre_stop {
+            0
+        } else {
+            MAX_FAILED_WITHOUT_PRE_STOP
+        };
         if let Some(outcome) = &self.hold_outcome {
             if outcome != "HandedOver" {
-                return Some(format!("drain {case}: the hold's outcome is {outcome}, not HandedOver"));
+                return Some(format!(
+                    "drain {case}: the hold's outcome is {outcome}, not HandedOver"
+                ));
             }
-            return (failed > limit).then(|| format!("drain {case}: {failed} requests failed; the limit is {limit}"));
+            return (failed > limit)
+                .then(|| format!("drain {case}: {failed} requests failed; the limit is {limit}"));
         }
         (!case.has_pre_stop && failed <= limit)
             .then(|| format!("drain {case}: only {failed} requests failed, so the client does not detect an outage"))
@@ -69,12 +89,23 @@ impl Measurement {
 pub(super) fn table(measurements: &[Measurement]) -> String {
     let header = "| Handover      | preStop hook | Failed requests | Requests per second | Drain time |\n\
                   |---------------|--------------|-----------------|---------------------|------------|\n";
-    let rows = measurements.iter().map(|Measurement { case, counts, rate, drain_time, .. }| {
-        let handover = case.handover.unwrap_or("Without Belay");
-        let hook = if case.has_pre_stop { "Yes" } else { "No" };
-        let failed = format!("{} of {}", counts.failed, counts.total);
-        format!("| {handover:<13} | {hook:<12} | {failed:>15} | {rate:>19.0} | {:>8.0} s |\n", drain_time.as_secs_f64())
-    });
+    let rows = measurements.iter().map(
+        |Measurement {
+             case,
+             counts,
+             rate,
+             drain_time,
+             ..
+         }| {
+            let handover = case.handover.unwrap_or("Without Belay");
+            let hook = if case.has_pre_stop { "Yes" } else { "No" };
+            let failed = format!("{} of {}", counts.failed, counts.total);
+            format!(
+                "| {handover:<13} | {hook:<12} | {failed:>15} | {rate:>19.0} | {:>8.0} s |\n",
+                drain_time.as_secs_f64()
+            )
+        },
+    );
     std::iter::once(header.to_owned()).chain(rows).collect()
 }
 

@@ -35,7 +35,11 @@ struct PodState {
 
 impl PodState {
     fn of(pod: &PodInfo) -> Self {
-        Self { bound: !pod.node.is_empty(), ready: pod.ready, terminating: pod.terminating }
+        Self {
+            bound: !pod.node.is_empty(),
+            ready: pod.ready,
+            terminating: pod.terminating,
+        }
     }
 }
 
@@ -60,16 +64,34 @@ impl Narrator {
             reported_lines: 0,
             held: 0,
             last_denial: String::new(),
-            pods: state.pods.iter().map(|pod| (pod.name.clone(), PodState::of(pod))).collect(),
-            holds: state.holds.iter().map(|hold| (name_of(hold), phase_of(hold))).collect(),
+            pods: state
+                .pods
+                .iter()
+                .map(|pod| (pod.name.clone(), PodState::of(pod)))
+                .collect(),
+            holds: state
+                .holds
+                .iter()
+                .map(|hold| (name_of(hold), phase_of(hold)))
+                .collect(),
             detached_pods: BTreeSet::new(),
             deleted_pods: BTreeSet::new(),
         };
-        narrator.print_event(Actor::Cluster, &format!("{} is serving on node {}", evicted_pod.name, evicted_pod.node));
+        narrator.print_event(
+            Actor::Cluster,
+            &format!(
+                "{} is serving on node {}",
+                evicted_pod.name, evicted_pod.node
+            ),
+        );
         let node = &evicted_pod.node;
         match command {
-            DrainCommand::Kubectl => narrator.print_event(Actor::Kubectl, &format!("kubectl drain {node}")),
-            DrainCommand::Belay => narrator.print_event(Actor::Belay, &format!("belay drain {node} --yes")),
+            DrainCommand::Kubectl => {
+                narrator.print_event(Actor::Kubectl, &format!("kubectl drain {node}"))
+            }
+            DrainCommand::Belay => {
+                narrator.print_event(Actor::Belay, &format!("belay drain {node} --yes"))
+            }
         }
         Ok(narrator)
     }
@@ -105,7 +127,10 @@ impl Narrator {
                 // kubectl repeats the denial every five seconds. Print it only when it changes.
                 if self.last_denial != denial {
                     self.print_event(Actor::Kubectl, "eviction denied, will retry");
-                    self.print_event(Actor::Belay, denial.strip_prefix("belay: ").unwrap_or(denial));
+                    self.print_event(
+                        Actor::Belay,
+                        denial.strip_prefix("belay: ").unwrap_or(denial),
+                    );
                 }
                 denial.clone_into(&mut self.last_denial);
             } else if line.text.ends_with(" drained") || line.text.ends_with(" evicted") {
@@ -120,8 +145,14 @@ impl Narrator {
         for pod in &state.pods {
             let is_detached = pod.pod.labels().contains_key("belay.dev/detached");
             // `belay drain` reports its own handovers.
-            if is_detached && self.command == DrainCommand::Kubectl && self.detached_pods.insert(pod.name.clone()) {
-                let message = format!("detached {}: it keeps serving, and its ReplicaSet replaces it", pod.name);
+            if is_detached
+                && self.command == DrainCommand::Kubectl
+                && self.detached_pods.insert(pod.name.clone())
+            {
+                let message = format!(
+                    "detached {}: it keeps serving, and its ReplicaSet replaces it",
+                    pod.name
+                );
                 self.print_event(Actor::Belay, &message);
             }
         }
@@ -130,9 +161,15 @@ impl Narrator {
             let current = PodState::of(pod);
             let previous = known.unwrap_or_default();
             if known.is_none() || (current.bound && !previous.bound) {
-                let placement =
-                    if current.bound { format!("on node {}", pod.node) } else { "(not scheduled yet)".to_owned() };
-                self.print_event(Actor::Cluster, &format!("{} was created {placement}", pod.name));
+                let placement = if current.bound {
+                    format!("on node {}", pod.node)
+                } else {
+                    "(not scheduled yet)".to_owned()
+                };
+                self.print_event(
+                    Actor::Cluster,
+                    &format!("{} was created {placement}", pod.name),
+                );
             }
             if current.ready && !previous.ready {
                 self.print_event(Actor::Cluster, &format!("{} is ready", pod.name));
@@ -143,7 +180,12 @@ impl Narrator {
             self.pods.insert(pod.name.clone(), current);
         }
         let current_names: BTreeSet<_> = state.pods.iter().map(|pod| pod.name.clone()).collect();
-        let missing: Vec<_> = self.pods.keys().filter(|name| !current_names.contains(*name)).cloned().collect();
+        let missing: Vec<_> = self
+            .pods
+            .keys()
+            .filter(|name| !current_names.contains(*name))
+            .cloned()
+            .collect();
         for name in missing {
             self.pods.remove(&name);
             if self.deleted_pods.insert(name.clone()) {
@@ -157,7 +199,9 @@ impl Narrator {
             }
             let message = hold["status"]["message"].as_str().unwrap_or_default();
             match phase.as_str() {
-                "Released" => self.print_event(Actor::Belay, &format!("released the hold: {message}")),
+                "Released" => {
+                    self.print_event(Actor::Belay, &format!("released the hold: {message}"))
+                }
                 "Completed" => self.print_event(Actor::Belay, "the handover is complete"),
                 _ => {}
             }
@@ -167,9 +211,15 @@ impl Narrator {
 }
 
 fn name_of(hold: &Value) -> String {
-    hold["metadata"]["name"].as_str().unwrap_or_default().to_owned()
+    hold["metadata"]["name"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 fn phase_of(hold: &Value) -> String {
-    hold["status"]["phase"].as_str().unwrap_or("Pending").to_owned()
+    hold["status"]["phase"]
+        .as_str()
+        .unwrap_or("Pending")
+        .to_owned()
 }

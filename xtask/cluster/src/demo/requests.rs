@@ -30,8 +30,16 @@ pub(super) struct Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { answered, failed, longest_gap, .. } = self;
-        write!(f, "requests: {answered} succeeded, {failed} failed; longest gap between responses: {longest_gap:.1?}")
+        let Self {
+            answered,
+            failed,
+            longest_gap,
+            ..
+        } = self;
+        write!(
+            f,
+            "requests: {answered} succeeded, {failed} failed; longest gap between responses: {longest_gap:.1?}"
+        )
     }
 }
 
@@ -47,7 +55,10 @@ impl Requests {
     /// Waits until requests succeed.
     pub(super) async fn wait_for_responses(&self) -> anyhow::Result<()> {
         match self {
-            Self::Endpoints(load) => load.wait_for_successes(u64::from(RATE), FIRST_RESPONSES_TIMEOUT).await,
+            Self::Endpoints(load) => {
+                load.wait_for_successes(u64::from(RATE), FIRST_RESPONSES_TIMEOUT)
+                    .await
+            }
             Self::Proxy(proxied) => proxied.wait_for_responses().await,
         }
     }
@@ -56,7 +67,12 @@ impl Requests {
         match self {
             Self::Endpoints(load) => {
                 let served = load.stop().await;
-                Tally { answered: served.ok, failed: served.failed(), longest_gap: served.longest_gap, held: 0 }
+                Tally {
+                    answered: served.ok,
+                    failed: served.failed(),
+                    longest_gap: served.longest_gap,
+                    held: 0,
+                }
             }
             Self::Proxy(proxied) => proxied.stop(),
         }
@@ -87,7 +103,9 @@ impl Proxied {
                 ticks.tick().await;
                 let (client, uri, counting) = (client.clone(), uri.clone(), shared_count.clone());
                 tokio::spawn(async move {
-                    let Ok(request) = http::Request::get(uri).body(Vec::new()) else { return };
+                    let Ok(request) = http::Request::get(uri).body(Vec::new()) else {
+                        return;
+                    };
                     let response = client.request_text(request).await;
                     counting.lock().record(response.is_ok());
                 });
@@ -104,7 +122,9 @@ impl Proxied {
             // Failures before the first responses are unrelated to the drain.
             self.count.lock().tally = Tally::default();
         };
-        tokio::time::timeout(FIRST_RESPONSES_TIMEOUT, first_responses).await.context("the web server is not responding")
+        tokio::time::timeout(FIRST_RESPONSES_TIMEOUT, first_responses)
+            .await
+            .context("the web server is not responding")
     }
 
     fn stop(self) -> Tally {
@@ -127,7 +147,10 @@ impl Count {
     }
 
     fn update_longest_gap(&mut self) {
-        let gap = self.last_success.map(|last| last.elapsed()).unwrap_or_default();
+        let gap = self
+            .last_success
+            .map(|last| last.elapsed())
+            .unwrap_or_default();
         self.tally.longest_gap = self.tally.longest_gap.max(gap);
     }
 }

@@ -29,8 +29,16 @@ pub(super) struct Environment {
 }
 
 enum ClusterKind {
-    Local { cluster: Cluster, namespace: Namespace },
-    Existing { runtime: Runtime, image: Option<String>, web_image: String, web_port: u16 },
+    Local {
+        cluster: Cluster,
+        namespace: Namespace,
+    },
+    Existing {
+        runtime: Runtime,
+        image: Option<String>,
+        web_image: String,
+        web_port: u16,
+    },
 }
 
 /// The state of the demo's workload at one moment.
@@ -42,8 +50,13 @@ pub(super) struct WorkloadState {
 impl WorkloadState {
     /// Returns whether exactly one pod exists, it is ready, and all holds are completed.
     pub(super) fn is_settled(&self) -> bool {
-        let completed = self.holds.iter().all(|hold| hold["status"]["phase"] == "Completed");
-        completed && self.pods.len() == 1 && self.pods.iter().all(|pod| pod.ready && !pod.terminating)
+        let completed = self
+            .holds
+            .iter()
+            .all(|hold| hold["status"]["phase"] == "Completed");
+        completed
+            && self.pods.len() == 1
+            && self.pods.iter().all(|pod| pod.ready && !pod.terminating)
     }
 }
 
@@ -58,15 +71,22 @@ impl Environment {
 
     fn start_local() -> anyhow::Result<Self> {
         let started = Instant::now();
-        println!("Starting a control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler.");
+        println!(
+            "Starting a control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler."
+        );
         let cluster = Cluster::start(Options::default())?;
         let namespace = cluster.block_on(async {
             let namespace = cluster.namespace("demo").await?;
             namespace.nodes(2).await?;
             anyhow::Ok(namespace)
         })?;
-        let version = cluster.block_on(cluster.client().apiserver_version())?.git_version;
-        println!("Ready in {:.1?}: Kubernetes {version}, two simulated nodes.", started.elapsed());
+        let version = cluster
+            .block_on(cluster.client().apiserver_version())?
+            .git_version;
+        println!(
+            "Ready in {:.1?}: Kubernetes {version}, two simulated nodes.",
+            started.elapsed()
+        );
         let tools = Tools {
             spawner: cluster.control_plane().spawner().clone(),
             kubectl: cluster.programs().kubectl.clone(),
@@ -75,7 +95,12 @@ impl Environment {
         };
         let client = cluster.client();
         let name = namespace.name().to_owned();
-        Ok(Self { namespace: name, client, tools, kind: ClusterKind::Local { cluster, namespace } })
+        Ok(Self {
+            namespace: name,
+            client,
+            tools,
+            kind: ClusterKind::Local { cluster, namespace },
+        })
     }
 
     fn connect(args: &DemoArgs, kubeconfig: &Path) -> anyhow::Result<Self> {
@@ -88,7 +113,12 @@ impl Environment {
             web_image: args.web_image.clone(),
             web_port: args.web_port,
         };
-        let environment = Self { namespace, client, tools, kind };
+        let environment = Self {
+            namespace,
+            client,
+            tools,
+            kind,
+        };
         environment.block_on(async {
             environment
                 .apply(&json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": environment.namespace}}))
@@ -125,22 +155,41 @@ impl Environment {
 
     /// Creates the Deployment and its Service, and waits until the Deployment is available.
     pub(super) async fn create_workload(&self) -> anyhow::Result<()> {
-        println!("Creating a single-replica Deployment: ready after {STARTS_IN} s, preStop sleep of {PRE_STOP} s.");
+        println!(
+            "Creating a single-replica Deployment: ready after {STARTS_IN} s, preStop sleep of {PRE_STOP} s."
+        );
         match &self.kind {
             ClusterKind::Local { namespace, .. } => {
                 let startup_time = Duration::from_secs(u64::from(STARTS_IN));
-                let web =
-                    namespace.web(WORKLOAD).ready_after(startup_time).pre_stop(i64::from(PRE_STOP)).create().await?;
+                let web = namespace
+                    .web(WORKLOAD)
+                    .ready_after(startup_time)
+                    .pre_stop(i64::from(PRE_STOP))
+                    .create()
+                    .await?;
                 web.available(AVAILABLE_WITHIN).await?;
             }
-            ClusterKind::Existing { web_image, web_port, .. } => {
-                self.apply(&web::manifest(WORKLOAD, web_image, *web_port, true)).await?;
-                let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), &self.namespace);
-                eventually("the web server to be available", AVAILABLE_WITHIN, async || {
-                    let status = deployments.get(WORKLOAD).await?.status.unwrap_or_default();
-                    ensure!(status.available_replicas == Some(1), "its status is {status:?}");
-                    Ok(())
-                })
+            ClusterKind::Existing {
+                web_image,
+                web_port,
+                ..
+            } => {
+                self.apply(&web::manifest(WORKLOAD, web_image, *web_port, true))
+                    .await?;
+                let deployments: Api<Deployment> =
+                    Api::namespaced(self.client.clone(), &self.namespace);
+                eventually(
+                    "the web server to be available",
+                    AVAILABLE_WITHIN,
+                    async || {
+                        let status = deployments.get(WORKLOAD).await?.status.unwrap_or_default();
+                        ensure!(
+                            status.available_replicas == Some(1),
+                            "its status is {status:?}"
+                        );
+                        Ok(())
+                    },
+                )
                 .await?;
             }
         }
@@ -156,7 +205,10 @@ impl Environment {
                 cluster.belay().await?;
             }
             ClusterKind::Existing { image, .. } => {
-                let get_crd = self.kubectl(&["get", "crd", "handoverpolicies.belay.dev"]).output().await?;
+                let get_crd = self
+                    .kubectl(&["get", "crd", "handoverpolicies.belay.dev"])
+                    .output()
+                    .await?;
                 if get_crd.success() && image.is_none() {
                     println!("Belay is already installed in this cluster.");
                     return Ok(());
@@ -166,11 +218,18 @@ impl Environment {
                         "Belay is not installed in this cluster; pass --image with an image that the cluster can pull"
                     )
                 };
-                println!("Installing Belay: helm upgrade --install belay charts/belay --namespace {BELAY_NAMESPACE}");
-                self.tools.install_belay(&Belay::chart()?, image, &[]).await?;
+                println!(
+                    "Installing Belay: helm upgrade --install belay charts/belay --namespace {BELAY_NAMESPACE}"
+                );
+                self.tools
+                    .install_belay(&Belay::chart()?, image, &[])
+                    .await?;
             }
         }
-        println!("Ready in {:.1?}: two webhook replicas, two controllers.", started.elapsed());
+        println!(
+            "Ready in {:.1?}: two webhook replicas, two controllers.",
+            started.elapsed()
+        );
         Ok(())
     }
 
@@ -184,22 +243,34 @@ impl Environment {
     /// Returns the Deployment's ready pod.
     pub(super) async fn ready_pod(&self) -> anyhow::Result<PodInfo> {
         let state = self.observe().await?;
-        let mut serving = state.pods.into_iter().filter(|pod| pod.ready && !pod.terminating);
+        let mut serving = state
+            .pods
+            .into_iter()
+            .filter(|pod| pod.ready && !pod.terminating);
         serving.next().context("the Deployment has no ready pod")
     }
 
     pub(super) async fn requests(&self) -> anyhow::Result<Requests> {
         Ok(match &self.kind {
-            ClusterKind::Local { namespace, .. } => Requests::Endpoints(namespace.load(WORKLOAD, RATE).await?),
-            ClusterKind::Existing { .. } => {
-                Requests::Proxy(Proxied::start(self.client.clone(), &self.namespace, WORKLOAD))
+            ClusterKind::Local { namespace, .. } => {
+                Requests::Endpoints(namespace.load(WORKLOAD, RATE).await?)
             }
+            ClusterKind::Existing { .. } => Requests::Proxy(Proxied::start(
+                self.client.clone(),
+                &self.namespace,
+                WORKLOAD,
+            )),
         })
     }
 
     /// Starts `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
     pub(super) async fn kubectl_drain(&self, node: &str) -> anyhow::Result<Running> {
-        let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
+        let mut args = vec![
+            "drain",
+            node,
+            "--ignore-daemonsets",
+            "--delete-emptydir-data",
+        ];
         if !self.is_local() {
             args.push("--pod-selector=app=web");
         }
@@ -211,7 +282,10 @@ impl Environment {
         let ClusterKind::Local { cluster, .. } = &self.kind else {
             bail!("the demo runs belay drain only on its own cluster")
         };
-        cluster.tool(&cluster.belay_binary().await?, ["drain", node, "--yes"]).start().await
+        cluster
+            .tool(&cluster.belay_binary().await?, ["drain", node, "--yes"])
+            .start()
+            .await
     }
 
     pub(super) async fn uncordon(&self, node: &str) -> anyhow::Result<()> {
@@ -221,18 +295,34 @@ impl Environment {
     /// Reads the current state of the workload.
     pub(super) async fn observe(&self) -> anyhow::Result<WorkloadState> {
         // Holds are read first, so that a release is never reported before the pod change that caused it.
-        let hold_api = web::belay_api(&self.client, &self.namespace, "EvictionHold", "evictionholds");
+        let hold_api = web::belay_api(
+            &self.client,
+            &self.namespace,
+            "EvictionHold",
+            "evictionholds",
+        );
         let holds = match hold_api.list(&ListParams::default()).await {
-            Ok(list) => list.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?,
+            Ok(list) => list
+                .items
+                .iter()
+                .map(serde_json::to_value)
+                .collect::<Result<_, _>>()?,
             // The CRD does not exist until Belay is installed.
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => return Err(error.into()),
         };
         let pods = match &self.kind {
-            ClusterKind::Local { namespace, .. } => Workload::named(namespace, WORKLOAD).pods().await?,
+            ClusterKind::Local { namespace, .. } => {
+                Workload::named(namespace, WORKLOAD).pods().await?
+            }
             ClusterKind::Existing { .. } => {
                 let api: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-                let mut pods: Vec<_> = api.list(&ListParams::default()).await?.into_iter().map(PodInfo::from).collect();
+                let mut pods: Vec<_> = api
+                    .list(&ListParams::default())
+                    .await?
+                    .into_iter()
+                    .map(PodInfo::from)
+                    .collect();
                 pods.sort_by(|a, b| a.name.cmp(&b.name));
                 pods
             }
@@ -242,16 +332,24 @@ impl Environment {
 
     /// Prints commands to try, and waits for Ctrl-C.
     pub(super) fn wait_for_user(&self) {
-        let kubectl =
-            which("kubectl").map_or_else(|| self.tools.kubectl.display().to_string(), |_| "kubectl".to_owned());
-        let node = self.block_on(self.ready_pod()).map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
+        let kubectl = which("kubectl").map_or_else(
+            || self.tools.kubectl.display().to_string(),
+            |_| "kubectl".to_owned(),
+        );
+        let node = self
+            .block_on(self.ready_pod())
+            .map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
         let namespace = &self.namespace;
-        println!("\nThe cluster is still running. To drain the node again and watch, use two other terminals:\n");
+        println!(
+            "\nThe cluster is still running. To drain the node again and watch, use two other terminals:\n"
+        );
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
         println!("  {kubectl} get evictionholds -A -o wide --watch\n");
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
         println!("  {kubectl} drain {node} --ignore-daemonsets --delete-emptydir-data");
-        println!("  {kubectl} uncordon {node}          # so that the next replacement pod can be scheduled");
+        println!(
+            "  {kubectl} uncordon {node}          # so that the next replacement pod can be scheduled"
+        );
         println!("  {kubectl} describe handoverpolicy {WORKLOAD} -n {namespace}");
         println!("  {kubectl} get events -n {namespace}\n");
         println!("Press Ctrl-C to stop.");
@@ -264,7 +362,9 @@ impl Environment {
     pub(super) fn clean_up(self) {
         if let ClusterKind::Existing { image, .. } = &self.kind {
             let result = self.block_on(async {
-                self.kubectl(&["delete", "namespace", &self.namespace]).ok().await?;
+                self.kubectl(&["delete", "namespace", &self.namespace])
+                    .ok()
+                    .await?;
                 if image.is_some() {
                     self.tools.uninstall_belay().await?;
                 }

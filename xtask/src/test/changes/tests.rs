@@ -14,29 +14,80 @@ fn files_select_the_stages_that_use_them() {
             "plan execute karpenter upgrade oracles image doc",
             "busy faults cost chart book",
         ),
-        ("crates/packing/src/lib.rs", "plan execute oracles", "busy faults"),
-        ("crates/forecast/src/lib.rs", "forecast page", "busy handover chart"),
-        ("crates/drain/src/lib.rs", "drain drain-upgrades recovery image", "execute certificates forecast e2e"),
-        ("crates/manifests/src/lib.rs", "forecast fit upgrade", "busy faults certificates"),
+        (
+            "crates/packing/src/lib.rs",
+            "plan execute oracles",
+            "busy faults",
+        ),
+        (
+            "crates/forecast/src/lib.rs",
+            "forecast page",
+            "busy handover chart",
+        ),
+        (
+            "crates/drain/src/lib.rs",
+            "drain drain-upgrades recovery image",
+            "execute certificates forecast e2e",
+        ),
+        (
+            "crates/manifests/src/lib.rs",
+            "forecast fit upgrade",
+            "busy faults certificates",
+        ),
         ("crates/simulate/src/lib.rs", "detach setbacks plan", "book"),
-        ("docs/examples/snapshot-role.yaml", "forecast book", "e2e drain"),
-        ("crates/webhook/src/lib.rs", "e2e faults plan chart", "oracles book"),
-        ("crates/controllers/src/lib.rs", "e2e cost execute", "oracles chart"),
-        ("crates/core/src/lib.rs", "e2e plan oracles chart", "book deny workflows"),
+        (
+            "docs/examples/snapshot-role.yaml",
+            "forecast book",
+            "e2e drain",
+        ),
+        (
+            "crates/webhook/src/lib.rs",
+            "e2e faults plan chart",
+            "oracles book",
+        ),
+        (
+            "crates/controllers/src/lib.rs",
+            "e2e cost execute",
+            "oracles chart",
+        ),
+        (
+            "crates/core/src/lib.rs",
+            "e2e plan oracles chart",
+            "book deny workflows",
+        ),
         ("src/main.rs", "e2e plan", "oracles chart"),
-        ("charts/belay/values.yaml", "chart chart-oracles e2e upgrade", "oracles doc"),
+        (
+            "charts/belay/values.yaml",
+            "chart chart-oracles e2e upgrade",
+            "oracles doc",
+        ),
         ("docs/introduction.md", "book chart", "e2e oracles"),
         ("tests/src/world.rs", "e2e harness chart", "oracles"),
         ("tests/programs/src/lib.rs", "e2e oracles chart", "book"),
-        ("tests/chart/golden/default.yaml", "chart chart-oracles", "e2e oracles"),
-        ("tests/suites/karpenter/scene.rs", "karpenter execute upgrade", "page chart oracles"),
+        (
+            "tests/chart/golden/default.yaml",
+            "chart chart-oracles",
+            "e2e oracles",
+        ),
+        (
+            "tests/suites/karpenter/scene.rs",
+            "karpenter execute upgrade",
+            "page chart oracles",
+        ),
         ("tests/suites/page/contrast.js", "page", "e2e plan chart"),
-        (".github/workflows/ci.yml deny.toml", "workflows deny", "e2e book"),
+        (
+            ".github/workflows/ci.yml deny.toml",
+            "workflows deny",
+            "e2e book",
+        ),
     ] {
         let actual = affected(&graph, files).unwrap();
         for (names, expected) in [(selected, true), (skipped, false)] {
             for name in names.split(' ') {
-                assert!(STAGES.iter().any(|stage| stage.name == name), "there is no stage {name}");
+                assert!(
+                    STAGES.iter().any(|stage| stage.name == name),
+                    "there is no stage {name}"
+                );
                 assert_eq!(actual.contains(name), expected, "{name} for {files}");
             }
         }
@@ -51,22 +102,36 @@ fn unit_tests_and_benchmarks_select_no_suite() {
         "CHANGELOG.md release/package.sh benches/figures/main.rs",
         "crates/core/src/a/tests.rs src/tests/layers.rs",
     ] {
-        assert_eq!(affected(&graph, files).unwrap(), BTreeSet::from(["format", "lint", "unit"]), "{files}");
+        assert_eq!(
+            affected(&graph, files).unwrap(),
+            BTreeSet::from(["format", "lint", "unit"]),
+            "{files}"
+        );
     }
 }
 
 #[test]
 fn changed_subject_adds_its_stages() {
     for (file, expected) in [
-        ("webhook-certs/src/cert.rs", "certificate-modes certificates"),
-        ("crates/controllers/src/certificates.rs", "certificate-modes certificates"),
+        (
+            "webhook-certs/src/cert.rs",
+            "certificate-modes certificates",
+        ),
+        (
+            "crates/controllers/src/certificates.rs",
+            "certificate-modes certificates",
+        ),
         ("crates/controllers/src/eviction_requests.rs", "requests"),
         ("charts/belay/values.yaml", "chart-keys chart-oracles"),
         ("crates/drain/src/run.rs", "drain"),
         ("Dockerfile", "image"),
         ("crates/planner/src/lib.rs", ""),
     ] {
-        assert_eq!(with_changed_subject(&[file.to_owned()]), expected.split_whitespace().collect(), "{file}");
+        assert_eq!(
+            with_changed_subject(&[file.to_owned()]),
+            expected.split_whitespace().collect(),
+            "{file}"
+        );
     }
 }
 
@@ -74,7 +139,10 @@ fn changed_subject_adds_its_stages() {
 fn every_subject_matches_a_file() {
     for prefix in STAGES.iter().flat_map(|stage| stage.subject) {
         let exists = |path: String| workspace::root_dir().join(path).exists();
-        assert!(exists((*prefix).to_owned()) || exists(format!("{prefix}.rs")), "{prefix}");
+        assert!(
+            exists((*prefix).to_owned()) || exists(format!("{prefix}.rs")),
+            "{prefix}"
+        );
     }
 }
 
@@ -91,7 +159,10 @@ fn files_with_unknown_effect_are_reported() {
         "tests/suites/main.rs",
         "xtask/src/test/stages.rs",
     ] {
-        assert_eq!(affected(&graph, &format!("README.md {file}")), Err(format!("{file} can affect any stage")));
+        assert_eq!(
+            affected(&graph, &format!("README.md {file}")),
+            Err(format!("{file} can affect any stage"))
+        );
     }
 }
 
@@ -105,12 +176,30 @@ fn changes_are_committed_uncommitted_and_untracked_files_since_the_common_ancest
         git branch work; touch only-in-base; commit; git switch work
         git mv moved renamed; commit; echo more >> edited; touch untracked ignored";
     let mut shell = Command::new("sh");
-    shell.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    let output = shell.args(["-ec", script]).current_dir(&repository).output().unwrap();
+    shell
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    let output = shell
+        .args(["-ec", script])
+        .current_dir(&repository)
+        .output()
+        .unwrap();
     let changed = changed_files(&repository, "base");
     let without_base = changed_files(&repository, "missing");
     std::fs::remove_dir_all(repository).unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!(changed.unwrap(), ["edited", "moved", "renamed", "untracked"]);
-    assert!(without_base.unwrap_err().to_string().starts_with("missing is not a usable base"));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert_eq!(
+        changed.unwrap(),
+        ["edited", "moved", "renamed", "untracked"]
+    );
+    assert!(
+        without_base
+            .unwrap_err()
+            .to_string()
+            .starts_with("missing is not a usable base")
+    );
 }

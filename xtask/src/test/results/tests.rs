@@ -7,9 +7,14 @@ struct Fixture(PathBuf);
 
 impl Fixture {
     fn new(name: &str) -> Self {
-        let fixture = Self(std::env::temp_dir().join(format!("belay-results-{name}-{}", std::process::id())));
+        let fixture =
+            Self(std::env::temp_dir().join(format!("belay-results-{name}-{}", std::process::id())));
         std::fs::create_dir_all(fixture.0.join("repository")).unwrap();
-        workspace::git(Command::new("git").current_dir(fixture.0.join("repository")), &["init"]).unwrap();
+        workspace::git(
+            Command::new("git").current_dir(fixture.0.join("repository")),
+            &["init"],
+        )
+        .unwrap();
         fixture.write("first");
         fixture
     }
@@ -30,7 +35,10 @@ impl Fixture {
     }
 
     fn start_run_with(&self, variables: &[&str]) -> anyhow::Result<Results> {
-        let variables = variables.iter().map(|name| (name.into(), "1".into())).collect();
+        let variables = variables
+            .iter()
+            .map(|name| (name.into(), "1".into()))
+            .collect();
         Results::for_repository(&self.0, self.0.join("repository"), variables)
     }
 }
@@ -42,15 +50,37 @@ impl Drop for Fixture {
 }
 
 fn faults(is_release: bool, tests: Tests) -> Selected {
-    Selected { stage: STAGES.iter().find(|stage| stage.name == "faults").unwrap(), is_release, tests }
+    Selected {
+        stage: STAGES.iter().find(|stage| stage.name == "faults").unwrap(),
+        is_release,
+        tests,
+    }
 }
 
 /// Records one of a stage's two steps. `failed` is `None` if it passed, and empty if it crashed.
 fn record(results: &Results, selected: &Selected, tests: &str, failed: Option<&str>) {
     let names = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-    let (name, target, command) = ("faults-1".to_owned(), "suites".to_owned(), Command::new("true"));
-    let step = Step { selected, name, steps_in_stage: 2, load: 0, tests: names(tests), target, command };
-    results.record(&step, &Outcome { has_passed: failed.is_none(), failed_tests: names(failed.unwrap_or_default()) });
+    let (name, target, command) = (
+        "faults-1".to_owned(),
+        "suites".to_owned(),
+        Command::new("true"),
+    );
+    let step = Step {
+        selected,
+        name,
+        steps_in_stage: 2,
+        load: 0,
+        tests: names(tests),
+        target,
+        command,
+    };
+    results.record(
+        &step,
+        &Outcome {
+            has_passed: failed.is_none(),
+            failed_tests: names(failed.unwrap_or_default()),
+        },
+    );
 }
 
 fn pass(results: &Results, selected: &Selected) {
@@ -64,7 +94,12 @@ fn pass_counts_only_for_the_same_inputs() {
     pass(&fixture.start_run(), &release);
     assert!(fixture.start_run().has_passed(&release));
     assert!(!fixture.start_run().has_passed(&faults(false, Tests::All)));
-    assert!(!fixture.start_run_with(&["BELAY_DRAIN_PAIRS"]).unwrap().has_passed(&release));
+    assert!(
+        !fixture
+            .start_run_with(&["BELAY_DRAIN_PAIRS"])
+            .unwrap()
+            .has_passed(&release)
+    );
     let with_other_binary = fixture.start_run_with(&[workspace::BELAY_BIN]).unwrap();
     pass(&with_other_binary, &release);
     assert!(!with_other_binary.has_passed(&release));
@@ -77,25 +112,56 @@ fn pass_counts_only_for_the_same_inputs() {
 #[test]
 fn edit_repeats_only_the_stages_that_it_can_affect() {
     let fixture = Fixture::new("edits");
-    let all: Vec<_> = STAGES.iter().map(|stage| Selected { stage, is_release: false, tests: Tests::All }).collect();
+    let all: Vec<_> = STAGES
+        .iter()
+        .map(|stage| Selected {
+            stage,
+            is_release: false,
+            tests: Tests::All,
+        })
+        .collect();
     let results = fixture.start_run();
     for selected in &all {
         pass(&results, selected);
     }
-    let except =
-        |skipped: &[&str]| STAGES.iter().map(|stage| stage.name).filter(|name| !skipped.contains(name)).collect();
+    let except = |skipped: &[&str]| {
+        STAGES
+            .iter()
+            .map(|stage| stage.name)
+            .filter(|name| !skipped.contains(name))
+            .collect()
+    };
     for (file, expected) in [
-        ("docs/guides/drain.md", vec!["unit", "chart", "chart-keys", "chart-oracles", "book"]),
+        (
+            "docs/guides/drain.md",
+            vec!["unit", "chart", "chart-keys", "chart-oracles", "book"],
+        ),
         (
             "crates/drain/src/run.rs",
-            vec!["format", "lint", "unit", "image", "drain-upgrades", "drain", "recovery", "doc"],
+            vec![
+                "format",
+                "lint",
+                "unit",
+                "image",
+                "drain-upgrades",
+                "drain",
+                "recovery",
+                "doc",
+            ],
         ),
-        ("crates/decide/src/hold.rs", except(&["deny", "workflows", "book"])),
+        (
+            "crates/decide/src/hold.rs",
+            except(&["deny", "workflows", "book"]),
+        ),
         ("Cargo.lock", except(&[])),
     ] {
         let path = fixture.write_to(file, "edited");
         let results = fixture.start_run();
-        let repeated: Vec<_> = all.iter().filter(|one| !results.has_passed(one)).map(|one| one.stage.name).collect();
+        let repeated: Vec<_> = all
+            .iter()
+            .filter(|one| !results.has_passed(one))
+            .map(|one| one.stage.name)
+            .collect();
         assert_eq!(repeated, expected, "{file}");
         std::fs::remove_file(path).unwrap();
     }
@@ -117,20 +183,35 @@ fn incomplete_or_outdated_pass_does_not_count() {
     for _ in 0..2 {
         record(&fixture.start_run(), &release, "a b", None);
     }
-    assert!(!fixture.start_run().has_passed(&release), "each run was interrupted");
+    assert!(
+        !fixture.start_run().has_passed(&release),
+        "each run was interrupted"
+    );
 
-    pass(&fixture.start_run(), &faults(true, Tests::Containing(vec!["a".to_owned()])));
-    assert!(!fixture.start_run().has_passed(&release), "the run had a filter");
+    pass(
+        &fixture.start_run(),
+        &faults(true, Tests::Containing(vec!["a".to_owned()])),
+    );
+    assert!(
+        !fixture.start_run().has_passed(&release),
+        "the run had a filter"
+    );
 
     let results = fixture.start_run();
     fixture.write("second");
     pass(&results, &release);
     fixture.write("first");
-    assert!(!fixture.start_run().has_passed(&release), "a file was edited during the run");
+    assert!(
+        !fixture.start_run().has_passed(&release),
+        "a file was edited during the run"
+    );
 
     pass(&fixture.start_run(), &release);
     record(&fixture.start_run(), &release, "a b", Some("a"));
-    assert!(!fixture.start_run().has_passed(&release), "a test has failed since");
+    assert!(
+        !fixture.start_run().has_passed(&release),
+        "a test has failed since"
+    );
 }
 
 #[test]
@@ -144,8 +225,19 @@ fn test_stays_failed_until_it_passes() {
         ("c d", None, ""),
     ] {
         record(&fixture.start_run(), &selected, tests, failed);
-        let ids = fixture.start_run().failure("faults").map(|failure| failure.ids).unwrap_or_default();
-        assert_eq!(ids, expected.split_whitespace().map(|test| steps::id("suites", test)).collect(), "after {tests}");
+        let ids = fixture
+            .start_run()
+            .failure("faults")
+            .map(|failure| failure.ids)
+            .unwrap_or_default();
+        assert_eq!(
+            ids,
+            expected
+                .split_whitespace()
+                .map(|test| steps::id("suites", test))
+                .collect(),
+            "after {tests}"
+        );
     }
 }
 
@@ -154,5 +246,8 @@ fn damaged_file_is_an_error() {
     let fixture = Fixture::new("damaged");
     std::fs::write(fixture.start_run().path(), "{").unwrap();
     let error = fixture.start_run_with(&[]).err().unwrap();
-    assert!(error.to_string().ends_with("results.json; delete the file"), "{error}");
+    assert!(
+        error.to_string().ends_with("results.json; delete the file"),
+        "{error}"
+    );
 }

@@ -21,11 +21,19 @@ fn failed_and_missing_programs_are_recorded_as_failures() {
     let logs = std::env::temp_dir().join(format!("belay-runner-{}", std::process::id()));
     let runner = Runner::new(logs.clone()).unwrap();
     for (program, expected) in [("true", true), ("false", false), ("missing-program", false)] {
-        assert_eq!(runner.step("unit", program, &mut Command::new(program)).has_passed, expected);
+        assert_eq!(
+            runner
+                .step("unit", program, &mut Command::new(program))
+                .has_passed,
+            expected
+        );
     }
     std::fs::remove_dir_all(logs).unwrap();
     let totals = runner.finish(Duration::ZERO);
-    assert_eq!((totals.failed, totals.failed_steps), (2, vec!["false".to_owned(), "missing-program".to_owned()]));
+    assert_eq!(
+        (totals.failed, totals.failed_steps),
+        (2, vec!["false".to_owned(), "missing-program".to_owned()])
+    );
 }
 
 #[test]
@@ -39,8 +47,20 @@ fn every_run_appends_the_times_of_its_steps() {
     let times = std::fs::read_to_string(logs.join(TIMES)).unwrap();
     std::fs::remove_dir_all(logs).unwrap();
     let rows: Vec<Vec<&str>> = times.lines().map(|row| row.split('\t').collect()).collect();
-    let results: Vec<String> = rows.iter().map(|row| format!("{} {}", row[1], row[3])).collect();
-    assert_eq!(results, ["step result", "true ok", "total ok", "false failed", "total failed"]);
+    let results: Vec<String> = rows
+        .iter()
+        .map(|row| format!("{} {}", row[1], row[3]))
+        .collect();
+    assert_eq!(
+        results,
+        [
+            "step result",
+            "true ok",
+            "total ok",
+            "false failed",
+            "total failed"
+        ]
+    );
     assert_eq!(rows[2][2], "61.5");
     assert_eq!((rows[0][4], rows[1][4]), ("cpu_seconds", rows[2][4]));
 }

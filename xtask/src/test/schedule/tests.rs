@@ -16,10 +16,19 @@ impl Capacity for Fixed {
 
 #[test]
 fn jobs_that_fit_run_concurrently_and_never_exceed_the_limit() {
-    let limits = Limits { unmeasured: 80, maximum: 120 };
-    for (load, is_available, expected) in [(40, false, 2), (40, true, 3), (300, true, 1), (0, false, 6)] {
+    let limits = Limits {
+        unmeasured: 80,
+        maximum: 120,
+    };
+    for (load, is_available, expected) in
+        [(40, false, 2), (40, true, 3), (300, true, 1), (0, false, 6)]
+    {
         // Each job waits for the others, so the run only ends if the expected number run concurrently.
-        let (barrier, running, max_running) = (Barrier::new(expected), AtomicUsize::new(0), AtomicUsize::new(0));
+        let (barrier, running, max_running) = (
+            Barrier::new(expected),
+            AtomicUsize::new(0),
+            AtomicUsize::new(0),
+        );
         let work = || {
             max_running.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
             barrier.wait();
@@ -27,7 +36,12 @@ fn jobs_that_fit_run_concurrently_and_never_exceed_the_limit() {
             true
         };
         assert!(run(
-            (0..6).map(|_| Job { load, run: Box::new(work) }).collect(),
+            (0..6)
+                .map(|_| Job {
+                    load,
+                    run: Box::new(work)
+                })
+                .collect(),
             limits,
             &mut Fixed(is_available),
             false
@@ -38,9 +52,11 @@ fn jobs_that_fit_run_concurrently_and_never_exceed_the_limit() {
 
 #[test]
 fn failure_stops_later_jobs_unless_keep_going_is_set() {
-    for (keep_going, panics, expected) in
-        [(false, false, &[0, 1][..]), (true, false, &[0, 1, 2]), (false, true, &[0, 1])]
-    {
+    for (keep_going, panics, expected) in [
+        (false, false, &[0, 1][..]),
+        (true, false, &[0, 1, 2]),
+        (false, true, &[0, 1]),
+    ] {
         let started = &Mutex::new(Vec::new());
         let job = |index| {
             let work = move || {
@@ -48,9 +64,17 @@ fn failure_stops_later_jobs_unless_keep_going_is_set() {
                 assert!(index != 1 || !panics);
                 index != 1
             };
-            Job { load: 300, run: Box::new(work) }
+            Job {
+                load: 300,
+                run: Box::new(work),
+            }
         };
-        assert!(!run((0..3).map(job).collect(), Limits::fixed(2), &mut Fixed(true), keep_going));
+        assert!(!run(
+            (0..3).map(job).collect(),
+            Limits::fixed(2),
+            &mut Fixed(true),
+            keep_going
+        ));
         assert_eq!(*started.lock().unwrap(), expected);
     }
 }

@@ -10,17 +10,24 @@ struct Cli {
 
 /// Selects the stages for a command line, without earlier results.
 fn select(line: &str) -> Result<Vec<Selected>, String> {
-    let cli =
-        Cli::try_parse_from(["test"].into_iter().chain(line.split_whitespace())).map_err(|error| error.to_string())?;
-    let directory =
-        std::env::temp_dir().join(format!("belay-selection-{}-{:?}", std::process::id(), std::thread::current().id()));
+    let cli = Cli::try_parse_from(["test"].into_iter().chain(line.split_whitespace()))
+        .map_err(|error| error.to_string())?;
+    let directory = std::env::temp_dir().join(format!(
+        "belay-selection-{}-{:?}",
+        std::process::id(),
+        std::thread::current().id()
+    ));
     let selected = cli.selection.select(&Results::open(&directory).unwrap());
     std::fs::remove_dir_all(directory).unwrap();
     selected.map_err(|error| error.to_string())
 }
 
 fn names(line: &str) -> Vec<&'static str> {
-    select(line).unwrap().iter().map(|selected| selected.stage.name).collect()
+    select(line)
+        .unwrap()
+        .iter()
+        .map(|selected| selected.stage.name)
+        .collect()
 }
 
 #[test]
@@ -30,16 +37,27 @@ fn flags_select_stages() {
     assert_eq!(names("soak unit unit"), ["unit", "soak"]);
     assert_eq!(names("unit --filter a"), ["unit"]);
     let searched = names("--filter a");
-    assert!(["e2e", "faults", "soak"].iter().all(|name| searched.contains(name)) && !searched.contains(&"unit"));
+    assert!(
+        ["e2e", "faults", "soak"]
+            .iter()
+            .all(|name| searched.contains(name))
+            && !searched.contains(&"unit")
+    );
 }
 
 #[test]
 fn release_run_has_each_stage_of_ci_and_the_remaining_ones() {
     let (default, extended, all) = (names(""), names("--extended"), names("--all"));
     assert!(default.iter().all(|name| !extended.contains(name)));
-    let remaining: Vec<&str> =
-        all.iter().copied().filter(|name| !default.contains(name) && !extended.contains(name)).collect();
-    assert_eq!(default.len() + extended.len() + remaining.len(), STAGES.len());
+    let remaining: Vec<&str> = all
+        .iter()
+        .copied()
+        .filter(|name| !default.contains(name) && !extended.contains(name))
+        .collect();
+    assert_eq!(
+        default.len() + extended.len() + remaining.len(),
+        STAGES.len()
+    );
     let expected = "image certificate-modes certificates drain-upgrades situations karpenter-launches \
                     upgrade-earlier timeouts soak prometheus rollouts argo-cd descheduler kustomize requests harness \
                     chart-keys chart-oracles cost-large doc";
@@ -79,9 +97,13 @@ fn unknown_stage_and_empty_selection_are_errors() {
 
 #[test]
 fn commands_of_ci_reuse_no_pass() {
-    for (line, expected) in
-        [("", false), ("--extended", false), ("faults", false), ("--changed", true), ("--all", true)]
-    {
+    for (line, expected) in [
+        ("", false),
+        ("--extended", false),
+        ("faults", false),
+        ("--changed", true),
+        ("--all", true),
+    ] {
         let cli = Cli::parse_from(["test"].into_iter().chain(line.split_whitespace()));
         assert_eq!(cli.selection.reuses_passes(), expected, "{line}");
     }

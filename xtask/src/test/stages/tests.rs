@@ -4,20 +4,29 @@ use super::*;
 use crate::workspace;
 
 fn stages_of(runs: &[Run]) -> impl Iterator<Item = &'static Stage> {
-    STAGES.iter().filter(|stage| runs.iter().any(|run| run.includes(stage.tier)))
+    STAGES
+        .iter()
+        .filter(|stage| runs.iter().any(|run| run.includes(stage.tier)))
 }
 
 #[test]
 fn ci_builds_only_karpenter_and_the_latest_release() {
-    let needs: BTreeSet<Need> =
-        stages_of(&[Run::Default, Run::Extended]).flat_map(|stage| stage.needs).copied().collect();
+    let needs: BTreeSet<Need> = stages_of(&[Run::Default, Run::Extended])
+        .flat_map(|stage| stage.needs)
+        .copied()
+        .collect();
     // KEDA's CRD is only downloaded.
-    assert_eq!(needs, BTreeSet::from([Need::Karpenter, Need::KedaCrd, Need::LatestRelease]));
+    assert_eq!(
+        needs,
+        BTreeSet::from([Need::Karpenter, Need::KedaCrd, Need::LatestRelease])
+    );
 }
 
 #[test]
 fn ci_has_the_suites_that_guard_safety() {
-    let ci: Vec<&str> = stages_of(&[Run::Default, Run::Extended]).map(|stage| stage.name).collect();
+    let ci: Vec<&str> = stages_of(&[Run::Default, Run::Extended])
+        .map(|stage| stage.name)
+        .collect();
     for test in [
         "execute::leader::a",
         "faults::leader::a",
@@ -34,15 +43,28 @@ fn ci_has_the_suites_that_guard_safety() {
 #[test]
 fn ci_runs_the_default_and_the_extended_stages() {
     let script = std::fs::read_to_string(workspace::root_dir().join(".ci/run")).unwrap();
-    let commands: Vec<&str> = script.lines().filter(|line| line.starts_with("cargo xtask")).collect();
-    assert_eq!(commands, ["cargo xtask test", "cargo xtask test --extended"]);
+    let commands: Vec<&str> = script
+        .lines()
+        .filter(|line| line.starts_with("cargo xtask"))
+        .collect();
+    assert_eq!(
+        commands,
+        ["cargo xtask test", "cargo xtask test --extended"]
+    );
 }
 
 #[test]
 fn default_run_installs_no_package_and_no_tool() {
     for stage in stages_of(&[Run::Default]) {
-        let uses_only_cargo = matches!(stage.work, Work::Format | Work::Lint | Work::Unit | Work::Suite(_));
-        assert!(uses_only_cargo && stage.package.is_none() && stage.needs.is_empty(), "{}", stage.name);
+        let uses_only_cargo = matches!(
+            stage.work,
+            Work::Format | Work::Lint | Work::Unit | Work::Suite(_)
+        );
+        assert!(
+            uses_only_cargo && stage.package.is_none() && stage.needs.is_empty(),
+            "{}",
+            stage.name
+        );
     }
 }
 

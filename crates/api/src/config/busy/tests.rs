@@ -50,15 +50,42 @@ busyHints:
 ";
 
 const PRESETS: [(&str, &str); 9] = [
-    ("agones", include_str!("../../../../../charts/belay/files/presets/agones.yaml")),
-    ("airflow", include_str!("../../../../../charts/belay/files/presets/airflow.yaml")),
-    ("arc", include_str!("../../../../../charts/belay/files/presets/arc.yaml")),
-    ("argo-workflows", include_str!("../../../../../charts/belay/files/presets/argo-workflows.yaml")),
-    ("buildkite", include_str!("../../../../../charts/belay/files/presets/buildkite.yaml")),
-    ("gitlab-runner", include_str!("../../../../../charts/belay/files/presets/gitlab-runner.yaml")),
-    ("jobs", include_str!("../../../../../charts/belay/files/presets/jobs.yaml")),
-    ("spark", include_str!("../../../../../charts/belay/files/presets/spark.yaml")),
-    ("tekton", include_str!("../../../../../charts/belay/files/presets/tekton.yaml")),
+    (
+        "agones",
+        include_str!("../../../../../charts/belay/files/presets/agones.yaml"),
+    ),
+    (
+        "airflow",
+        include_str!("../../../../../charts/belay/files/presets/airflow.yaml"),
+    ),
+    (
+        "arc",
+        include_str!("../../../../../charts/belay/files/presets/arc.yaml"),
+    ),
+    (
+        "argo-workflows",
+        include_str!("../../../../../charts/belay/files/presets/argo-workflows.yaml"),
+    ),
+    (
+        "buildkite",
+        include_str!("../../../../../charts/belay/files/presets/buildkite.yaml"),
+    ),
+    (
+        "gitlab-runner",
+        include_str!("../../../../../charts/belay/files/presets/gitlab-runner.yaml"),
+    ),
+    (
+        "jobs",
+        include_str!("../../../../../charts/belay/files/presets/jobs.yaml"),
+    ),
+    (
+        "spark",
+        include_str!("../../../../../charts/belay/files/presets/spark.yaml"),
+    ),
+    (
+        "tekton",
+        include_str!("../../../../../charts/belay/files/presets/tekton.yaml"),
+    ),
 ];
 
 fn parse(extra: &str) -> Result<Config, ConfigError> {
@@ -66,23 +93,37 @@ fn parse(extra: &str) -> Result<Config, ConfigError> {
 }
 
 fn compiled(extra: &str) -> CompiledRules {
-    parse(extra).expect("valid configuration").busy_hints.compile().expect("parsed rules compile")
+    parse(extra)
+        .expect("valid configuration")
+        .busy_hints
+        .compile()
+        .expect("parsed rules compile")
 }
 
 /// Builds a configuration from rules, each written as a YAML flow mapping without braces.
 fn rules(rules: &[&str]) -> String {
-    let lines: Vec<_> = rules.iter().map(|rule| format!("    - {{{rule}}}")).collect();
-    format!("busyHints:\n  enabled: true\n  rules:\n{}", lines.join("\n"))
+    let lines: Vec<_> = rules
+        .iter()
+        .map(|rule| format!("    - {{{rule}}}"))
+        .collect();
+    format!(
+        "busyHints:\n  enabled: true\n  rules:\n{}",
+        lines.join("\n")
+    )
 }
 
 /// Builds a rule with a valid name and selector, followed by `rest`.
 fn rule(rest: &str) -> String {
-    rules(&[&format!("name: one, podSelector: {{matchLabels: {{a: b}}}}, {rest}")])
+    rules(&[&format!(
+        "name: one, podSelector: {{matchLabels: {{a: b}}}}, {rest}"
+    )])
 }
 
 /// Builds a rule whose only state is Busy, with this expression.
 fn busy_when(expression: &str, rest: &str) -> String {
-    rule(&format!("states: [{{state: Busy, when: \"{expression}\"}}]{rest}"))
+    rule(&format!(
+        "states: [{{state: Busy, when: \"{expression}\"}}]{rest}"
+    ))
 }
 
 /// A test case: its name, the invalid configuration, and the substrings expected in the error.
@@ -156,7 +197,10 @@ fn every_rule_key_is_copied_to_rule_spec() {
             (State::Done, "owner.status.phase == 'Done'".into()),
             (State::Busy, "linked.size() > 0".into()),
             (State::Starting, "!has(pod.status)".into()),
-            (State::Idle, "now > timestamp('2026-11-30T12:00:00Z')".into()),
+            (
+                State::Idle,
+                "now > timestamp('2026-11-30T12:00:00Z')".into(),
+            ),
         ],
         on_unknown: OnUnknown::Idle,
         startup_grace: SignedDuration::from_secs(90),
@@ -177,13 +221,43 @@ fn every_rule_key_is_copied_to_rule_spec() {
     };
     assert_eq!(rules[0].spec, expected);
     assert_eq!(rules[1].spec.name, "job");
-    let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
+    let labels = |pairs: &[(&str, &str)]| {
+        pairs
+            .iter()
+            .map(|(key, value)| ((*key).into(), (*value).into()))
+            .collect()
+    };
     let table = [
-        ("a pod that the rule selects", "ci", labels(&[("app", "runner")]), true),
-        ("a pod in the rule's second namespace", "ci-large", labels(&[("app", "runner"), ("tier", "prod")]), true),
-        ("a pod in an unlisted namespace", "default", labels(&[("app", "runner")]), false),
-        ("a pod with another label value", "ci", labels(&[("app", "web")]), false),
-        ("a pod excluded by matchExpressions", "ci", labels(&[("app", "runner"), ("tier", "test")]), false),
+        (
+            "a pod that the rule selects",
+            "ci",
+            labels(&[("app", "runner")]),
+            true,
+        ),
+        (
+            "a pod in the rule's second namespace",
+            "ci-large",
+            labels(&[("app", "runner"), ("tier", "prod")]),
+            true,
+        ),
+        (
+            "a pod in an unlisted namespace",
+            "default",
+            labels(&[("app", "runner")]),
+            false,
+        ),
+        (
+            "a pod with another label value",
+            "ci",
+            labels(&[("app", "web")]),
+            false,
+        ),
+        (
+            "a pod excluded by matchExpressions",
+            "ci",
+            labels(&[("app", "runner"), ("tier", "test")]),
+            false,
+        ),
     ];
     for (name, namespace, labels, expected) in table {
         assert_eq!(selectors[0].matches(namespace, &labels), expected, "{name}");
@@ -195,10 +269,17 @@ fn every_rule_key_is_copied_to_rule_spec() {
 fn every_chart_preset_parses_and_compiles() {
     for (name, preset) in PRESETS {
         let indented = preset.replace('\n', "\n    ");
-        let config = parse(&format!("busyHints:\n  enabled: true\n  rules:\n    {indented}"))
-            .unwrap_or_else(|error| panic!("preset {name}: {error}"));
+        let config = parse(&format!(
+            "busyHints:\n  enabled: true\n  rules:\n    {indented}"
+        ))
+        .unwrap_or_else(|error| panic!("preset {name}: {error}"));
         let (rules, _) = config.busy_hints.compile().unwrap();
-        assert!(rules.iter().all(|rule| rule.spec.name.starts_with(name.split('-').next().unwrap())), "preset {name}");
+        assert!(
+            rules
+                .iter()
+                .all(|rule| rule.spec.name.starts_with(name.split('-').next().unwrap())),
+            "preset {name}"
+        );
     }
 }
 
@@ -206,29 +287,99 @@ fn every_chart_preset_parses_and_compiles() {
 fn invalid_rule_error_includes_key_and_fix() {
     let valid_states = "states: [{state: Busy, when: 'true'}]";
     let with = |rest: &str| busy_when("true", &format!(", {rest}"));
-    let named = |name: &str| rules(&[&format!("name: {name}, podSelector: {{matchLabels: {{a: b}}}}, {valid_states}")]);
-    let selecting = |selector: &str| rules(&[&format!("name: one, podSelector: {selector}, {valid_states}")]);
+    let named = |name: &str| {
+        rules(&[&format!(
+            "name: {name}, podSelector: {{matchLabels: {{a: b}}}}, {valid_states}"
+        )])
+    };
+    let selecting = |selector: &str| {
+        rules(&[&format!(
+            "name: one, podSelector: {selector}, {valid_states}"
+        )])
+    };
     let table: &[ErrorCase<'_>] = &[
-        ("an unknown key", "busyHints: {enable: true}".into(), &["enable", "enabled"]),
-        ("an unknown key of a rule", with("debounce: 5s"), &["debounce", "idleDebounce"]),
-        ("an unknown hint", with("hints: {kured: true}"), &["kured", "busyLabel"]),
-        ("no name", rules(&[&format!("podSelector: {{matchLabels: {{a: b}}}}, {valid_states}")]), &["name"]),
-        ("no selector", rules(&[&format!("name: one, {valid_states}")]), &["podSelector"]),
+        (
+            "an unknown key",
+            "busyHints: {enable: true}".into(),
+            &["enable", "enabled"],
+        ),
+        (
+            "an unknown key of a rule",
+            with("debounce: 5s"),
+            &["debounce", "idleDebounce"],
+        ),
+        (
+            "an unknown hint",
+            with("hints: {kured: true}"),
+            &["kured", "busyLabel"],
+        ),
+        (
+            "no name",
+            rules(&[&format!(
+                "podSelector: {{matchLabels: {{a: b}}}}, {valid_states}"
+            )]),
+            &["name"],
+        ),
+        (
+            "no selector",
+            rules(&[&format!("name: one, {valid_states}")]),
+            &["podSelector"],
+        ),
         ("no states", rule("maxBusy: 1h"), &["states"]),
-        ("a state that does not exist", rule("states: [{state: Working, when: 'true'}]"), &[".state:", "Busy", "Idle"]),
-        ("a state without a condition", rule("states: [{state: Busy}]"), &["when"]),
-        ("an unknown eviction action", with("eviction: {busy: Wait}"), &["eviction.busy", "Hold", "Allow"]),
-        ("an invalid onUnknown", with("onUnknown: Starting"), &["onUnknown", "Busy", "Idle"]),
-        ("a bad duration", with("maxBusy: 6 hours"), &["maxBusy", "10m"]),
-        ("a negative duration", with("startupGrace: -5s"), &["startupGrace", "10m"]),
+        (
+            "a state that does not exist",
+            rule("states: [{state: Working, when: 'true'}]"),
+            &[".state:", "Busy", "Idle"],
+        ),
+        (
+            "a state without a condition",
+            rule("states: [{state: Busy}]"),
+            &["when"],
+        ),
+        (
+            "an unknown eviction action",
+            with("eviction: {busy: Wait}"),
+            &["eviction.busy", "Hold", "Allow"],
+        ),
+        (
+            "an invalid onUnknown",
+            with("onUnknown: Starting"),
+            &["onUnknown", "Busy", "Idle"],
+        ),
+        (
+            "a bad duration",
+            with("maxBusy: 6 hours"),
+            &["maxBusy", "10m"],
+        ),
+        (
+            "a negative duration",
+            with("startupGrace: -5s"),
+            &["startupGrace", "10m"],
+        ),
         (
             "no rules while enabled",
             "busyHints: {enabled: true}".into(),
-            &["busyHints.rules", "empty", "add a rule or disable busyHints"],
+            &[
+                "busyHints.rules",
+                "empty",
+                "add a rule or disable busyHints",
+            ],
         ),
-        ("an empty list of states", rule("states: []"), &["busyHints.rules", "rule one", "but has 0", "1 to 16"]),
-        ("an invalid name", named("Runner_1"), &["busyHints.rules", "Runner_1", "lowercase letters", "40"]),
-        ("a name that is too long", named(&"x".repeat(41)), &["busyHints.rules", "40 characters"]),
+        (
+            "an empty list of states",
+            rule("states: []"),
+            &["busyHints.rules", "rule one", "but has 0", "1 to 16"],
+        ),
+        (
+            "an invalid name",
+            named("Runner_1"),
+            &["busyHints.rules", "Runner_1", "lowercase letters", "40"],
+        ),
+        (
+            "a name that is too long",
+            named(&"x".repeat(41)),
+            &["busyHints.rules", "40 characters"],
+        ),
         (
             "two rules with the same name",
             rules(&[
@@ -237,22 +388,46 @@ fn invalid_rule_error_includes_key_and_fix() {
             ]),
             &["busyHints.rules", "duplicate rule name \"one\""],
         ),
-        ("an empty selector", selecting("{}"), &["busyHints.rules", "rule one", "podSelector is empty", "every pod"]),
+        (
+            "an empty selector",
+            selecting("{}"),
+            &[
+                "busyHints.rules",
+                "rule one",
+                "podSelector is empty",
+                "every pod",
+            ],
+        ),
         (
             "a selector with only empty lists",
             selecting("{matchLabels: {}, matchExpressions: []}"),
             &["rule one", "podSelector is empty"],
         ),
-        ("a zero maxBusy", with("maxBusy: 0s"), &["rule one", "maxBusy", "greater than 0s", "120h"]),
-        ("too long a maxBusy", with("maxBusy: 121h"), &["rule one", "maxBusy", "at most 120h"]),
+        (
+            "a zero maxBusy",
+            with("maxBusy: 0s"),
+            &["rule one", "maxBusy", "greater than 0s", "120h"],
+        ),
+        (
+            "too long a maxBusy",
+            with("maxBusy: 121h"),
+            &["rule one", "maxBusy", "at most 120h"],
+        ),
         (
             "DeleteOwner without an owner",
             with("eviction: {idle: DeleteOwner}"),
-            &["rule one", "eviction.idle", "DeleteOwner", "requires owner to be set"],
+            &[
+                "rule one",
+                "eviction.idle",
+                "DeleteOwner",
+                "requires owner to be set",
+            ],
         ),
         (
             "DeleteOwner with an indirect owner, which can have other pods",
-            with("owner: {group: g, kind: K, through: {group: g, kind: T}}, eviction: {idle: DeleteOwner}"),
+            with(
+                "owner: {group: g, kind: K, through: {group: g, kind: T}}, eviction: {idle: DeleteOwner}",
+            ),
             &["rule one", "eviction.idle", "DeleteOwner", "through"],
         ),
     ];
@@ -264,13 +439,21 @@ fn invalid_selector_or_owner_error_includes_key_and_fix() {
     let with = |rest: &str| busy_when("true", &format!(", {rest}"));
     let selecting = |expression: &str| {
         let selector = format!("podSelector: {{matchExpressions: [{{{expression}}}]}}");
-        rules(&[&format!("name: one, {selector}, states: [{{state: Busy, when: 'true'}}]")])
+        rules(&[&format!(
+            "name: one, {selector}, states: [{{state: Busy, when: 'true'}}]"
+        )])
     };
     let table: &[ErrorCase<'_>] = &[
         (
             "an operator that does not exist",
             selecting("key: a, operator: Is, values: [b]"),
-            &["busyHints.rules", "rule one", "podSelector", "\"Is\"", "NotIn"],
+            &[
+                "busyHints.rules",
+                "rule one",
+                "podSelector",
+                "\"Is\"",
+                "NotIn",
+            ],
         ),
         (
             "Exists with values",
@@ -287,8 +470,16 @@ fn invalid_selector_or_owner_error_includes_key_and_fix() {
             selecting("key: tier, operator: NotIn"),
             &["rule one", "podSelector", "tier", "NotIn", "values"],
         ),
-        ("an owner without a kind", with("owner: {group: g}"), &["kind"]),
-        ("an owner of an empty kind", with("owner: {group: g, kind: ''}"), &["rule one", "owner.kind", "empty"]),
+        (
+            "an owner without a kind",
+            with("owner: {group: g}"),
+            &["kind"],
+        ),
+        (
+            "an owner of an empty kind",
+            with("owner: {group: g, kind: ''}"),
+            &["rule one", "owner.kind", "empty"],
+        ),
         (
             "an empty owner.through.kind",
             with("owner: {group: g, kind: K, through: {group: g, kind: ''}}"),
@@ -299,7 +490,11 @@ fn invalid_selector_or_owner_error_includes_key_and_fix() {
             with("owner: {group: g, kind: K, jobFields: [status..job]}"),
             &["rule one", "owner.jobFields", "status..job", "status.jobId"],
         ),
-        ("an empty label", with("linkedPods: {labelKey: ''}"), &["rule one", "linkedPods.labelKey"]),
+        (
+            "an empty label",
+            with("linkedPods: {labelKey: ''}"),
+            &["rule one", "linkedPods.labelKey"],
+        ),
         (
             "an invalid label key",
             with("linkedPods: {labelKey: runner pod}"),
@@ -312,7 +507,12 @@ fn invalid_selector_or_owner_error_includes_key_and_fix() {
 #[test]
 fn expression_error_includes_rule_state_and_position() {
     let table: &[(&str, &str, &str, &str)] = &[
-        ("invalid CEL syntax", "pod.status.phase ==", "", "rule one: states[0] (Busy): line 1, column"),
+        (
+            "invalid CEL syntax",
+            "pod.status.phase ==",
+            "",
+            "rule one: states[0] (Busy): line 1, column",
+        ),
         (
             "owner is read, but the rule has no owner",
             "true && owner.status.busy",
@@ -339,8 +539,14 @@ fn expression_error_includes_rule_state_and_position() {
         ),
     ];
     for (name, expression, rest, expected) in table {
-        let error = parse(&busy_when(expression, rest)).map(|_| ()).expect_err(name).to_string();
-        assert!(error.contains("invalid configuration config.yaml: busyHints.rules: "), "{name}: {error}");
+        let error = parse(&busy_when(expression, rest))
+            .map(|_| ())
+            .expect_err(name)
+            .to_string();
+        assert!(
+            error.contains("invalid configuration config.yaml: busyHints.rules: "),
+            "{name}: {error}"
+        );
         assert!(error.contains(expected), "{name}: {error}");
     }
     let invalid_second_rule = rules(&[
@@ -348,25 +554,54 @@ fn expression_error_includes_rule_state_and_position() {
         "name: two, podSelector: {matchLabels: {a: c}}, states: [{state: Done, when: 'true'}, {state: Idle, when: '1 +'}]",
     ]);
     let error = parse(&invalid_second_rule).unwrap_err().to_string();
-    assert!(error.contains("rule two: states[1] (Idle): line 1, column"), "{error}");
+    assert!(
+        error.contains("rule two: states[1] (Idle): line 1, column"),
+        "{error}"
+    );
 }
 
 #[test]
 fn invalid_recovery_keys_are_rejected() {
     let table = [
-        ("related: {group: '', kind: Secret}", "related.kind cannot be Secret"),
-        ("related: {group: a.io, kind: ''}", "related.kind must not be empty"),
-        ("related: {group: a.io, kind: A, namespace: '*'}", "related.namespace is not a valid"),
+        (
+            "related: {group: '', kind: Secret}",
+            "related.kind cannot be Secret",
+        ),
+        (
+            "related: {group: a.io, kind: ''}",
+            "related.kind must not be empty",
+        ),
+        (
+            "related: {group: a.io, kind: A, namespace: '*'}",
+            "related.namespace is not a valid",
+        ),
         ("waitFor: StatefulSet", "requires owner"),
-        ("waitFor: Recovery, owner: {group: a.io, kind: A}, eviction: {idle: DeleteOwner}", "requires waitFor: Job"),
-        ("states: [{state: Busy, when: 'true', message: ''}]", "must be one line"),
-        ("states: [{state: Busy, when: 'related.size() > 0'}]", "unknown variable related"),
+        (
+            "waitFor: Recovery, owner: {group: a.io, kind: A}, eviction: {idle: DeleteOwner}",
+            "requires waitFor: Job",
+        ),
+        (
+            "states: [{state: Busy, when: 'true', message: ''}]",
+            "must be one line",
+        ),
+        (
+            "states: [{state: Busy, when: 'related.size() > 0'}]",
+            "unknown variable related",
+        ),
     ];
     for (keys, expected) in table {
-        let states = if keys.starts_with("states") { "" } else { ", states: [{state: Busy, when: 'true'}]" };
-        let text =
-            format!("{{enabled: true, rules: [{{name: a, podSelector: {{matchLabels: {{a: b}}}}, {keys}{states}}}]}}");
-        let (_, error) = serde_saphyr::from_str::<BusyHints>(&text).unwrap().compile().unwrap_err();
+        let states = if keys.starts_with("states") {
+            ""
+        } else {
+            ", states: [{state: Busy, when: 'true'}]"
+        };
+        let text = format!(
+            "{{enabled: true, rules: [{{name: a, podSelector: {{matchLabels: {{a: b}}}}, {keys}{states}}}]}}"
+        );
+        let (_, error) = serde_saphyr::from_str::<BusyHints>(&text)
+            .unwrap()
+            .compile()
+            .unwrap_err();
         assert!(error.contains(expected), "{keys}: {error}");
     }
 }
@@ -379,8 +614,14 @@ fn earlier_rule_hides_member_rule_and_its_related_fields_are_checked() {
         include_str!("../../../../../charts/belay/files/presets/statefulsets.yaml")
     ));
     let rules = config.busy_hints.member_rules();
-    assert_eq!(rules.find("db", &BTreeMap::new()).map(|rule| rule.max_busy), Some(Duration::from_mins(30)));
+    assert_eq!(
+        rules.find("db", &BTreeMap::new()).map(|rule| rule.max_busy),
+        Some(Duration::from_mins(30))
+    );
     assert_eq!(rules.find("db", &[("a".into(), "b".into())].into()), None);
     let mistakes = config.mistakes(&crate::config::Schemas::built_in());
-    assert!(matches!(&mistakes[..], [only] if only.problem.contains("did you mean active?")), "{mistakes:?}");
+    assert!(
+        matches!(&mistakes[..], [only] if only.problem.contains("did you mean active?")),
+        "{mistakes:?}"
+    );
 }

@@ -10,7 +10,9 @@ webhookConfigurations: {{validating: belay, mutating: belay}}
 {keys}"
     );
     let parsed = Config::parse(Path::new("config.yaml"), &text);
-    parsed.map(|config| config.deletion_cost).map_err(|error| error.to_string())
+    parsed
+        .map(|config| config.deletion_cost)
+        .map_err(|error| error.to_string())
 }
 
 #[test]
@@ -29,7 +31,11 @@ fn omitted_keys_use_documented_defaults() {
     for keys in ["", "deletionCost: {}", "deletionCost: {enabled: false}"] {
         assert_eq!(parse(keys).unwrap(), documented, "{keys:?}");
     }
-    assert_eq!(documented.options(), Options::default(), "same defaults as the decide crate");
+    assert_eq!(
+        documented.options(),
+        Options::default(),
+        "same defaults as the decide crate"
+    );
     assert_eq!(documented.initial_pause(), SignedDuration::from_mins(10));
 }
 
@@ -50,8 +56,12 @@ fn every_key_is_copied_to_options() {
     assert_eq!(costs.writes_per_second, 3);
     assert_eq!(costs.initial_pause(), SignedDuration::from_mins(90));
     let pools = ["default", "spot"].into_iter().map(Into::into).collect();
-    let expected =
-        Options { max_nodes: 7, pools: Some(pools), span_zones: true, settle: SignedDuration::from_secs(90) };
+    let expected = Options {
+        max_nodes: 7,
+        pools: Some(pools),
+        span_zones: true,
+        settle: SignedDuration::from_secs(90),
+    };
     assert_eq!(costs.options(), expected);
 }
 
@@ -59,7 +69,11 @@ fn every_key_is_copied_to_options() {
 fn only_values_within_bounds_are_accepted() {
     let table: [(&str, &[&str], &[&str]); 4] = [
         ("maxNodes", &["1", "500"], &["0", "501", "-1", "many"]),
-        ("settlePeriod", &["1s", "60m"], &["0s", "1h1s", "-5m", "300", "soon"]),
+        (
+            "settlePeriod",
+            &["1s", "60m"],
+            &["0s", "1h1s", "-5m", "300", "soon"],
+        ),
         ("standDownPeriod", &["1s", "24h"], &["0s", "24h1s", "600"]),
         ("writesPerSecond", &["1", "100"], &["0", "101", "-1"]),
     ];
@@ -70,12 +84,20 @@ fn only_values_within_bounds_are_accepted() {
         }
         for value in bad {
             for enabled in [true, false] {
-                let error = parse(&format!("deletionCost: {{enabled: {enabled}, {key}: {value}}}"));
+                let error = parse(&format!(
+                    "deletionCost: {{enabled: {enabled}, {key}: {value}}}"
+                ));
                 let error = error.expect_err(&format!("{key}: {value}"));
-                assert!(error.contains(key) || error.contains("duration"), "{key}: {value}: {error}");
+                assert!(
+                    error.contains(key) || error.contains("duration"),
+                    "{key}: {value}: {error}"
+                );
             }
         }
     }
     let unknown = parse("deletionCost: {maxNode: 7}").unwrap_err();
-    assert!(unknown.contains("maxNode") && unknown.contains("maxNodes"), "{unknown}");
+    assert!(
+        unknown.contains("maxNode") && unknown.contains("maxNodes"),
+        "{unknown}"
+    );
 }

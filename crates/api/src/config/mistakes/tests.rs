@@ -11,8 +11,15 @@ fn mistakes(rule_patch: &Value, schemas: &Schemas) -> Vec<String> {
         "owner": {"group": "batch", "kind": "Job"}, "linkedPods": {"labelKey": "of"},
     });
     json_patch::merge(&mut rule, rule_patch);
-    let config = testing::config(&format!("busyHints: {}", json!({"enabled": true, "rules": [rule]})));
-    config.mistakes(schemas).iter().map(ToString::to_string).collect()
+    let config = testing::config(&format!(
+        "busyHints: {}",
+        json!({"enabled": true, "rules": [rule]})
+    ));
+    config
+        .mistakes(schemas)
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 fn when(expression: &str) -> Value {
@@ -26,55 +33,145 @@ fn faulty_rule_parses_and_reports_one_mistake() {
             when("has(pod.stauts) && pod.stauts.phase == 'Running'"),
             "rule one: states[0] (Busy): pod has no field stauts; did you mean status?",
         ),
-        (when("pod.status.conditions.exists(c, c.typ == 'Ready')"), "c has no field typ; did you mean type?"),
-        (when("linked.exists(p, has(p.spec.nodename))"), "did you mean nodeName?"),
-        (when("pod.spec.containers[0].picture == ''"), "pod.spec.containers[…] has no field picture"),
-        (when("pod.spec.containers.name == 'a'"), "pod.spec.containers is a list"),
-        (when("has(pod.labels)"), "valid fields: apiVersion, kind, metadata, spec, status"),
+        (
+            when("pod.status.conditions.exists(c, c.typ == 'Ready')"),
+            "c has no field typ; did you mean type?",
+        ),
+        (
+            when("linked.exists(p, has(p.spec.nodename))"),
+            "did you mean nodeName?",
+        ),
+        (
+            when("pod.spec.containers[0].picture == ''"),
+            "pod.spec.containers[…] has no field picture",
+        ),
+        (
+            when("pod.spec.containers.name == 'a'"),
+            "pod.spec.containers is a list",
+        ),
+        (
+            when("has(pod.labels)"),
+            "valid fields: apiVersion, kind, metadata, spec, status",
+        ),
         (when("owner.status.activ > 0"), "did you mean active?"),
-        (when("pod.metadata.name"), "pod.metadata.name is a string, but must be a boolean"),
-        (when("has(pod.spec) && pod.metadata.labels['busy']"), "is a string, but must be a boolean"),
-        (when("pod.status.conditions.filter(c, c.type == 'Ready')[0].stauts == 'True'"), "did you mean status?"),
+        (
+            when("pod.metadata.name"),
+            "pod.metadata.name is a string, but must be a boolean",
+        ),
+        (
+            when("has(pod.spec) && pod.metadata.labels['busy']"),
+            "is a string, but must be a boolean",
+        ),
+        (
+            when("pod.status.conditions.filter(c, c.type == 'Ready')[0].stauts == 'True'"),
+            "did you mean status?",
+        ),
         (
             when("has(pod.metadata.labels.busy) ? pod.metadata.labels.busy : false"),
             "is a string, but must be a boolean",
         ),
-        (when("'runner' in pod.spec.containers"), "a string and an object"),
-        (when("pod.status.phase in 'Running'"), "must be a list or map"),
-        (when("pod.status.conditions['Ready'].status == 'True'"), "exists()"),
+        (
+            when("'runner' in pod.spec.containers"),
+            "a string and an object",
+        ),
+        (
+            when("pod.status.phase in 'Running'"),
+            "must be a list or map",
+        ),
+        (
+            when("pod.status.conditions['Ready'].status == 'True'"),
+            "exists()",
+        ),
         (when("duration(600) > duration('1s')"), "requires a string"),
-        (when("now.getHours('Europe/Berlin') > 8"), "does not support a time zone"),
-        (when("has(owner.status.running) ? owner.status.active > 0 : false"), "no field running"),
+        (
+            when("now.getHours('Europe/Berlin') > 8"),
+            "does not support a time zone",
+        ),
+        (
+            when("has(owner.status.running) ? owner.status.active > 0 : false"),
+            "no field running",
+        ),
         (when("has(pod.spec.newer)"), "'newer' in pod.spec"),
-        (when("has(owner.status) == false || has(owner.status.running)"), "no field running"),
-        (json!({"owner": {"group": "apps", "kind": "Statefulset"}}), "group \"apps\", kind StatefulSet"),
-        (json!({"owner": {"group": "apps"}}), "group \"batch\", kind Job"),
+        (
+            when("has(owner.status) == false || has(owner.status.running)"),
+            "no field running",
+        ),
+        (
+            json!({"owner": {"group": "apps", "kind": "Statefulset"}}),
+            "group \"apps\", kind StatefulSet",
+        ),
+        (
+            json!({"owner": {"group": "apps"}}),
+            "group \"batch\", kind Job",
+        ),
         (when("linked.size()"), "is a number, but must be a boolean"),
-        (when("linked.filter(p, true)"), "is a list, but must be a boolean"),
-        (when("linked.exists(p, p.status.phase)"), "p.status.phase is a string"),
+        (
+            when("linked.filter(p, true)"),
+            "is a list, but must be a boolean",
+        ),
+        (
+            when("linked.exists(p, p.status.phase)"),
+            "p.status.phase is a string",
+        ),
         (when("pod.metadata.labels.busy == true"), "check the quotes"),
         (when("pod.metadata.annotations['jobs'] > 0"), "int()"),
-        (when("now - pod.status.startTime < duration('1h')"), "timestamp()"),
-        (when("now - timestamp(pod.status.startTime) < duration('10 min')"), "\"10 min\" is not a valid duration"),
-        (when("duration('1h 30m') > duration('1h')"), "\"1h 30m\" is not a valid duration"),
-        (when("now < timestamp('2027-01-01')"), "is not a valid timestamp"),
-        (when("pod.metadata.name.matches('*-job')"), "is not a valid regular expression"),
-        (json!({"podSelector": {"matchExpresions": []}}), "unknown key matchExpresions"),
+        (
+            when("now - pod.status.startTime < duration('1h')"),
+            "timestamp()",
+        ),
+        (
+            when("now - timestamp(pod.status.startTime) < duration('10 min')"),
+            "\"10 min\" is not a valid duration",
+        ),
+        (
+            when("duration('1h 30m') > duration('1h')"),
+            "\"1h 30m\" is not a valid duration",
+        ),
+        (
+            when("now < timestamp('2027-01-01')"),
+            "is not a valid timestamp",
+        ),
+        (
+            when("pod.metadata.name.matches('*-job')"),
+            "is not a valid regular expression",
+        ),
+        (
+            json!({"podSelector": {"matchExpresions": []}}),
+            "unknown key matchExpresions",
+        ),
         (
             json!({"podSelector": {"matchExpressions": [{"key": "a", "operator": "Exists", "value": "b"}]}}),
             "unknown key value",
         ),
-        (json!({"podSelector": {"matchLabels": {"app": "press line"}}}), "\"press line\" is not a valid label value"),
-        (json!({"podSelector": {"matchLabels": {"a/b/c": "d"}}}), "\"a/b/c\" is not a valid label key"),
-        (json!({"owner": {"group": "apps/v1"}}), "without its version"),
-        (json!({"owner": {"kind": "statefulset"}}), "such as StatefulSet"),
-        (json!({"namespaces": ["team-*"]}), "patterns are not supported"),
+        (
+            json!({"podSelector": {"matchLabels": {"app": "press line"}}}),
+            "\"press line\" is not a valid label value",
+        ),
+        (
+            json!({"podSelector": {"matchLabels": {"a/b/c": "d"}}}),
+            "\"a/b/c\" is not a valid label key",
+        ),
+        (
+            json!({"owner": {"group": "apps/v1"}}),
+            "without its version",
+        ),
+        (
+            json!({"owner": {"kind": "statefulset"}}),
+            "such as StatefulSet",
+        ),
+        (
+            json!({"namespaces": ["team-*"]}),
+            "patterns are not supported",
+        ),
         (json!({"namespaces": ["kube-system"]}), "is excluded"),
     ];
     let schemas = Schemas::built_in();
     for (rule_patch, expected) in table {
         let reported = mistakes(&rule_patch, &schemas);
-        assert!(matches!(&reported[..], [only] if only.contains(expected)), "{rule_patch}: {reported:?}");
+        assert!(
+            matches!(&reported[..], [only] if only.contains(expected)),
+            "{rule_patch}: {reported:?}"
+        );
     }
 }
 
@@ -96,7 +193,11 @@ fn plausible_expressions_report_no_mistakes() {
         "has(owner.spec.suspend) ? !owner.spec.suspend : owner.status.active != null",
         "pod.status.phase in ['Running'] && type(pod.spec.priority) == int",
     ] {
-        assert_eq!(mistakes(&when(expression), &schemas), [""; 0], "{expression}");
+        assert_eq!(
+            mistakes(&when(expression), &schemas),
+            [""; 0],
+            "{expression}"
+        );
     }
 }
 
@@ -113,9 +214,17 @@ fn custom_owner_fields_are_checked_if_schema_is_known() {
     );
     // The number of mistakes without the owner's schema, and with it.
     let table = [
-        ("has(owner.status.task) && has(owner.status.free.form)", 0, 0),
+        (
+            "has(owner.status.task) && has(owner.status.free.form)",
+            0,
+            0,
+        ),
         ("has(owner.status.jobId)", 0, 1),
-        ("has(owner.status.jobId) || has(owner.status.runId) || has(owner.status.task)", 0, 0),
+        (
+            "has(owner.status.jobId) || has(owner.status.runId) || has(owner.status.task)",
+            0,
+            0,
+        ),
         ("has(owner.status.tsak) || has(owner.status.task)", 0, 1),
         ("!has(owner.status) || !has(owner.status.jobId)", 0, 1),
         ("has(owner.metadata.lables)", 1, 1),
@@ -123,7 +232,8 @@ fn custom_owner_fields_are_checked_if_schema_is_known() {
     for (expression, without_schema, with_schema) in table {
         let mut rule = when(expression);
         rule["owner"] = json!({"group": "ci.example", "kind": "Worker"});
-        let counts = [&Schemas::built_in(), &with_worker].map(|schemas| mistakes(&rule, schemas).len());
+        let counts =
+            [&Schemas::built_in(), &with_worker].map(|schemas| mistakes(&rule, schemas).len());
         assert_eq!(counts, [without_schema, with_schema], "{expression}");
     }
 }

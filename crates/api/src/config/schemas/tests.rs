@@ -6,16 +6,26 @@ use schemars::{JsonSchema, SchemaGenerator};
 use super::*;
 
 fn kind<K: JsonSchema + k8s_openapi::Resource>(generator: &mut SchemaGenerator) -> (String, Value) {
-    (GroupKind::new(K::GROUP, K::KIND).to_string(), json!(generator.subschema_for::<K>()))
+    (
+        GroupKind::new(K::GROUP, K::KIND).to_string(),
+        json!(generator.subschema_for::<K>()),
+    )
 }
 
 /// Removes the parts of a schema that no check reads.
 fn strip_unused(schema: &Value) -> Value {
-    let Some(schema) = schema.as_object() else { return schema.clone() };
+    let Some(schema) = schema.as_object() else {
+        return schema.clone();
+    };
     let kept = schema.iter().filter_map(|(key, value)| match key.as_str() {
-        "properties" => {
-            Some((key, value.as_object()?.iter().map(|(name, field)| (name, strip_unused(field))).collect()))
-        }
+        "properties" => Some((
+            key,
+            value
+                .as_object()?
+                .iter()
+                .map(|(name, field)| (name, strip_unused(field)))
+                .collect(),
+        )),
         "type" | "$ref" | "items" | "additionalProperties" => Some((key, strip_unused(value))),
         _ => None,
     });
@@ -43,8 +53,10 @@ fn built_in_schemas_match_api_types() {
         kind::<batch::v1::Job>(generator),
     ]);
     schemas.extend(generator.definitions().clone());
-    let lines: Vec<_> =
-        schemas.iter().map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema))).collect();
+    let lines: Vec<_> = schemas
+        .iter()
+        .map(|(name, schema)| format!("{}: {}", json!(name), strip_unused(schema)))
+        .collect();
     let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
     assert_generated("crates/api/src/config/schemas.json", &expected);
 }

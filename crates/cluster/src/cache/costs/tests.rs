@@ -1,5 +1,7 @@
 use belay_decide::cost::cluster::{Labels, Selects};
-use belay_decide::cost::{CostOwner, CostPod, KeepReason, Options, Protection, Readiness, SetView, Verdict};
+use belay_decide::cost::{
+    CostOwner, CostPod, KeepReason, Options, Protection, Readiness, SetView, Verdict,
+};
 use belay_decide::view::{NodeView, PodPhase};
 use futures::FutureExt as _;
 use jiff::SignedDuration;
@@ -13,7 +15,10 @@ fn long_ago() -> Timestamp {
 /// Returns the node with this number, in the pool with the same number.
 fn node(number: usize) -> NodeFacts {
     NodeFacts {
-        node: NodeView { name: format!("n{number}").into(), ..NodeView::default() },
+        node: NodeView {
+            name: format!("n{number}").into(),
+            ..NodeView::default()
+        },
         created: long_ago(),
         pool: Some(format!("pool{number}").into()),
         topology: Arc::default(),
@@ -66,7 +71,10 @@ fn set(number: usize) -> KnownSet {
         constraints: Vec::new(),
         paused: false,
     };
-    KnownSet { set, deployment: None }
+    KnownSet {
+        set,
+        deployment: None,
+    }
 }
 
 /// Returns an exhausted PodDisruptionBudget for the pod with this number.
@@ -86,16 +94,27 @@ fn budget(number: usize) -> Budget {
 
 /// Returns a drifted NodeClaim for the node with this number.
 fn claim(number: usize) -> Claim {
-    Claim { name: format!("c{number}").into(), node: Some(format!("n{number}").into()), leaving: false, drifted: true }
+    Claim {
+        name: format!("c{number}").into(),
+        node: Some(format!("n{number}").into()),
+        leaving: false,
+        drifted: true,
+    }
 }
 
 fn pool(number: usize) -> Pool {
-    Pool { name: format!("pool{number}").into(), never_consolidates: true }
+    Pool {
+        name: format!("pool{number}").into(),
+        never_consolidates: true,
+    }
 }
 
 /// Returns a cache with three nodes and three pods.
 fn filled() -> DeletionCostCache {
-    let costs = DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
+    let costs = DeletionCostCache::new(Cluster::new(
+        Options::default(),
+        SignedDuration::from_mins(10),
+    ));
     costs.write(|cluster| {
         for number in 1..=3 {
             cluster.put_node(node(number));
@@ -106,7 +125,10 @@ fn filled() -> DeletionCostCache {
 }
 
 fn empty() -> DeletionCostCache {
-    DeletionCostCache::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)))
+    DeletionCostCache::new(Cluster::new(
+        Options::default(),
+        SignedDuration::from_mins(10),
+    ))
 }
 
 /// Asserts that each watch event for one kind updates the cache and sends one notification.
@@ -121,10 +143,17 @@ fn assert_sink_updates_cache<V: Send>(
     let mut sink = CostSink(Some(costs.clone()));
     let expect = |step: &str, expected: &[usize]| {
         costs.write(|cluster| cluster.reconcile(Clock::wall()));
-        let cached: Vec<_> = costs.read(|cluster| (1..=3).filter(|at| is_cached(cluster, *at)).collect());
+        let cached: Vec<_> =
+            costs.read(|cluster| (1..=3).filter(|at| is_cached(cluster, *at)).collect());
         assert_eq!(cached, expected, "{what}: {step}");
-        assert!(costs.changed().now_or_never().is_some(), "{what}: {step} notifies");
-        assert!(costs.changed().now_or_never().is_none(), "{what}: {step} notifies once; a reconcile does not notify");
+        assert!(
+            costs.changed().now_or_never().is_some(),
+            "{what}: {step} notifies"
+        );
+        assert!(
+            costs.changed().now_or_never().is_none(),
+            "{what}: {step} notifies once; a reconcile does not notify"
+        );
     };
     sink.apply(make(1));
     sink.apply(make(2));
@@ -147,10 +176,15 @@ fn watch_events_update_cache_and_notify() {
         let verdict = cluster.ranking().verdict(&format!("n{number}"));
         matches!(verdict, Some(Verdict::Protected(Protection::Budget { .. })))
     };
-    let cached_node = |cluster: &Cluster, number: usize| cluster.node(&format!("n{number}")).cloned();
-    assert_sink_updates_cache("nodes", &empty(), node, |cluster, number| cached_node(cluster, number).is_some());
+    let cached_node =
+        |cluster: &Cluster, number: usize| cluster.node(&format!("n{number}")).cloned();
+    assert_sink_updates_cache("nodes", &empty(), node, |cluster, number| {
+        cached_node(cluster, number).is_some()
+    });
     assert_sink_updates_cache("pods", &empty(), pod, |cluster, number| {
-        cluster.known_set_of("shop", &format!("web-{number}")).is_some()
+        cluster
+            .known_set_of("shop", &format!("web-{number}"))
+            .is_some()
     });
     assert_sink_updates_cache("ReplicaSets", &empty(), set, |cluster, number| {
         cluster.set(&format!("set{number}")).is_some()
@@ -160,7 +194,8 @@ fn watch_events_update_cache_and_notify() {
         cached_node(cluster, number).is_some_and(|node| node.drifted)
     });
     let is_consolidation_off = |cluster: &Cluster, number| {
-        cached_node(cluster, number).and_then(|node| node.keep) == Some(KeepReason::ConsolidationOff)
+        cached_node(cluster, number).and_then(|node| node.keep)
+            == Some(KeepReason::ConsolidationOff)
     };
     assert_sink_updates_cache("NodePools", &filled(), pool, is_consolidation_off);
 }
@@ -171,23 +206,50 @@ fn relist_applies_changes() {
     let mut sink = CostSink(Some(costs.clone()));
     let cache_satisfies = |predicate: &dyn Fn(&Cluster) -> bool| costs.read(predicate);
     sink.replace(vec![pool(1)]);
-    sink.replace(vec![Pool { never_consolidates: false, ..pool(1) }]);
-    assert!(cache_satisfies(&|cluster| cluster.node("n1").unwrap().keep.is_none()));
+    sink.replace(vec![Pool {
+        never_consolidates: false,
+        ..pool(1)
+    }]);
+    assert!(cache_satisfies(&|cluster| cluster
+        .node("n1")
+        .unwrap()
+        .keep
+        .is_none()));
     sink.replace(vec![claim(1)]);
-    sink.replace(vec![Claim { node: Some("n2".into()), ..claim(1) }]);
-    assert!(cache_satisfies(&|cluster| !cluster.node("n1").unwrap().drifted && cluster.node("n2").unwrap().drifted));
-    sink.replace(vec![NodeFacts { leaving: true, ..node(1) }]);
-    assert!(cache_satisfies(&|cluster| cluster.node("n1").unwrap().leaving && cluster.node("n2").is_none()));
+    sink.replace(vec![Claim {
+        node: Some("n2".into()),
+        ..claim(1)
+    }]);
+    assert!(cache_satisfies(&|cluster| !cluster
+        .node("n1")
+        .unwrap()
+        .drifted
+        && cluster.node("n2").unwrap().drifted));
+    sink.replace(vec![NodeFacts {
+        leaving: true,
+        ..node(1)
+    }]);
+    assert!(cache_satisfies(&|cluster| cluster
+        .node("n1")
+        .unwrap()
+        .leaving
+        && cluster.node("n2").is_none()));
     let mut bigger = set(1);
     bigger.set.replicas = 9;
     sink.replace(vec![set(1)]);
     sink.replace(vec![bigger]);
-    assert!(cache_satisfies(&|cluster| cluster.set("set1").unwrap().replicas == 9));
+    assert!(cache_satisfies(&|cluster| cluster
+        .set("set1")
+        .unwrap()
+        .replicas
+        == 9));
     let mut orphaned = pod(1);
     orphaned.pod.set = None;
     for list in [vec![orphaned.clone()], vec![pod(1), orphaned]] {
         sink.replace(list);
-        assert!(cache_satisfies(&|cluster| cluster.known_set_of("shop", "web-1") == Some(None)));
+        assert!(cache_satisfies(&|cluster| cluster
+            .known_set_of("shop", "web-1")
+            == Some(None)));
     }
 }
 
@@ -199,7 +261,8 @@ fn pods_are_keyed_by_namespace() {
     other.pod.namespace = "bank".into();
     sink.replace(vec![pod(1), other.clone()]);
     sink.delete(pod(1));
-    let is_known = |namespace: &str| costs.read(|cluster| cluster.known_set_of(namespace, "web-1").is_some());
+    let is_known =
+        |namespace: &str| costs.read(|cluster| cluster.known_set_of(namespace, "web-1").is_some());
     assert!(is_known("bank") && !is_known("shop"));
     sink.replace(vec![pod(1)]);
     assert!(!is_known("bank") && is_known("shop"));
@@ -240,7 +303,12 @@ impl Sink<u8> for Log {
 fn tee_sink_feeds_each_cache_its_own_objects() {
     let (first, second) = (Log::default(), Log::default());
     let mut tee = TeeSink(first.clone(), second.clone());
-    let objects: [(Option<u8>, Option<u8>); 4] = [(Some(1), Some(11)), (Some(2), None), (None, Some(12)), (None, None)];
+    let objects: [(Option<u8>, Option<u8>); 4] = [
+        (Some(1), Some(11)),
+        (Some(2), None),
+        (None, Some(12)),
+        (None, None),
+    ];
     tee.replace(objects.to_vec());
     for object in objects {
         tee.apply(object);
@@ -249,6 +317,19 @@ fn tee_sink_feeds_each_cache_its_own_objects() {
         tee.delete(object);
     }
     tee.replace(vec![(None, Some(13))]);
-    assert_eq!(*first.0.lock(), ["all [1, 2]", "put 1", "put 2", "take 1", "take 2", "all []"]);
-    assert_eq!(*second.0.lock(), ["all [11, 12]", "put 11", "put 12", "take 11", "take 12", "all [13]"]);
+    assert_eq!(
+        *first.0.lock(),
+        ["all [1, 2]", "put 1", "put 2", "take 1", "take 2", "all []"]
+    );
+    assert_eq!(
+        *second.0.lock(),
+        [
+            "all [11, 12]",
+            "put 11",
+            "put 12",
+            "take 11",
+            "take 12",
+            "all [13]"
+        ]
+    );
 }

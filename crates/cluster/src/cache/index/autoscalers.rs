@@ -33,30 +33,65 @@ impl Autoscalers {
     /// Returns the autoscaler that governs this Deployment.
     pub(super) fn governing(&self, key: &WorkloadKey) -> Option<&AutoscalerView> {
         let views = self.by_target.get(key)?.iter();
-        views.min_by_key(|view| (view.surge.is_none(), Reverse(view.scaler_kind), view.object.name.as_str()))
+        views.min_by_key(|view| {
+            (
+                view.surge.is_none(),
+                Reverse(view.scaler_kind),
+                view.object.name.as_str(),
+            )
+        })
     }
 
     /// Stores an autoscaler and returns its previous view.
     fn put(&mut self, autoscaler: Autoscaler) -> Option<AutoscalerView> {
-        let before = self.take(autoscaler.scaler_kind, &autoscaler.namespace, &autoscaler.name);
-        let Some(key) = target_of(&autoscaler) else { return before };
-        self.targets.insert((autoscaler.scaler_kind, autoscaler.namespace, autoscaler.name), key.name.clone());
+        let before = self.take(
+            autoscaler.scaler_kind,
+            &autoscaler.namespace,
+            &autoscaler.name,
+        );
+        let Some(key) = target_of(&autoscaler) else {
+            return before;
+        };
+        self.targets.insert(
+            (
+                autoscaler.scaler_kind,
+                autoscaler.namespace,
+                autoscaler.name,
+            ),
+            key.name.clone(),
+        );
         if let Some(view) = autoscaler.view {
             self.by_target.entry(key.clone()).or_default().push(view);
         }
         if let Some(generated) = autoscaler.generated {
-            self.generated_minimums.insert(key.clone(), generated.minimum);
+            self.generated_minimums
+                .insert(key.clone(), generated.minimum);
         }
         self.copy_generated_minimum(&key);
         before
     }
 
     /// Removes the autoscaler with this name and returns its view.
-    fn take(&mut self, scaler_kind: ScalerKind, namespace: &str, name: &str) -> Option<AutoscalerView> {
-        let target = self.targets.remove(&(scaler_kind, namespace.into(), name.into()))?;
-        let key = WorkloadKey { namespace: namespace.into(), name: target };
-        let is_wanted = |view: &AutoscalerView| view.scaler_kind == scaler_kind && view.object.name == name;
-        let Some(index) = self.by_target.get(&key).and_then(|views| views.iter().position(is_wanted)) else {
+    fn take(
+        &mut self,
+        scaler_kind: ScalerKind,
+        namespace: &str,
+        name: &str,
+    ) -> Option<AutoscalerView> {
+        let target = self
+            .targets
+            .remove(&(scaler_kind, namespace.into(), name.into()))?;
+        let key = WorkloadKey {
+            namespace: namespace.into(),
+            name: target,
+        };
+        let is_wanted =
+            |view: &AutoscalerView| view.scaler_kind == scaler_kind && view.object.name == name;
+        let Some(index) = self
+            .by_target
+            .get(&key)
+            .and_then(|views| views.iter().position(is_wanted))
+        else {
             // Only a generated autoscaler has a target but no view.
             self.generated_minimums.remove(&key);
             self.copy_generated_minimum(&key);
@@ -88,7 +123,11 @@ impl Index {
     pub fn orphaned_autoscaler(&self, key: &WorkloadKey) -> Option<AutoscalerView> {
         let state = self.state.read();
         let is_gone = get(&state.deployments, &key.namespace, &key.name).is_none();
-        state.autoscalers.governing(key).filter(|autoscaler| is_gone && autoscaler.surge.is_some()).cloned()
+        state
+            .autoscalers
+            .governing(key)
+            .filter(|autoscaler| is_gone && autoscaler.surge.is_some())
+            .cloned()
     }
 }
 
@@ -100,7 +139,10 @@ impl State {
             deployment.surge.is_some()
                 || deployment.autoscaler_surge.is_some()
                 || deployment.labels.contains_key(MIN_READY_LABEL)
-        }) || self.autoscalers.governing(key).is_some_and(|autoscaler| autoscaler.surge.is_some());
+        }) || self
+            .autoscalers
+            .governing(key)
+            .is_some_and(|autoscaler| autoscaler.surge.is_some());
         if is_surged {
             self.surged.insert(key.clone());
         } else {
@@ -111,7 +153,9 @@ impl State {
     fn put_autoscaler(&mut self, autoscaler: Autoscaler, touched: &mut Affected) {
         let after = autoscaler.view.clone();
         if autoscaler.generated.is_some() {
-            touched.workloads.extend(target_of(&autoscaler).filter(|key| self.surged.contains(key)));
+            touched
+                .workloads
+                .extend(target_of(&autoscaler).filter(|key| self.surged.contains(key)));
         }
         let before = self.autoscalers.put(autoscaler);
         // An autoscaler updates its status constantly. The new resourceVersion only matters to a reconcile that is
@@ -121,7 +165,11 @@ impl State {
     }
 
     fn take_autoscaler(&mut self, autoscaler: &Autoscaler, touched: &mut Affected) {
-        let before = self.autoscalers.take(autoscaler.scaler_kind, &autoscaler.namespace, &autoscaler.name);
+        let before = self.autoscalers.take(
+            autoscaler.scaler_kind,
+            &autoscaler.namespace,
+            &autoscaler.name,
+        );
         self.autoscaler_changed(before.iter(), true, touched);
     }
 
@@ -137,7 +185,10 @@ impl State {
             if has_changed {
                 touched.policies.push(key.namespace.clone());
             }
-            if has_changed || self.surged.contains(&key) || self.holds_by_workload.contains_key(&key) {
+            if has_changed
+                || self.surged.contains(&key)
+                || self.holds_by_workload.contains_key(&key)
+            {
                 touched.workloads.push(key);
             }
         }
@@ -145,15 +196,29 @@ impl State {
 }
 
 fn target_of(autoscaler: &Autoscaler) -> Option<WorkloadKey> {
-    let generated = autoscaler.generated.as_ref().map(|generated| &generated.target);
-    let target = autoscaler.view.as_ref().map(|view| &view.target).or(generated)?;
+    let generated = autoscaler
+        .generated
+        .as_ref()
+        .map(|generated| &generated.target);
+    let target = autoscaler
+        .view
+        .as_ref()
+        .map(|view| &view.target)
+        .or(generated)?;
     Some(WorkloadKey::new(&autoscaler.namespace, target))
 }
 
 /// Returns the view without its resourceVersion, and without the field that another object provides.
 fn unversioned(view: &AutoscalerView) -> AutoscalerView {
-    let object = ObjectRef { resource_version: String::new(), ..view.object.clone() };
-    AutoscalerView { object, generated_minimum: None, ..view.clone() }
+    let object = ObjectRef {
+        resource_version: String::new(),
+        ..view.object.clone()
+    };
+    AutoscalerView {
+        object,
+        generated_minimum: None,
+        ..view.clone()
+    }
 }
 
 /// A sink for autoscalers of one kind.
@@ -166,13 +231,28 @@ pub struct AutoscalerSink {
 impl Sink<Autoscaler> for AutoscalerSink {
     fn replace(&mut self, objects: Vec<Autoscaler>) {
         self.index.change(|state, touched| {
-            let listed: HashSet<_> = objects.iter().map(|object| (&object.namespace, &object.name)).collect();
-            let known = state.autoscalers.targets.keys().filter(|(scaler_kind, ..)| *scaler_kind == self.scaler_kind);
-            let deleted: Vec<_> =
-                known.filter(|(_, namespace, name)| !listed.contains(&(namespace, name))).cloned().collect();
+            let listed: HashSet<_> = objects
+                .iter()
+                .map(|object| (&object.namespace, &object.name))
+                .collect();
+            let known = state
+                .autoscalers
+                .targets
+                .keys()
+                .filter(|(scaler_kind, ..)| *scaler_kind == self.scaler_kind);
+            let deleted: Vec<_> = known
+                .filter(|(_, namespace, name)| !listed.contains(&(namespace, name)))
+                .cloned()
+                .collect();
             for (scaler_kind, namespace, name) in deleted {
                 state.take_autoscaler(
-                    &Autoscaler { scaler_kind, namespace, name, view: None, generated: None },
+                    &Autoscaler {
+                        scaler_kind,
+                        namespace,
+                        name,
+                        view: None,
+                        generated: None,
+                    },
                     touched,
                 );
             }
@@ -183,11 +263,13 @@ impl Sink<Autoscaler> for AutoscalerSink {
     }
 
     fn apply(&mut self, object: Autoscaler) {
-        self.index.change(|state, touched| state.put_autoscaler(object, touched));
+        self.index
+            .change(|state, touched| state.put_autoscaler(object, touched));
     }
 
     fn delete(&mut self, object: Autoscaler) {
-        self.index.change(|state, touched| state.take_autoscaler(&object, touched));
+        self.index
+            .change(|state, touched| state.take_autoscaler(&object, touched));
     }
 }
 

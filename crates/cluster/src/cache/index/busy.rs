@@ -59,13 +59,25 @@ impl BusyIndex {
     fn put_pod(&mut self, rule_index: usize, pod: BusyPod, touched: &mut Affected) {
         self.take_pod(rule_index, &pod, touched);
         if let Some(controller) = &pod.controller {
-            let pods = self.pods_by_controller.entry(controller.uid.clone()).or_default();
+            let pods = self
+                .pods_by_controller
+                .entry(controller.uid.clone())
+                .or_default();
             pods.insert(PodKey::new(&pod.namespace, &pod.name));
         }
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
-        match self.pods.get_mut(&namespace).and_then(|pods| pods.get_mut(&name)) {
+        match self
+            .pods
+            .get_mut(&namespace)
+            .and_then(|pods| pods.get_mut(&name))
+        {
             Some(views) => drop(views.insert(rule_index, pod)),
-            None => drop(insert(&mut self.pods, &namespace, &name, BTreeMap::from([(rule_index, pod)]))),
+            None => drop(insert(
+                &mut self.pods,
+                &namespace,
+                &name,
+                BTreeMap::from([(rule_index, pod)]),
+            )),
         }
     }
 
@@ -76,12 +88,22 @@ impl BusyIndex {
     }
 
     fn forget_pod(&mut self, rule_index: usize, key: &PodKey) {
-        let Some(views) = self.pods.get_mut(&key.namespace).and_then(|pods| pods.get_mut(&key.name)) else { return };
+        let Some(views) = self
+            .pods
+            .get_mut(&key.namespace)
+            .and_then(|pods| pods.get_mut(&key.name))
+        else {
+            return;
+        };
         let old_controller = views.remove(&rule_index).and_then(|gone| gone.controller);
         // Several rules can select the pod, and each has its own watch. The pod stays indexed under its controller while
         // another rule's view of it still has that controller.
         let is_referenced = |uid: &str| {
-            views.values().any(|pod| pod.controller.as_ref().is_some_and(|controller| *controller.uid == *uid))
+            views.values().any(|pod| {
+                pod.controller
+                    .as_ref()
+                    .is_some_and(|controller| *controller.uid == *uid)
+            })
         };
         let unreferenced = old_controller.filter(|gone| !is_referenced(&gone.uid));
         if views.is_empty() {
@@ -96,15 +118,25 @@ impl BusyIndex {
     fn enqueue_pods_of_owner(&self, uid: &str, touched: &mut Affected) {
         let intermediates = self.owned.get(uid).into_iter().flatten();
         for uid in intermediates.map(|uid| &**uid).chain([uid]) {
-            touched.pods.extend(self.pods_by_controller.get(uid).into_iter().flatten().cloned());
+            touched.pods.extend(
+                self.pods_by_controller
+                    .get(uid)
+                    .into_iter()
+                    .flatten()
+                    .cloned(),
+            );
         }
     }
 
     /// Enqueues the governed pods that have a hold and for which `is_affected` is true, given their rule's index.
     fn enqueue_held(&self, is_affected: impl Fn(usize, &BusyPod) -> bool, touched: &mut Affected) {
-        let affected =
-            |key: &&PodKey| self.governed(&key.namespace, &key.name).is_some_and(|(rule, pod)| is_affected(rule, pod));
-        touched.pods.extend(self.holds_by_pod.keys().filter(affected).cloned());
+        let affected = |key: &&PodKey| {
+            self.governed(&key.namespace, &key.name)
+                .is_some_and(|(rule, pod)| is_affected(rule, pod))
+        };
+        touched
+            .pods
+            .extend(self.holds_by_pod.keys().filter(affected).cloned());
     }
 
     fn put_owner(&mut self, kind: &GroupKind, owner: Owner, touched: &mut Affected) {
@@ -115,17 +147,29 @@ impl BusyIndex {
         }
         self.take_owner(kind, &owner, touched);
         if let Some(controller) = &owner.controller {
-            self.owned.entry(controller.uid.clone()).or_default().insert(owner.uid.clone());
+            self.owned
+                .entry(controller.uid.clone())
+                .or_default()
+                .insert(owner.uid.clone());
         }
         self.enqueue_pods_of_owner(&owner.uid, touched);
         let (namespace, name) = (owner.namespace.clone(), owner.name.clone());
-        insert(self.owners.entry(kind.clone()).or_default(), &namespace, &name, owner);
+        insert(
+            self.owners.entry(kind.clone()).or_default(),
+            &namespace,
+            &name,
+            owner,
+        );
     }
 
     /// Removes the owner cached under this name, regardless of the deleted object's final state.
     fn take_owner(&mut self, kind: &GroupKind, owner: &Owner, touched: &mut Affected) {
-        let Some(owners) = self.owners.get_mut(kind) else { return };
-        let Some(removed) = remove(owners, &owner.namespace, &owner.name) else { return };
+        let Some(owners) = self.owners.get_mut(kind) else {
+            return;
+        };
+        let Some(removed) = remove(owners, &owner.namespace, &owner.name) else {
+            return;
+        };
         self.enqueue_pods_of_owner(&removed.uid, touched);
         if let Some(controller) = removed.controller {
             remove_from_set(&mut self.owned, &controller.uid, &removed.uid);
@@ -133,84 +177,142 @@ impl BusyIndex {
     }
 
     fn put_linked(&mut self, label: &str, pod: LinkedPod, touched: &mut Affected) {
-        if self.linked.get(label).and_then(|named| get(named, &pod.namespace, &pod.name)) == Some(&pod) {
+        if self
+            .linked
+            .get(label)
+            .and_then(|named| get(named, &pod.namespace, &pod.name))
+            == Some(&pod)
+        {
             return;
         }
         self.take_linked(label, &pod, touched);
         let target = PodKey::new(&pod.namespace, &pod.to);
-        self.linked_to.entry((label.into(), target.clone())).or_default().insert(pod.name.clone());
+        self.linked_to
+            .entry((label.into(), target.clone()))
+            .or_default()
+            .insert(pod.name.clone());
         touched.pods.push(target);
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
-        insert(self.linked.entry(label.into()).or_default(), &namespace, &name, pod);
+        insert(
+            self.linked.entry(label.into()).or_default(),
+            &namespace,
+            &name,
+            pod,
+        );
     }
 
     fn take_linked(&mut self, label: &str, pod: &LinkedPod, touched: &mut Affected) {
-        let Some(by_name) = self.linked.get_mut(label) else { return };
+        let Some(by_name) = self.linked.get_mut(label) else {
+            return;
+        };
         // The label may have changed, so use the cached value.
         if let Some(removed) = remove(by_name, &pod.namespace, &pod.name) {
             let target = PodKey::new(&removed.namespace, &removed.to);
-            remove_from_set(&mut self.linked_to, &(label.into(), target.clone()), &removed.name);
+            remove_from_set(
+                &mut self.linked_to,
+                &(label.into(), target.clone()),
+                &removed.name,
+            );
             touched.pods.push(target);
         }
     }
 
-    fn owner_of(&self, kind: &GroupKind, namespace: &str, controller: Option<&ControllerRef>) -> Option<&Owner> {
+    fn owner_of(
+        &self,
+        kind: &GroupKind,
+        namespace: &str,
+        controller: Option<&ControllerRef>,
+    ) -> Option<&Owner> {
         let controller = controller.filter(|controller| controller.kind == *kind)?;
         let owners = self.owners.get(kind)?;
         // A cluster-scoped object has no namespace.
-        let owner = get(owners, namespace, &controller.name).or_else(|| get(owners, "", &controller.name))?;
+        let owner = get(owners, namespace, &controller.name)
+            .or_else(|| get(owners, "", &controller.name))?;
         (owner.uid == controller.uid).then_some(owner)
     }
 
     fn lookup_owner<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> OwnerLookup<'a> {
-        let Some(owner_rule) = &rule.spec.owner else { return OwnerLookup::NotConfigured };
+        let Some(owner_rule) = &rule.spec.owner else {
+            return OwnerLookup::NotConfigured;
+        };
         let controller = match &owner_rule.through {
             None => pod.controller.as_ref(),
             Some(through) => self
                 .owner_of(through, &pod.namespace, pod.controller.as_ref())
                 .and_then(|through| through.controller.as_ref()),
         };
-        self.owner_of(&owner_rule.kind, &pod.namespace, controller).map_or(OwnerLookup::Missing, OwnerLookup::Owner)
+        self.owner_of(&owner_rule.kind, &pod.namespace, controller)
+            .map_or(OwnerLookup::Missing, OwnerLookup::Owner)
     }
 
     fn linked<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> Vec<&'a serde_json::Value> {
-        let Some(label) = rule.spec.linked_label.as_deref() else { return Vec::new() };
+        let Some(label) = rule.spec.linked_label.as_deref() else {
+            return Vec::new();
+        };
         let key = (label.into(), PodKey::new(&pod.namespace, &pod.name));
-        let Some(by_name) = self.linked.get(label) else { return Vec::new() };
+        let Some(by_name) = self.linked.get(label) else {
+            return Vec::new();
+        };
         let linked_names = self.linked_to.get(&key).into_iter().flatten();
         let pods = linked_names.filter_map(|name| get(by_name, &pod.namespace, name));
-        pods.filter(|linked| linked.applies_to(pod)).map(|linked| &linked.object).collect()
+        pods.filter(|linked| linked.applies_to(pod))
+            .map(|linked| &linked.object)
+            .collect()
     }
 
     /// Counts the other unfinished pods with the same controller. Returns 0 unless the rule can delete the owner,
     /// because with other rules thousands of pods can share an owner.
     fn siblings(&self, rule: &Rule, pod: &BusyPod) -> usize {
-        let Some(controller) = pod.controller.as_ref().filter(|_| rule.spec.on_idle == OnIdle::DeleteOwner) else {
+        let Some(controller) = pod
+            .controller
+            .as_ref()
+            .filter(|_| rule.spec.on_idle == OnIdle::DeleteOwner)
+        else {
             return 0;
         };
-        let keys = self.pods_by_controller.get(&controller.uid).into_iter().flatten();
-        let pods = keys.filter_map(|key| self.governed(&key.namespace, &key.name)).map(|(_, pod)| pod);
+        let keys = self
+            .pods_by_controller
+            .get(&controller.uid)
+            .into_iter()
+            .flatten();
+        let pods = keys
+            .filter_map(|key| self.governed(&key.namespace, &key.name))
+            .map(|(_, pod)| pod);
         let others = pods.filter(|other| other.uid != pod.uid && !other.is_finished());
         others
             .filter(|other| {
-                other.controller.as_ref().is_some_and(|other_controller| other_controller.uid == controller.uid)
+                other
+                    .controller
+                    .as_ref()
+                    .is_some_and(|other_controller| other_controller.uid == controller.uid)
             })
             .count()
     }
 
     pub(super) fn governed(&self, namespace: &str, name: &str) -> Option<(usize, &BusyPod)> {
-        get(&self.pods, namespace, name)?.first_key_value().map(|(rule, pod)| (*rule, pod))
+        get(&self.pods, namespace, name)?
+            .first_key_value()
+            .map(|(rule, pod)| (*rule, pod))
     }
 
     /// Returns the pods on a node that a rule selects. It visits all of them, so it must be called rarely.
     pub(super) fn selected_on(&self, node: &str) -> impl Iterator<Item = PodKey> {
-        let pods = self.pods.values().flat_map(HashMap::values).filter_map(|views| views.values().next());
-        pods.filter(move |pod| pod.node.as_deref() == Some(node)).map(|pod| PodKey::new(&pod.namespace, &pod.name))
+        let pods = self
+            .pods
+            .values()
+            .flat_map(HashMap::values)
+            .filter_map(|views| views.values().next());
+        pods.filter(move |pod| pod.node.as_deref() == Some(node))
+            .map(|pod| PodKey::new(&pod.namespace, &pod.name))
     }
 
     /// Returns the names of the pods in a namespace that a rule selects.
     pub(super) fn selected_in(&self, namespace: &str) -> impl Iterator<Item = &str> {
-        self.pods.get(namespace).into_iter().flatten().map(|(name, _)| &**name)
+        self.pods
+            .get(namespace)
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| &**name)
     }
 }
 
@@ -262,17 +364,39 @@ impl Index {
                 members: state.busy.members.for_pod(pod),
             };
             let node = state.drain_state(pod);
-            let tainted_by = pod.node.as_deref().and_then(|node| state.node_removals.get(node)?.tainted_by);
-            Some(GovernedPod { rule_index, rule, inputs, siblings: state.busy.siblings(rule, pod), node, tainted_by })
+            let tainted_by = pod
+                .node
+                .as_deref()
+                .and_then(|node| state.node_removals.get(node)?.tainted_by);
+            Some(GovernedPod {
+                rule_index,
+                rule,
+                inputs,
+                siblings: state.busy.siblings(rule, pod),
+                node,
+                tainted_by,
+            })
         });
         let names = state.busy.holds_by_pod.get(key).into_iter().flatten();
-        let holds = names.filter_map(|name| get(&state.holds, &key.namespace, name)).collect();
-        let active_uid = get(&state.pods, &key.namespace, &key.name).and_then(|pod| uid_if_active(pod));
-        query(BusyFacts { governed, active_uid, holds })
+        let holds = names
+            .filter_map(|name| get(&state.holds, &key.namespace, name))
+            .collect();
+        let active_uid =
+            get(&state.pods, &key.namespace, &key.name).and_then(|pod| uid_if_active(pod));
+        query(BusyFacts {
+            governed,
+            active_uid,
+            holds,
+        })
     }
 
     /// Calls `query` with the cached owner of a pod that is being created.
-    pub fn owner_of_new_pod<R>(&self, rule: &Rule, pod: &BusyPod, query: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
+    pub fn owner_of_new_pod<R>(
+        &self,
+        rule: &Rule,
+        pod: &BusyPod,
+        query: impl FnOnce(OwnerLookup<'_>) -> R,
+    ) -> R {
         query(self.state.read().busy.lookup_owner(rule, pod))
     }
 
@@ -295,22 +419,43 @@ impl Index {
     }
 
     /// Returns the pods that are busy or starting, and all pods of the rules for which `is_known` returns false.
-    pub fn busy_or_starting_pods(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
+    pub fn busy_or_starting_pods(
+        &self,
+        is_known: impl Fn(usize) -> bool,
+        now: Timestamp,
+    ) -> Vec<(String, String)> {
         use belay_decide::busy::State::{Busy, Starting};
-        let may_be_busy = |GovernedPod { rule_index, rule, inputs, .. }: GovernedPod<'_>| {
+        let may_be_busy = |GovernedPod {
+                               rule_index,
+                               rule,
+                               inputs,
+                               ..
+                           }: GovernedPod<'_>| {
             !is_known(rule_index)
-                || matches!(belay_decide::busy::evaluate_state(rule, &inputs, now).state, Busy | Starting)
+                || matches!(
+                    belay_decide::busy::evaluate_state(rule, &inputs, now).state,
+                    Busy | Starting
+                )
         };
-        let keys =
-            self.busy_pods().into_iter().filter(|key| self.busy(key, |facts| facts.governed.is_some_and(may_be_busy)));
-        keys.map(|key| (key.namespace.into(), key.name.into())).collect()
+        let keys = self
+            .busy_pods()
+            .into_iter()
+            .filter(|key| self.busy(key, |facts| facts.governed.is_some_and(may_be_busy)));
+        keys.map(|key| (key.namespace.into(), key.name.into()))
+            .collect()
     }
 
     fn busy_pods(&self) -> BTreeSet<PodKey> {
         let state = self.state.read();
-        let governed =
-            state.busy.pods.iter().flat_map(|(namespace, pods)| pods.keys().map(|name| PodKey::new(namespace, name)));
-        governed.chain(state.busy.holds_by_pod.keys().cloned()).chain(state.busy.with_hints.iter().cloned()).collect()
+        let governed = state
+            .busy
+            .pods
+            .iter()
+            .flat_map(|(namespace, pods)| pods.keys().map(|name| PodKey::new(namespace, name)));
+        governed
+            .chain(state.busy.holds_by_pod.keys().cloned())
+            .chain(state.busy.with_hints.iter().cloned())
+            .collect()
     }
 }
 
@@ -320,9 +465,16 @@ pub(super) fn uid_if_active(pod: &PodView) -> Option<&str> {
 }
 
 /// Finds the pod's hold with this reason.
-pub fn find_hold<'a>(holds: &[&'a HoldView], reason: HoldReason, pod: &BusyPod) -> Option<&'a HoldView> {
+pub fn find_hold<'a>(
+    holds: &[&'a HoldView],
+    reason: HoldReason,
+    pod: &BusyPod,
+) -> Option<&'a HoldView> {
     let name = hold_name(reason, &pod.name, &pod.uid);
-    holds.iter().copied().find(|hold| hold.name == name && hold.is_for(reason, &pod.uid))
+    holds
+        .iter()
+        .copied()
+        .find(|hold| hold.name == name && hold.is_for(reason, &pod.uid))
 }
 
 impl State {

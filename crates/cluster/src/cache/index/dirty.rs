@@ -20,7 +20,10 @@ pub struct WorkloadKey {
 
 impl WorkloadKey {
     pub fn for_workload(workload: &DeploymentView) -> Self {
-        Self::new(&workload.namespace, &workload.kind.qualified(&workload.name))
+        Self::new(
+            &workload.namespace,
+            &workload.kind.qualified(&workload.name),
+        )
     }
 
     /// Returns the key of the controller's own Deployment, which has the same name as its Lease.
@@ -35,7 +38,10 @@ impl WorkloadKey {
 
     /// Creates a key from a qualified name. For a Deployment, that is its plain name.
     pub fn new(namespace: &str, name: &str) -> Self {
-        Self { namespace: namespace.into(), name: name.into() }
+        Self {
+            namespace: namespace.into(),
+            name: name.into(),
+        }
     }
 }
 
@@ -54,7 +60,10 @@ pub struct PodKey {
 
 impl PodKey {
     pub fn new(namespace: &str, name: &str) -> Self {
-        Self { namespace: namespace.into(), name: name.into() }
+        Self {
+            namespace: namespace.into(),
+            name: name.into(),
+        }
     }
 }
 

@@ -26,7 +26,10 @@ pub(super) struct Requests {
 impl Requests {
     /// Returns the pods that have an Eviction, or a hold that an Eviction triggered.
     pub(super) fn pods(&self) -> impl Iterator<Item = PodKey> + use<'_> {
-        self.evictions_by_pod.keys().chain(self.holds_by_pod.keys()).cloned()
+        self.evictions_by_pod
+            .keys()
+            .chain(self.holds_by_pod.keys())
+            .cloned()
     }
 
     pub(super) fn clear_holds(&mut self) {
@@ -36,7 +39,10 @@ impl Requests {
     pub(super) fn put_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
         if hold.spec.trigger == HoldTrigger::EvictionRequest {
-            self.holds_by_pod.entry(victim.clone()).or_default().insert(hold.name.as_str().into());
+            self.holds_by_pod
+                .entry(victim.clone())
+                .or_default()
+                .insert(hold.name.as_str().into());
         }
         self.enqueue(victim, touched);
     }
@@ -55,9 +61,15 @@ impl Requests {
 
     fn forget_eviction(&mut self, eviction: &EvictionView, touched: &mut Affected) {
         let object = &eviction.object;
-        let Some(removed) = remove(&mut self.evictions, &object.namespace, &object.name) else { return };
+        let Some(removed) = remove(&mut self.evictions, &object.namespace, &object.name) else {
+            return;
+        };
         let pod = pod_of(&removed);
-        remove_from_set(&mut self.evictions_by_pod, &pod, removed.object.name.as_str());
+        remove_from_set(
+            &mut self.evictions_by_pod,
+            &pod,
+            removed.object.name.as_str(),
+        );
         touched.requests.push(pod);
     }
 }
@@ -80,8 +92,18 @@ impl Indexed for EvictionView {
         }
         let (pod, object) = (pod_of(&self), self.object.clone());
         touched.requests.push(pod.clone());
-        state.requests.evictions_by_pod.entry(pod).or_default().insert(object.name.as_str().into());
-        insert(&mut state.requests.evictions, &object.namespace, &object.name, self);
+        state
+            .requests
+            .evictions_by_pod
+            .entry(pod)
+            .or_default()
+            .insert(object.name.as_str().into());
+        insert(
+            &mut state.requests.evictions,
+            &object.namespace,
+            &object.name,
+            self,
+        );
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
@@ -109,20 +131,29 @@ impl Index {
         let state = self.state.read();
         let requests = &state.requests;
         let names = requests.evictions_by_pod.get(key).into_iter().flatten();
-        let evictions: Vec<_> = names.filter_map(|name| get(&requests.evictions, &key.namespace, name)).collect();
-        let handover_holds = evictions
-            .iter()
-            .map(|eviction| hold_name(HoldReason::Handover, &key.name, &eviction.pod_uid).into_boxed_str());
+        let evictions: Vec<_> = names
+            .filter_map(|name| get(&requests.evictions, &key.namespace, name))
+            .collect();
+        let handover_holds = evictions.iter().map(|eviction| {
+            hold_name(HoldReason::Handover, &key.name, &eviction.pod_uid).into_boxed_str()
+        });
         let other_holds = [&requests.holds_by_pod, &state.busy.holds_by_pod]
             .into_iter()
             .filter_map(|by_pod| by_pod.get(key))
             .flatten();
         let names: BTreeSet<Box<str>> = handover_holds.chain(other_holds.cloned()).collect();
-        let holds = names.iter().filter_map(|name| get(&state.holds, &key.namespace, name)).collect();
+        let holds = names
+            .iter()
+            .filter_map(|name| get(&state.holds, &key.namespace, name))
+            .collect();
         let pod = get(&state.pods, &key.namespace, &key.name);
         let deployment = pod.and_then(|pod| state.deployment_of(pod));
         let workload = deployment.map(|deployment| state.workload(deployment));
-        query(&PodEvictions { evictions, holds, workload: workload.as_ref() })
+        query(&PodEvictions {
+            evictions,
+            holds,
+            workload: workload.as_ref(),
+        })
     }
 
     /// Enqueues every pod that has an Eviction, or a hold that an Eviction triggered.
@@ -140,7 +171,11 @@ impl Requests {
     /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
         // Exhaustive destructuring, so that a new field cannot be missed.
-        let Self { evictions, evictions_by_pod, holds_by_pod } = self;
+        let Self {
+            evictions,
+            evictions_by_pod,
+            holds_by_pod,
+        } = self;
         evictions.is_empty() && evictions_by_pod.is_empty() && holds_by_pod.is_empty()
     }
 }

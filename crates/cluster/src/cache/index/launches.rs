@@ -16,7 +16,11 @@ pub(super) type Launches = HashMap<Box<str>, Range<Timestamp>>;
 impl Index {
     /// Returns whether Karpenter is launching a node that can be for a pod, or has just initialized one.
     pub fn is_node_launching(&self, needed_since: Timestamp, now: Timestamp) -> bool {
-        self.state.read().launches.values().any(|launch| is_launch_for(launch, needed_since, now))
+        self.state
+            .read()
+            .launches
+            .values()
+            .any(|launch| is_launch_for(launch, needed_since, now))
     }
 }
 
@@ -26,7 +30,10 @@ pub struct NodeClaimSink(pub Index);
 
 impl NodeClaimSink {
     fn terminations(&self) -> TerminationSink {
-        TerminationSink { index: self.0.clone(), source: TerminationSource::NodeClaim }
+        TerminationSink {
+            index: self.0.clone(),
+            source: TerminationSource::NodeClaim,
+        }
     }
 
     fn set_launch(&self, name: Box<str>, launch: Option<Range<Timestamp>>) {
@@ -39,9 +46,13 @@ impl NodeClaimSink {
 
 impl Sink<NodeClaim> for NodeClaimSink {
     fn replace(&mut self, claims: Vec<NodeClaim>) {
-        let launches = claims.iter().filter_map(|claim| Some((claim.name.clone(), claim.launch.clone()?))).collect();
+        let launches = claims
+            .iter()
+            .filter_map(|claim| Some((claim.name.clone(), claim.launch.clone()?)))
+            .collect();
         self.0.change(|state, _| state.launches = launches);
-        self.terminations().replace(claims.into_iter().map(|claim| claim.termination).collect());
+        self.terminations()
+            .replace(claims.into_iter().map(|claim| claim.termination).collect());
     }
 
     fn apply(&mut self, claim: NodeClaim) {

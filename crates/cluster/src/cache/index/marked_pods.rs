@@ -15,7 +15,9 @@ impl State {
     pub(super) fn set_marked(&mut self, pod: &PodKey, is_marked: bool, touched: &mut Affected) {
         if is_marked {
             self.marked_pods.insert(pod.clone());
-            touched.workloads.push(WorkloadKey::for_stray_pods(&pod.namespace));
+            touched
+                .workloads
+                .push(WorkloadKey::for_stray_pods(&pod.namespace));
         } else {
             self.marked_pods.remove(pod);
         }
@@ -23,14 +25,25 @@ impl State {
 
     /// Enqueues the check that every marked pod has a hold.
     pub(super) fn enqueue_marked_pods(&self, touched: &mut Affected) {
-        touched.workloads.extend(self.marked_pods.iter().map(|pod| WorkloadKey::for_stray_pods(&pod.namespace)));
+        touched.workloads.extend(
+            self.marked_pods
+                .iter()
+                .map(|pod| WorkloadKey::for_stray_pods(&pod.namespace)),
+        );
     }
 
     fn marked_pods(&self) -> impl Iterator<Item = (&PodView, Option<&HoldView>)> {
-        self.marked_pods.iter().filter_map(|key| get(&self.pods, &key.namespace, &key.name)).map(|pod| {
-            let hold = get(&self.holds, &pod.namespace, &hold_name(HoldReason::Handover, &pod.name, &pod.uid));
-            (&**pod, hold.filter(|hold| hold.spec.victim_uid == *pod.uid))
-        })
+        self.marked_pods
+            .iter()
+            .filter_map(|key| get(&self.pods, &key.namespace, &key.name))
+            .map(|pod| {
+                let hold = get(
+                    &self.holds,
+                    &pod.namespace,
+                    &hold_name(HoldReason::Handover, &pod.name, &pod.uid),
+                );
+                (&**pod, hold.filter(|hold| hold.spec.victim_uid == *pod.uid))
+            })
     }
 }
 
@@ -39,13 +52,20 @@ impl Index {
     pub fn stray_pods(&self, namespace: &str) -> Vec<ObjectRef> {
         let state = self.state.read();
         let strays = state.marked_pods().filter(|(pod, hold)| {
-            *pod.namespace == *namespace && !pod.terminating && hold.is_none() && !marks::is_drained(pod)
+            *pod.namespace == *namespace
+                && !pod.terminating
+                && hold.is_none()
+                && !marks::is_drained(pod)
         });
         strays.map(|(pod, _)| pod.object()).collect()
     }
 
     /// Counts the detached pods that should have been evicted or returned by now.
     pub fn overdue_detached_pods(&self, now: Timestamp) -> usize {
-        self.state.read().marked_pods().filter(|(pod, hold)| marks::is_overdue(pod, *hold, now)).count()
+        self.state
+            .read()
+            .marked_pods()
+            .filter(|(pod, hold)| marks::is_overdue(pod, *hold, now))
+            .count()
     }
 }

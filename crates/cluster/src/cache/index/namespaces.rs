@@ -15,7 +15,9 @@ pub struct IgnoredNamespace(pub Box<str>);
 
 /// Returns whether these namespace labels include the ignore label.
 pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
-    IGNORE_SELECTOR.split_once('=').is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
+    IGNORE_SELECTOR
+        .split_once('=')
+        .is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
 }
 
 impl Index {
@@ -29,7 +31,12 @@ fn enqueue(state: &State, namespace: &str, touched: &mut Affected) {
     touched.policies.push(namespace.into());
     touched.all_with_holds(state, Some(namespace));
     state.enqueue_on_leaving_nodes(touched);
-    touched.pods.extend(state.busy.selected_in(namespace).map(|name| PodKey::new(namespace, name)));
+    touched.pods.extend(
+        state
+            .busy
+            .selected_in(namespace)
+            .map(|name| PodKey::new(namespace, name)),
+    );
 }
 
 impl Indexed for IgnoredNamespace {

@@ -49,7 +49,10 @@ impl State {
             }
         }
         if let Some(node) = to {
-            self.ordered_pods.entry(Arc::clone(node)).or_default().push(key.map(Arc::clone));
+            self.ordered_pods
+                .entry(Arc::clone(node))
+                .or_default()
+                .push(key.map(Arc::clone));
         }
         for node in from.into_iter().chain(to) {
             self.update_removal(node, touched);
@@ -58,7 +61,8 @@ impl State {
 
     pub(super) fn ordered_pods_on(&self, node: &str) -> impl Iterator<Item = &PodView> {
         let keys = self.ordered_pods.get(node).into_iter().flatten();
-        keys.filter_map(|[namespace, name]| get(&self.pods, namespace, name)).map(|pod| &**pod)
+        keys.filter_map(|[namespace, name]| get(&self.pods, namespace, name))
+            .map(|pod| &**pod)
     }
 
     /// Returns whether the pod's workload shows that the pod is never held as a pinned pod.
@@ -68,7 +72,9 @@ impl State {
                 is_opted_out(deployment.handover.as_deref())
                     || !deployment.template.is_pinned_to_node && deployment.claims.is_empty()
             }
-            None => self.stateful_set_of(pod).is_some_and(|set| set.is_opted_out),
+            None => self
+                .stateful_set_of(pod)
+                .is_some_and(|set| set.is_opted_out),
         }
     }
 }
@@ -78,9 +84,15 @@ impl Index {
     pub fn possibly_pinned_pod(&self, namespace: &str, name: &str) -> Option<LeavingPod> {
         let state = self.state.read();
         let pod = get(&state.pods, namespace, name)?;
-        let removal = state.node_removals.get(pod.node.as_deref()?).filter(|removal| !removal.soft);
+        let removal = state
+            .node_removals
+            .get(pod.node.as_deref()?)
+            .filter(|removal| !removal.soft);
         let is_exempt = state.ignored_namespaces.contains(namespace) || state.is_exempt(pod);
-        (!is_exempt).then(|| LeavingPod { pod: (**pod).clone(), removal: removal.cloned() })
+        (!is_exempt).then(|| LeavingPod {
+            pod: (**pod).clone(),
+            removal: removal.cloned(),
+        })
     }
 
     /// Returns the pods on a node that have had a hold or are terminating. Returns none unless Belay held a pod there
@@ -88,21 +100,37 @@ impl Index {
     pub fn leaving_pods_on(&self, node: &str, now: Timestamp) -> Vec<Awaited> {
         let state = self.state.read();
         let holds = state.holds.values().flat_map(HashMap::values);
-        let holds =
-            holds.filter(|hold| hold.spec.victim_node == node && hold.status.outcome != Some(Outcome::Abandoned));
-        let drained_since = state.node_removals.get(node).map_or(now, |removal| removal.since).as_second();
-        let holds = holds.filter(|hold| hold.status.completed_at.is_none_or(|at| at.as_second() >= drained_since));
+        let holds = holds.filter(|hold| {
+            hold.spec.victim_node == node && hold.status.outcome != Some(Outcome::Abandoned)
+        });
+        let drained_since = state
+            .node_removals
+            .get(node)
+            .map_or(now, |removal| removal.since)
+            .as_second();
+        let holds = holds.filter(|hold| {
+            hold.status
+                .completed_at
+                .is_none_or(|at| at.as_second() >= drained_since)
+        });
         let mut limit = Timestamp::MIN;
-        let mut pods: Vec<&PodView> = state.ordered_pods_on(node).filter(|pod| pod.terminating).collect();
+        let mut pods: Vec<&PodView> = state
+            .ordered_pods_on(node)
+            .filter(|pod| pod.terminating)
+            .collect();
         for hold in holds {
             let pod = get(&state.pods, &hold.namespace, &hold.spec.victim_name)
                 .filter(|pod| *pod.uid == hold.spec.victim_uid);
-            limit = limit.max(pod.map_or(hold.spec.deadline, |pod| pod.shutdown.end_after(hold.spec.deadline)));
+            limit = limit.max(pod.map_or(hold.spec.deadline, |pod| {
+                pod.shutdown.end_after(hold.spec.deadline)
+            }));
             pods.extend(pod.map(|pod| &**pod));
         }
         pods.sort_by_key(|pod| &pod.uid);
         pods.dedup_by_key(|pod| &pod.uid);
-        pods.into_iter().filter_map(|pod| Awaited::leaving(pod, limit, now)).collect()
+        pods.into_iter()
+            .filter_map(|pod| Awaited::leaving(pod, limit, now))
+            .collect()
     }
 
     /// Returns the pods on a node that a policy protects or a busy rule selects.
@@ -113,9 +141,20 @@ impl Index {
             let key = state.deployment_names.get(state.set_owner.get(set)?)?;
             state.protection(get(&state.deployments, &key.namespace, &key.name)?, default)?;
             let pods = state.pods.get(&*key.namespace)?;
-            Some(state.pods_by_set.get(set)?.iter().filter_map(|name| pods.get(name)))
+            Some(
+                state
+                    .pods_by_set
+                    .get(set)?
+                    .iter()
+                    .filter_map(|name| pods.get(name)),
+            )
         });
-        let on_node = of_protected_sets.flatten().filter(|pod| pod.node.as_deref() == Some(node));
-        on_node.map(|pod| PodKey::new(&pod.namespace, &pod.name)).chain(state.busy.selected_on(node)).collect()
+        let on_node = of_protected_sets
+            .flatten()
+            .filter(|pod| pod.node.as_deref() == Some(node));
+        on_node
+            .map(|pod| PodKey::new(&pod.namespace, &pod.name))
+            .chain(state.busy.selected_on(node))
+            .collect()
     }
 }

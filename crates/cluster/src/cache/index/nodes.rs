@@ -44,14 +44,20 @@ fn is_unavailable(node: &NodeView) -> bool {
 
 impl Nodes {
     pub(super) fn is_unreachable(&self, name: &str) -> bool {
-        self.signalled.get(name).is_some_and(|node| node.unreachable)
+        self.signalled
+            .get(name)
+            .is_some_and(|node| node.unreachable)
     }
 
     /// Returns a node's drain state, regardless of its deadline.
     pub(super) fn drain_state(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.signalled.get(name)) {
-            Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
-            Some(node) if evaluate_signals(node, &self.signals).is_some_and(|removal| !removal.soft) => {
+            Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => {
+                NodeDrain::Removing
+            }
+            Some(node)
+                if evaluate_signals(node, &self.signals).is_some_and(|removal| !removal.soft) =>
+            {
                 NodeDrain::Cordoned
             }
             _ if self.is_listed => NodeDrain::None,
@@ -69,8 +75,16 @@ impl State {
     /// Returns the drain state of a busy pod's node.
     pub(super) fn drain_state(&self, pod: &BusyPod) -> NodeDrain {
         let node = pod.node.as_deref();
-        let group = || get(&self.pods, &pod.namespace, &pod.name).map(|pod| pod.shutdown.group).unwrap_or_default();
-        match node.and_then(|node| self.node_removals.get(node)?.until_for(pod.grace_period_seconds, group())) {
+        let group = || {
+            get(&self.pods, &pod.namespace, &pod.name)
+                .map(|pod| pod.shutdown.group)
+                .unwrap_or_default()
+        };
+        match node.and_then(|node| {
+            self.node_removals
+                .get(node)?
+                .until_for(pod.grace_period_seconds, group())
+        }) {
             Some(deadline) => NodeDrain::Terminating { deadline },
             None => self.nodes.drain_state(node),
         }
@@ -79,15 +93,25 @@ impl State {
     /// Indexes the pod by its node and by its ReplicaSet.
     pub(super) fn add_pod_to_node(&mut self, set: &Arc<str>, pod: &PodView) {
         if let Some(node) = &pod.node {
-            self.sets_by_node.entry(Arc::clone(node)).or_default().push(Arc::clone(set));
+            self.sets_by_node
+                .entry(Arc::clone(node))
+                .or_default()
+                .push(Arc::clone(set));
         }
-        self.pods_by_set.entry(Arc::clone(set)).or_default().insert(Arc::clone(&pod.name));
+        self.pods_by_set
+            .entry(Arc::clone(set))
+            .or_default()
+            .insert(Arc::clone(&pod.name));
     }
 
     /// Removes a deleted pod, or the previous version of a changed pod, from the node index.
     pub(super) fn remove_pod_from_node(&mut self, pod: &PodView) {
-        let (Some(node), Some(set)) = (&pod.node, &pod.replica_set) else { return };
-        let Some(sets) = self.sets_by_node.get_mut(node) else { return };
+        let (Some(node), Some(set)) = (&pod.node, &pod.replica_set) else {
+            return;
+        };
+        let Some(sets) = self.sets_by_node.get_mut(node) else {
+            return;
+        };
         if let Some(index) = sets.iter().position(|uid| **uid == **set) {
             sets.swap_remove(index);
         }
@@ -97,14 +121,23 @@ impl State {
     }
 
     /// Returns the removal state of each of these pods' nodes that is being removed or may be removed soon.
-    pub(super) fn node_removals<'a>(&'a self, pods: &[&'a PodView]) -> BTreeMap<&'a str, &'a NodeRemoval> {
+    pub(super) fn node_removals<'a>(
+        &'a self,
+        pods: &[&'a PodView],
+    ) -> BTreeMap<&'a str, &'a NodeRemoval> {
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
-        nodes.filter_map(|node| Some((node, self.node_removals.get(node)?))).collect()
+        nodes
+            .filter_map(|node| Some((node, self.node_removals.get(node)?)))
+            .collect()
     }
 
     /// Returns the sorted names of the nodes that are being removed.
     pub(super) fn nodes_being_removed(&self) -> BTreeSet<&str> {
-        self.node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(name, _)| &**name).collect()
+        self.node_removals
+            .iter()
+            .filter(|(_, removal)| !removal.soft)
+            .map(|(name, _)| &**name)
+            .collect()
     }
 
     /// Enqueues every workload that has a pod on a node that is being removed or may be removed soon.
@@ -129,7 +162,11 @@ impl State {
     }
 
     fn evaluate_signals(&mut self, node: &str, observed_at: Timestamp, touched: &mut Affected) {
-        let evaluated = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
+        let evaluated = self
+            .nodes
+            .signalled
+            .get(node)
+            .and_then(|view| evaluate_signals(view, &self.nodes.signals));
         let before = self.node_removals.get(node);
         let after = evaluated.map(|signal| {
             NodeRemoval::observe(before, signal, observed_at)
@@ -139,7 +176,8 @@ impl State {
         if before == after.as_ref() {
             return;
         }
-        let is_being_removed = |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
+        let is_being_removed =
+            |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
         if is_being_removed(before) != is_being_removed(after.as_ref()) {
             // This can affect any handover, because a replacement pod does not count if its node is being removed.
             touched.all_with_holds(self, None);
@@ -160,9 +198,19 @@ impl Index {
     /// Returns the nodes that are cordoned or not Ready, and those that kube-scheduler may not have used since they were.
     pub fn unavailable_nodes(&self, now: Timestamp) -> BTreeSet<Arc<str>> {
         let nodes = &self.state.read().nodes;
-        let returned = nodes.returned.iter().filter(|(_, at)| now.duration_since(**at) < BINDING_TIME);
-        let unavailable = nodes.signalled.values().filter(|node| is_unavailable(node)).map(|node| &node.name);
-        unavailable.chain(returned.map(|(name, _)| name)).cloned().collect()
+        let returned = nodes
+            .returned
+            .iter()
+            .filter(|(_, at)| now.duration_since(**at) < BINDING_TIME);
+        let unavailable = nodes
+            .signalled
+            .values()
+            .filter(|node| is_unavailable(node))
+            .map(|node| &node.name);
+        unavailable
+            .chain(returned.map(|(name, _)| name))
+            .cloned()
+            .collect()
     }
 
     /// Sets the node removal signals that apply in addition to the built-in ones, and re-evaluates the cached nodes.
@@ -190,11 +238,16 @@ impl Indexed for ObservedNode {
         let Self { view, at } = self;
         let name = view.name.clone();
         if state.nodes.signalled.get(&name).is_some_and(is_unavailable) && !is_unavailable(&view) {
-            state.nodes.returned.retain(|_, earlier| at.duration_since(*earlier) < BINDING_TIME);
+            state
+                .nodes
+                .returned
+                .retain(|_, earlier| at.duration_since(*earlier) < BINDING_TIME);
             state.nodes.returned.insert(name.clone(), at);
         }
-        let has_signal =
-            view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
+        let has_signal = view.unschedulable
+            || view.unreachable
+            || !view.taints.is_empty()
+            || !view.conditions.is_empty();
         if has_signal {
             state.nodes.signalled.insert(name.clone(), view);
         } else {
@@ -217,7 +270,13 @@ impl Indexed for ObservedNode {
         Self::known(state, touched);
         state.nodes.is_listed = true;
         let names: HashSet<_> = listed.iter().map(|node| node.view.name.clone()).collect();
-        let deleted: Vec<_> = state.nodes.signalled.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        let deleted: Vec<_> = state
+            .nodes
+            .signalled
+            .keys()
+            .filter(|name| !names.contains(*name))
+            .cloned()
+            .collect();
         for name in deleted {
             state.nodes.signalled.remove(&name);
             state.node_removals.remove(&name);

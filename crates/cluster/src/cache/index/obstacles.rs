@@ -25,7 +25,10 @@ impl State {
 
     /// Returns a pod's StatefulSet if it has the handover annotation. The pod's name is `<set>-<ordinal>`.
     pub(super) fn stateful_set_of(&self, pod: &PodView) -> Option<&StatefulSet> {
-        let (set, _) = pod.name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
+        let (set, _) = pod
+            .name
+            .rsplit_once('-')
+            .filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
         get(&self.stateful_sets, &pod.namespace, set)
     }
 }
@@ -36,14 +39,23 @@ impl Index {
         let state = self.state.read();
         let deployments = state.deployments.get(namespace).into_iter().flatten();
         let deployment_errors = deployments.filter_map(|(_, deployment)| {
-            policy::annotation_error(deployment).map(|error| (Reference::workload(deployment), error))
+            policy::annotation_error(deployment)
+                .map(|error| (Reference::workload(deployment), error))
         });
-        let stateful_set_errors = state.stateful_sets.get(namespace).into_iter().flatten().filter_map(|(name, set)| {
-            Some((
-                Reference { kind: "StatefulSet", ..Reference::deployment(name, &set.object.uid) },
-                set.annotation_error.clone()?,
-            ))
-        });
+        let stateful_set_errors = state
+            .stateful_sets
+            .get(namespace)
+            .into_iter()
+            .flatten()
+            .filter_map(|(name, set)| {
+                Some((
+                    Reference {
+                        kind: "StatefulSet",
+                        ..Reference::deployment(name, &set.object.uid)
+                    },
+                    set.annotation_error.clone()?,
+                ))
+            });
         deployment_errors.chain(stateful_set_errors).collect()
     }
 }
@@ -68,7 +80,9 @@ impl Indexed for Claim {
     }
 
     fn known(state: &State, touched: &mut Affected) {
-        touched.policies.extend(state.exclusive_claims.keys().cloned());
+        touched
+            .policies
+            .extend(state.exclusive_claims.keys().cloned());
         touched.all_with_holds(state, None);
     }
 }
@@ -82,13 +96,21 @@ impl Indexed for StatefulSet {
         if self.annotation_error.is_none() && !self.is_opted_out {
             return self.take(state, touched);
         }
-        let ObjectRef { namespace, name, .. } = self.object.clone();
+        let ObjectRef {
+            namespace, name, ..
+        } = self.object.clone();
         insert(&mut state.stateful_sets, &namespace, &name, self);
         touched.policies.push(namespace.into());
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
-        if remove(&mut state.stateful_sets, &self.object.namespace, &self.object.name).is_some() {
+        if remove(
+            &mut state.stateful_sets,
+            &self.object.namespace,
+            &self.object.name,
+        )
+        .is_some()
+        {
             touched.policies.push(self.object.namespace.into());
         }
     }

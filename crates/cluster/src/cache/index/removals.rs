@@ -18,7 +18,10 @@ impl State {
             return None;
         }
         let before = get(&self.pods, &pod.namespace, &pod.name)?;
-        (before.uid == pod.uid && before.is_active() && before.ready_since.is_some() && !before.shutdown.is_evicted)
+        (before.uid == pod.uid
+            && before.is_active()
+            && before.ready_since.is_some()
+            && !before.shutdown.is_evicted)
             .then(|| Removal {
                 pod: (**before).clone(),
                 at: Clock::wall(),
@@ -28,24 +31,47 @@ impl State {
     }
 
     fn is_node_drained(&self, pod: &PodView) -> bool {
-        pod.node.as_ref().and_then(|node| self.node_removals.get(node)).is_some_and(|removal| !removal.soft)
+        pod.node
+            .as_ref()
+            .and_then(|node| self.node_removals.get(node))
+            .is_some_and(|removal| !removal.soft)
     }
 }
 
 impl Index {
     /// Checks whether a removed pod left without its handover.
-    pub fn check_removal(&self, removal: &Removal, default: &DefaultPolicy, rules: &Rules, now: Timestamp) -> Verdict {
+    pub fn check_removal(
+        &self,
+        removal: &Removal,
+        default: &DefaultPolicy,
+        rules: &Rules,
+        now: Timestamp,
+    ) -> Verdict {
         let (state, pod) = (self.state.read(), &removal.pod);
         // The watch of nodes can have been behind the watch of pods.
-        let removal =
-            Removal { is_node_drained: removal.is_node_drained || state.is_node_drained(pod), ..removal.clone() };
+        let removal = Removal {
+            is_node_drained: removal.is_node_drained || state.is_node_drained(pod),
+            ..removal.clone()
+        };
         let deployment = state.deployment_of(pod);
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
-        let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
-        let (workload, protection, hold) = (workload.as_ref(), protection.as_ref(), state.handover_hold(pod));
+        let workload = deployment
+            .filter(|_| protection.is_some())
+            .map(|deployment| state.workload(deployment));
+        let (workload, protection, hold) = (
+            workload.as_ref(),
+            protection.as_ref(),
+            state.handover_hold(pod),
+        );
         unprotected::check(
             &removal,
-            &Facts { synced: true, workload, protection, hold, ..Facts::default() },
+            &Facts {
+                synced: true,
+                workload,
+                protection,
+                hold,
+                ..Facts::default()
+            },
             rules,
             now,
         )

@@ -62,13 +62,15 @@ impl Affected {
     }
 
     fn deployment_uid(&mut self, state: &State, uid: &str) {
-        self.workloads.extend(state.deployment_names.get(uid).cloned());
+        self.workloads
+            .extend(state.deployment_names.get(uid).cloned());
     }
 
     /// Adds the workloads with a handover in progress. Only those depend directly on nodes and policies.
     pub(super) fn all_with_holds(&mut self, state: &State, namespace: Option<&str>) {
-        let in_handover =
-            state.workloads_in_handover().filter(|key| namespace.is_none_or(|namespace| &*key.namespace == namespace));
+        let in_handover = state
+            .workloads_in_handover()
+            .filter(|key| namespace.is_none_or(|namespace| &*key.namespace == namespace));
         self.workloads.extend(in_handover.cloned());
     }
 }
@@ -131,7 +133,9 @@ impl Indexed for PodView {
         state.set_marked(&key, self.hold_mark.is_some(), touched);
         state.track_stranded(&key, &self, false);
         touched.removals.extend(state.removal(&self));
-        if get(&state.pods, &self.namespace, &self.name).and_then(|pod| uid_if_active(pod)) != uid_if_active(&self) {
+        if get(&state.pods, &self.namespace, &self.name).and_then(|pod| uid_if_active(pod))
+            != uid_if_active(&self)
+        {
             state.enqueue_if_held(&key, touched);
         }
         if let Some(set) = &self.replica_set {
@@ -140,12 +144,24 @@ impl Indexed for PodView {
         }
         let (namespace, name) = (Arc::clone(&self.namespace), Arc::clone(&self.name));
         let node = ordering_node(&self).cloned();
-        let before = state.pods.entry(Arc::clone(&namespace)).or_default().insert(Arc::clone(&name), Box::new(self));
-        state.move_ordered_pod([&namespace, &name], before.as_deref().and_then(ordering_node), node.as_ref(), touched);
+        let before = state
+            .pods
+            .entry(Arc::clone(&namespace))
+            .or_default()
+            .insert(Arc::clone(&name), Box::new(self));
+        state.move_ordered_pod(
+            [&namespace, &name],
+            before.as_deref().and_then(ordering_node),
+            node.as_ref(),
+            touched,
+        );
         // A pod can be relabeled out of its ReplicaSet, or recreated with the same name.
         if let Some(before) = before {
-            let current_set =
-                state.pods.get(&namespace).and_then(|pods| pods.get(&name)).and_then(|pod| pod.replica_set.clone());
+            let current_set = state
+                .pods
+                .get(&namespace)
+                .and_then(|pods| pods.get(&name))
+                .and_then(|pod| pod.replica_set.clone());
             state.remove_pod_from_node(&before);
             if before.replica_set != current_set {
                 unlink_pod_from_set(state, &before, touched);
@@ -160,14 +176,26 @@ impl Indexed for PodView {
     /// Applies the list in batches, so that no admission request waits for 100,000 pods to be stored.
     fn replace_in(index: &Index, mut listed: Vec<Self>) {
         index.change(|state, touched| Self::known(state, touched));
-        let names: HashSet<_> = listed.iter().map(|pod| (&pod.namespace, &pod.name)).collect();
+        let names: HashSet<_> = listed
+            .iter()
+            .map(|pod| (&pod.namespace, &pod.name))
+            .collect();
         // Read one namespace at a time. A long read also blocks requests, which queue behind any waiting writer.
         let namespaces: Vec<Arc<str>> = index.state.read().pods.keys().cloned().collect();
         let mut deleted = Vec::new();
         for namespace in namespaces {
-            let known: Vec<Arc<str>> =
-                index.state.read().pods.get(&namespace).into_iter().flat_map(HashMap::keys).cloned().collect();
-            let missing = known.into_iter().filter(|name| !names.contains(&(&namespace, name)));
+            let known: Vec<Arc<str>> = index
+                .state
+                .read()
+                .pods
+                .get(&namespace)
+                .into_iter()
+                .flat_map(HashMap::keys)
+                .cloned()
+                .collect();
+            let missing = known
+                .into_iter()
+                .filter(|name| !names.contains(&(&namespace, name)));
             deleted.extend(missing.map(|name| (Arc::clone(&namespace), name)));
         }
         for batch in deleted.chunks(LIST_BATCH_SIZE) {
@@ -181,13 +209,17 @@ impl Indexed for PodView {
         // all requests. If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         if names.len() == listed.len() {
             listed.retain(|pod| {
-                get(&index.state.read().pods, &pod.namespace, &pod.name).is_none_or(|known| **known != *pod)
+                get(&index.state.read().pods, &pod.namespace, &pod.name)
+                    .is_none_or(|known| **known != *pod)
             });
         }
         let mut remaining = listed.into_iter();
         while remaining.len() > 0 {
             index.change(|state, touched| {
-                remaining.by_ref().take(LIST_BATCH_SIZE).for_each(|pod| pod.put(state, touched));
+                remaining
+                    .by_ref()
+                    .take(LIST_BATCH_SIZE)
+                    .for_each(|pod| pod.put(state, touched));
             });
         }
         index.change(|state, touched| Self::known(state, touched));
@@ -195,7 +227,14 @@ impl Indexed for PodView {
 
     fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
-        touched.pods.extend(state.busy.with_hints.iter().chain(state.busy.holds_by_pod.keys()).cloned());
+        touched.pods.extend(
+            state
+                .busy
+                .with_hints
+                .iter()
+                .chain(state.busy.holds_by_pod.keys())
+                .cloned(),
+        );
     }
 }
 
@@ -206,7 +245,12 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affect
     state.set_has_hints(key.clone(), false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
         state.track_stranded(&key, &pod, true);
-        state.move_ordered_pod([&pod.namespace, &pod.name], ordering_node(&pod), None, touched);
+        state.move_ordered_pod(
+            [&pod.namespace, &pod.name],
+            ordering_node(&pod),
+            None,
+            touched,
+        );
         state.remove_pod_from_node(&pod);
         unlink_pod_from_set(state, &pod, touched);
     }
@@ -231,7 +275,11 @@ impl Indexed for ReplicaSetView {
         if let Some(deployment) = &self.deployment {
             touched.deployment_uid(state, deployment);
             state.set_owner.insert(self.uid.clone(), deployment.clone());
-            state.sets_by_deployment.entry(deployment.clone()).or_default().insert(self.name.clone());
+            state
+                .sets_by_deployment
+                .entry(deployment.clone())
+                .or_default()
+                .insert(self.name.clone());
         }
         let (namespace, name) = (self.namespace.clone(), self.name.clone());
         let uid = self.uid.clone();
@@ -250,7 +298,9 @@ impl Indexed for ReplicaSetView {
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
-        let Some(set) = remove(&mut state.replica_sets, &self.namespace, &self.name) else { return };
+        let Some(set) = remove(&mut state.replica_sets, &self.namespace, &self.name) else {
+            return;
+        };
         state.set_owner.remove(&set.uid);
         unlink_set_from_deployment(state, &set, touched);
     }
@@ -261,7 +311,9 @@ impl Indexed for ReplicaSetView {
 }
 
 fn unlink_set_from_deployment(state: &mut State, set: &ReplicaSetView, touched: &mut Affected) {
-    let Some(deployment) = &set.deployment else { return };
+    let Some(deployment) = &set.deployment else {
+        return;
+    };
     touched.deployment_uid(state, deployment);
     remove_from_set(&mut state.sets_by_deployment, deployment, &set.name);
 }
@@ -285,7 +337,11 @@ impl Indexed for DeploymentView {
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
-        if let Some(removed) = remove(&mut state.deployments, &self.namespace, &self.kind.qualified(&self.name)) {
+        if let Some(removed) = remove(
+            &mut state.deployments,
+            &self.namespace,
+            &self.kind.qualified(&self.name),
+        ) {
             state.deployment_names.remove(removed.uid.as_str());
         }
         let key = WorkloadKey::for_workload(&self);
@@ -305,7 +361,9 @@ fn forget_workloads(state: &mut State, kind: WorkloadKind) {
         workloads.retain(|_, workload| workload.kind != kind);
         !workloads.is_empty()
     });
-    state.deployment_names.retain(|_, key| get(&state.deployments, &key.namespace, &key.name).is_some());
+    state
+        .deployment_names
+        .retain(|_, key| get(&state.deployments, &key.namespace, &key.name).is_some());
     for key in std::mem::take(&mut state.surged) {
         state.update_surged(&key);
     }
@@ -327,7 +385,8 @@ impl Indexed for Rollout {
     /// Adds only Rollouts, because an empty list arrives every 30 seconds if the kind is not served.
     fn known(state: &State, touched: &mut Affected) {
         let workloads = state.deployments.values().flatten();
-        for (_, rollout) in workloads.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
+        for (_, rollout) in workloads.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout)
+        {
             touched.policies.push(rollout.namespace.as_str().into());
             touched.workloads.push(WorkloadKey::for_workload(rollout));
         }
@@ -376,8 +435,17 @@ impl Indexed for HoldView {
         state.requests.put_hold(&self, touched);
         let name: Box<str> = self.name.as_str().into();
         match self.spec.reason {
-            HoldReason::Handover => state.holds_by_workload.entry(workload_of(&self)).or_default().insert(name),
-            _ => state.busy.holds_by_pod.entry(victim_of(&self)).or_default().insert(name),
+            HoldReason::Handover => state
+                .holds_by_workload
+                .entry(workload_of(&self))
+                .or_default()
+                .insert(name),
+            _ => state
+                .busy
+                .holds_by_pod
+                .entry(victim_of(&self))
+                .or_default()
+                .insert(name),
         };
         let (namespace, name) = (self.namespace.clone(), self.name.clone());
         insert(&mut state.holds, &namespace, &name, self);
@@ -410,14 +478,24 @@ pub(super) fn victim_of(hold: &HoldView) -> PodKey {
 
 /// Removes the hold cached under this name. Uses the cached spec, because `hold` may be a new object with that name.
 fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Affected) {
-    let Some(removed) = remove(&mut state.holds, &hold.namespace, &hold.name) else { return };
+    let Some(removed) = remove(&mut state.holds, &hold.namespace, &hold.name) else {
+        return;
+    };
     enqueue_for_hold(&removed, touched);
     state.requests.take_hold(&removed, touched);
     match removed.spec.reason {
         HoldReason::Handover => {
-            remove_from_set(&mut state.holds_by_workload, &workload_of(&removed), removed.name.as_str());
+            remove_from_set(
+                &mut state.holds_by_workload,
+                &workload_of(&removed),
+                removed.name.as_str(),
+            );
         }
-        _ => remove_from_set(&mut state.busy.holds_by_pod, &victim_of(&removed), removed.name.as_str()),
+        _ => remove_from_set(
+            &mut state.busy.holds_by_pod,
+            &victim_of(&removed),
+            removed.name.as_str(),
+        ),
     }
 }
 

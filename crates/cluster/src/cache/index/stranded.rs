@@ -31,26 +31,45 @@ impl Stranded {
 }
 
 fn name_prefix(pod: &PodView) -> PodKey {
-    PodKey::new(&pod.namespace, pod.name.rsplit_once('-').map_or(&pod.name, |(prefix, _)| prefix))
+    PodKey::new(
+        &pod.namespace,
+        pod.name
+            .rsplit_once('-')
+            .map_or(&pod.name, |(prefix, _)| prefix),
+    )
 }
 
 impl State {
     /// Records a pod's new state, or its last state if it was deleted.
     pub(super) fn track_stranded(&mut self, key: &PodKey, pod: &PodView, is_deleted: bool) {
-        let Self { stranded, node_removals, .. } = self;
+        let Self {
+            stranded,
+            node_removals,
+            ..
+        } = self;
         let is_leaving = is_deleted || pod.terminating;
         if pod.unschedulable && !is_leaving {
             stranded.unschedulable.insert(key.clone());
         } else {
             stranded.unschedulable.remove(key);
         }
-        let Some(node) = pod.node.as_ref().filter(|node| is_leaving && node_removals.contains_key(*node)) else {
+        let Some(node) = pod
+            .node
+            .as_ref()
+            .filter(|node| is_leaving && node_removals.contains_key(*node))
+        else {
             return;
         };
         if !stranded.departed.contains_key(node) {
-            stranded.departed.retain(|other, _| node_removals.contains_key(other));
+            stranded
+                .departed
+                .retain(|other, _| node_removals.contains_key(other));
         }
-        stranded.departed.entry(Arc::clone(node)).or_default().insert(name_prefix(pod));
+        stranded
+            .departed
+            .entry(Arc::clone(node))
+            .or_default()
+            .insert(name_prefix(pod));
     }
 }
 
@@ -59,22 +78,41 @@ impl Index {
     ///
     /// If the cache was started after the drain, it has missed evictions. Any pod that was created since then counts,
     /// unless it can be the replacement of a pod that is still held.
-    pub fn stranded_since(&self, query: &OutlookQuery, cache_started_at: Timestamp) -> Option<Timestamp> {
+    pub fn stranded_since(
+        &self,
+        query: &OutlookQuery,
+        cache_started_at: Timestamp,
+    ) -> Option<Timestamp> {
         let state = self.state.read();
-        let drained_since = state.node_removals.get(&*query.node)?.since.min(query.requested_at);
+        let drained_since = state
+            .node_removals
+            .get(&*query.node)?
+            .since
+            .min(query.requested_at);
         let departed = state.stranded.departed.get(&*query.node);
         let has_missed_evictions = cache_started_at > query.requested_at;
         let is_in_handover = |pod: &PodView| {
             let key = state.deployment_of(pod).map(WorkloadKey::for_workload);
-            key.is_some_and(|key| state.holds_of(&key).any(|hold| !hold.status.phase.is_released()))
+            key.is_some_and(|key| {
+                state
+                    .holds_of(&key)
+                    .any(|hold| !hold.status.phase.is_released())
+            })
         };
         let was_evicted = |pod: &&PodView| {
-            let has_departed = departed.is_some_and(|prefixes| prefixes.contains(&name_prefix(pod)));
+            let has_departed =
+                departed.is_some_and(|prefixes| prefixes.contains(&name_prefix(pod)));
             drained_since.duration_since(pod.created_at) <= OBSERVATION_LAG
                 && (has_departed || has_missed_evictions && !is_in_handover(pod))
         };
-        let pods = state.stranded.unschedulable.iter().filter_map(|key| get(&state.pods, &key.namespace, &key.name));
-        let others = pods.map(|pod| &**pod).filter(|pod| !query.unschedulable.contains(&*pod.uid));
+        let pods = state
+            .stranded
+            .unschedulable
+            .iter()
+            .filter_map(|key| get(&state.pods, &key.namespace, &key.name));
+        let others = pods
+            .map(|pod| &**pod)
+            .filter(|pod| !query.unschedulable.contains(&*pod.uid));
         others.filter(was_evicted).map(|pod| pod.created_at).min()
     }
 }

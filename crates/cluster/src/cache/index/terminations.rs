@@ -21,7 +21,10 @@ pub(super) struct Terminations(BTreeMap<(TerminationSource, Box<str>), Terminati
 
 impl Terminations {
     pub(super) fn of(&self, node: &str) -> impl Iterator<Item = Timestamp> {
-        self.0.values().filter(move |termination| *termination.node == *node).map(|termination| termination.at)
+        self.0
+            .values()
+            .filter(move |termination| *termination.node == *node)
+            .map(|termination| termination.at)
     }
 
     #[cfg(test)]
@@ -40,13 +43,20 @@ pub struct TerminationSink {
 impl TerminationSink {
     fn update(&self, is_removed: impl Fn(&str) -> bool, added: Vec<Termination>) {
         self.index.change(|state, touched| {
-            let mut nodes: Vec<Box<str>> = added.iter().map(|termination| termination.node.clone()).collect();
+            let mut nodes: Vec<Box<str>> = added
+                .iter()
+                .map(|termination| termination.node.clone())
+                .collect();
             state.terminations.0.retain(|(source, name), termination| {
                 let is_removed = *source == self.source && is_removed(name);
                 nodes.extend(is_removed.then(|| termination.node.clone()));
                 !is_removed
             });
-            state.terminations.0.extend(added.into_iter().map(|it| ((self.source, it.name.clone()), it)));
+            state.terminations.0.extend(
+                added
+                    .into_iter()
+                    .map(|it| ((self.source, it.name.clone()), it)),
+            );
             for node in nodes {
                 state.update_removal(&node, touched);
             }

@@ -5,7 +5,9 @@ mod nodes;
 mod requests;
 mod stranded;
 
-use belay_decide::view::{AutoscalerView, NodeView, ObjectRef, PodPhase, ScaleDownMark, ScalerKind, surge};
+use belay_decide::view::{
+    AutoscalerView, NodeView, ObjectRef, PodPhase, ScaleDownMark, ScalerKind, surge,
+};
 use jiff::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -19,7 +21,10 @@ use crate::watch::Sink;
 use crate::watch::subset::DeploymentSubset;
 
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 objects, so their size does not matter")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a test case has fewer than 60 objects, so their size does not matter"
+)]
 enum Object {
     Pod(PodView),
     ReplicaSet(ReplicaSetView),
@@ -65,8 +70,15 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
 }
 
 fn node(name: &str, unschedulable: bool) -> ObservedNode {
-    let view = NodeView { name: name.into(), unschedulable, ..NodeView::default() };
-    ObservedNode { view, at: Timestamp::UNIX_EPOCH }
+    let view = NodeView {
+        name: name.into(),
+        unschedulable,
+        ..NodeView::default()
+    };
+    ObservedNode {
+        view,
+        at: Timestamp::UNIX_EPOCH,
+    }
 }
 
 fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> ReplicaSetView {
@@ -74,7 +86,8 @@ fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> Re
         namespace: "n".into(),
         name: name.into(),
         uid: uid("set", name, generation).as_str().into(),
-        deployment: deployment.map(|(name, generation)| uid("deployment", name, generation).as_str().into()),
+        deployment: deployment
+            .map(|(name, generation)| uid("deployment", name, generation).as_str().into()),
         revision: None,
         template_hash: None,
         slot: None,
@@ -86,15 +99,24 @@ fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> Re
 }
 
 fn deployment(name: &str, generation: u8, surged: bool) -> DeploymentView {
-    let mut meta = json!({"namespace": "n", "name": name, "uid": uid("deployment", name, generation)});
+    let mut meta =
+        json!({"namespace": "n", "name": name, "uid": uid("deployment", name, generation)});
     if surged {
-        meta["annotations"] = json!({ surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(3))) });
+        meta["annotations"] =
+            json!({ surge::SURGE_ANNOTATION: surge::render(&testing::surge(Some(3))) });
     }
-    project::deployment(&serde_json::from_value::<DeploymentSubset>(json!({ "metadata": meta })).unwrap())
+    project::deployment(
+        &serde_json::from_value::<DeploymentSubset>(json!({ "metadata": meta })).unwrap(),
+    )
 }
 
 /// Returns an autoscaler for the Deployment `target`, or for no Deployment if `target` is `None`.
-fn autoscaler(scaler_kind: ScalerKind, name: &str, target: Option<&str>, surged: bool) -> Autoscaler {
+fn autoscaler(
+    scaler_kind: ScalerKind,
+    name: &str,
+    target: Option<&str>,
+    surged: bool,
+) -> Autoscaler {
     let view = target.map(|target| AutoscalerView {
         scaler_kind,
         object: ObjectRef {
@@ -110,10 +132,19 @@ fn autoscaler(scaler_kind: ScalerKind, name: &str, target: Option<&str>, surged:
         paused: false,
         surge: surged.then(|| testing::surge(Some(3))),
     });
-    Autoscaler { scaler_kind, namespace: "n".into(), name: name.into(), view, generated: None }
+    Autoscaler {
+        scaler_kind,
+        namespace: "n".into(),
+        name: name.into(),
+        view,
+        generated: None,
+    }
 }
 
-const SCALER_KINDS: [ScalerKind; 2] = [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject];
+const SCALER_KINDS: [ScalerKind; 2] = [
+    ScalerKind::HorizontalPodAutoscaler,
+    ScalerKind::ScaledObject,
+];
 
 fn policy(name: &str) -> Policy {
     let policy: api::HandoverPolicy = serde_json::from_value(json!({
@@ -159,7 +190,11 @@ fn put(index: &Index, object: Object) {
         Object::Deployment(one) => sink.apply(one),
         Object::Node(one) => sink.apply(one),
         Object::Policy(one) => sink.apply(one),
-        Object::Autoscaler(one) => AutoscalerSink { index: index.clone(), scaler_kind: one.scaler_kind }.apply(one),
+        Object::Autoscaler(one) => AutoscalerSink {
+            index: index.clone(),
+            scaler_kind: one.scaler_kind,
+        }
+        .apply(one),
     }
 }
 
@@ -172,7 +207,11 @@ fn take(index: &Index, object: Object) {
         Object::Deployment(one) => sink.delete(one),
         Object::Node(one) => sink.delete(one),
         Object::Policy(one) => sink.delete(one),
-        Object::Autoscaler(one) => AutoscalerSink { index: index.clone(), scaler_kind: one.scaler_kind }.delete(one),
+        Object::Autoscaler(one) => AutoscalerSink {
+            index: index.clone(),
+            scaler_kind: one.scaler_kind,
+        }
+        .delete(one),
     }
 }
 

@@ -18,8 +18,8 @@ use jiff::{SignedDuration, Timestamp};
 use kube::core::{Selector, SelectorExt};
 
 use super::{
-    DefaultPolicy, DeploymentView, Index, LabelSelector, Policy, PolicyView, Protection, State, WorkloadKey, get,
-    protection,
+    DefaultPolicy, DeploymentView, Index, LabelSelector, Policy, PolicyView, Protection, State,
+    WorkloadKey, get, protection,
 };
 
 /// What a HandoverPolicy selects.
@@ -37,15 +37,21 @@ impl Target {
     /// Parses a policy's `targetRef` and `selector`.
     pub fn parse(name: Option<&str>, selector: Option<&LabelSelector>) -> Self {
         match (name, selector) {
-            (Some(_), Some(_)) => Self::Invalid("targetRef and selector are both set; set exactly one".to_owned()),
-            (None, None) => Self::Invalid("neither targetRef nor selector is set; set exactly one".to_owned()),
+            (Some(_), Some(_)) => {
+                Self::Invalid("targetRef and selector are both set; set exactly one".to_owned())
+            }
+            (None, None) => {
+                Self::Invalid("neither targetRef nor selector is set; set exactly one".to_owned())
+            }
             (Some(name), None) => Self::Name(name.to_owned()),
             (None, Some(selector)) => match Selector::try_from(selector.clone()) {
-                Ok(selector) if selector.selects_all() => {
-                    Self::Invalid("the selector is empty and would cover the whole namespace".to_owned())
-                }
+                Ok(selector) if selector.selects_all() => Self::Invalid(
+                    "the selector is empty and would cover the whole namespace".to_owned(),
+                ),
                 Ok(selector) => Self::Labels(selector),
-                Err(error) => Self::Invalid(format!("spec.selector is not a valid label selector: {error}")),
+                Err(error) => Self::Invalid(format!(
+                    "spec.selector is not a valid label selector: {error}"
+                )),
             },
         }
     }
@@ -65,9 +71,14 @@ impl Policy {
     /// Returns the stored `Protected` condition, unless the spec has changed since.
     pub fn stored_protected(&self) -> Option<Stored<'_>> {
         let mut conditions = self.status.iter().flat_map(|status| &status.conditions);
-        let stored =
-            conditions.find(|it| it.type_ == "Protected" && it.observed_generation == Some(self.generation))?;
-        Some(Stored { is_true: stored.status == "True", reason: &stored.reason, message: &stored.message })
+        let stored = conditions.find(|it| {
+            it.type_ == "Protected" && it.observed_generation == Some(self.generation)
+        })?;
+        Some(Stored {
+            is_true: stored.status == "True",
+            reason: &stored.reason,
+            message: &stored.message,
+        })
     }
 }
 
@@ -90,7 +101,8 @@ pub struct SelectedWorkload<'a> {
 impl SelectedWorkload<'_> {
     /// Combines the result of the workload's dry runs with what its pods show.
     pub fn evidence<'a>(&'a self, writes: Option<&'a Writes>, now: Timestamp) -> Evidence<'a> {
-        let observe = |it: &Protection| Standby::observe(self.deployment, &self.pods, &it.settings, now);
+        let observe =
+            |it: &Protection| Standby::observe(self.deployment, &self.pods, &it.settings, now);
         Evidence {
             name: &self.deployment.name,
             writes,
@@ -135,7 +147,10 @@ pub struct PolicyState<'a> {
 
 /// Derives the qualified name of a new pod's workload from the pod's labels and its ReplicaSet's name, which is
 /// `<workload>-<template hash>`. The ReplicaSet can be too new to be cached.
-pub fn derive_workload_name<'a>(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Cow<'a, str>> {
+pub fn derive_workload_name<'a>(
+    replica_set: &'a str,
+    label: impl Fn(&str) -> Option<&'a str>,
+) -> Option<Cow<'a, str>> {
     let Parent { kind, name } = Parent::derive(replica_set, label)?;
     Some(match kind {
         ParentKind::Deployment => WorkloadKind::Deployment.qualified(name),
@@ -144,8 +159,15 @@ pub fn derive_workload_name<'a>(replica_set: &'a str, label: impl Fn(&str) -> Op
 }
 
 impl State {
-    pub(super) fn protection(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> Option<Protection> {
-        if self.ignored_namespaces.contains(deployment.namespace.as_str()) {
+    pub(super) fn protection(
+        &self,
+        deployment: &DeploymentView,
+        default: &DefaultPolicy,
+    ) -> Option<Protection> {
+        if self
+            .ignored_namespaces
+            .contains(deployment.namespace.as_str())
+        {
             return None;
         }
         let policies: Vec<&PolicyView> = self
@@ -156,7 +178,9 @@ impl State {
             .filter(|policy| policy.target.selects(deployment))
             .map(|policy| &policy.view)
             .collect();
-        let autoscaler = self.autoscalers.governing(&WorkloadKey::for_workload(deployment));
+        let autoscaler = self
+            .autoscalers
+            .governing(&WorkloadKey::for_workload(deployment));
         protection(deployment, &policies, default, autoscaler)
     }
 
@@ -168,13 +192,22 @@ impl State {
     ) -> SelectedWorkload<'a> {
         let key = WorkloadKey::for_workload(deployment);
         let has_live_pod = |hold: &&HoldView| {
-            self.pod_of_uid(&hold.namespace, &hold.spec.victim_name, &hold.spec.victim_uid)
-                .is_some_and(|pod| !pod.terminating)
+            self.pod_of_uid(
+                &hold.namespace,
+                &hold.spec.victim_name,
+                &hold.spec.victim_uid,
+            )
+            .is_some_and(|pod| !pod.terminating)
         };
         let pods = self.pods_of(&self.replica_sets_of(deployment));
-        let rule_index = pods.iter().filter_map(|pod| Some(self.busy.governed(&pod.namespace, &pod.name)?.0)).min();
+        let rule_index = pods
+            .iter()
+            .filter_map(|pod| Some(self.busy.governed(&pod.namespace, &pod.name)?.0))
+            .min();
         SelectedWorkload {
-            busy_rule: rule_index.and_then(|index| rules.get(index)).map(|rule| rule.spec.name.as_str()),
+            busy_rule: rule_index
+                .and_then(|index| rules.get(index))
+                .map(|rule| rule.spec.name.as_str()),
             pods,
             exclusive_claim: self.exclusive_claim(deployment),
             live_holds: self.holds_of(&key).filter(has_live_pod).collect(),
@@ -184,7 +217,10 @@ impl State {
         }
     }
 
-    pub(super) fn holds_of<'a>(&'a self, key: &WorkloadKey) -> impl Iterator<Item = &'a HoldView> + use<'a> {
+    pub(super) fn holds_of<'a>(
+        &'a self,
+        key: &WorkloadKey,
+    ) -> impl Iterator<Item = &'a HoldView> + use<'a> {
         let names = self.holds_by_workload.get(key).into_iter().flatten();
         let holds_in_namespace = self.holds.get(&key.namespace);
         names.filter_map(move |name| holds_in_namespace?.get(name))
@@ -197,8 +233,14 @@ impl State {
     }
 
     fn replica_sets_of(&self, deployment: &DeploymentView) -> Vec<&ReplicaSetView> {
-        let names = self.sets_by_deployment.get(deployment.uid.as_str()).into_iter().flatten();
-        names.filter_map(|name| get(&self.replica_sets, &deployment.namespace, name)).collect()
+        let names = self
+            .sets_by_deployment
+            .get(deployment.uid.as_str())
+            .into_iter()
+            .flatten();
+        names
+            .filter_map(|name| get(&self.replica_sets, &deployment.namespace, name))
+            .collect()
     }
 
     fn pods_of(&self, replica_sets: &[&ReplicaSetView]) -> Vec<&PodView> {
@@ -222,10 +264,15 @@ impl State {
             .filter(|node| !node.is_empty());
         let autoscaler = self.autoscalers.governing(&key);
         let node_removals = self.node_removals(&pods);
-        let being_removed = node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(node, _)| *node);
+        let being_removed = node_removals
+            .iter()
+            .filter(|(_, removal)| !removal.soft)
+            .map(|(node, _)| *node);
         let leaving_nodes: BTreeSet<&str> = being_removed.chain(held_pod_nodes).collect();
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
-        let unreachable_nodes = nodes.filter(|node| self.nodes.is_unreachable(node)).collect();
+        let unreachable_nodes = nodes
+            .filter(|node| self.nodes.is_unreachable(node))
+            .collect();
         let exclusive_claim = self.exclusive_claim(deployment);
         Workload {
             deployment,
@@ -241,11 +288,18 @@ impl State {
 
     /// Returns whether node removal can start a handover: the Deployment uses that trigger, and one of its pods is on a
     /// node that is being removed or may be removed soon.
-    fn node_removal_can_start_handover(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> bool {
+    fn node_removal_can_start_handover(
+        &self,
+        deployment: &DeploymentView,
+        default: &DefaultPolicy,
+    ) -> bool {
         // This runs for almost every change in the cluster, so check the rarest condition first.
-        let starts_on_node_removal = |protection: Protection| protection.settings.trigger == Trigger::OnNodeRemoval;
+        let starts_on_node_removal =
+            |protection: Protection| protection.settings.trigger == Trigger::OnNodeRemoval;
         !self.node_removals.is_empty()
-            && self.protection(deployment, default).is_some_and(starts_on_node_removal)
+            && self
+                .protection(deployment, default)
+                .is_some_and(starts_on_node_removal)
             && !self.workload(deployment).node_removals.is_empty()
     }
 
@@ -256,12 +310,18 @@ impl State {
     }
 
     pub(super) fn handover_hold(&self, pod: &PodView) -> Option<&HoldView> {
-        get(&self.holds, &pod.namespace, &hold_name(HoldReason::Handover, &pod.name, &pod.uid))
-            .filter(|hold| hold.spec.victim_uid == *pod.uid)
+        get(
+            &self.holds,
+            &pod.namespace,
+            &hold_name(HoldReason::Handover, &pod.name, &pod.uid),
+        )
+        .filter(|hold| hold.spec.victim_uid == *pod.uid)
     }
 
     fn pod_of_uid(&self, namespace: &str, name: &str, uid: &str) -> Option<&PodView> {
-        get(&self.pods, namespace, name).map(|pod| &**pod).filter(|pod| &*pod.uid == uid)
+        get(&self.pods, namespace, name)
+            .map(|pod| &**pod)
+            .filter(|pod| &*pod.uid == uid)
     }
 }
 
@@ -277,14 +337,26 @@ impl Index {
     ) -> R {
         let state = self.state.read();
         let Some(victim) = get(&state.pods, namespace, name) else {
-            return query(&Facts { synced, ..Facts::default() });
+            return query(&Facts {
+                synced,
+                ..Facts::default()
+            });
         };
         let deployment = state.deployment_of(victim);
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
-        let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
+        let workload = deployment
+            .filter(|_| protection.is_some())
+            .map(|deployment| state.workload(deployment));
         let hold = state.handover_hold(victim);
-        let opt_in_error = if protection.is_none() { state.annotation_error_for(victim) } else { None };
-        let controller = self.controller.as_deref().and_then(|key| get(&state.deployments, &key.namespace, &key.name));
+        let opt_in_error = if protection.is_none() {
+            state.annotation_error_for(victim)
+        } else {
+            None
+        };
+        let controller = self
+            .controller
+            .as_deref()
+            .and_then(|key| get(&state.deployments, &key.namespace, &key.name));
         query(&Facts {
             opt_in_error: opt_in_error.as_deref(),
             controller_is_stopped: controller.is_some_and(|controller| controller.replicas == 0),
@@ -302,17 +374,32 @@ impl Index {
         &self,
         key: &WorkloadKey,
         default: &DefaultPolicy,
-        query: impl FnOnce(Option<&Workload<'_>>, Option<&Protection>, Vec<(&HoldView, Option<&PodView>)>) -> R,
+        query: impl FnOnce(
+            Option<&Workload<'_>>,
+            Option<&Protection>,
+            Vec<(&HoldView, Option<&PodView>)>,
+        ) -> R,
     ) -> Option<R> {
         let state = self.state.read();
         let holds: Vec<_> = state
             .holds_of(key)
-            .map(|hold| (hold, state.pod_of_uid(&hold.namespace, &hold.spec.victim_name, &hold.spec.victim_uid)))
+            .map(|hold| {
+                (
+                    hold,
+                    state.pod_of_uid(
+                        &hold.namespace,
+                        &hold.spec.victim_name,
+                        &hold.spec.victim_uid,
+                    ),
+                )
+            })
             .collect();
         let deployment = get(&state.deployments, &key.namespace, &key.name);
         if holds.is_empty()
             && !state.surged.contains(key)
-            && !deployment.is_some_and(|deployment| state.node_removal_can_start_handover(deployment, default))
+            && !deployment.is_some_and(|deployment| {
+                state.node_removal_can_start_handover(deployment, default)
+            })
         {
             return None;
         }
@@ -332,7 +419,11 @@ impl Index {
         let state = self.state.read();
         let deployment = get(&state.deployments, &key.namespace, &key.name)?;
         let holds = state.holds_of(key).collect();
-        Some(query(&state.selected(deployment, default, &self.rules), &state.workload(deployment), holds))
+        Some(query(
+            &state.selected(deployment, default, &self.rules),
+            &state.workload(deployment),
+            holds,
+        ))
     }
 
     /// Calls `query` for each protected workload in a namespace.
@@ -343,15 +434,24 @@ impl Index {
         mut query: impl FnMut(&Workload<'_>, Protection) -> R,
     ) -> Vec<R> {
         let state = self.state.read();
-        let deployments = state.deployments.get(namespace).into_iter().flat_map(HashMap::values);
-        let protected = deployments.filter_map(|deployment| Some((deployment, state.protection(deployment, default)?)));
-        protected.map(|(deployment, protection)| query(&state.workload(deployment), protection)).collect()
+        let deployments = state
+            .deployments
+            .get(namespace)
+            .into_iter()
+            .flat_map(HashMap::values);
+        let protected = deployments
+            .filter_map(|deployment| Some((deployment, state.protection(deployment, default)?)));
+        protected
+            .map(|(deployment, protection)| query(&state.workload(deployment), protection))
+            .collect()
     }
 
     /// Returns a copy of the pod's Deployment or Rollout, whether or not it is protected.
     pub fn workload_of_pod(&self, namespace: &str, name: &str) -> Option<DeploymentView> {
         let state = self.state.read();
-        state.deployment_of(get(&state.pods, namespace, name)?).cloned()
+        state
+            .deployment_of(get(&state.pods, namespace, name)?)
+            .cloned()
     }
 
     /// Returns the name of the pod that stands for the workload's replacement pod in a quota check.
@@ -370,13 +470,27 @@ impl Index {
         query: impl FnOnce(&HandoverState<'_>) -> R,
     ) -> Option<R> {
         let state = self.state.read();
-        let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, workload)).collect();
-        let is_in_progress = holds.iter().any(|hold| hold.status.phase != Phase::Completed);
-        is_in_progress.then(|| query(&HandoverState { holds: &holds, leaving_nodes: &state.nodes_being_removed() }))
+        let holds: Vec<_> = state
+            .holds_of(&WorkloadKey::new(namespace, workload))
+            .collect();
+        let is_in_progress = holds
+            .iter()
+            .any(|hold| hold.status.phase != Phase::Completed);
+        is_in_progress.then(|| {
+            query(&HandoverState {
+                holds: &holds,
+                leaving_nodes: &state.nodes_being_removed(),
+            })
+        })
     }
 
     /// Returns whether a new pod's workload is protected. Returns false if the workload is not cached yet.
-    pub fn protects_new_pod(&self, namespace: &str, workload: &str, default: &DefaultPolicy) -> bool {
+    pub fn protects_new_pod(
+        &self,
+        namespace: &str,
+        workload: &str,
+        default: &DefaultPolicy,
+    ) -> bool {
         let state = self.state.read();
         get(&state.deployments, namespace, workload)
             .is_some_and(|deployment| state.protection(deployment, default).is_some())
@@ -394,7 +508,13 @@ impl Index {
         let deployment = get(&state.deployments, namespace, workload)?;
         let selected = state.selected(deployment, default, &self.rules);
         let settings = selected.protection?.settings;
-        supported(deployment, &settings, selected.autoscaler, selected.exclusive_claim).ok()?;
+        supported(
+            deployment,
+            &settings,
+            selected.autoscaler,
+            selected.exclusive_claim,
+        )
+        .ok()?;
         (!evictor_matches(&settings.ignore_evictors, evictor)).then_some(deployment.strategy)
     }
 
@@ -406,7 +526,9 @@ impl Index {
         mut query: impl FnMut(&PolicyState<'_>) -> R,
     ) -> Vec<R> {
         let state = self.state.read();
-        let Some(policies) = state.policies.get(namespace) else { return Vec::new() };
+        let Some(policies) = state.policies.get(namespace) else {
+            return Vec::new();
+        };
         let mut policies: Vec<_> = policies.values().collect();
         policies.sort_by(|a, b| a.view.name.cmp(&b.view.name));
         let mut results = Vec::with_capacity(policies.len());
@@ -421,10 +543,16 @@ impl Index {
             deployments.sort_by(|one, other| one.deployment.name.cmp(&other.deployment.name));
             let last_released = deployments
                 .iter()
-                .flat_map(|selected| state.holds_of(&WorkloadKey::for_workload(selected.deployment)))
+                .flat_map(|selected| {
+                    state.holds_of(&WorkloadKey::for_workload(selected.deployment))
+                })
                 .filter(|hold| hold.status.released_at.is_some())
                 .max_by_key(|hold| (hold.status.released_at, &hold.name));
-            results.push(query(&PolicyState { policy, deployments, last_released }));
+            results.push(query(&PolicyState {
+                policy,
+                deployments,
+                last_released,
+            }));
         }
         results
     }
@@ -443,7 +571,13 @@ impl Index {
         let Some(dirty) = &self.dirty else { return };
         let namespaces: BTreeSet<_> = {
             let state = self.state.read();
-            state.policies.keys().chain(state.deployments.keys()).chain(state.stateful_sets.keys()).cloned().collect()
+            state
+                .policies
+                .keys()
+                .chain(state.deployments.keys())
+                .chain(state.stateful_sets.keys())
+                .cloned()
+                .collect()
         };
         for namespace in namespaces {
             dirty.mark_policies(&namespace);
@@ -453,8 +587,11 @@ impl Index {
     /// Counts the policies that report `Protected: False`, by reason.
     pub fn unprotected_policies(&self) -> BTreeMap<String, i64> {
         let state = self.state.read();
-        let statuses =
-            state.policies.values().flat_map(|policies| policies.values()).filter_map(|it| it.status.as_ref());
+        let statuses = state
+            .policies
+            .values()
+            .flat_map(|policies| policies.values())
+            .filter_map(|it| it.status.as_ref());
         let mut counts = BTreeMap::new();
         for condition in statuses.flat_map(|status| &status.conditions) {
             if condition.type_ == "Protected" && condition.status == "False" {
@@ -467,8 +604,13 @@ impl Index {
     /// Returns the number of holds in each phase, and the earliest deadline of an unreleased hold.
     pub fn hold_phases(&self) -> ([(&'static str, i64); 4], Option<Timestamp>) {
         let state = self.state.read();
-        let mut counts =
-            [Phase::Pending, Phase::Active, Phase::Released, Phase::Completed].map(|phase| (phase.as_str(), 0));
+        let mut counts = [
+            Phase::Pending,
+            Phase::Active,
+            Phase::Released,
+            Phase::Completed,
+        ]
+        .map(|phase| (phase.as_str(), 0));
         let mut deadline: Option<Timestamp> = None;
         for hold in state.holds.values().flat_map(HashMap::values) {
             let phase = hold.status.phase;
@@ -476,7 +618,9 @@ impl Index {
                 *count += i64::from(*name == phase.as_str());
             }
             if !phase.is_released() {
-                deadline = Some(deadline.map_or(hold.spec.deadline, |earliest| earliest.min(hold.spec.deadline)));
+                deadline = Some(deadline.map_or(hold.spec.deadline, |earliest| {
+                    earliest.min(hold.spec.deadline)
+                }));
             }
         }
         (counts, deadline)

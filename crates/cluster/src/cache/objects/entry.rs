@@ -13,7 +13,13 @@ use serde::de::Error as _;
 const SEPARATOR: char = '/';
 
 /// The fields that differ between the pods of a workload: UID, node, creation time, start time and annotations.
-type PerPodFields = (String, String, Option<Timestamp>, Option<Timestamp>, Annotations);
+type PerPodFields = (
+    String,
+    String,
+    Option<Timestamp>,
+    Option<Timestamp>,
+    Annotations,
+);
 
 /// A cached object. Entries are equal if they have the same namespace and name. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -37,7 +43,10 @@ pub(super) fn key(namespace: &str, name: &str) -> Box<str> {
 impl Entry {
     pub(super) fn new(mut object: Object, share: impl FnOnce(&str) -> Arc<str>) -> Self {
         let (kind, meta) = (object.kind(), object.metadata_mut());
-        let (key, version) = (key(&meta.namespace, &meta.name), meta.resource_version.as_str().into());
+        let (key, version) = (
+            key(&meta.namespace, &meta.name),
+            meta.resource_version.as_str().into(),
+        );
         let (own_json, shared_json) = match &mut object {
             Object::Pod(pod) => {
                 strip_unused_fields(pod);
@@ -50,15 +59,29 @@ impl Entry {
             other => (other.to_json(), None),
         };
         // Copy the string, because shrinking it in place may not free the excess capacity.
-        let own_json = own_json.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
-        Self(Arc::new(EntryData { kind, key, version, own_json, shared_json }))
+        let own_json = own_json
+            .map(|json| json.as_str().into())
+            .map_err(|error| error.to_string().into());
+        Self(Arc::new(EntryData {
+            kind,
+            key,
+            version,
+            own_json,
+            shared_json,
+        }))
     }
 
     /// Creates an entry for an object that cannot be parsed. If the object were skipped instead, the planner would compute
     /// a plan from an incomplete cluster without noticing.
     pub fn unreadable(kind: Kind, namespace: &str, name: &str, reason: &str) -> Self {
         let (key, own_json) = (key(namespace, name), Err(reason.into()));
-        Self(Arc::new(EntryData { kind, key, version: Box::default(), own_json, shared_json: None }))
+        Self(Arc::new(EntryData {
+            kind,
+            key,
+            version: Box::default(),
+            own_json,
+            shared_json: None,
+        }))
     }
 
     pub fn kind(&self) -> Kind {
@@ -72,14 +95,32 @@ impl Entry {
 
     /// Deserializes the object, including its `resourceVersion`.
     pub fn object(&self) -> serde_json::Result<Object> {
-        let EntryData { kind, key, version, own_json, shared_json } = &*self.0;
+        let EntryData {
+            kind,
+            key,
+            version,
+            own_json,
+            shared_json,
+        } = &*self.0;
         let own_json = own_json.as_ref().map_err(serde_json::Error::custom)?;
         let mut object = kind.read_json(shared_json.as_deref().unwrap_or(own_json))?;
         if let Object::Pod(pod) = &mut object {
-            let Pod { metadata: meta, spec, status } = &mut **pod;
-            (meta.uid, spec.node_name, meta.creation_timestamp, status.start_time, meta.annotations) =
-                serde_json::from_str::<PerPodFields>(own_json)?;
-            key.split_once(SEPARATOR).unwrap_or_default().1.clone_into(&mut meta.name);
+            let Pod {
+                metadata: meta,
+                spec,
+                status,
+            } = &mut **pod;
+            (
+                meta.uid,
+                spec.node_name,
+                meta.creation_timestamp,
+                status.start_time,
+                meta.annotations,
+            ) = serde_json::from_str::<PerPodFields>(own_json)?;
+            key.split_once(SEPARATOR)
+                .unwrap_or_default()
+                .1
+                .clone_into(&mut meta.name);
         }
         object.metadata_mut().resource_version = version.to_string();
         Ok(object)
@@ -88,30 +129,53 @@ impl Entry {
     /// Returns whether the entries are equal in every field that the planner reads.
     pub fn is_equivalent(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
-            || (self == other && self.0.own_json == other.0.own_json && self.0.shared_json == other.0.shared_json)
+            || (self == other
+                && self.0.own_json == other.0.own_json
+                && self.0.shared_json == other.0.shared_json)
     }
 }
 
-fn take_per_pod_fields(Pod { metadata: meta, spec, status }: &mut Pod) -> PerPodFields {
+fn take_per_pod_fields(
+    Pod {
+        metadata: meta,
+        spec,
+        status,
+    }: &mut Pod,
+) -> PerPodFields {
     meta.name.clear();
     let (uid, node) = (take(&mut meta.uid), take(&mut spec.node_name));
-    (uid, node, meta.creation_timestamp.take(), status.start_time.take(), take(&mut meta.annotations))
+    (
+        uid,
+        node,
+        meta.creation_timestamp.take(),
+        status.start_time.take(),
+        take(&mut meta.annotations),
+    )
 }
 
 /// Removes fields that vary between pods or over time and do not affect a plan.
 fn strip_unused_fields(pod: &mut Pod) {
     // The ServiceAccount token volume has a different name in each pod.
     pod.spec.volumes.retain(|volume| {
-        volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some() || volume.is_on_local_disk()
+        volume.persistent_volume_claim.is_some()
+            || volume.ephemeral.is_some()
+            || volume.is_on_local_disk()
     });
-    pod.status.conditions.retain(|condition| belay_objects::POD_CONDITIONS.contains(&&*condition.type_));
+    pod.status
+        .conditions
+        .retain(|condition| belay_objects::POD_CONDITIONS.contains(&&*condition.type_));
     for condition in &mut pod.status.conditions {
         condition.last_transition_time = None;
         condition.message.clear();
     }
     // Only a forecast reads the remaining fields.
     pod.metadata.finalizers = Vec::new();
-    for status in pod.status.container_statuses.iter_mut().chain(&mut pod.status.init_container_statuses) {
+    for status in pod
+        .status
+        .container_statuses
+        .iter_mut()
+        .chain(&mut pod.status.init_container_statuses)
+    {
         (status.restart_count, status.state) = (0, belay_objects::ContainerState::default());
     }
 }

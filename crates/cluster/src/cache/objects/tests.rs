@@ -28,7 +28,10 @@ fn pod_round_trips() {
         {"name": "scratch", "emptyDir": {}}, {"name": "logs", "hostPath": {"path": "/var/log"}}]);
     let autoscaler = json!({"name": "main", "image": "registry.k8s.io/autoscaling/cluster-autoscaler:v1.34.0",
         "args": ["--scale-down-utilization-threshold=0.7"]});
-    for spec in [json!({"volumes": volumes}), json!({"containers": [autoscaler]})] {
+    for spec in [
+        json!({"volumes": volumes}),
+        json!({"containers": [autoscaler]}),
+    ] {
         let pod = pod(1, &json!({"spec": spec}));
         assert_eq!(cache().0.entry(pod.clone()).object().unwrap(), pod);
     }
@@ -37,20 +40,35 @@ fn pod_round_trips() {
 #[test]
 fn workload_pods_share_json_and_unused_json_is_freed() {
     let (objects, _) = cache();
-    let token = |number| json!({"spec": {"volumes": [{"name": format!("kube-api-access-{number}")}]}});
-    objects.sink(Kind::Pod).replace((0..50).map(|number| objects.entry(pod(number, &token(number)))).collect());
-    assert_eq!((objects.all().len(), objects.shared_json.lock().texts.len()), (50, 1));
+    let token =
+        |number| json!({"spec": {"volumes": [{"name": format!("kube-api-access-{number}")}]}});
+    objects.sink(Kind::Pod).replace(
+        (0..50)
+            .map(|number| objects.entry(pod(number, &token(number))))
+            .collect(),
+    );
+    assert_eq!(
+        (objects.all().len(), objects.shared_json.lock().texts.len()),
+        (50, 1)
+    );
     for release in 0..GC_SLACK * 4 {
         let labels = json!({"metadata": {"labels": {"release": release.to_string()}}});
-        objects.sink(Kind::Pod).apply(objects.entry(pod(0, &labels)));
+        objects
+            .sink(Kind::Pod)
+            .apply(objects.entry(pod(0, &labels)));
     }
     assert!(objects.shared_json.lock().texts.len() < GC_SLACK * 2);
 }
 
 #[test]
 fn scheduler_message_is_not_cached() {
-    let conditions = json!([{"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}]);
-    let cached = cache().0.entry(pod(1, &json!({"status": {"conditions": conditions}}))).object().unwrap();
+    let conditions =
+        json!([{"type": "PodScheduled", "status": "False", "message": "0/3 nodes are available"}]);
+    let cached = cache()
+        .0
+        .entry(pod(1, &json!({"status": {"conditions": conditions}})))
+        .object()
+        .unwrap();
     assert!(!json!(cached).to_string().contains("nodes are available"));
 }
 
@@ -58,10 +76,22 @@ fn scheduler_message_is_not_cached() {
 fn only_planner_fields_count_as_change_and_version_is_latest() {
     let ready = |status, at| json!([{"type": "Ready", "status": status, "lastTransitionTime": at}]);
     let table = [
-        (json!({"metadata": {"annotations": {"example.com/seen": "now"}}}), false),
-        (json!({"status": {"podIP": "10.0.0.1", "conditions": ready("True", "2026-12-24T01:00:00Z")}}), false),
-        (json!({"status": {"conditions": ready("False", "2026-12-24T01:00:00Z")}}), true),
-        (json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}), true),
+        (
+            json!({"metadata": {"annotations": {"example.com/seen": "now"}}}),
+            false,
+        ),
+        (
+            json!({"status": {"podIP": "10.0.0.1", "conditions": ready("True", "2026-12-24T01:00:00Z")}}),
+            false,
+        ),
+        (
+            json!({"status": {"conditions": ready("False", "2026-12-24T01:00:00Z")}}),
+            true,
+        ),
+        (
+            json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}),
+            true,
+        ),
         (json!({"spec": {"nodeName": "another"}}), true),
     ];
     for (mut patch, is_change) in table {
@@ -76,7 +106,11 @@ fn only_planner_fields_count_as_change_and_version_is_latest() {
                 sink.apply(new);
             }
             assert_eq!(*count.borrow(), 1 + u64::from(is_change), "{patch}");
-            let cached = objects.get(Kind::Pod, "shop", "web-1").unwrap().object().unwrap();
+            let cached = objects
+                .get(Kind::Pod, "shop", "web-1")
+                .unwrap()
+                .object()
+                .unwrap();
             assert_eq!(cached.metadata().resource_version, "8");
         }
     }

@@ -2,14 +2,27 @@ use super::*;
 
 #[test]
 fn content_in_place_of_a_path_is_not_quoted() {
-    for value in ["YXBpVmVyc2lvbjogsecret".to_owned(), "token: secret\nkind: Config".to_owned(), "secret/".repeat(50)] {
-        let error = Files::Listed(std::env::split_paths(&value).collect()).merge().unwrap_err().to_string();
-        assert!(error.contains("must be the path") && !error.contains("secret"), "{error}");
+    for value in [
+        "YXBpVmVyc2lvbjogsecret".to_owned(),
+        "token: secret\nkind: Config".to_owned(),
+        "secret/".repeat(50),
+    ] {
+        let error = Files::Listed(std::env::split_paths(&value).collect())
+            .merge()
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("must be the path") && !error.contains("secret"),
+            "{error}"
+        );
     }
 }
 
 #[test]
 fn endless_file_is_rejected() {
-    let error = Files::Flag("/dev/zero".into()).merge().unwrap_err().to_string();
+    let error = Files::Flag("/dev/zero".into())
+        .merge()
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("limit of 64 MiB"), "{error}");
 }

@@ -12,13 +12,23 @@ use crate::client::kubeconfig;
 /// Sets `tokens` in the auth provider of `user`, in the first file that defines the user.
 pub(super) fn save_tokens(user: &UserEntry, tokens: Vec<(String, String)>) -> Result<(), BoxError> {
     // A pipe cannot be read again.
-    let file = user.files.iter().filter(|file| file.is_file()).find(|file| {
-        Kubeconfig::read_from(file).is_ok_and(|config| config.auth_infos.iter().any(|named| named.name == user.name))
-    });
+    let file = user
+        .files
+        .iter()
+        .filter(|file| file.is_file())
+        .find(|file| {
+            Kubeconfig::read_from(file).is_ok_and(|config| {
+                config
+                    .auth_infos
+                    .iter()
+                    .any(|named| named.name == user.name)
+            })
+        });
     let file = file.ok_or("no regular file defines the user")?;
     // kubectl creates the same lock file (client-go, `tools/clientcmd/config.go`).
     let lock = file.with_added_extension("lock");
-    File::create_new(&lock).map_err(|error| format!("cannot create {}: {error}", lock.display()))?;
+    File::create_new(&lock)
+        .map_err(|error| format!("cannot create {}: {error}", lock.display()))?;
     let result = rewrite(file, &user.name, tokens);
     fs::remove_file(&lock)?;
     Ok(result.map_err(|error| format!("cannot update {}: {error}", file.display()))?)
@@ -26,7 +36,10 @@ pub(super) fn save_tokens(user: &UserEntry, tokens: Vec<(String, String)>) -> Re
 
 /// Writes in place, which preserves the file's owner, permissions and links.
 fn rewrite(file: &Path, user: &str, tokens: Vec<(String, String)>) -> Result<(), BoxError> {
-    Ok(fs::write(file, with_tokens(&fs::read(file)?, user, tokens)?)?)
+    Ok(fs::write(
+        file,
+        with_tokens(&fs::read(file)?, user, tokens)?,
+    )?)
 }
 
 /// Returns a kubeconfig with `tokens` set in the auth provider of `user`.
@@ -38,9 +51,15 @@ pub(in crate::client) fn with_tokens(
     let text = kubeconfig::decode(bytes).ok_or("the file is not text")?;
     // `kubeconfig::parse` would make relative paths absolute. The parser's error could quote a token.
     let mut config = Kubeconfig::from_yaml(&text).map_err(|_| "the file is not valid")?;
-    let user = config.auth_infos.iter_mut().find(|named| named.name == user);
+    let user = config
+        .auth_infos
+        .iter_mut()
+        .find(|named| named.name == user);
     let provider = user.and_then(|named| named.auth_info.as_mut()?.auth_provider.as_mut());
-    provider.ok_or("the user has no auth-provider")?.config.extend(tokens);
+    provider
+        .ok_or("the user has no auth-provider")?
+        .config
+        .extend(tokens);
     // `Value` sorts the keys.
     Ok(serde_saphyr::to_string(&serde_json::to_value(config)?)?)
 }

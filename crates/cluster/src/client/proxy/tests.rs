@@ -13,26 +13,77 @@ fn selected(variables: &[(&str, &str)], server: &str, proxy_url: Option<&str>) -
 fn variable_is_selected_by_scheme_and_case() {
     for (variables, server, expected) in [
         (&[][..], "https://api.example", "direct"),
-        (&[("HTTPS_PROXY", "a:1")], "https://api.example", "http://a:1"),
-        (&[("https_proxy", "a:1")], "https://api.example", "http://a:1"),
-        (&[("HTTPS_PROXY", "a:1"), ("https_proxy", "b:1")], "https://api.example", "http://a:1"),
-        (&[("HTTPS_PROXY", ""), ("https_proxy", "b:1")], "https://api.example", "http://b:1"),
-        (&[("HTTP_PROXY", "a:1"), ("ALL_PROXY", "b:1")], "https://api.example", "direct"),
+        (
+            &[("HTTPS_PROXY", "a:1")],
+            "https://api.example",
+            "http://a:1",
+        ),
+        (
+            &[("https_proxy", "a:1")],
+            "https://api.example",
+            "http://a:1",
+        ),
+        (
+            &[("HTTPS_PROXY", "a:1"), ("https_proxy", "b:1")],
+            "https://api.example",
+            "http://a:1",
+        ),
+        (
+            &[("HTTPS_PROXY", ""), ("https_proxy", "b:1")],
+            "https://api.example",
+            "http://b:1",
+        ),
+        (
+            &[("HTTP_PROXY", "a:1"), ("ALL_PROXY", "b:1")],
+            "https://api.example",
+            "direct",
+        ),
         (&[("HTTPS_PROXY", "a:1")], "http://api.example", "direct"),
-        (&[("HTTPS_PROXY", "a:1"), ("http_proxy", "b:1")], "http://api.example", "http://b:1"),
-        (&[("HTTPS_PROXY", "a:1"), ("no_proxy", "*")], "https://api.example", "direct"),
-        (&[("HTTPS_PROXY", "a:1"), ("NO_PROXY", "other"), ("no_proxy", "*")], "https://api.example", "http://a:1"),
-        (&[("HTTPS_PROXY", "ftp://unused"), ("NO_PROXY", "*")], "https://api.example", "direct"),
+        (
+            &[("HTTPS_PROXY", "a:1"), ("http_proxy", "b:1")],
+            "http://api.example",
+            "http://b:1",
+        ),
+        (
+            &[("HTTPS_PROXY", "a:1"), ("no_proxy", "*")],
+            "https://api.example",
+            "direct",
+        ),
+        (
+            &[
+                ("HTTPS_PROXY", "a:1"),
+                ("NO_PROXY", "other"),
+                ("no_proxy", "*"),
+            ],
+            "https://api.example",
+            "http://a:1",
+        ),
+        (
+            &[("HTTPS_PROXY", "ftp://unused"), ("NO_PROXY", "*")],
+            "https://api.example",
+            "direct",
+        ),
     ] {
-        assert_eq!(selected(variables, server, None), expected, "{variables:?} {server}");
+        assert_eq!(
+            selected(variables, server, None),
+            expected,
+            "{variables:?} {server}"
+        );
     }
 }
 
 #[test]
 fn proxy_url_overrides_every_variable() {
     let variables = [("HTTPS_PROXY", "a:1"), ("NO_PROXY", "*")];
-    for server in ["https://api.example", "https://127.0.0.1:6443", "http://localhost"] {
-        assert_eq!(selected(&variables, server, Some("socks5://b:2")), "socks5://b:2");
+    for server in [
+        "https://api.example",
+        "https://127.0.0.1:6443",
+        "http://localhost",
+    ] {
+        assert_eq!(
+            selected(&variables, server, Some("socks5://b:2")),
+            "socks5://b:2"
+        );
     }
 }
 
@@ -72,9 +123,20 @@ fn no_proxy_follows_the_rules_of_go() {
         ("[2001:db8::1]:6443", "[2001:db8::1]", false),
         ("2001:db8::/32", "[2001:db8::1]", true),
     ] {
-        let variables = [("HTTPS_PROXY", "proxy.example:3128"), ("NO_PROXY", no_proxy)];
-        let expected = if is_direct { "direct" } else { "http://proxy.example:3128" };
-        assert_eq!(selected(&variables, &format!("https://{host}"), None), expected, "{no_proxy:?} {host}");
+        let variables = [
+            ("HTTPS_PROXY", "proxy.example:3128"),
+            ("NO_PROXY", no_proxy),
+        ];
+        let expected = if is_direct {
+            "direct"
+        } else {
+            "http://proxy.example:3128"
+        };
+        assert_eq!(
+            selected(&variables, &format!("https://{host}"), None),
+            expected,
+            "{no_proxy:?} {host}"
+        );
     }
 }
 
@@ -84,22 +146,58 @@ fn proxy_url_is_split_into_address_and_credentials() {
         ("proxy", "http://proxy:80", None),
         ("HTTP://proxy:3128/", "http://proxy:3128", None),
         ("https://proxy", "https://proxy:443", None),
-        ("socks5://[2001:db8::1]", "socks5://[2001:db8::1]:1080", None),
-        ("socks5h://me:secret@proxy", "socks5h://proxy:1080", Some(("me", "secret"))),
-        ("me:secret@proxy:3128", "http://proxy:3128", Some(("me", "secret"))),
-        ("http://token@proxy:3128", "http://proxy:3128", Some(("token", ""))),
-        ("http://CORP%5Cme:a%40b@c:d/e@proxy:3128", "http://proxy:3128", Some(("CORP\\me", "a@b@c:d/e"))),
+        (
+            "socks5://[2001:db8::1]",
+            "socks5://[2001:db8::1]:1080",
+            None,
+        ),
+        (
+            "socks5h://me:secret@proxy",
+            "socks5h://proxy:1080",
+            Some(("me", "secret")),
+        ),
+        (
+            "me:secret@proxy:3128",
+            "http://proxy:3128",
+            Some(("me", "secret")),
+        ),
+        (
+            "http://token@proxy:3128",
+            "http://proxy:3128",
+            Some(("token", "")),
+        ),
+        (
+            "http://CORP%5Cme:a%40b@c:d/e@proxy:3128",
+            "http://proxy:3128",
+            Some(("CORP\\me", "a@b@c:d/e")),
+        ),
     ] {
         let proxy = Proxy::parse(url, Setting::Kubeconfig).unwrap();
         assert_eq!(proxy.to_string(), address);
-        assert_eq!(proxy.credentials.as_ref().map(|(user, password)| (&**user, &**password)), credentials);
+        assert_eq!(
+            proxy
+                .credentials
+                .as_ref()
+                .map(|(user, password)| (&**user, &**password)),
+            credentials
+        );
     }
 }
 
 #[test]
 fn invalid_proxy_error_has_the_variable_and_no_password() {
-    for url in ["socks4://me:secret@proxy", "http://me:secret@", "http://me:secret", "me:secret@proxy:99999", "a b"] {
+    for url in [
+        "socks4://me:secret@proxy",
+        "http://me:secret@",
+        "http://me:secret",
+        "me:secret@proxy:99999",
+        "a b",
+    ] {
         let error = selected(&[("https_proxy", url)], "https://api.example", None);
-        assert!(error.starts_with("https_proxy is not a valid proxy URL: ") && !error.contains("secret"), "{error}");
+        assert!(
+            error.starts_with("https_proxy is not a valid proxy URL: ")
+                && !error.contains("secret"),
+            "{error}"
+        );
     }
 }

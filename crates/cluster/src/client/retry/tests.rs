@@ -35,11 +35,23 @@ async fn throttled_reads_are_retried_within_limits() {
             }
             std::future::ready(Ok::<_, BoxError>(response.body(()).unwrap()))
         });
-        let request = Request::builder().method(method).uri("/api/v1/pods?continue=2");
-        let request = request.header("accept", "application/json").body(Body::empty()).unwrap();
+        let request = Request::builder()
+            .method(method)
+            .uri("/api/v1/pods?continue=2");
+        let request = request
+            .header("accept", "application/json")
+            .body(Body::empty())
+            .unwrap();
         let started = Instant::now();
-        let response = Retry::new(RetriedReads::default(), server).oneshot(request).await.unwrap();
-        let actual = (response.status().as_u16(), requests.load(Ordering::Relaxed), started.elapsed().as_secs());
+        let response = Retry::new(RetriedReads::default(), server)
+            .oneshot(request)
+            .await
+            .unwrap();
+        let actual = (
+            response.status().as_u16(),
+            requests.load(Ordering::Relaxed),
+            started.elapsed().as_secs(),
+        );
         assert_eq!(actual, expected, "{method} {status} {retry_after:?}");
     }
 }

@@ -31,16 +31,24 @@ async fn only_another_node_that_the_pod_selects_and_tolerates_is_awaited() {
         ("other", "batch", UNSCHEDULABLE, false),
         ("other", "web", taints::TO_BE_DELETED, false),
     ] {
-        let pod =
-            json!({"metadata": {}, "spec": {"nodeSelector": {"pool": "web"}, "tolerations": [{"key": "tolerated"}]}});
+        let pod = json!({"metadata": {}, "spec": {"nodeSelector": {"pool": "web"}, "tolerations": [{"key": "tolerated"}]}});
         let node = json!({"metadata": {"name": name, "labels": {"pool": pool}},
             "spec": {"taints": [{"key": taint, "effect": "NoSchedule"}]}});
         let api = ApiServer::start(move |request| {
-            Reply::Json(if request.method_and_path.contains("/pods/") { &pod } else { &node }.clone())
+            Reply::Json(
+                if request.method_and_path.contains("/pods/") {
+                    &pod
+                } else {
+                    &node
+                }
+                .clone(),
+            )
         })
         .await;
         assert_eq!(
-            is_node_returning(&api.client, "shop", &query(), [name.into()].into()).await.unwrap(),
+            is_node_returning(&api.client, "shop", &query(), [name.into()].into())
+                .await
+                .unwrap(),
             expected,
             "{row:?}"
         );
@@ -49,8 +57,9 @@ async fn only_another_node_that_the_pod_selects_and_tolerates_is_awaited() {
 
 #[tokio::test]
 async fn new_node_claim_is_a_launch_and_a_cluster_without_karpenter_has_none() {
-    let claim =
-        |created: Timestamp| list(&json!({"metadata": {"name": "a", "creationTimestamp": created.to_string()}}));
+    let claim = |created: Timestamp| {
+        list(&json!({"metadata": {"name": "a", "creationTimestamp": created.to_string()}}))
+    };
     for (reply, expected) in [
         (claim(NOW), true),
         (claim(Timestamp::UNIX_EPOCH), false),
@@ -58,6 +67,9 @@ async fn new_node_claim_is_a_launch_and_a_cluster_without_karpenter_has_none() {
         (Reply::Status(403, "forbidden"), false),
     ] {
         let api = ApiServer::start(move |_| reply.clone()).await;
-        assert_eq!(is_node_launching(&api.client, &query(), NOW).await.unwrap(), expected);
+        assert_eq!(
+            is_node_launching(&api.client, &query(), NOW).await.unwrap(),
+            expected
+        );
     }
 }

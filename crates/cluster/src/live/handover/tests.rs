@@ -33,21 +33,32 @@ fn surge_replicas_do_not_use_up_a_budget() {
         (json!({"minAvailable": "100%"}), 3, 1, false),
     ];
     for (spec, desired, surge, expected) in table {
-        let budget = json!({"spec": spec, "status": {"currentHealthy": 2, "desiredHealthy": desired}});
-        assert_eq!(allows_eviction(&serde_json::from_value(budget).unwrap(), true, surge), expected, "{spec} {surge}");
+        let budget =
+            json!({"spec": spec, "status": {"currentHealthy": 2, "desiredHealthy": desired}});
+        assert_eq!(
+            allows_eviction(&serde_json::from_value(budget).unwrap(), true, surge),
+            expected,
+            "{spec} {surge}"
+        );
     }
 }
 
 #[test]
 fn unready_pod_follows_the_unhealthy_pod_eviction_policy() {
-    for (policy, healthy, expected) in
-        [("IfHealthyBudget", 1, true), ("IfHealthyBudget", 0, false), ("AlwaysAllow", 0, true)]
-    {
+    for (policy, healthy, expected) in [
+        ("IfHealthyBudget", 1, true),
+        ("IfHealthyBudget", 0, false),
+        ("AlwaysAllow", 0, true),
+    ] {
         let budget = json!({
             "spec": {"minAvailable": 1, "unhealthyPodEvictionPolicy": policy},
             "status": {"currentHealthy": healthy, "desiredHealthy": 1},
         });
-        assert_eq!(allows_eviction(&serde_json::from_value(budget).unwrap(), false, 0), expected, "{policy} {healthy}");
+        assert_eq!(
+            allows_eviction(&serde_json::from_value(budget).unwrap(), false, 0),
+            expected,
+            "{policy} {healthy}"
+        );
     }
 }
 
@@ -55,7 +66,10 @@ fn unready_pod_follows_the_unhealthy_pod_eviction_policy() {
 fn pull_lasts_until_an_event_of_the_same_container_ends_it() {
     let table: [(&[(&str, &str)], bool); 6] = [
         (&[("FailedMount", "")], false),
-        (&[("Scheduled", ""), ("Pulling", "web"), ("Pulled", "web")], true),
+        (
+            &[("Scheduled", ""), ("Pulling", "web"), ("Pulled", "web")],
+            true,
+        ),
         (&[("Pulling", "web")], true),
         (&[("Pulling", "web"), ("Pulled", "web")], false),
         (&[("Pulling", "web"), ("Pulled", "proxy")], true),
@@ -63,11 +77,18 @@ fn pull_lasts_until_an_event_of_the_same_container_ends_it() {
     ];
     for (reasons, expected) in table {
         let event = |(minute, (reason, container)): (usize, &(&str, &str))| {
-            let (at, object) = (format!("2026-12-01T10:0{minute}:00Z"), json!({"fieldPath": container}));
+            let (at, object) = (
+                format!("2026-12-01T10:0{minute}:00Z"),
+                json!({"fieldPath": container}),
+            );
             let event = json!({"metadata": {}, "involvedObject": object, "reason": reason, "lastTimestamp": at});
             serde_json::from_value(event).unwrap()
         };
         let events: Vec<Event> = reasons.iter().enumerate().map(event).collect();
-        assert_eq!(reports_pull(&events, "2026-12-01T10:02:03Z".parse().unwrap()), expected, "{reasons:?}");
+        assert_eq!(
+            reports_pull(&events, "2026-12-01T10:02:03Z".parse().unwrap()),
+            expected,
+            "{reasons:?}"
+        );
     }
 }

@@ -8,12 +8,17 @@ async fn labeled_pod_in_other_namespace_does_not_replace_karpenter() {
     let table: [(&[&str], _); 4] = [
         (&[], Ok(None)),
         (&["infra"], Err("pod infra/k: forbidden".to_owned())),
-        (&["a-tenant", "kube-system"], Err("pod kube-system/k: forbidden".to_owned())),
+        (
+            &["a-tenant", "kube-system"],
+            Err("pod kube-system/k: forbidden".to_owned()),
+        ),
         (
             &["a", "b"],
-            Err("cannot identify Karpenter: pods in multiple namespaces have the label \
+            Err(
+                "cannot identify Karpenter: pods in multiple namespaces have the label \
                  app.kubernetes.io/name=karpenter: a, b"
-                .to_owned()),
+                    .to_owned(),
+            ),
         ),
     ];
     for (namespaces, expected) in table {

@@ -7,23 +7,42 @@ const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
 /// The kinds that the fake API server serves in addition to the core group. Karpenter is not installed.
 const SERVED: [Served; 2] = [
-    Served::namespaced(["policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets"]),
+    Served::namespaced([
+        "policy",
+        "v1",
+        "PodDisruptionBudget",
+        "poddisruptionbudgets",
+    ]),
     Served::cluster_scoped(["storage.k8s.io", "v1", "StorageClass", "storageclasses"]),
 ];
 
 fn version() -> Reply {
-    let text =
-        ["gitCommit", "gitTreeState", "goVersion", "compiler", "platform", "buildDate"].map(|key| (key, json!("")));
-    let mut version: serde_json::Map<_, _> = text.map(|(key, value)| (key.to_owned(), value)).into_iter().collect();
+    let text = [
+        "gitCommit",
+        "gitTreeState",
+        "goVersion",
+        "compiler",
+        "platform",
+        "buildDate",
+    ]
+    .map(|key| (key, json!("")));
+    let mut version: serde_json::Map<_, _> = text
+        .map(|(key, value)| (key.to_owned(), value))
+        .into_iter()
+        .collect();
     version.extend(
-        [("major", "1"), ("minor", "36"), ("gitVersion", "v1.36.1")].map(|(key, value)| (key.to_owned(), value.into())),
+        [("major", "1"), ("minor", "36"), ("gitVersion", "v1.36.1")]
+            .map(|(key, value)| (key.to_owned(), value.into())),
     );
     Reply::Json(version.into())
 }
 
 /// Returns one page of a list, with `next` as the continue token.
 fn page(kind: &str, names: &[&str], next: &str) -> Reply {
-    let items: Vec<_> = names.iter().map(|name| json!({"metadata": {"name": name, "namespace": "shop"}})).collect();
+    let items: Vec<_> = names
+        .iter()
+        .map(|name| json!({"metadata": {"name": name, "namespace": "shop"}}))
+        .collect();
     Reply::Json(
         json!({"kind": format!("{kind}List"), "apiVersion": "v1", "metadata": {"continue": next}, "items": items}),
     )
@@ -43,7 +62,9 @@ async fn read(
 
 fn names(cluster: Cluster) -> Vec<String> {
     let mut names = Vec::new();
-    cluster.for_each_object(&mut |object| names.push(object.metadata().name.clone())).unwrap();
+    cluster
+        .for_each_object(&mut |object| names.push(object.metadata().name.clone()))
+        .unwrap();
     names
 }
 
@@ -62,20 +83,52 @@ async fn lists_are_paginated_and_forbidden_kinds_are_recorded() {
     .await;
     let cluster = cluster.unwrap();
     let header = cluster.info.header.clone().unwrap();
-    assert_eq!((header.taken_at, header.server_version.as_deref()), (Some(NOW), Some("v1.36.1")));
-    assert_eq!(header.unread, [Unread { kind: "Event".into(), message: "events is forbidden".into() }]);
-    assert!(cluster.info.has_read(Kind::NodePool), "a kind that is not served has no objects");
+    assert_eq!(
+        (header.taken_at, header.server_version.as_deref()),
+        (Some(NOW), Some("v1.36.1"))
+    );
+    assert_eq!(
+        header.unread,
+        [Unread {
+            kind: "Event".into(),
+            message: "events is forbidden".into()
+        }]
+    );
+    assert!(
+        cluster.info.has_read(Kind::NodePool),
+        "a kind that is not served has no objects"
+    );
     assert!(cluster.info.has_read(Kind::Pod) && !cluster.info.has_read(Kind::Event));
-    assert_eq!(cluster.info.why_unread("Event"), Some("events is forbidden"));
+    assert_eq!(
+        cluster.info.why_unread("Event"),
+        Some("events is forbidden")
+    );
     assert_eq!(cluster.info.configurations[0].text, "a: b");
     assert_eq!(names(cluster), ["a", "b", "c"]);
 
-    assert!(asked.iter().all(|asked| asked.method_and_path.starts_with("GET ")), "{asked:?}");
-    let query_for =
-        |path: &str| asked.iter().find(|asked| asked.method_and_path == format!("GET {path}")).unwrap().query.clone();
+    assert!(
+        asked
+            .iter()
+            .all(|asked| asked.method_and_path.starts_with("GET ")),
+        "{asked:?}"
+    );
+    let query_for = |path: &str| {
+        asked
+            .iter()
+            .find(|asked| asked.method_and_path == format!("GET {path}"))
+            .unwrap()
+            .query
+            .clone()
+    };
     assert_eq!(query_for("/api/v1/pods")["limit"], "500");
-    assert_eq!(query_for("/api/v1/events")["fieldSelector"], "reason=Nominated");
-    assert_eq!(query_for("/apis/policy/v1/poddisruptionbudgets")["limit"], "500");
+    assert_eq!(
+        query_for("/api/v1/events")["fieldSelector"],
+        "reason=Nominated"
+    );
+    assert_eq!(
+        query_for("/apis/policy/v1/poddisruptionbudgets")["limit"],
+        "500"
+    );
     assert_eq!(
         query_for("/api/v1/namespaces/belay-system/configmaps")["labelSelector"],
         "app.kubernetes.io/part-of=belay"
@@ -85,13 +138,16 @@ async fn lists_are_paginated_and_forbidden_kinds_are_recorded() {
 #[tokio::test]
 async fn expired_list_falls_back_to_one_unpaged_list() {
     let expired = || Reply::Status(410, "too old");
-    for (unpaged, error, pods) in
-        [(page("Pod", &["a", "b"], ""), None, &["a", "b"][..]), (expired(), Some("too old"), &[])]
-    {
+    for (unpaged, error, pods) in [
+        (page("Pod", &["a", "b"], ""), None, &["a", "b"][..]),
+        (expired(), Some("too old"), &[]),
+    ] {
         let (cluster, _) = read(move |request| match &*request.method_and_path {
             "GET /version" => version(),
             "GET /api/v1/pods" if request.query.contains_key("continue") => expired(),
-            "GET /api/v1/pods" if request.query.contains_key("limit") => page("Pod", &["deleted"], "2"),
+            "GET /api/v1/pods" if request.query.contains_key("limit") => {
+                page("Pod", &["deleted"], "2")
+            }
             "GET /api/v1/pods" => unpaged.clone(),
             _ => empty(),
         })
@@ -111,7 +167,12 @@ async fn missing_permissions_are_reported() {
     .await;
     // Kinds that are not served are treated as read, so the read does not fail.
     let header = cluster.unwrap().info.header.unwrap();
-    assert!(header.unread.iter().any(|unread| unread.kind == "Node" && unread.message == "it is forbidden"));
+    assert!(
+        header
+            .unread
+            .iter()
+            .any(|unread| unread.kind == "Node" && unread.message == "it is forbidden")
+    );
     let (cluster, _) = read(|_| Reply::Status(401, "Unauthorized")).await;
     assert_eq!(describe(&cluster.unwrap_err()), "Unauthorized");
 }
@@ -119,28 +180,59 @@ async fn missing_permissions_are_reported() {
 #[tokio::test]
 async fn device_kinds_are_read_in_their_served_version() {
     const DEVICES: [Served; 3] = [
-        Served::cluster_scoped(["resource.k8s.io", "v1beta1", "ResourceSlice", "resourceslices"]),
-        Served::namespaced(["resource.k8s.io", "v1beta1", "ResourceClaim", "resourceclaims"]),
-        Served::cluster_scoped(["resource.k8s.io", "v1alpha3", "DeviceTaintRule", "devicetaintrules"]),
+        Served::cluster_scoped([
+            "resource.k8s.io",
+            "v1beta1",
+            "ResourceSlice",
+            "resourceslices",
+        ]),
+        Served::namespaced([
+            "resource.k8s.io",
+            "v1beta1",
+            "ResourceClaim",
+            "resourceclaims",
+        ]),
+        Served::cluster_scoped([
+            "resource.k8s.io",
+            "v1alpha3",
+            "DeviceTaintRule",
+            "devicetaintrules",
+        ]),
     ];
     let single_item_list = |version: &str, kind: &str, name: &str| {
-        Reply::Json(json!({"kind": format!("{kind}List"), "apiVersion": format!("resource.k8s.io/{version}"),
-            "items": [{"metadata": {"name": name}}]}))
+        Reply::Json(
+            json!({"kind": format!("{kind}List"), "apiVersion": format!("resource.k8s.io/{version}"),
+            "items": [{"metadata": {"name": name}}]}),
+        )
     };
-    let api = ApiServer::serving(&DEVICES, move |request: &RecordedRequest| match &*request.method_and_path {
-        "GET /version" => version(),
-        "GET /apis/resource.k8s.io/v1beta1/resourceslices" => single_item_list("v1beta1", "ResourceSlice", "slice"),
-        "GET /apis/resource.k8s.io/v1alpha3/devicetaintrules" => {
-            single_item_list("v1alpha3", "DeviceTaintRule", "rule")
+    let api = ApiServer::serving(&DEVICES, move |request: &RecordedRequest| {
+        match &*request.method_and_path {
+            "GET /version" => version(),
+            "GET /apis/resource.k8s.io/v1beta1/resourceslices" => {
+                single_item_list("v1beta1", "ResourceSlice", "slice")
+            }
+            "GET /apis/resource.k8s.io/v1alpha3/devicetaintrules" => {
+                single_item_list("v1alpha3", "DeviceTaintRule", "rule")
+            }
+            "GET /apis/resource.k8s.io/v1beta1/resourceclaims" => {
+                Reply::Status(403, "resourceclaims is forbidden")
+            }
+            _ => empty(),
         }
-        "GET /apis/resource.k8s.io/v1beta1/resourceclaims" => Reply::Status(403, "resourceclaims is forbidden"),
-        _ => empty(),
     })
     .await;
-    let cluster = super::read(&api.client, "belay-system", NOW, &Progress::default()).await.unwrap();
-    assert!(cluster.info.has_read(Kind::DeviceClass), "a kind that is not served has no objects");
+    let cluster = super::read(&api.client, "belay-system", NOW, &Progress::default())
+        .await
+        .unwrap();
+    assert!(
+        cluster.info.has_read(Kind::DeviceClass),
+        "a kind that is not served has no objects"
+    );
     assert!(!cluster.info.has_read(Kind::ResourceClaim));
-    assert_eq!(cluster.info.why_unread("ResourceClaim"), Some("resourceclaims is forbidden"));
+    assert_eq!(
+        cluster.info.why_unread("ResourceClaim"),
+        Some("resourceclaims is forbidden")
+    );
     assert_eq!(names(cluster), ["slice", "rule"]);
 }
 
@@ -156,8 +248,14 @@ async fn unreadable_item_is_skipped_with_warning() {
     .await;
     let cluster = cluster.unwrap();
     let [warning] = cluster.info.input_warnings().try_into().unwrap();
-    assert_eq!(warning.reason, belay_plan_types::WarningReason::UnreadableObject);
-    assert!(warning.message.contains("Pod shop/bad: invalid type"), "{warning:?}");
+    assert_eq!(
+        warning.reason,
+        belay_plan_types::WarningReason::UnreadableObject
+    );
+    assert!(
+        warning.message.contains("Pod shop/bad: invalid type"),
+        "{warning:?}"
+    );
     assert!(cluster.info.has_read(Kind::Pod));
     assert_eq!(names(cluster), ["good"]);
 }
@@ -176,16 +274,26 @@ async fn autoscaler_status_is_optional_and_found_by_pod_namespace() {
         let (cluster, _) = read(move |request| match &*request.method_and_path {
             "GET /version" => version(),
             "GET /api/v1/pods" => page("Pod", &[pod], ""),
-            path if path == readable => Reply::Json(json!({"kind": "ConfigMapList", "apiVersion": "v1", "items": [
-                {"metadata": {"name": AUTOSCALER_STATUS}, "data": {"status": "healthy"}}]})),
-            _ if request.query.get("fieldSelector").is_some_and(|fields| fields.ends_with(AUTOSCALER_STATUS)) => {
+            path if path == readable => Reply::Json(
+                json!({"kind": "ConfigMapList", "apiVersion": "v1", "items": [
+                {"metadata": {"name": AUTOSCALER_STATUS}, "data": {"status": "healthy"}}]}),
+            ),
+            _ if request
+                .query
+                .get("fieldSelector")
+                .is_some_and(|fields| fields.ends_with(AUTOSCALER_STATUS)) =>
+            {
                 Reply::Status(403, "configmaps is forbidden")
             }
             _ => empty(),
         })
         .await;
         let info = cluster.unwrap().info;
-        assert_eq!(info.autoscaler_status.as_deref(), is_found.then_some("healthy"), "{pod} {namespace}");
+        assert_eq!(
+            info.autoscaler_status.as_deref(),
+            is_found.then_some("healthy"),
+            "{pod} {namespace}"
+        );
         assert_eq!(info.header.unwrap().unread, []);
     }
 }
@@ -199,20 +307,41 @@ async fn related_kinds_are_optional_and_only_listed_on_request() {
         _ => empty(),
     };
     let (_, requests) = read(respond).await;
-    assert!(requests.iter().all(|request| request.method_and_path != "GET /api/v1/services"));
+    assert!(
+        requests
+            .iter()
+            .all(|request| request.method_and_path != "GET /api/v1/services")
+    );
 
     let api = ApiServer::serving(&SERVED, respond).await;
-    let cluster = read_with_related(&api.client, "belay-system", NOW, &Progress::default()).await.unwrap();
+    let cluster = read_with_related(&api.client, "belay-system", NOW, &Progress::default())
+        .await
+        .unwrap();
     assert_eq!(cluster.related.objects(RelatedKind::Service).count(), 1);
-    let forbidden = Unread { kind: "ReplicationController".into(), message: "it is forbidden".into() };
+    let forbidden = Unread {
+        kind: "ReplicationController".into(),
+        message: "it is forbidden".into(),
+    };
     assert_eq!(cluster.related.header.unread, [forbidden]);
-    assert!(cluster.related.has_read(RelatedKind::Rollout), "a kind that is not served has no objects");
-    assert_eq!(cluster.info.header.unwrap().unread, [], "a plan must not report related kinds");
+    assert!(
+        cluster.related.has_read(RelatedKind::Rollout),
+        "a kind that is not served has no objects"
+    );
+    assert_eq!(
+        cluster.info.header.unwrap().unread,
+        [],
+        "a plan must not report related kinds"
+    );
 }
 
 #[tokio::test]
 async fn stateful_sets_are_always_listed_and_a_failure_is_a_warning() {
-    const APPS: [Served; 1] = [Served::namespaced(["apps", "v1", "StatefulSet", "statefulsets"])];
+    const APPS: [Served; 1] = [Served::namespaced([
+        "apps",
+        "v1",
+        "StatefulSet",
+        "statefulsets",
+    ])];
     for is_allowed in [true, false] {
         let api = ApiServer::serving(&APPS, move |request: &RecordedRequest| match &*request.method_and_path {
             "GET /version" => version(),
@@ -223,11 +352,18 @@ async fn stateful_sets_are_always_listed_and_a_failure_is_a_warning() {
             _ => empty(),
         })
         .await;
-        let cluster = super::read(&api.client, "belay-system", NOW, &Progress::default()).await.unwrap();
-        assert_eq!(cluster.related.workloads(RelatedKind::StatefulSet).count(), usize::from(is_allowed));
+        let cluster = super::read(&api.client, "belay-system", NOW, &Progress::default())
+            .await
+            .unwrap();
+        assert_eq!(
+            cluster.related.workloads(RelatedKind::StatefulSet).count(),
+            usize::from(is_allowed)
+        );
         let warnings = cluster.info.input_warnings();
         assert_eq!(
-            warnings.iter().any(|one| one.message.contains("statefulsets is forbidden")),
+            warnings
+                .iter()
+                .any(|one| one.message.contains("statefulsets is forbidden")),
             !is_allowed,
             "{warnings:?}"
         );

@@ -2,7 +2,10 @@ use super::*;
 
 fn assert_sample(metrics: &Metrics, sample: &str) {
     let text = metrics.encode().unwrap();
-    assert!(text.lines().any(|line| line == sample), "{sample} is not in:\n{text}");
+    assert!(
+        text.lines().any(|line| line == sample),
+        "{sample} is not in:\n{text}"
+    );
 }
 
 #[test]
@@ -12,7 +15,9 @@ fn commands_are_counted_by_decision() {
         metrics.command_started("a", replaces);
         assert_sample(
             &metrics,
-            &format!(r#"belay_consolidation_commands_total{{node_pool="a",decision="{decision}"}} 1"#),
+            &format!(
+                r#"belay_consolidation_commands_total{{node_pool="a",decision="{decision}"}} 1"#
+            ),
         );
     }
 }
@@ -20,17 +25,32 @@ fn commands_are_counted_by_decision() {
 #[test]
 fn savings_never_decrease() {
     let metrics = Metrics::default();
-    for (savings, total) in [(0.5, "0.5"), (-1.0, "0.5"), (f64::NAN, "0.5"), (f64::INFINITY, "0.5"), (0.25, "0.75")] {
+    for (savings, total) in [
+        (0.5, "0.5"),
+        (-1.0, "0.5"),
+        (f64::NAN, "0.5"),
+        (f64::INFINITY, "0.5"),
+        (0.25, "0.75"),
+    ] {
         metrics.command_completed(savings);
-        assert_sample(&metrics, &format!("belay_consolidation_hourly_savings_total {total}"));
+        assert_sample(
+            &metrics,
+            &format!("belay_consolidation_hourly_savings_total {total}"),
+        );
     }
 }
 
 #[test]
 fn step_start_is_reset_when_no_command_runs() {
     let metrics = Metrics::default();
-    for (since, value) in [(Some(Timestamp::from_second(20).unwrap()), "20.0"), (None, "0.0")] {
+    for (since, value) in [
+        (Some(Timestamp::from_second(20).unwrap()), "20.0"),
+        (None, "0.0"),
+    ] {
         metrics.oldest_step_started(since);
-        assert_sample(&metrics, &format!("belay_consolidation_step_started_timestamp_seconds {value}"));
+        assert_sample(
+            &metrics,
+            &format!("belay_consolidation_step_started_timestamp_seconds {value}"),
+        );
     }
 }

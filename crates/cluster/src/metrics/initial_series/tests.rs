@@ -34,6 +34,9 @@ fn series_used_by_alerts_start_at_zero() {
         r#"belay_webhook_requests_unserved_total{reason="Overloaded"}"#,
     ] {
         let line = format!("{series} 0");
-        assert!(text.lines().any(|exported| exported == line), "`{line}` is not served");
+        assert!(
+            text.lines().any(|exported| exported == line),
+            "`{line}` is not served"
+        );
     }
 }

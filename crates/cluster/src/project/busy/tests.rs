@@ -15,7 +15,11 @@ fn object(json: Value) -> DynamicObject {
 
 /// Returns the rule from the chart's preset for Actions Runner Controller.
 fn runner_rule() -> Rule {
-    testing::rules(include_str!("../../../../../charts/belay/files/presets/arc.yaml")).0.remove(0)
+    testing::rules(include_str!(
+        "../../../../../charts/belay/files/presets/arc.yaml"
+    ))
+    .0
+    .remove(0)
 }
 
 /// Returns a runner whose fields were written by several managers at different times.
@@ -60,29 +64,65 @@ fn runner() -> DynamicObject {
 fn owner_keeps_read_fields_and_job_write_times() {
     let rule = runner_rule();
     let job_fields = rule.spec.owner.as_ref().unwrap().job_fields.clone();
-    let owner = owner(&runner(), &OwnerFields { read: rule.owner_fields.clone(), job_fields });
+    let owner = owner(
+        &runner(),
+        &OwnerFields {
+            read: rule.owner_fields.clone(),
+            job_fields,
+        },
+    );
     let expected = json!({
         "metadata": {},
         "status": {"phase": "Running", "ready": true, "jobId": "77", "jobRequestId": 7, "workflowRunId": 9},
     });
     assert_eq!(owner.object, expected);
     let written = at("2026-11-30T10:20:00Z");
-    let expected = ["status.jobId", "status.jobRequestId", "status.workflowRunId"].map(|field| (field.into(), written));
-    assert_eq!(owner.written, BTreeMap::from(expected), "the write time comes from the field's latest manager");
-    assert_eq!((&*owner.namespace, &*owner.name), ("ci", "linux-x64-abcde-runner-f7k2p"));
+    let expected = [
+        "status.jobId",
+        "status.jobRequestId",
+        "status.workflowRunId",
+    ]
+    .map(|field| (field.into(), written));
+    assert_eq!(
+        owner.written,
+        BTreeMap::from(expected),
+        "the write time comes from the field's latest manager"
+    );
+    assert_eq!(
+        (&*owner.namespace, &*owner.name),
+        ("ci", "linux-x64-abcde-runner-f7k2p")
+    );
     assert_eq!(&*owner.uid, "8a0f7f52-3f0c-4a9e-9f0d-0b9d3c1d2e4f");
     assert!(!owner.terminating);
     let controller = owner.controller.unwrap();
-    assert_eq!(controller.kind, GroupKind::new("actions.github.com", "EphemeralRunnerSet"));
-    assert_eq!((&*controller.name, &*controller.uid), ("linux-x64-abcde", "5f9b"));
+    assert_eq!(
+        controller.kind,
+        GroupKind::new("actions.github.com", "EphemeralRunnerSet")
+    );
+    assert_eq!(
+        (&*controller.name, &*controller.uid),
+        ("linux-x64-abcde", "5f9b")
+    );
 }
 
 #[test]
 fn expression_input_omits_managed_fields() {
-    let owner = owner(&runner(), &OwnerFields { read: Fields::All, job_fields: vec![] });
+    let owner = owner(
+        &runner(),
+        &OwnerFields {
+            read: Fields::All,
+            job_fields: vec![],
+        },
+    );
     assert_eq!(owner.object["metadata"].get("managedFields"), None);
-    assert_eq!(owner.object["metadata"]["creationTimestamp"], "2026-11-30T09:58:00Z");
-    assert_eq!(owner.object["metadata"]["labels"]["actions.github.com/scale-set-name"], "linux-x64");
+    assert_eq!(
+        owner.object["metadata"]["creationTimestamp"],
+        "2026-11-30T09:58:00Z"
+    );
+    assert_eq!(
+        owner.object["metadata"]["labels"]["actions.github.com/scale-set-name"],
+        "linux-x64"
+    );
     assert_eq!(owner.object["status"]["jobDisplayName"], "build");
 }
 
@@ -102,11 +142,19 @@ fn last_written_uses_latest_manager() {
     let table = [
         ("one manager", "status.job.id", Some("2026-11-30T10:00:00Z")),
         ("two managers", "status.run", Some("2026-11-30T11:00:00Z")),
-        ("an object, through its fields", "status.job", Some("2026-11-30T11:00:00Z")),
+        (
+            "an object, through its fields",
+            "status.job",
+            Some("2026-11-30T11:00:00Z"),
+        ),
         ("no manager", "status.phase", None),
         ("a manager without a time", "status.untold", None),
         ("a path below a leaf value", "status.run.more", None),
-        ("a path with one segment", "spec", Some("2026-11-30T12:00:00Z")),
+        (
+            "a path with one segment",
+            "spec",
+            Some("2026-11-30T12:00:00Z"),
+        ),
     ];
     for (name, path, expected) in table {
         assert_eq!(last_written(&entries, path), expected.map(at), "{name}");
@@ -180,8 +228,14 @@ fn pod_keeps_fields_that_rule_reads_and_belay_writes() {
             uid: "8a0f".into(),
         }),
         marks: BTreeMap::from([
-            (Key::annotation("belay.dev/busy-since"), "2026-11-30T10:20:01Z".into()),
-            (Key::annotation("karpenter.sh/do-not-disrupt"), "true".into()),
+            (
+                Key::annotation("belay.dev/busy-since"),
+                "2026-11-30T10:20:01Z".into(),
+            ),
+            (
+                Key::annotation("karpenter.sh/do-not-disrupt"),
+                "true".into(),
+            ),
             (Key::label("belay.dev/busy"), "true".into()),
         ]),
         managed: Some("{\"karpenter.sh/do-not-disrupt\":\"true\"}".into()),
@@ -189,7 +243,14 @@ fn pod_keeps_fields_that_rule_reads_and_belay_writes() {
     };
     assert_eq!(pod, expected);
     let under_runner_rule = super::pod(&object(runner_pod()), &runner_rule(), now());
-    assert_eq!(under_runner_rule, BusyPod { object: json!({}), ..expected }, "the rule reads no pod fields");
+    assert_eq!(
+        under_runner_rule,
+        BusyPod {
+            object: json!({}),
+            ..expected
+        },
+        "the rule reads no pod fields"
+    );
 }
 
 #[test]
@@ -216,10 +277,17 @@ fn malformed_pod_is_projected_with_defaults() {
         object: json!({}),
     };
     let ready = |ready: Value| json!({"status": {"conditions": [{"type": "PodScheduled"}, ready]}});
-    let since = |at: Timestamp| BusyPod { ready_since: Some(at), ..defaults.clone() };
+    let since = |at: Timestamp| BusyPod {
+        ready_since: Some(at),
+        ..defaults.clone()
+    };
     let table = [
         ("an empty object", json!({}), defaults.clone()),
-        ("nulls", json!({"metadata": {}, "spec": null, "status": null}), defaults.clone()),
+        (
+            "nulls",
+            json!({"metadata": {}, "spec": null, "status": null}),
+            defaults.clone(),
+        ),
         (
             "nulls in nested fields",
             json!({"metadata": {"labels": null, "annotations": null, "ownerReferences": null, "managedFields": null,
@@ -232,9 +300,21 @@ fn malformed_pod_is_projected_with_defaults() {
             json!({"spec": [], "status": {"phase": 7, "conditions": {"Ready": true}}}),
             defaults.clone(),
         ),
-        ("an empty node name", json!({"spec": {"nodeName": ""}}), defaults.clone()),
-        ("an unknown phase", json!({"status": {"phase": "Dreaming"}}), defaults.clone()),
-        ("not ready", ready(json!({"type": "Ready", "status": "False"})), defaults.clone()),
+        (
+            "an empty node name",
+            json!({"spec": {"nodeName": ""}}),
+            defaults.clone(),
+        ),
+        (
+            "an unknown phase",
+            json!({"status": {"phase": "Dreaming"}}),
+            defaults.clone(),
+        ),
+        (
+            "not ready",
+            ready(json!({"type": "Ready", "status": "False"})),
+            defaults.clone(),
+        ),
         (
             "ready without a transition time",
             ready(json!({"type": "Ready", "status": "True"})),
@@ -268,12 +348,18 @@ fn malformed_pod_is_projected_with_defaults() {
         (
             "the mirror of a static pod",
             json!({"metadata": {"annotations": {"kubernetes.io/config.mirror": "x"}}}),
-            BusyPod { mirror: true, ..defaults.clone() },
+            BusyPod {
+                mirror: true,
+                ..defaults.clone()
+            },
         ),
         (
             "terminating",
             json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}}),
-            BusyPod { terminating: true, ..defaults.clone() },
+            BusyPod {
+                terminating: true,
+                ..defaults.clone()
+            },
         ),
     ];
     for (name, json, expected) in table {
@@ -283,7 +369,10 @@ fn malformed_pod_is_projected_with_defaults() {
 
 #[test]
 fn malformed_owner_is_projected_with_defaults() {
-    let fields = OwnerFields { read: Fields::All, job_fields: vec!["status.jobId".into()] };
+    let fields = OwnerFields {
+        read: Fields::All,
+        job_fields: vec!["status.jobId".into()],
+    };
     let table = [
         ("an empty object", json!({}), json!({"metadata": {}})),
         (
@@ -299,11 +388,21 @@ fn malformed_owner_is_projected_with_defaults() {
     ];
     for (name, json, expected) in table {
         let owner = owner(&object(json), &fields);
-        assert_eq!((owner.object, owner.written), (expected, BTreeMap::new()), "{name}");
+        assert_eq!(
+            (owner.object, owner.written),
+            (expected, BTreeMap::new()),
+            "{name}"
+        );
     }
-    let deleted = owner(&object(json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}})), &fields);
+    let deleted = owner(
+        &object(json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}})),
+        &fields,
+    );
     assert!(deleted.terminating);
-    assert_eq!(deleted.object["metadata"]["deletionTimestamp"], "2026-11-30T12:00:00Z");
+    assert_eq!(
+        deleted.object["metadata"]["deletionTimestamp"],
+        "2026-11-30T12:00:00Z"
+    );
 }
 
 #[test]
@@ -326,8 +425,15 @@ fn linked_pod_target_comes_from_label() {
         object: json!({}),
     };
     let to_w = || json!({"runner-pod": "w", "more": ""});
-    assert_eq!(project_linked(to_w(), json!("Running")), Some(expected.clone()));
-    assert_eq!(project_linked(to_w(), json!(null)), Some(expected.clone()), "a pod that has not started is active");
+    assert_eq!(
+        project_linked(to_w(), json!("Running")),
+        Some(expected.clone())
+    );
+    assert_eq!(
+        project_linked(to_w(), json!(null)),
+        Some(expected.clone()),
+        "a pod that has not started is active"
+    );
     assert_eq!(
         project_linked(to_w(), json!("Unknown")),
         Some(expected.clone()),
@@ -336,17 +442,35 @@ fn linked_pod_target_comes_from_label() {
     for phase in ["Succeeded", "Failed"] {
         assert_eq!(
             project_linked(to_w(), json!(phase)),
-            Some(LinkedPod { finished: true, ..expected.clone() }),
+            Some(LinkedPod {
+                finished: true,
+                ..expected.clone()
+            }),
             "{phase}"
         );
     }
     for labels in [json!(null), json!({}), json!({"other": "w"})] {
-        assert_eq!(project_linked(labels.clone(), json!("Running")), None, "{labels}");
+        assert_eq!(
+            project_linked(labels.clone(), json!("Running")),
+            None,
+            "{labels}"
+        );
     }
-    let bare =
-        linked(&object(json!({"metadata": {"labels": {"runner-pod": "w"}}})), "runner-pod", &Fields::All).unwrap();
-    assert_eq!(bare.created, Timestamp::UNIX_EPOCH, "a linked pod without a creation time applies to no pod");
-    assert_eq!(bare.object, json!({"metadata": {"labels": {"runner-pod": "w"}}}));
+    let bare = linked(
+        &object(json!({"metadata": {"labels": {"runner-pod": "w"}}})),
+        "runner-pod",
+        &Fields::All,
+    )
+    .unwrap();
+    assert_eq!(
+        bare.created,
+        Timestamp::UNIX_EPOCH,
+        "a linked pod without a creation time applies to no pod"
+    );
+    assert_eq!(
+        bare.object,
+        json!({"metadata": {"labels": {"runner-pod": "w"}}})
+    );
 }
 
 #[test]
@@ -358,29 +482,61 @@ fn marks_keeps_only_keys_that_belay_writes() {
         "annotations": {"belay.dev/busy": "a", "karpenter.sh/do-not-disrupt": "a", "note": "x"},
     }));
     let expected = BTreeMap::from([
-        (Key::annotation("karpenter.sh/do-not-disrupt"), "a".to_owned()),
+        (
+            Key::annotation("karpenter.sh/do-not-disrupt"),
+            "a".to_owned(),
+        ),
         (Key::label("belay.dev/busy"), "l".to_owned()),
     ]);
     assert_eq!(marks(&both), expected);
-    assert_eq!((marks(&meta(json!({}))), managed(&meta(json!({})))), (BTreeMap::new(), None));
+    assert_eq!(
+        (marks(&meta(json!({}))), managed(&meta(json!({})))),
+        (BTreeMap::new(), None)
+    );
 }
 
 #[test]
 fn pod_deleted_while_running_stays_running() {
     let phase_for = |deleted: Value, finished: &[&str]| {
-        let containers: Vec<_> =
-            finished.iter().map(|at| json!({"state": {"terminated": {"finishedAt": at}}})).collect();
+        let containers: Vec<_> = finished
+            .iter()
+            .map(|at| json!({"state": {"terminated": {"finishedAt": at}}}))
+            .collect();
         let mut meta = deleted;
         meta["name"] = json!("w");
         let meta: ObjectMeta = serde_json::from_value(meta).unwrap();
-        phase(&meta, &json!({"phase": "Succeeded", "containerStatuses": containers}))
+        phase(
+            &meta,
+            &json!({"phase": "Succeeded", "containerStatuses": containers}),
+        )
     };
-    let deleted = || json!({"deletionTimestamp": "2026-11-30T12:00:30Z", "deletionGracePeriodSeconds": 30});
+    let deleted =
+        || json!({"deletionTimestamp": "2026-11-30T12:00:30Z", "deletionGracePeriodSeconds": 30});
     let table = [
-        ("the pod is not deleted", json!({}), &["2026-11-30T12:00:05Z"][..], PodPhase::Succeeded),
-        ("the container exited before the deletion", deleted(), &["2026-11-30T11:59:59Z"], PodPhase::Succeeded),
-        ("the container exited in the same second", deleted(), &["2026-11-30T12:00:00Z"], PodPhase::Succeeded),
-        ("the container exited after the deletion", deleted(), &["2026-11-30T12:00:01Z"], PodPhase::Running),
+        (
+            "the pod is not deleted",
+            json!({}),
+            &["2026-11-30T12:00:05Z"][..],
+            PodPhase::Succeeded,
+        ),
+        (
+            "the container exited before the deletion",
+            deleted(),
+            &["2026-11-30T11:59:59Z"],
+            PodPhase::Succeeded,
+        ),
+        (
+            "the container exited in the same second",
+            deleted(),
+            &["2026-11-30T12:00:00Z"],
+            PodPhase::Succeeded,
+        ),
+        (
+            "the container exited after the deletion",
+            deleted(),
+            &["2026-11-30T12:00:01Z"],
+            PodPhase::Running,
+        ),
         (
             "one of two containers exited after the deletion",
             deleted(),
@@ -405,14 +561,54 @@ fn pod_is_waiting_until_a_container_does_work() {
     let (pull, queued) = ("ImagePullBackOff", waits("PodInitializing"));
     let table = [
         ("no status yet", json!([]), json!([]), Some((BOUND, None))),
-        ("pulling", json!([]), json!([waits("ContainerCreating")]), Some((BOUND, None))),
-        ("one image fails", json!([]), json!([waits("ContainerCreating"), waits(pull)]), Some((BOUND, Some(pull)))),
-        ("an init image fails", json!([waits(pull)]), json!([queued]), Some((BOUND, Some(pull)))),
-        ("initialized", json!([done]), json!([waits(pull)]), Some((INITIALIZED, Some(pull)))),
-        ("only a sidecar runs", json!([runs("proxy")]), json!([waits(pull)]), Some((BOUND, Some(pull)))),
-        ("an init container runs", json!([runs("clone")]), json!([queued]), None),
-        ("an init container is retried", json!([crashed]), json!([queued]), None),
-        ("one container runs", json!([]), json!([runs("main"), waits(pull)]), None),
+        (
+            "pulling",
+            json!([]),
+            json!([waits("ContainerCreating")]),
+            Some((BOUND, None)),
+        ),
+        (
+            "one image fails",
+            json!([]),
+            json!([waits("ContainerCreating"), waits(pull)]),
+            Some((BOUND, Some(pull))),
+        ),
+        (
+            "an init image fails",
+            json!([waits(pull)]),
+            json!([queued]),
+            Some((BOUND, Some(pull))),
+        ),
+        (
+            "initialized",
+            json!([done]),
+            json!([waits(pull)]),
+            Some((INITIALIZED, Some(pull))),
+        ),
+        (
+            "only a sidecar runs",
+            json!([runs("proxy")]),
+            json!([waits(pull)]),
+            Some((BOUND, Some(pull))),
+        ),
+        (
+            "an init container runs",
+            json!([runs("clone")]),
+            json!([queued]),
+            None,
+        ),
+        (
+            "an init container is retried",
+            json!([crashed]),
+            json!([queued]),
+            None,
+        ),
+        (
+            "one container runs",
+            json!([]),
+            json!([runs("main"), waits(pull)]),
+            None,
+        ),
     ];
     for (name, inits, containers, expected) in table {
         let json = json!({
@@ -421,7 +617,14 @@ fn pod_is_waiting_until_a_container_does_work() {
             "status": {"phase": "Pending", "initContainerStatuses": inits, "containerStatuses": containers,
                 "conditions": [{"type": "PodScheduled", "status": "True", "lastTransitionTime": BOUND}]},
         });
-        let expected = expected.map(|(since, error)| Waiting { since: at(since), error: error.map(Into::into) });
-        assert_eq!(pod(&object(json), &runner_rule(), now()).waiting, expected, "{name}");
+        let expected = expected.map(|(since, error)| Waiting {
+            since: at(since),
+            error: error.map(Into::into),
+        });
+        assert_eq!(
+            pod(&object(json), &runner_rule(), now()).waiting,
+            expected,
+            "{name}"
+        );
     }
 }

@@ -35,7 +35,12 @@ fn full_eviction() -> Value {
 fn eviction_is_projected_for_belays_responder() {
     let at = |text: &str| Some(text.parse().expect("a time"));
     let expected = EvictionView {
-        object: ObjectRef { namespace: "shop".into(), name: "e".into(), uid: "u".into(), resource_version: "7".into() },
+        object: ObjectRef {
+            namespace: "shop".into(),
+            name: "e".into(),
+            uid: "u".into(),
+            resource_version: "7".into(),
+        },
         pod: "web-1".into(),
         pod_uid: "p".into(),
         requesters: "a.io/x,b.io/x".into(),
@@ -57,13 +62,27 @@ fn eviction_is_projected_for_belays_responder() {
 fn unparsable_fields_fall_back_to_defaults() {
     let with_field = |pointer: &str, value: Value| {
         let mut object = full_eviction();
-        *object.pointer_mut(pointer).expect("the JSON pointer matches a field") = value;
+        *object
+            .pointer_mut(pointer)
+            .expect("the JSON pointer matches a field") = value;
         project(&object)
     };
     assert_eq!(with_field("/status", Value::Null).state, None);
-    assert_eq!(with_field("/status/targetResponders", json!("x")).state, None);
-    assert_eq!(with_field("/status/targetResponders", json!([])).state, None);
+    assert_eq!(
+        with_field("/status/targetResponders", json!("x")).state,
+        None
+    );
+    assert_eq!(
+        with_field("/status/targetResponders", json!([])).state,
+        None
+    );
     assert_eq!(with_field("/spec/target", json!({})).pod, "");
-    assert_eq!(with_field("/status/responders", json!([])).reported, ResponderStatus::default());
-    assert_eq!(with_field("/status/targetResponders/1/state", json!("Paused")).state, Some(State::Inactive));
+    assert_eq!(
+        with_field("/status/responders", json!([])).reported,
+        ResponderStatus::default()
+    );
+    assert_eq!(
+        with_field("/status/targetResponders/1/state", json!("Paused")).state,
+        Some(State::Inactive)
+    );
 }

@@ -28,11 +28,26 @@ fn project(status: &Value) -> Startup {
 fn startup_of_a_ready_pod_counts_from_its_scheduling_or_its_last_restart() {
     let conditions = json!([condition("PodScheduled", 100), condition("Ready", 130)]);
     let table = [
-        (json!({"conditions": conditions, "containerStatuses": [running("web", 110, 0)]}), Startup::Took(30)),
-        (json!({"conditions": conditions, "containerStatuses": [running("web", 125, 4)]}), Startup::Took(5)),
-        (json!({"conditions": [condition("Ready", 130)]}), Startup::Took(130)),
-        (json!({"conditions": [condition("PodScheduled", 100), condition("Ready", 90)]}), Startup::Unknown),
-        (json!({"conditions": [{"type": "Ready", "status": "True"}]}), Startup::Unknown),
+        (
+            json!({"conditions": conditions, "containerStatuses": [running("web", 110, 0)]}),
+            Startup::Took(30),
+        ),
+        (
+            json!({"conditions": conditions, "containerStatuses": [running("web", 125, 4)]}),
+            Startup::Took(5),
+        ),
+        (
+            json!({"conditions": [condition("Ready", 130)]}),
+            Startup::Took(130),
+        ),
+        (
+            json!({"conditions": [condition("PodScheduled", 100), condition("Ready", 90)]}),
+            Startup::Unknown,
+        ),
+        (
+            json!({"conditions": [{"type": "Ready", "status": "True"}]}),
+            Startup::Unknown,
+        ),
         (json!({"phase": "Succeeded"}), Startup::Unknown),
     ];
     for (status, expected) in table {
@@ -42,22 +57,62 @@ fn startup_of_a_ready_pod_counts_from_its_scheduling_or_its_last_restart() {
 
 #[test]
 fn unready_pod_advances_with_each_start_of_a_container_that_is_not_crash_looping() {
-    let since = |second| Starting { since: at(second), ..Starting::default() };
+    let since = |second| Starting {
+        since: at(second),
+        ..Starting::default()
+    };
     let waiting = |reason: &str| json!([{"name": "web", "state": {"waiting": {"reason": reason}}}]);
-    let completed = json!({"terminated": {"reason": "Completed", "finishedAt": at(40).to_string()}});
+    let completed =
+        json!({"terminated": {"reason": "Completed", "finishedAt": at(40).to_string()}});
     let table = [
-        (json!({"nominatedNodeName": "node-2"}), Starting { is_nominated: true, ..since(10) }),
-        (json!({"containerStatuses": waiting("ContainerCreating")}), since(10)),
-        (json!({"containerStatuses": waiting("ImagePullBackOff")}), Starting { is_failing: true, ..since(10) }),
-        (json!({"initContainerStatuses": [running("proxy", 20, 0)]}), since(20)),
+        (
+            json!({"nominatedNodeName": "node-2"}),
+            Starting {
+                is_nominated: true,
+                ..since(10)
+            },
+        ),
+        (
+            json!({"containerStatuses": waiting("ContainerCreating")}),
+            since(10),
+        ),
+        (
+            json!({"containerStatuses": waiting("ImagePullBackOff")}),
+            Starting {
+                is_failing: true,
+                ..since(10)
+            },
+        ),
+        (
+            json!({"initContainerStatuses": [running("proxy", 20, 0)]}),
+            since(20),
+        ),
         (
             json!({"initContainerStatuses": [running("proxy", 20, 0), running("migrate", 30, 0)]}),
-            Starting { init_container: Some("migrate".into()), ..since(30) },
+            Starting {
+                init_container: Some("migrate".into()),
+                ..since(30)
+            },
         ),
-        (json!({"initContainerStatuses": [{"name": "migrate", "restartCount": 3, "state": completed}]}), since(40)),
-        (json!({"containerStatuses": [running("web", 50, 0)]}), since(50)),
-        (json!({"containerStatuses": [running("web", 50, 1)]}), since(50)),
-        (json!({"containerStatuses": [running("web", 50, 2)]}), Starting { is_failing: true, ..since(10) }),
+        (
+            json!({"initContainerStatuses": [{"name": "migrate", "restartCount": 3, "state": completed}]}),
+            since(40),
+        ),
+        (
+            json!({"containerStatuses": [running("web", 50, 0)]}),
+            since(50),
+        ),
+        (
+            json!({"containerStatuses": [running("web", 50, 1)]}),
+            since(50),
+        ),
+        (
+            json!({"containerStatuses": [running("web", 50, 2)]}),
+            Starting {
+                is_failing: true,
+                ..since(10)
+            },
+        ),
     ];
     for (mut status, expected) in table {
         status["conditions"] = json!([condition("PodScheduled", 10)]);
@@ -69,10 +124,29 @@ fn unready_pod_advances_with_each_start_of_a_container_that_is_not_crash_looping
 fn gate_is_reported_only_if_nothing_else_is_missing() {
     for (conditions, expected) in [
         (json!([]), None),
-        (json!([condition("ContainersReady", 5)]), Some(Gate::Readiness)),
-        (json!([condition("ContainersReady", 5), condition("target-health", 5)]), None),
-        (json!([{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]), Some(Gate::Scheduling)),
+        (
+            json!([condition("ContainersReady", 5)]),
+            Some(Gate::Readiness),
+        ),
+        (
+            json!([
+                condition("ContainersReady", 5),
+                condition("target-health", 5)
+            ]),
+            None,
+        ),
+        (
+            json!([{"type": "PodScheduled", "status": "False", "reason": "SchedulingGated"}]),
+            Some(Gate::Scheduling),
+        ),
     ] {
-        assert_eq!(project(&json!({"conditions": conditions})).underway().unwrap().gate, expected, "{conditions}");
+        assert_eq!(
+            project(&json!({"conditions": conditions}))
+                .underway()
+                .unwrap()
+                .gate,
+            expected,
+            "{conditions}"
+        );
     }
 }

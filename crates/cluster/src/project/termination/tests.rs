@@ -10,22 +10,37 @@ fn time_of(project: fn(&DynamicObject) -> Option<Termination>, object: Value) ->
 fn interrupted_instance_terminates_two_minutes_after_the_first_event() {
     let first_seen = Some("2026-01-01T10:00:00Z");
     let table = [
-        ("SpotInterrupted", first_seen, Some("n 2026-01-01T10:02:00Z")),
+        (
+            "SpotInterrupted",
+            first_seen,
+            Some("n 2026-01-01T10:02:00Z"),
+        ),
         ("SpotInterrupted", None, Some("n 2026-01-01T10:02:05Z")),
-        ("CapacityReservationInstanceInterrupted", first_seen, Some("n 2026-01-01T10:02:00Z")),
+        (
+            "CapacityReservationInstanceInterrupted",
+            first_seen,
+            Some("n 2026-01-01T10:02:00Z"),
+        ),
         ("FailedDraining", first_seen, None),
     ];
     for (reason, first, expected) in table {
         let event = json!({"metadata": {"name": "e", "creationTimestamp": "2026-01-01T10:00:05Z"},
             "reason": reason, "firstTimestamp": first, "involvedObject": {"name": "n"}});
-        assert_eq!(time_of(interruption, event).as_deref(), expected, "{reason}");
+        assert_eq!(
+            time_of(interruption, event).as_deref(),
+            expected,
+            "{reason}"
+        );
     }
 }
 
 #[test]
 fn node_claim_terminates_at_its_valid_timestamp() {
     let table = [
-        (json!({TERMINATION_TIMESTAMP: "2026-01-01T11:00:00+01:00"}), Some("n 2026-01-01T10:00:00Z")),
+        (
+            json!({TERMINATION_TIMESTAMP: "2026-01-01T11:00:00+01:00"}),
+            Some("n 2026-01-01T10:00:00Z"),
+        ),
         (json!({TERMINATION_TIMESTAMP: "soon"}), None),
         (json!({}), None),
     ];

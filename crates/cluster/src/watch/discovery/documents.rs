@@ -19,7 +19,11 @@ pub(crate) struct Documents<'a> {
 
 impl<'a> Documents<'a> {
     pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, groups: Shared::new(), resources: Mutex::default() }
+        Self {
+            client,
+            groups: Shared::new(),
+            resources: Mutex::default(),
+        }
     }
 
     pub(super) async fn groups(&self) -> kube::Result<APIGroupList> {
@@ -27,8 +31,16 @@ impl<'a> Documents<'a> {
     }
 
     pub(super) async fn resources(&self, api_version: &str) -> kube::Result<APIResourceList> {
-        let shared = Arc::clone(self.resources.lock().entry(api_version.to_owned()).or_default());
-        share(&shared, || self.client.list_api_group_resources(api_version)).await
+        let shared = Arc::clone(
+            self.resources
+                .lock()
+                .entry(api_version.to_owned())
+                .or_default(),
+        );
+        share(&shared, || {
+            self.client.list_api_group_resources(api_version)
+        })
+        .await
     }
 }
 
@@ -38,8 +50,14 @@ async fn share<T: Clone, Response: Future<Output = kube::Result<T>>>(
     request: impl Fn() -> Response,
 ) -> kube::Result<T> {
     let mut own_error = None;
-    let first =
-        shared.get_or_init(|| async { Box::pin(request()).await.map_err(|error| own_error = Some(error)).ok() }).await;
+    let first = shared
+        .get_or_init(|| async {
+            Box::pin(request())
+                .await
+                .map_err(|error| own_error = Some(error))
+                .ok()
+        })
+        .await;
     match (first, own_error) {
         (Some(document), _) => Ok(document.clone()),
         (None, Some(error)) => Err(error),

@@ -7,7 +7,8 @@ struct Volume(PathBuf);
 
 impl Volume {
     fn new(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("belay-mounted-{}-{name}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("belay-mounted-{}-{name}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         Self(directory)
     }
@@ -39,7 +40,14 @@ fn files_are_read_with_and_without_ca() {
     let volume = Volume::new("versions");
     volume.swap("1", &pair("one"));
     let read = read_files(&volume.0).unwrap();
-    assert_eq!(read, TlsFiles { certificate: b"one".to_vec(), key: b"one".to_vec(), authorities: Vec::new() });
+    assert_eq!(
+        read,
+        TlsFiles {
+            certificate: b"one".to_vec(),
+            key: b"one".to_vec(),
+            authorities: Vec::new()
+        }
+    );
     let error = read_ca_bundle(&volume.0).unwrap_err().to_string();
     assert!(error.contains("ca.crt"), "{error}");
     volume.swap("2", &[&pair("two")[..], &[("ca.crt", "trust")]].concat());
@@ -74,5 +82,8 @@ fn missing_file_error_includes_path() {
     let volume = Volume::new("missing");
     volume.swap("1", &[("tls.crt", "one")]);
     let error = read_files(&volume.0).unwrap_err().to_string();
-    assert!(error.contains("tls.key") && error.contains("mount the Secret"), "{error}");
+    assert!(
+        error.contains("tls.key") && error.contains("mount the Secret"),
+        "{error}"
+    );
 }

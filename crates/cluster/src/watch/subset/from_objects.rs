@@ -3,18 +3,22 @@
 pub(super) mod removal;
 
 use belay_objects::{
-    Expression, HandoverPolicy, HandoverSpec, IntOrText, LabelSelector, Meta, Owner, PersistentVolumeClaim, Pod,
-    PodCondition, Scaler, TemplateBody, Workload, WorkloadCondition, WorkloadTemplate,
+    Expression, HandoverPolicy, HandoverSpec, IntOrText, LabelSelector, Meta, Owner,
+    PersistentVolumeClaim, Pod, PodCondition, Scaler, TemplateBody, Workload, WorkloadCondition,
+    WorkloadTemplate,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{self as api, ObjectMeta, OwnerReference, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
+    self as api, ObjectMeta, OwnerReference, Time,
+};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::error_boundary::InvalidObject;
 use kube::core::{DeserializeGuard, Selector};
 
 use super::{
-    AccessModes, AutoscalerSubset, ClaimSubset, Condition, ConditionWithMessage, DeploymentSpec, DeploymentStatus,
-    DeploymentSubset, PodSpec, PodStatus, PodSubset, ReplicaSetSpec, ReplicaSetStatus, ReplicaSetSubset,
-    ReplicationControllerSubset, RollingUpdate, StatefulSetSubset, Strategy, Template, TemplateMeta,
+    AccessModes, AutoscalerSubset, ClaimSubset, Condition, ConditionWithMessage, DeploymentSpec,
+    DeploymentStatus, DeploymentSubset, PodSpec, PodStatus, PodSubset, ReplicaSetSpec,
+    ReplicaSetStatus, ReplicaSetSubset, ReplicationControllerSubset, RollingUpdate,
+    StatefulSetSubset, Strategy, Template, TemplateMeta,
 };
 
 impl From<&Pod> for PodSubset {
@@ -31,26 +35,43 @@ impl From<&Pod> for PodSubset {
             conditions: pod.status.conditions.iter().map(condition).collect(),
             ..PodStatus::default()
         };
-        Self { metadata: object_meta(&pod.metadata), spec, status }
+        Self {
+            metadata: object_meta(&pod.metadata),
+            spec,
+            status,
+        }
     }
 }
 
 impl From<&PersistentVolumeClaim> for ClaimSubset {
     fn from(claim: &PersistentVolumeClaim) -> Self {
-        let spec = AccessModes { access_modes: claim.spec.access_modes.clone() };
-        Self { metadata: object_meta(&claim.metadata), spec, status: AccessModes::default() }
+        let spec = AccessModes {
+            access_modes: claim.spec.access_modes.clone(),
+        };
+        Self {
+            metadata: object_meta(&claim.metadata),
+            spec,
+            status: AccessModes::default(),
+        }
     }
 }
 
 impl From<&Workload> for DeploymentSubset {
     fn from(workload: &Workload) -> Self {
         let Workload { spec, status, .. } = workload;
-        let observed_generation = status.observed_generation.as_ref().and_then(|generation| match generation {
-            IntOrText::Int(number) => Some(i64::from(*number)),
-            IntOrText::Text(text) => text.parse().ok(),
-        });
+        let observed_generation =
+            status
+                .observed_generation
+                .as_ref()
+                .and_then(|generation| match generation {
+                    IntOrText::Int(number) => Some(i64::from(*number)),
+                    IntOrText::Text(text) => text.parse().ok(),
+                });
         Self {
-            metadata: ObjectMeta { generation: workload.generation, ..object_meta(&workload.metadata) },
+            metadata: ObjectMeta {
+                generation: workload.generation,
+                ..object_meta(&workload.metadata)
+            },
             spec: DeploymentSpec {
                 replicas: spec.replicas.map(saturating),
                 paused: spec.paused.unwrap_or_default(),
@@ -59,7 +80,11 @@ impl From<&Workload> for DeploymentSubset {
                 selector: label_selector(&spec.selector),
                 strategy: Strategy {
                     type_: non_empty(&spec.strategy.type_),
-                    rolling_update: spec.strategy.rolling_update.as_ref().map(RollingUpdate::from),
+                    rolling_update: spec
+                        .strategy
+                        .rolling_update
+                        .as_ref()
+                        .map(RollingUpdate::from),
                 },
                 template: Template::from(&spec.template),
             },
@@ -68,7 +93,11 @@ impl From<&Workload> for DeploymentSubset {
                 replicas: status.replicas,
                 updated_replicas: status.updated_replicas,
                 available_replicas: status.available_replicas,
-                conditions: status.conditions.iter().map(ConditionWithMessage::from).collect(),
+                conditions: status
+                    .conditions
+                    .iter()
+                    .map(ConditionWithMessage::from)
+                    .collect(),
             },
         }
     }
@@ -77,36 +106,67 @@ impl From<&Workload> for DeploymentSubset {
 impl From<&Workload> for ReplicaSetSubset {
     fn from(set: &Workload) -> Self {
         let ReplicationControllerSubset { metadata, spec } = set.into();
-        let conditions = set.status.conditions.iter().map(ConditionWithMessage::from).collect();
-        Self { metadata, spec, status: ReplicaSetStatus { conditions } }
+        let conditions = set
+            .status
+            .conditions
+            .iter()
+            .map(ConditionWithMessage::from)
+            .collect();
+        Self {
+            metadata,
+            spec,
+            status: ReplicaSetStatus { conditions },
+        }
     }
 }
 
 impl From<&Workload> for ReplicationControllerSubset {
     fn from(Workload { metadata, spec, .. }: &Workload) -> Self {
-        let spec = ReplicaSetSpec { replicas: spec.replicas.map(saturating), template: Template::from(&spec.template) };
-        Self { metadata: object_meta(metadata), spec }
+        let spec = ReplicaSetSpec {
+            replicas: spec.replicas.map(saturating),
+            template: Template::from(&spec.template),
+        };
+        Self {
+            metadata: object_meta(metadata),
+            spec,
+        }
     }
 }
 
 impl From<&Workload> for StatefulSetSubset {
     fn from(set: &Workload) -> Self {
-        Self { metadata: object_meta(&set.metadata) }
+        Self {
+            metadata: object_meta(&set.metadata),
+        }
     }
 }
 
 impl From<&Scaler> for AutoscalerSubset {
     fn from(scaler: &Scaler) -> Self {
-        Self { metadata: object_meta(&scaler.metadata), spec: scaler.spec.clone() }
+        Self {
+            metadata: object_meta(&scaler.metadata),
+            spec: scaler.spec.clone(),
+        }
     }
 }
 
 /// The input retains too little of a template for a fingerprint, so all templates have the same one.
 impl From<&WorkloadTemplate> for Template {
     fn from(WorkloadTemplate { metadata, spec, .. }: &WorkloadTemplate) -> Self {
-        let spec = if let TemplateBody::Handover(spec) = spec { HandoverSpec::clone(spec) } else { <_>::default() };
-        let metadata = TemplateMeta { annotations: metadata.annotations.clone(), labels: metadata.labels.clone() };
-        Self { metadata, spec, release: 0 }
+        let spec = if let TemplateBody::Handover(spec) = spec {
+            HandoverSpec::clone(spec)
+        } else {
+            <_>::default()
+        };
+        let metadata = TemplateMeta {
+            annotations: metadata.annotations.clone(),
+            labels: metadata.labels.clone(),
+        };
+        Self {
+            metadata,
+            spec,
+            release: 0,
+        }
     }
 }
 
@@ -124,16 +184,29 @@ impl From<&belay_objects::RollingUpdate> for RollingUpdate {
 }
 
 impl From<&WorkloadCondition> for ConditionWithMessage {
-    fn from(WorkloadCondition { type_, status, reason }: &WorkloadCondition) -> Self {
-        Self { type_: type_.clone(), status: status.clone(), reason: non_empty(reason), message: None }
+    fn from(
+        WorkloadCondition {
+            type_,
+            status,
+            reason,
+        }: &WorkloadCondition,
+    ) -> Self {
+        Self {
+            type_: type_.clone(),
+            status: status.clone(),
+            reason: non_empty(reason),
+            message: None,
+        }
     }
 }
 
 /// Returns a policy as a watch would receive it, so that the API's type validates its values and adds its defaults.
 pub fn handover_policy(policy: &HandoverPolicy) -> DeserializeGuard<belay_api::HandoverPolicy> {
     let converted = serde_json::to_value(policy).and_then(serde_json::from_value);
-    let invalid =
-        |error: serde_json::Error| InvalidObject { error: error.to_string(), metadata: object_meta(&policy.metadata) };
+    let invalid = |error: serde_json::Error| InvalidObject {
+        error: error.to_string(),
+        metadata: object_meta(&policy.metadata),
+    };
     DeserializeGuard(converted.map_err(invalid))
 }
 
@@ -167,7 +240,11 @@ impl ReplicaSetSubset {
             uid: non_empty(uid),
             ..ObjectMeta::default()
         };
-        Self { metadata, spec: ReplicaSetSpec::default(), status: ReplicaSetStatus::default() }
+        Self {
+            metadata,
+            spec: ReplicaSetSpec::default(),
+            status: ReplicaSetStatus::default(),
+        }
     }
 }
 

@@ -40,9 +40,16 @@ impl Evaluation {
     ) -> Option<Self> {
         if let Some(previous) = previous.filter(|previous| previous.nodes == nodes) {
             let entries = KINDS.map(read);
-            let is_unchanged = previous.entries.iter().zip(&entries).all(|(old, new)| have_same_inputs(old, new));
+            let is_unchanged = previous
+                .entries
+                .iter()
+                .zip(&entries)
+                .all(|(old, new)| have_same_inputs(old, new));
             if is_unchanged && previous.period.contains(&clock()) {
-                return Some(Self { entries, ..previous });
+                return Some(Self {
+                    entries,
+                    ..previous
+                });
             }
         }
         let (mut builder, mut entries) = (Builder::default(), <[Vec<Entry>; 3]>::default());
@@ -57,12 +64,21 @@ impl Evaluation {
         }
         let cluster = builder.finish(clock(), Options::default());
         let period = cluster.now..next_budget_change(&cluster).unwrap_or(Timestamp::MAX);
-        Some(Self { pause: eviction_pause(&cluster, options, &nodes), nodes, entries, period })
+        Some(Self {
+            pause: eviction_pause(&cluster, options, &nodes),
+            nodes,
+            entries,
+            period,
+        })
     }
 }
 
 fn have_same_inputs(old: &[Entry], new: &[Entry]) -> bool {
-    old.len() == new.len() && old.iter().zip(new).all(|(old, new)| old.is_equivalent(new) || input(old) == input(new))
+    old.len() == new.len()
+        && old
+            .iter()
+            .zip(new)
+            .all(|(old, new)| old.is_equivalent(new) || input(old) == input(new))
 }
 
 /// Parses an object without the fields that change whenever a pod starts or ends. No budget reads them.
@@ -71,7 +87,10 @@ fn input(entry: &Entry) -> Option<Object> {
     object.metadata_mut().resource_version.clear();
     if let Object::NodeClaim(claim) = &mut object {
         claim.status.last_pod_event_time = None;
-        claim.status.conditions.retain(|condition| condition.type_ != "Consolidatable");
+        claim
+            .status
+            .conditions
+            .retain(|condition| condition.type_ != "Consolidatable");
     }
     Some(object)
 }

@@ -22,7 +22,9 @@ NodeGroups:
 ";
 
 fn config_map(status: &str) -> Reply {
-    Reply::Json(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {}, "data": {"status": status}}))
+    Reply::Json(
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {}, "data": {"status": status}}),
+    )
 }
 
 async fn read_reply(reply: Reply) -> Option<String> {
@@ -36,8 +38,13 @@ async fn read_reply(reply: Reply) -> Option<String> {
 #[tokio::test]
 async fn timestamps_are_not_a_change_but_sizes_are() {
     for format in [YAML, TEXT] {
-        let status =
-            |seconds, minimum| read_reply(config_map(&format.replace("SECONDS", seconds).replace("MINIMUM", minimum)));
+        let status = |seconds, minimum| {
+            read_reply(config_map(
+                &format
+                    .replace("SECONDS", seconds)
+                    .replace("MINIMUM", minimum),
+            ))
+        };
         assert_eq!(status("10", "1").await, status("20", "1").await);
         assert_ne!(status("10", "1").await, status("10", "3").await);
     }
@@ -46,6 +53,10 @@ async fn timestamps_are_not_a_change_but_sizes_are() {
 #[tokio::test]
 async fn previous_status_is_kept_only_on_a_temporary_error() {
     for (code, expected) in [(404, None), (403, None), (503, Some("previous"))] {
-        assert_eq!(read_reply(Reply::Status(code, "error")).await.as_deref(), expected, "{code}");
+        assert_eq!(
+            read_reply(Reply::Status(code, "error")).await.as_deref(),
+            expected,
+            "{code}"
+        );
     }
 }

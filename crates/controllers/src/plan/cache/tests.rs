@@ -8,9 +8,12 @@ fn unrelated_change_to_an_unreadable_object_does_not_cause_a_plan() {
     let objects = Objects::new(changes);
     for version in ["9", "10"] {
         let condition = json!({"type": "Ready", "status": "True", "lastTransitionTime": "9999-12-31T23:59:59Z"});
-        let pool =
-            json!({"metadata": {"name": "ci", "resourceVersion": version}, "status": {"conditions": [condition]}});
-        let entry = entry(&objects, Kind::NodePool, &serde_json::from_value(pool).unwrap());
+        let pool = json!({"metadata": {"name": "ci", "resourceVersion": version}, "status": {"conditions": [condition]}});
+        let entry = entry(
+            &objects,
+            Kind::NodePool,
+            &serde_json::from_value(pool).unwrap(),
+        );
         assert!(entry.object().is_err());
         objects.sink(Kind::NodePool).apply(entry);
     }
@@ -20,7 +23,10 @@ fn unrelated_change_to_an_unreadable_object_does_not_cause_a_plan() {
 #[test]
 fn prices_expire_an_hour_after_the_last_scrape() {
     let (mut last, start) = (LastPrices::default(), Instant::now());
-    let (prices, failure): (Scrape, Scrape) = (Ok(Some(KarpenterMetrics::default())), Err("timed out".to_owned()));
+    let (prices, failure): (Scrape, Scrape) = (
+        Ok(Some(KarpenterMetrics::default())),
+        Err("timed out".to_owned()),
+    );
     let table = [
         (0, &failure, &failure),
         (5, &prices, &prices),
@@ -29,6 +35,10 @@ fn prices_expire_an_hour_after_the_last_scrape() {
         (66, &failure, &failure),
     ];
     for (minute, scrape, expected) in table {
-        assert_eq!(last.update(scrape.clone(), start + Duration::from_mins(minute)), *expected, "{minute}");
+        assert_eq!(
+            last.update(scrape.clone(), start + Duration::from_mins(minute)),
+            *expected,
+            "{minute}"
+        );
     }
 }

@@ -1,7 +1,11 @@
 use super::*;
 
 fn start(lock: &Arc<Mutex<()>>, cancelled: &CancellationToken, deadline: Duration) -> Job {
-    Job::new(Arc::clone(lock).try_lock_owned().unwrap(), cancelled.clone(), deadline)
+    Job::new(
+        Arc::clone(lock).try_lock_owned().unwrap(),
+        cancelled.clone(),
+        deadline,
+    )
 }
 
 #[test]
@@ -22,7 +26,11 @@ fn background_job_lets_another_job_start_and_resumes_after_it() {
 
 #[test]
 fn background_search_has_time_after_the_first_search_timed_out() {
-    let mut job = start(&Arc::default(), &CancellationToken::new(), Duration::from_secs(2));
+    let mut job = start(
+        &Arc::default(),
+        &CancellationToken::new(),
+        Duration::from_secs(2),
+    );
     job.start = Instant::now().checked_sub(Duration::from_secs(5));
     assert!(!job.has_time());
     job.move_to_background();

@@ -7,23 +7,56 @@ fn pod_is_classified_by_its_owners() {
         (&[], Controller::None),
         (&[("v1", "ConfigMap", false)], Controller::None),
         (&[("apps/v1", "ReplicaSet", false)], Controller::None),
-        (&[("v1", "ConfigMap", false), ("apps/v1", "ReplicaSet", true)], Controller::ReplicaSet),
-        (&[("v1", "ReplicationController", true), ("v1", "ConfigMap", false)], Controller::ReplicaSet),
+        (
+            &[("v1", "ConfigMap", false), ("apps/v1", "ReplicaSet", true)],
+            Controller::ReplicaSet,
+        ),
+        (
+            &[
+                ("v1", "ReplicationController", true),
+                ("v1", "ConfigMap", false),
+            ],
+            Controller::ReplicaSet,
+        ),
         (&[("apps/v1", "StatefulSet", true)], Controller::StatefulSet),
         (&[("batch/v1", "Job", true)], Controller::Job),
-        (&[("batch.volcano.sh/v1alpha1", "Job", true)], Controller::Custom),
+        (
+            &[("batch.volcano.sh/v1alpha1", "Job", true)],
+            Controller::Custom,
+        ),
         (&[("apps/v1", "DaemonSet", true)], Controller::DaemonSet),
-        (&[("apps.kruise.io/v1alpha1", "DaemonSet", true)], Controller::CustomDaemonSet),
+        (
+            &[("apps.kruise.io/v1alpha1", "DaemonSet", true)],
+            Controller::CustomDaemonSet,
+        ),
         (&[("apps/v1", "Deployment", true)], Controller::Detached),
         (&[("v1", "Node", true)], Controller::Kubelet),
-        (&[("longhorn.io/v1beta2", "InstanceManager", true)], longhorn),
-        (&[("longhorn.io/v1beta1", "InstanceManager", false)], longhorn),
-        (&[("longhorn.io/v1beta2", "ShareManager", true)], Controller::Custom),
+        (
+            &[("longhorn.io/v1beta2", "InstanceManager", true)],
+            longhorn,
+        ),
+        (
+            &[("longhorn.io/v1beta1", "InstanceManager", false)],
+            longhorn,
+        ),
+        (
+            &[("longhorn.io/v1beta2", "ShareManager", true)],
+            Controller::Custom,
+        ),
     ];
     for (owners, expected) in table {
-        let references =
-            owners.iter().map(|&(api_version, kind, is_controller)| OwnerRef { api_version, kind, is_controller });
-        assert_eq!(Controller::new(&BTreeMap::new(), references), expected, "{owners:?}");
+        let references = owners
+            .iter()
+            .map(|&(api_version, kind, is_controller)| OwnerRef {
+                api_version,
+                kind,
+                is_controller,
+            });
+        assert_eq!(
+            Controller::new(&BTreeMap::new(), references),
+            expected,
+            "{owners:?}"
+        );
     }
     let mirror = BTreeMap::from([(MIRROR.to_owned(), "hash".to_owned())]);
     assert_eq!(Controller::new(&mirror, []), Controller::Kubelet);

@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use cel::Context;
-use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, IdedExpr, LiteralValue, SelectExpr, operators as op};
+use cel::common::ast::{
+    CallExpr, ComprehensionExpr, Expr, IdedExpr, LiteralValue, SelectExpr, operators as op,
+};
 
 use super::schema::Scalar::{Bool, Duration, Number, Text, Time};
 use super::schema::{Schema, Type};
@@ -18,7 +20,12 @@ const MAX_SUGGESTION_DISTANCE: usize = 2;
 /// Maximum number of fields to list if none is similar enough to suggest.
 const MAX_LISTED_FIELDS: usize = 12;
 
-pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>, related: Schema<'_>) -> Vec<String> {
+pub(super) fn mistakes(
+    root: &IdedExpr,
+    pod: Schema<'_>,
+    owner: Schema<'_>,
+    related: Schema<'_>,
+) -> Vec<String> {
     let linked = Type::List(Box::new(pod.type_of()));
     let scope = vec![
         ("pod", pod.type_of()),
@@ -28,7 +35,11 @@ pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>, rela
         ("now", Type::Scalar(Time)),
         ("maxBusy", Type::Scalar(Duration)),
     ];
-    let mut checker = TypeChecker { scope, mistakes: Vec::new(), owner_fields: 0 };
+    let mut checker = TypeChecker {
+        scope,
+        mistakes: Vec::new(),
+        owner_fields: 0,
+    };
     checker.condition(root);
     let mut messages: Vec<String> = Vec::new();
     for mistake in checker.mistakes {
@@ -54,21 +65,28 @@ struct TypeChecker<'a> {
 
 impl<'a> TypeChecker<'a> {
     fn report(&mut self, text: String) {
-        self.mistakes.push(Mistake { text, may_be_of_another_version: false });
+        self.mistakes.push(Mistake {
+            text,
+            may_be_of_another_version: false,
+        });
     }
 
     fn condition(&mut self, expression: &'a IdedExpr) {
         if let Some([test, if_true, if_false]) = arguments(expression, op::CONDITIONAL) {
             let earlier_mistakes = self.mistakes.len();
             self.condition(test);
-            let is_this_version = self.is_sound_alternative(if_true) && self.mistakes.len() == earlier_mistakes;
+            let is_this_version =
+                self.is_sound_alternative(if_true) && self.mistakes.len() == earlier_mistakes;
             let is_sound = self.is_sound_alternative(if_false) || is_this_version;
             return self.drop_version_mistakes(earlier_mistakes, is_sound);
         }
         let actual_type = self.type_of(expression);
         if !matches!(actual_type, Type::Any | Type::Scalar(Bool)) {
             let subject = path(expression).unwrap_or_else(|| "a condition".to_owned());
-            self.report(format!("{subject} is {}, but must be a boolean; add a comparison", actual_type.as_str()));
+            self.report(format!(
+                "{subject} is {}, but must be a boolean; add a comparison",
+                actual_type.as_str()
+            ));
         }
     }
 
@@ -76,9 +94,9 @@ impl<'a> TypeChecker<'a> {
         match &expression.expr {
             Expr::Literal(LiteralValue::Boolean(_)) => Type::Scalar(Bool),
             Expr::Literal(LiteralValue::String(_)) => Type::Scalar(Text),
-            Expr::Literal(LiteralValue::Int(_) | LiteralValue::UInt(_) | LiteralValue::Double(_)) => {
-                Type::Scalar(Number)
-            }
+            Expr::Literal(
+                LiteralValue::Int(_) | LiteralValue::UInt(_) | LiteralValue::Double(_),
+            ) => Type::Scalar(Number),
             Expr::Ident(name) => self
                 .scope
                 .iter()
@@ -87,13 +105,19 @@ impl<'a> TypeChecker<'a> {
                 .map_or(Type::Any, |(_, variable_type)| variable_type.clone()),
             Expr::Select(select) => {
                 let field = self.select(select);
-                if select.test { Type::Scalar(Bool) } else { field }
+                if select.test {
+                    Type::Scalar(Bool)
+                } else {
+                    field
+                }
             }
             Expr::Call(call) => self.call(call, expression),
             Expr::Comprehension(comprehension) => self.comprehension(comprehension),
             Expr::List(_) => match self.types_of(expression).as_slice() {
                 [only] => Type::List(Box::new(only.clone())),
-                [first @ Type::Scalar(_), rest @ ..] if rest.iter().all(|other| other.as_str() == first.as_str()) => {
+                [first @ Type::Scalar(_), rest @ ..]
+                    if rest.iter().all(|other| other.as_str() == first.as_str()) =>
+                {
                     Type::List(Box::new(first.clone()))
                 }
                 _ => Type::List(Box::new(Type::Any)),
@@ -106,27 +130,41 @@ impl<'a> TypeChecker<'a> {
     }
 
     fn types_of(&mut self, expression: &'a IdedExpr) -> Vec<Type<'a>> {
-        parts(expression).into_iter().map(|part| self.type_of(part)).collect()
+        parts(expression)
+            .into_iter()
+            .map(|part| self.type_of(part))
+            .collect()
     }
 
     fn select(&mut self, select: &'a SelectExpr) -> Type<'a> {
-        let (parent, name) = (path(&select.operand).unwrap_or_else(|| "the operand".to_owned()), &select.field);
+        let (parent, name) = (
+            path(&select.operand).unwrap_or_else(|| "the operand".to_owned()),
+            &select.field,
+        );
         self.owner_fields += usize::from(parent.starts_with("owner."));
         match self.type_of(&select.operand) {
             Type::Any => {}
             Type::Object(schema) => match schema.field(name) {
                 Ok(field) => return field,
                 Err(fields) => {
-                    self.unknown_field(&parent, name, &fields.keys().map(String::as_str).collect::<Vec<_>>());
+                    self.unknown_field(
+                        &parent,
+                        name,
+                        &fields.keys().map(String::as_str).collect::<Vec<_>>(),
+                    );
                 }
             },
-            other => self.report(format!("{parent} is {} and has no field {name}", other.as_str())),
+            other => self.report(format!(
+                "{parent} is {} and has no field {name}",
+                other.as_str()
+            )),
         }
         Type::Any
     }
 
     fn unknown_field(&mut self, parent: &str, name: &str, fields: &[&str]) {
-        let distance = |field: &str| strsim::osa_distance(&field.to_lowercase(), &name.to_lowercase());
+        let distance =
+            |field: &str| strsim::osa_distance(&field.to_lowercase(), &name.to_lowercase());
         let suggestion = fields
             .iter()
             .map(|field| (distance(field), field))
@@ -134,14 +172,20 @@ impl<'a> TypeChecker<'a> {
             .filter(|(distance, _)| *distance <= MAX_SUGGESTION_DISTANCE);
         let help = match suggestion {
             Some((_, field)) => format!("did you mean {field}?"),
-            None if fields.len() <= MAX_LISTED_FIELDS => format!("valid fields: {}", fields.join(", ")),
+            None if fields.len() <= MAX_LISTED_FIELDS => {
+                format!("valid fields: {}", fields.join(", "))
+            }
             None => {
-                format!("if it exists in another API version, test '{name}' in {parent} and read {parent}['{name}']")
+                format!(
+                    "if it exists in another API version, test '{name}' in {parent} and read {parent}['{name}']"
+                )
             }
         };
         let may_be_of_another_version = suggestion.is_none() && parent.starts_with("owner");
-        self.mistakes
-            .push(Mistake { text: format!("{parent} has no field {name}; {help}"), may_be_of_another_version });
+        self.mistakes.push(Mistake {
+            text: format!("{parent} has no field {name}; {help}"),
+            may_be_of_another_version,
+        });
     }
 
     fn comprehension(&mut self, comprehension: &'a ComprehensionExpr) -> Type<'a> {
@@ -152,12 +196,23 @@ impl<'a> TypeChecker<'a> {
         };
         let accumulator_type = self.type_of(&comprehension.accu_init);
         let outer_scope_len = self.scope.len();
-        self.scope
-            .extend([(comprehension.iter_var.as_str(), element), (comprehension.accu_var.as_str(), accumulator_type)]);
-        self.scope.extend(comprehension.iter_var2.as_deref().map(|name| (name, Type::Any)));
+        self.scope.extend([
+            (comprehension.iter_var.as_str(), element),
+            (comprehension.accu_var.as_str(), accumulator_type),
+        ]);
+        self.scope.extend(
+            comprehension
+                .iter_var2
+                .as_deref()
+                .map(|name| (name, Type::Any)),
+        );
         // For `map` and `filter`, the step's type gives the element type of the result.
         let step = self.type_of(&comprehension.loop_step);
-        let result = if matches!(step, Type::List(_)) { step } else { self.type_of(&comprehension.result) };
+        let result = if matches!(step, Type::List(_)) {
+            step
+        } else {
+            self.type_of(&comprehension.result)
+        };
         self.scope.truncate(outer_scope_len);
         result
     }
@@ -165,7 +220,9 @@ impl<'a> TypeChecker<'a> {
     fn call(&mut self, call: &'a CallExpr, expression: &'a IdedExpr) -> Type<'a> {
         match (call.func_name.as_str(), call.args.as_slice()) {
             (op::LOGICAL_OR, alternatives) => self.alternatives(alternatives),
-            (op::LOGICAL_AND | op::LOGICAL_NOT, operands) => operands.iter().for_each(|part| self.condition(part)),
+            (op::LOGICAL_AND | op::LOGICAL_NOT, operands) => {
+                operands.iter().for_each(|part| self.condition(part))
+            }
             (op::CONDITIONAL, [test, if_true, if_false]) => {
                 self.condition(test);
                 return match (self.type_of(if_true), self.type_of(if_false)) {
@@ -182,7 +239,10 @@ impl<'a> TypeChecker<'a> {
     /// Checks the operands of `||`. A rule can support several versions of an operator, so one valid operand is enough.
     fn alternatives(&mut self, alternatives: &'a [IdedExpr]) {
         let earlier_mistakes = self.mistakes.len();
-        let sound = alternatives.iter().filter(|alternative| self.is_sound_alternative(alternative)).count();
+        let sound = alternatives
+            .iter()
+            .filter(|alternative| self.is_sound_alternative(alternative))
+            .count();
         self.drop_version_mistakes(earlier_mistakes, sound > 0);
     }
 
@@ -195,7 +255,9 @@ impl<'a> TypeChecker<'a> {
 
     fn drop_version_mistakes(&mut self, from: usize, has_alternative: bool) {
         let new_mistakes = self.mistakes.split_off(from).into_iter();
-        self.mistakes.extend(new_mistakes.filter(|mistake| !(has_alternative && mistake.may_be_of_another_version)));
+        self.mistakes.extend(
+            new_mistakes.filter(|mistake| !(has_alternative && mistake.may_be_of_another_version)),
+        );
     }
 
     fn function(&mut self, call: &'a CallExpr, expression: &'a IdedExpr) -> Type<'a> {
@@ -209,7 +271,9 @@ impl<'a> TypeChecker<'a> {
             return Type::Any;
         }
         Type::Scalar(match (call.func_name.as_str(), types.as_slice()) {
-            (op::ADD, [_, list @ Type::List(_)]) if call.args.first().is_some_and(is_accumulator) => {
+            (op::ADD, [_, list @ Type::List(_)])
+                if call.args.first().is_some_and(is_accumulator) =>
+            {
                 return list.clone();
             }
             (op::IN, [needle, Type::List(element)]) => {
@@ -220,10 +284,17 @@ impl<'a> TypeChecker<'a> {
             (op::INDEX, [Type::List(element), _]) => return (**element).clone(),
             // Index syntax accepts unknown fields, so that a rule can read a field that is newer than the schema.
             (op::INDEX, [Type::Object(schema), _]) => {
-                return text.and_then(|name| schema.field(name).ok()).unwrap_or(Type::Any);
+                return text
+                    .and_then(|name| schema.field(name).ok())
+                    .unwrap_or(Type::Any);
             }
             (
-                op::EQUALS | op::NOT_EQUALS | op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS,
+                op::EQUALS
+                | op::NOT_EQUALS
+                | op::LESS
+                | op::LESS_EQUALS
+                | op::GREATER
+                | op::GREATER_EQUALS,
                 [left, right],
             ) => {
                 self.check_same_type(call, left, right);
@@ -232,15 +303,22 @@ impl<'a> TypeChecker<'a> {
             (op::SUBSTRACT, [Type::Scalar(Time), Type::Scalar(Time)]) | ("duration", _) => Duration,
             (
                 op::ADD | op::SUBSTRACT,
-                [Type::Scalar(Time), Type::Scalar(Duration)] | [Type::Scalar(Duration), Type::Scalar(Time)],
+                [Type::Scalar(Time), Type::Scalar(Duration)]
+                | [Type::Scalar(Duration), Type::Scalar(Time)],
             )
             | ("timestamp", _) => Time,
             (op::ADD | op::SUBSTRACT, [left @ Type::Scalar(_), right @ Type::Scalar(_)]) => {
-                return if self.check_same_type(call, left, right) { left.clone() } else { Type::Any };
+                return if self.check_same_type(call, left, right) {
+                    left.clone()
+                } else {
+                    Type::Any
+                };
             }
             (op::IN | "contains" | "startsWith" | "endsWith" | "matches", _) => Bool,
             ("string", _) => Text,
-            ("size" | "int" | "uint" | "double" | op::MULTIPLY | op::DIVIDE | op::MODULO, _) => Number,
+            ("size" | "int" | "uint" | "double" | op::MULTIPLY | op::DIVIDE | op::MODULO, _) => {
+                Number
+            }
             (name, _) if name.starts_with("get") => Number,
             _ => return Type::Any,
         })
@@ -251,18 +329,29 @@ impl<'a> TypeChecker<'a> {
         let help = match (one, other) {
             (Type::Any, _) | (_, Type::Any) => return true,
             _ if one.as_str() == other.as_str() => return true,
-            (Type::Scalar(Text), Type::Scalar(other_scalar)) | (Type::Scalar(other_scalar), Type::Scalar(Text)) => {
-                match other_scalar {
-                    Time | Duration => "; convert the string with timestamp() or duration()",
-                    Number => "; convert the string with int(), or check the quotes",
-                    _ => "; check the quotes",
-                }
-            }
+            (Type::Scalar(Text), Type::Scalar(other_scalar))
+            | (Type::Scalar(other_scalar), Type::Scalar(Text)) => match other_scalar {
+                Time | Duration => "; convert the string with timestamp() or duration()",
+                Number => "; convert the string with int(), or check the quotes",
+                _ => "; check the quotes",
+            },
             _ => "",
         };
-        let (operator, one, other) = (call.func_name.trim_matches(['_', '@']), one.as_str(), other.as_str());
-        let location = call.args.iter().rev().find_map(path).map(|path| format!(" at {path}")).unwrap_or_default();
-        self.report(format!("mismatched types for {operator}{location}: {one} and {other}{help}"));
+        let (operator, one, other) = (
+            call.func_name.trim_matches(['_', '@']),
+            one.as_str(),
+            other.as_str(),
+        );
+        let location = call
+            .args
+            .iter()
+            .rev()
+            .find_map(path)
+            .map(|path| format!(" at {path}"))
+            .unwrap_or_default();
+        self.report(format!(
+            "mismatched types for {operator}{location}: {one} and {other}{help}"
+        ));
         false
     }
 }
@@ -273,12 +362,18 @@ fn argument_type_error(name: &str, types: &[Type<'_>]) -> Option<String> {
         (op::INDEX, [Type::List(_), Type::Scalar(Text)]) => {
             "a list cannot be indexed by a string; search it with exists()".to_owned()
         }
-        (op::IN, [_, Type::Scalar(_)]) => "the right side of 'in' must be a list or map; add [ ] around it".to_owned(),
-        ("duration", [Type::Scalar(Number)]) => "duration requires a string such as '30s', '10m' or '1h30m'".to_owned(),
+        (op::IN, [_, Type::Scalar(_)]) => {
+            "the right side of 'in' must be a list or map; add [ ] around it".to_owned()
+        }
+        ("duration", [Type::Scalar(Number)]) => {
+            "duration requires a string such as '30s', '10m' or '1h30m'".to_owned()
+        }
         (_, [Type::Scalar(Text), ..]) if name.starts_with("get") => {
             format!("{name} requires a timestamp; convert the string with timestamp()")
         }
-        (_, [_, _]) if name.starts_with("get") => format!("{name} does not support a time zone; now is in UTC"),
+        (_, [_, _]) if name.starts_with("get") => {
+            format!("{name} does not support a time zone; now is in UTC")
+        }
         _ => return None,
     })
 }
@@ -299,9 +394,18 @@ fn is_accumulator(expression: &IdedExpr) -> bool {
 fn invalid_literal_error(call: &CallExpr, text: &str) -> Option<String> {
     let fails = |target: Option<&IdedExpr>| {
         let args = call.args.last().cloned().into_iter().collect();
-        let call = CallExpr { func_name: call.func_name.clone(), target: target.cloned().map(Box::new), args };
+        let call = CallExpr {
+            func_name: call.func_name.clone(),
+            target: target.cloned().map(Box::new),
+            args,
+        };
         let run = || {
-            Context::with_env(Arc::clone(&ENVIRONMENT)).resolve(&IdedExpr { id: 0, expr: Expr::Call(call) }).is_err()
+            Context::with_env(Arc::clone(&ENVIRONMENT))
+                .resolve(&IdedExpr {
+                    id: 0,
+                    expr: Expr::Call(call),
+                })
+                .is_err()
         };
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).unwrap_or(true)
     };
@@ -328,10 +432,15 @@ fn string_literal(expression: &IdedExpr) -> Option<&str> {
 fn path(expression: &IdedExpr) -> Option<String> {
     match &expression.expr {
         Expr::Ident(name) => Some(name.clone()),
-        Expr::Select(select) if !select.test => Some(format!("{}.{}", path(&select.operand)?, select.field)),
+        Expr::Select(select) if !select.test => {
+            Some(format!("{}.{}", path(&select.operand)?, select.field))
+        }
         Expr::Call(call) if call.func_name == op::INDEX => {
-            let key =
-                call.args.last().and_then(string_literal).map_or_else(|| "…".to_owned(), |key| format!("{key:?}"));
+            let key = call
+                .args
+                .last()
+                .and_then(string_literal)
+                .map_or_else(|| "…".to_owned(), |key| format!("{key:?}"));
             Some(format!("{}[{key}]", path(call.args.first()?)?))
         }
         _ => None,

@@ -60,7 +60,9 @@ pub enum EvaluationError {
         "input is too large; the limits are {MAX_ENTRIES} entries per list or map and {MAX_VALUES} values in total"
     )]
     TooLarge,
-    #[error("{0} related objects are too many for this expression; avoid map and filter, and read fewer fields")]
+    #[error(
+        "{0} related objects are too many for this expression; avoid map and filter, and read fewer fields"
+    )]
     TooManyRelated(usize),
     /// A runtime error, such as a missing field.
     #[error("{0}")]

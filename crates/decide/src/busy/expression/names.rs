@@ -41,7 +41,11 @@ impl Names {
                         .into_iter()
                         .chain(comprehension.iter_var2.as_deref()),
                 );
-                for part in [&comprehension.loop_cond, &comprehension.loop_step, &comprehension.result] {
+                for part in [
+                    &comprehension.loop_cond,
+                    &comprehension.loop_step,
+                    &comprehension.result,
+                ] {
                     self.collect(part, bound);
                 }
                 bound.truncate(outer_len);
@@ -60,7 +64,10 @@ pub(super) fn position(text: &str, name: &str, called: bool) -> (usize, usize) {
     let is_matching_use = |(_, word, is_field, is_called): &(usize, &str, bool, bool)| {
         *word == name && *is_called == called && (called || !is_field)
     };
-    let found = identifiers(text).into_iter().find(is_matching_use).map(|(at, ..)| at);
+    let found = identifiers(text)
+        .into_iter()
+        .find(is_matching_use)
+        .map(|(at, ..)| at);
     let offset = found.or_else(|| text.find(name)).unwrap_or_default();
     let before = text.get(..offset).unwrap_or_default();
     let line = before.rsplit('\n').next().unwrap_or_default();
@@ -79,13 +86,19 @@ fn identifiers(text: &str) -> Vec<(usize, &str, bool, bool)> {
         } else if matches!(first, '\'' | '"') {
             literal_length(rest, first, matches!(last, 'r' | 'R'))
         } else if is_identifier_char(first) {
-            rest.find(|next: char| !is_identifier_char(next)).unwrap_or(rest.len())
+            rest.find(|next: char| !is_identifier_char(next))
+                .unwrap_or(rest.len())
         } else {
             first.len_utf8()
         };
         let (word, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
         if is_identifier_char(first) && !first.is_ascii_digit() {
-            words.push((offset, word, last == '.', after.trim_start().starts_with('(')));
+            words.push((
+                offset,
+                word,
+                last == '.',
+                after.trim_start().starts_with('('),
+            ));
         }
         if !first.is_whitespace() {
             last = word.chars().next_back().unwrap_or(last);
@@ -98,14 +111,22 @@ fn identifiers(text: &str) -> Vec<(usize, &str, bool, bool)> {
 /// Returns the length of the string literal at the start of `text`.
 fn literal_length(text: &str, quote: char, raw: bool) -> usize {
     let triple = [quote; 3].iter().collect::<String>();
-    let end = if text.starts_with(&triple) { triple } else { quote.to_string() };
+    let end = if text.starts_with(&triple) {
+        triple
+    } else {
+        quote.to_string()
+    };
     let mut offset = end.len();
     while let Some(rest) = text.get(offset..).filter(|rest| !rest.is_empty()) {
         if rest.starts_with(&end) {
             return offset + end.len();
         }
         let escaped = !raw && rest.starts_with('\\');
-        offset += rest.chars().take(1 + usize::from(escaped)).map(char::len_utf8).sum::<usize>();
+        offset += rest
+            .chars()
+            .take(1 + usize::from(escaped))
+            .map(char::len_utf8)
+            .sum::<usize>();
     }
     text.len()
 }

@@ -35,7 +35,10 @@ pub(super) struct Converted {
 
 impl Related {
     pub const fn new() -> Self {
-        Self { by_name: BTreeMap::new(), converted: OnceLock::new() }
+        Self {
+            by_name: BTreeMap::new(),
+            converted: OnceLock::new(),
+        }
     }
 
     /// Adds or updates an object, and returns whether the list changed.
@@ -67,13 +70,19 @@ impl Related {
 
     fn convert(&self) -> Option<Converted> {
         let (objects, mut remaining_values) = (|| self.by_name.values(), MAX_VALUES);
-        if self.len() > MAX_OBJECTS || !objects().all(|object| fits(object, &mut remaining_values)) {
+        if self.len() > MAX_OBJECTS || !objects().all(|object| fits(object, &mut remaining_values))
+        {
             return None;
         }
-        let list: Option<Vec<Box<dyn Val>>> = objects().map(|object| to_cel_value(object).try_into().ok()).collect();
+        let list: Option<Vec<Box<dyn Val>>> = objects()
+            .map(|object| to_cel_value(object).try_into().ok())
+            .collect();
         let mut scope = Context::with_env(Arc::clone(&ENVIRONMENT));
         scope.add_variable_as_val("related", Box::new(CelList::from(list?)));
-        Some(Converted { scope, longest_collection: objects().map(longest_collection).max().unwrap_or_default() })
+        Some(Converted {
+            scope,
+            longest_collection: objects().map(longest_collection).max().unwrap_or_default(),
+        })
     }
 }
 

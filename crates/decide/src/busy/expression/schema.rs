@@ -36,13 +36,21 @@ pub(super) enum Scalar {
 impl<'a> Schema<'a> {
     /// Returns the named schema, or a schema that accepts any value if there is none.
     pub fn named(definitions: &'a Json, name: &str) -> Self {
-        Self { definitions, node: &definitions[name] }
+        Self {
+            definitions,
+            node: &definitions[name],
+        }
     }
 
     pub(super) fn type_of(self) -> Type<'a> {
         let schema = self.resolved();
         match schema.node["type"].as_str() {
-            Some("array") => Type::List(Box::new(schema.with_node(&schema.node["items"]).resolved().type_of_item())),
+            Some("array") => Type::List(Box::new(
+                schema
+                    .with_node(&schema.node["items"])
+                    .resolved()
+                    .type_of_item(),
+            )),
             _ => schema.type_of_item(),
         }
     }
@@ -62,8 +70,12 @@ impl<'a> Schema<'a> {
     /// Returns the type of a field, or the valid fields if the schema does not allow this name.
     pub(super) fn field(self, name: &str) -> Result<Type<'a>, &'a Map<String, Json>> {
         let additional = &self.node["additionalProperties"];
-        let is_open = !additional.is_null() || self.node["x-kubernetes-preserve-unknown-fields"] == true;
-        match self.node["properties"].as_object().map(|fields| (fields, fields.get(name))) {
+        let is_open =
+            !additional.is_null() || self.node["x-kubernetes-preserve-unknown-fields"] == true;
+        match self.node["properties"]
+            .as_object()
+            .map(|fields| (fields, fields.get(name)))
+        {
             Some((_, Some(field))) => Ok(self.with_node(field).type_of()),
             Some((fields, None)) if !is_open => Err(fields),
             _ => Ok(self.with_node(additional).type_of()),
@@ -76,10 +88,15 @@ impl<'a> Schema<'a> {
 
     fn resolved(self) -> Self {
         let next = |schema: &Self| {
-            let reference = schema.node["$ref"].as_str().or(schema.node["allOf"][0]["$ref"].as_str())?;
+            let reference = schema.node["$ref"]
+                .as_str()
+                .or(schema.node["allOf"][0]["$ref"].as_str())?;
             Some(Self::named(self.definitions, reference.rsplit('/').next()?))
         };
-        std::iter::successors(Some(self), next).take(MAX_REFERENCES).last().unwrap_or(self)
+        std::iter::successors(Some(self), next)
+            .take(MAX_REFERENCES)
+            .last()
+            .unwrap_or(self)
     }
 }
 

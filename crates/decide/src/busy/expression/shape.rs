@@ -17,7 +17,12 @@ const MATCH_STEPS: u64 = 50;
 
 /// Returns the nesting depth of an expression.
 pub(super) fn depth(expression: &IdedExpr) -> usize {
-    parts(expression).into_iter().map(depth).max().unwrap_or_default() + 1
+    parts(expression)
+        .into_iter()
+        .map(depth)
+        .max()
+        .unwrap_or_default()
+        + 1
 }
 
 /// The numbers of entries that an estimate assumes.
@@ -46,16 +51,25 @@ struct Cost {
 impl Cost {
     /// Estimates the cost. Visits each subexpression only once, because repeated visits would multiply with depth.
     fn estimate(expression: &IdedExpr, lengths: Lengths) -> Self {
-        let parts: Vec<Self> = parts(expression).into_iter().map(|part| Self::estimate(part, lengths)).collect();
-        let steps = parts.iter().map(|part| part.steps).fold(1, u64::saturating_add);
-        let has_related =
-            lengths.related > MAX_ENTRIES && parts.iter().any(|part| part.length >= lengths.related as u64);
+        let parts: Vec<Self> = parts(expression)
+            .into_iter()
+            .map(|part| Self::estimate(part, lengths))
+            .collect();
+        let steps = parts
+            .iter()
+            .map(|part| part.steps)
+            .fold(1, u64::saturating_add);
+        let has_related = lengths.related > MAX_ENTRIES
+            && parts
+                .iter()
+                .any(|part| part.length >= lengths.related as u64);
         match &expression.expr {
             // The estimate cannot follow a long list into another list or a map.
             Expr::List(_) | Expr::Map(_) if has_related => Self::scalar(u64::MAX),
             Expr::Call(call)
                 if has_related
-                    && [operators::IN, operators::EQUALS, operators::NOT_EQUALS].contains(&&*call.func_name) =>
+                    && [operators::IN, operators::EQUALS, operators::NOT_EQUALS]
+                        .contains(&&*call.func_name) =>
             {
                 Self::scalar(steps.saturating_add(lengths.related as u64))
             }
@@ -66,8 +80,15 @@ impl Cost {
             Expr::Ident(_) | Expr::Select(_) => Self::read(steps, lengths.other),
             Expr::Call(call) => Self::estimate_call(&call.func_name, &parts, steps, lengths),
             Expr::List(_) | Expr::Map(_) | Expr::Struct(_) => {
-                let size = parts.iter().map(|part| part.size).fold(1, u64::saturating_add);
-                Self { steps, size, length: parts.len() as u64 }
+                let size = parts
+                    .iter()
+                    .map(|part| part.size)
+                    .fold(1, u64::saturating_add);
+                Self {
+                    steps,
+                    size,
+                    length: parts.len() as u64,
+                }
             }
             Expr::Comprehension(comprehension) => Self::estimate_loop(comprehension, &parts),
         }
@@ -75,12 +96,20 @@ impl Cost {
 
     /// Returns the cost of a scalar result.
     fn scalar(steps: u64) -> Self {
-        Self { steps, size: 1, length: 0 }
+        Self {
+            steps,
+            size: 1,
+            length: 0,
+        }
     }
 
     /// Returns the cost of a value read from an input object.
     fn read(steps: u64, length: usize) -> Self {
-        Self { steps, size: READ_SIZE, length: length as u64 }
+        Self {
+            steps,
+            size: READ_SIZE,
+            length: length as u64,
+        }
     }
 
     fn estimate_call(name: &str, parts: &[Self], steps: u64, lengths: Lengths) -> Self {
@@ -90,9 +119,11 @@ impl Cost {
                 size: left.size.saturating_add(right.size),
                 length: left.length.saturating_add(right.length),
             },
-            (operators::CONDITIONAL, [_, if_true, if_false]) => {
-                Self { steps, size: if_true.size.max(if_false.size), length: if_true.length.max(if_false.length) }
-            }
+            (operators::CONDITIONAL, [_, if_true, if_false]) => Self {
+                steps,
+                size: if_true.size.max(if_false.size),
+                length: if_true.length.max(if_false.length),
+            },
             (operators::INDEX, _) => Self::read(steps, lengths.other),
             (ORDERED, [range]) => *range,
             ("matches", _) => Self::scalar(steps.saturating_add(MATCH_STEPS)),
@@ -101,15 +132,23 @@ impl Cost {
     }
 
     fn estimate_loop(comprehension: &ComprehensionExpr, parts: &[Self]) -> Self {
-        let [range, _, condition, step, _] = parts else { return Self::scalar(u64::MAX) };
+        let [range, _, condition, step, _] = parts else {
+            return Self::scalar(u64::MAX);
+        };
         let steps_per_entry = step.steps.saturating_add(condition.steps);
-        let visits = range.steps.saturating_add(range.length.saturating_mul(steps_per_entry));
+        let visits = range
+            .steps
+            .saturating_add(range.length.saturating_mul(steps_per_entry));
         if !matches!(comprehension.accu_init.expr, Expr::List(_)) {
             return Self::scalar(visits);
         }
         // `map` and `filter` copy the entire accumulator for each entry.
         let size = range.length.saturating_mul(step.size);
-        Self { steps: visits.saturating_add(range.length.saturating_mul(size)), size, length: range.length }
+        Self {
+            steps: visits.saturating_add(range.length.saturating_mul(size)),
+            size,
+            length: range.length,
+        }
     }
 }
 
@@ -118,10 +157,23 @@ pub(in crate::busy) fn parts(expression: &IdedExpr) -> Vec<&IdedExpr> {
     match &expression.expr {
         Expr::Unspecified | Expr::Ident(_) | Expr::Literal(_) => Vec::new(),
         Expr::Select(select) => vec![&select.operand],
-        Expr::Call(call) => call.target.as_deref().into_iter().chain(&call.args).collect(),
+        Expr::Call(call) => call
+            .target
+            .as_deref()
+            .into_iter()
+            .chain(&call.args)
+            .collect(),
         Expr::List(list) => list.elements.iter().collect(),
-        Expr::Map(map) => map.entries.iter().flat_map(|entry| entry_parts(&entry.expr)).collect(),
-        Expr::Struct(object) => object.entries.iter().flat_map(|entry| entry_parts(&entry.expr)).collect(),
+        Expr::Map(map) => map
+            .entries
+            .iter()
+            .flat_map(|entry| entry_parts(&entry.expr))
+            .collect(),
+        Expr::Struct(object) => object
+            .entries
+            .iter()
+            .flat_map(|entry| entry_parts(&entry.expr))
+            .collect(),
         Expr::Comprehension(comprehension) => {
             vec![
                 &comprehension.iter_range,
@@ -146,10 +198,23 @@ pub(super) fn parts_mut(expression: &mut IdedExpr) -> Vec<&mut IdedExpr> {
     match &mut expression.expr {
         Expr::Unspecified | Expr::Ident(_) | Expr::Literal(_) => Vec::new(),
         Expr::Select(select) => vec![&mut select.operand],
-        Expr::Call(call) => call.target.as_deref_mut().into_iter().chain(&mut call.args).collect(),
+        Expr::Call(call) => call
+            .target
+            .as_deref_mut()
+            .into_iter()
+            .chain(&mut call.args)
+            .collect(),
         Expr::List(list) => list.elements.iter_mut().collect(),
-        Expr::Map(map) => map.entries.iter_mut().flat_map(|entry| entry_parts_mut(&mut entry.expr)).collect(),
-        Expr::Struct(object) => object.entries.iter_mut().flat_map(|entry| entry_parts_mut(&mut entry.expr)).collect(),
+        Expr::Map(map) => map
+            .entries
+            .iter_mut()
+            .flat_map(|entry| entry_parts_mut(&mut entry.expr))
+            .collect(),
+        Expr::Struct(object) => object
+            .entries
+            .iter_mut()
+            .flat_map(|entry| entry_parts_mut(&mut entry.expr))
+            .collect(),
         Expr::Comprehension(boxed) => {
             let comprehension = &mut **boxed;
             vec![

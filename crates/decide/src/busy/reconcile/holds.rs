@@ -56,8 +56,12 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
             (Phase::Completed, None) => delete_after_ttl(input, hold, plan),
             (_, None) => complete_hold(input, hold, plan),
             // The hold can be `Completed` if no rule selected the pod for a while.
-            (Phase::Released | Phase::Completed, Some(observed)) => delete_if_abandoned(input, hold, observed, plan),
-            (Phase::Pending | Phase::Active, Some(observed)) => reconcile_open_hold(input, hold, observed, plan),
+            (Phase::Released | Phase::Completed, Some(observed)) => {
+                delete_if_abandoned(input, hold, observed, plan)
+            }
+            (Phase::Pending | Phase::Active, Some(observed)) => {
+                reconcile_open_hold(input, hold, observed, plan)
+            }
         };
         if !sequence.is_empty() {
             plan.sequences.push(sequence);
@@ -78,7 +82,9 @@ fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Act
         (Some(known), _) => (known, "is no longer selected by a busy rule"),
         (None, _) if pod_exists => (Outcome::NotNeeded, "is no longer selected by a busy rule"),
         (None, HoldReason::Retire) => (Outcome::Retired, "no longer exists"),
-        (None, _) if is_job_finished(&hold.status.reason) => (Outcome::JobEnded, "no longer exists"),
+        (None, _) if is_job_finished(&hold.status.reason) => {
+            (Outcome::JobEnded, "no longer exists")
+        }
         (None, _) => (Outcome::VictimGone, "no longer exists"),
     };
     let status = HoldStatus {
@@ -90,41 +96,71 @@ fn complete_hold(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Act
         completed_at: Some(input.now),
         ..hold.status.clone()
     };
-    vec![Action::UpdateHold { hold: hold.object(), status }]
+    vec![Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    }]
 }
 
 fn is_job_finished(reason: &str) -> bool {
-    [State::Idle, State::Done].iter().any(|state| state.as_str() == reason)
+    [State::Idle, State::Done]
+        .iter()
+        .any(|state| state.as_str() == reason)
 }
 
 fn delete_after_ttl(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
-    let until = saturating_add(hold.status.completed_at.unwrap_or(hold.spec.deadline), input.history_ttl);
+    let until = saturating_add(
+        hold.status.completed_at.unwrap_or(hold.spec.deadline),
+        input.history_ttl,
+    );
     if input.now < until {
         plan.wake(Some(until));
         return Vec::new();
     }
-    vec![Action::DeleteHold { hold: hold.object() }]
+    vec![Action::DeleteHold {
+        hold: hold.object(),
+    }]
 }
 
 /// Deletes the hold of an idle pod whose eviction is no longer requested.
-fn delete_if_abandoned(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
+fn delete_if_abandoned(
+    input: &Input<'_>,
+    hold: &HoldView,
+    observed: Observed<'_>,
+    plan: &mut Plan,
+) -> Vec<Action> {
     let (_, inputs, verdict, memory) = observed;
-    let Some(idle_since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !inputs.pod.terminating) else {
+    let Some(idle_since) = memory
+        .idle_since
+        .filter(|_| verdict.state == State::Idle && !inputs.pod.terminating)
+    else {
         return Vec::new();
     };
     // A worker with a full queue is never idle for that long. Its drain is over if the hold was released that long ago
     // and the node is schedulable. On a cordoned node, a PodDisruptionBudget may still be blocking the drain.
-    let released =
-        hold.status.released_at.filter(|_| hold.spec.reason == HoldReason::Busy && input.node == NodeDrain::None);
-    let until = saturating_add(released.map_or(idle_since, |released| released.min(idle_since)), DRAIN_ABANDONED_AFTER);
+    let released = hold
+        .status
+        .released_at
+        .filter(|_| hold.spec.reason == HoldReason::Busy && input.node == NodeDrain::None);
+    let until = saturating_add(
+        released.map_or(idle_since, |released| released.min(idle_since)),
+        DRAIN_ABANDONED_AFTER,
+    );
     if input.now < until {
         plan.wake(Some(until));
         return Vec::new();
     }
-    vec![Action::DeleteHold { hold: hold.object() }]
+    vec![Action::DeleteHold {
+        hold: hold.object(),
+    }]
 }
 
-fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
+fn reconcile_open_hold(
+    input: &Input<'_>,
+    hold: &HoldView,
+    observed: Observed<'_>,
+    plan: &mut Plan,
+) -> Vec<Action> {
     let (rule, inputs, verdict, _) = observed;
     let now = input.now;
     if hold.spec.reason == HoldReason::Busy && rule.spec.on_busy == OnBusy::Allow {
@@ -132,22 +168,41 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
         return release(hold, inputs, Outcome::NotNeeded, message, now);
     }
     if hold.spec.reason == HoldReason::Retire && rule.spec.on_idle != OnIdle::DeleteOwner {
-        let message = format!("busy rule {} no longer deletes the owners of idle pods", rule.spec.name);
+        let message = format!(
+            "busy rule {} no longer deletes the owners of idle pods",
+            rule.spec.name
+        );
         return release(hold, inputs, Outcome::NotNeeded, message, now);
     }
     let spec = &hold.spec;
-    let of_client = client_deadline(&spec.evictor, spec.tainted_by, spec.requested_at, inputs.pod.grace_period_seconds);
+    let of_client = client_deadline(
+        &spec.evictor,
+        spec.tainted_by,
+        spec.requested_at,
+        inputs.pod.grace_period_seconds,
+    );
     let node_deadline = input.node.deadline().into_iter().chain(of_client).min();
     if node_deadline.is_some_and(|deadline| now >= deadline) {
-        return release(hold, inputs, Outcome::Expired, "the pod's node is about to terminate".to_owned(), now);
+        return release(
+            hold,
+            inputs,
+            Outcome::Expired,
+            "the pod's node is about to terminate".to_owned(),
+            now,
+        );
     }
     if let Some((outcome, message)) = end_of_recovery_hold(hold, observed, now) {
         return release(hold, inputs, outcome, message, now);
     }
     if now >= hold.spec.deadline {
         let message = match hold.spec.reason {
-            HoldReason::Retire => "timed out waiting for the deletion of the pod's owner".to_owned(),
-            _ => format!("timed out waiting for the job to finish (maxBusy of busy rule {})", rule.spec.name),
+            HoldReason::Retire => {
+                "timed out waiting for the deletion of the pod's owner".to_owned()
+            }
+            _ => format!(
+                "timed out waiting for the job to finish (maxBusy of busy rule {})",
+                rule.spec.name
+            ),
         };
         return release(hold, inputs, Outcome::Expired, message, now);
     }
@@ -157,7 +212,11 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
         HoldReason::Retire => retire(input, rule, hold, inputs),
         _ => {
             let deletion = delete_if_abandoned(input, hold, observed, plan);
-            if deletion.is_empty() { update_busy_status(rule, hold, inputs, verdict) } else { deletion }
+            if deletion.is_empty() {
+                update_busy_status(rule, hold, inputs, verdict)
+            } else {
+                deletion
+            }
         }
     }
 }
@@ -165,19 +224,40 @@ fn reconcile_open_hold(input: &Input<'_>, hold: &HoldView, observed: Observed<'_
 /// Returns the outcome and the message if the hold of a recovery rule ends now.
 ///
 /// A recovery does not end the hold before its deadline, because the member can fail again before the client retries.
-fn end_of_recovery_hold(hold: &HoldView, observed: Observed<'_>, now: Timestamp) -> Option<(Outcome, String)> {
+fn end_of_recovery_hold(
+    hold: &HoldView,
+    observed: Observed<'_>,
+    now: Timestamp,
+) -> Option<(Outcome, String)> {
     let (rule, inputs, verdict, _) = observed;
-    if matches!(&verdict.reason, StateReason::MemberOverdue(member) if member.until > Some(hold.spec.requested_at)) {
+    if matches!(&verdict.reason, StateReason::MemberOverdue(member) if member.until > Some(hold.spec.requested_at))
+    {
         return Some((Outcome::Expired, describe_state(rule, inputs.pod, verdict)));
     }
     if !rule.spec.wait_for.is_recovery() || now < hold.spec.deadline {
         return None;
     }
-    let last_state = if inputs.pod.terminating { hold.status.reason.as_str() } else { verdict.state.as_str() };
-    Some(if is_job_finished(last_state) {
-        (Outcome::NotNeeded, format!("busy rule {} no longer waits for a recovery", rule.spec.name))
+    let last_state = if inputs.pod.terminating {
+        hold.status.reason.as_str()
     } else {
-        (Outcome::Expired, format!("timed out waiting for a recovery (maxBusy of busy rule {})", rule.spec.name))
+        verdict.state.as_str()
+    };
+    Some(if is_job_finished(last_state) {
+        (
+            Outcome::NotNeeded,
+            format!(
+                "busy rule {} no longer waits for a recovery",
+                rule.spec.name
+            ),
+        )
+    } else {
+        (
+            Outcome::Expired,
+            format!(
+                "timed out waiting for a recovery (maxBusy of busy rule {})",
+                rule.spec.name
+            ),
+        )
     })
 }
 
@@ -186,10 +266,19 @@ fn end_of_recovery_hold(hold: &HoldView, observed: Observed<'_>, now: Timestamp)
 /// The object must be the owner that the rule resolves, be namespaced, and have no other pods: a hold does not
 /// authorize deleting whatever it specifies. A hold that stays pending stops blocking the eviction
 /// (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
-fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>) -> Vec<Action> {
+fn retire(
+    input: &Input<'_>,
+    rule: &Rule,
+    hold: &HoldView,
+    inputs: &StateInputs<'_>,
+) -> Vec<Action> {
     let hold_owner = &hold.spec.workload;
     let kind = GroupKind::new(&hold_owner.group, &hold_owner.kind);
-    let is_owner = rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == kind)
+    let is_owner = rule
+        .spec
+        .owner
+        .as_ref()
+        .is_some_and(|owner| owner.kind == kind)
         && matches!(inputs.owner, OwnerLookup::Owner(owner) if *owner.uid == *hold_owner.uid && !owner.namespace.is_empty());
     if hold.status.phase == Phase::Active || !is_owner || input.siblings > 0 {
         return Vec::new();
@@ -205,7 +294,13 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, inputs: &StateInputs<
     let on_node = node_event(hold, &status.message);
     if matches!(inputs.owner, OwnerLookup::Owner(owner) if owner.terminating) {
         // Another client already deleted the owner.
-        return vec![Action::UpdateHold { hold: hold.object(), status }, on_node];
+        return vec![
+            Action::UpdateHold {
+                hold: hold.object(),
+                status,
+            },
+            on_node,
+        ];
     }
     let note = format!(
         "Deleted {owner_title} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
@@ -221,13 +316,21 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, inputs: &StateInputs<
                 resource_version: String::new(),
             },
         },
-        Action::UpdateHold { hold: hold.object(), status },
+        Action::UpdateHold {
+            hold: hold.object(),
+            status,
+        },
         event(inputs, false, "OwnerRetired", "DeleteOwner", note, None),
         on_node,
     ]
 }
 
-fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
+fn update_busy_status(
+    rule: &Rule,
+    hold: &HoldView,
+    inputs: &StateInputs<'_>,
+    verdict: &Verdict,
+) -> Vec<Action> {
     // The state of a terminating pod does not show whether its job finished.
     if inputs.pod.terminating && !inputs.pod.is_finished() && hold.status.phase == Phase::Active {
         return Vec::new();
@@ -246,12 +349,23 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, ve
     } else {
         "the pod is not busy; waiting for the client to retry the eviction".to_owned()
     };
-    if hold.status.phase == Phase::Active && hold.status.reason == reason && hold.status.message == message {
+    if hold.status.phase == Phase::Active
+        && hold.status.reason == reason
+        && hold.status.message == message
+    {
         return Vec::new();
     }
     let on_node = node_event(hold, &message);
-    let status = HoldStatus { phase: Phase::Active, reason: reason.to_owned(), message, ..hold.status.clone() };
-    let mut sequence = vec![Action::UpdateHold { hold: hold.object(), status }];
+    let status = HoldStatus {
+        phase: Phase::Active,
+        reason: reason.to_owned(),
+        message,
+        ..hold.status.clone()
+    };
+    let mut sequence = vec![Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    }];
     if hold.status.phase == Phase::Pending {
         let evictor = evictor_name(&hold.spec.evictor);
         let until = format_time(hold.spec.deadline, hold.spec.requested_at);
@@ -261,11 +375,18 @@ fn update_busy_status(rule: &Rule, hold: &HoldView, inputs: &StateInputs<'_>, ve
         sequence.push(event(inputs, false, "EvictionHeld", "Hold", note, None));
         if is_working
             && hold.spec.reason == HoldReason::Busy
-            && let Some(timeout_warning) =
-                evictor_timeout_warning(hold.spec.client(), hold.spec.deadline.duration_since(hold.spec.requested_at))
+            && let Some(timeout_warning) = evictor_timeout_warning(
+                hold.spec.client(),
+                hold.spec.deadline.duration_since(hold.spec.requested_at),
+            )
         {
-            let awaited = if rule.spec.wait_for.is_recovery() { "recovery" } else { "pod's job" };
-            let note = format!("The drain may time out before the {awaited} finishes: {timeout_warning}");
+            let awaited = if rule.spec.wait_for.is_recovery() {
+                "recovery"
+            } else {
+                "pod's job"
+            };
+            let note =
+                format!("The drain may time out before the {awaited} finishes: {timeout_warning}");
             sequence.push(event(inputs, true, "DrainMayNotWait", "Hold", note, None));
         }
         sequence.push(on_node);
@@ -286,7 +407,11 @@ fn node_event(hold: &HoldView, awaited: &str) -> Action {
 }
 
 fn evictor_name(evictor: &str) -> &str {
-    if evictor.is_empty() { "an unknown client" } else { evictor }
+    if evictor.is_empty() {
+        "an unknown client"
+    } else {
+        evictor
+    }
 }
 
 fn release(
@@ -298,7 +423,17 @@ fn release(
 ) -> Vec<Action> {
     let note = format!("Hold released: {message}");
     let status = hold.status.released(outcome, message, now);
-    let (reason, warning) = if outcome.is_failure() { ("HoldExpired", true) } else { ("EvictionReleased", false) };
+    let (reason, warning) = if outcome.is_failure() {
+        ("HoldExpired", true)
+    } else {
+        ("EvictionReleased", false)
+    };
     let release_event = event(inputs, warning, reason, "Release", note, None);
-    vec![Action::UpdateHold { hold: hold.object(), status }, release_event]
+    vec![
+        Action::UpdateHold {
+            hold: hold.object(),
+            status,
+        },
+        release_event,
+    ]
 }

@@ -10,12 +10,18 @@ use crate::busy::testing::preset_rules;
 use crate::testing::{START, runner};
 
 fn compile(text: &str) -> Expression {
-    Expression::compile(text, &["pod", "owner", "linked", "now"]).unwrap_or_else(|error| panic!("{text}: {error}"))
+    Expression::compile(text, &["pod", "owner", "linked", "now"])
+        .unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
 fn evaluate(text: &str, pod: &Json, linked: &[Json]) -> Result<bool, EvaluationError> {
     let linked: Vec<_> = linked.iter().collect();
-    compile(text).evaluate(&Inputs { pod, owner: None, linked: &linked, now: START })
+    compile(text).evaluate(&Inputs {
+        pod,
+        owner: None,
+        linked: &linked,
+        now: START,
+    })
 }
 
 /// Returns an object with a value of every type.
@@ -50,7 +56,11 @@ fn evaluates_to_true_and_false() {
         "pod == pod && pod.map == {'a': 1, 'b': {'c': 2}} && {'a': 1, 'b': {'c': 2}} == pod.map",
     ] {
         assert_eq!(evaluate(text, &object(), &[]), Ok(true), "{text}");
-        assert_eq!(evaluate(&format!("!({text})"), &object(), &[]), Ok(false), "not: {text}");
+        assert_eq!(
+            evaluate(&format!("!({text})"), &object(), &[]),
+            Ok(false),
+            "not: {text}"
+        );
     }
 }
 
@@ -91,22 +101,58 @@ fn evaluation_errors_are_concise() {
         ("pod.list[3] == 1", "list index out of range"),
         ("pod.list[-1] == 1", "list index out of range"),
         ("pod.list['x'] == 1", "unexpected type, expected int|uint"),
-        ("pod.text.below == 1", "operation not supported for these types"),
-        ("pod.text.exists(one, true)", "operation not supported for these types"),
-        ("pod.one && pod.yes", "operation not supported for these types"),
-        ("pod.text < pod.one", "operation not supported for these types"),
-        ("pod.one ? true : false", "operation not supported for these types"),
-        ("pod.text + 1 == ''", "operator add does not support string and int"),
-        ("pod.map + pod.map == {}", "operator add does not support map and map"),
-        ("pod.one.size() == 1", "size does not support these argument types"),
-        ("pod.text.contains(1)", "contains does not support these argument types"),
+        (
+            "pod.text.below == 1",
+            "operation not supported for these types",
+        ),
+        (
+            "pod.text.exists(one, true)",
+            "operation not supported for these types",
+        ),
+        (
+            "pod.one && pod.yes",
+            "operation not supported for these types",
+        ),
+        (
+            "pod.text < pod.one",
+            "operation not supported for these types",
+        ),
+        (
+            "pod.one ? true : false",
+            "operation not supported for these types",
+        ),
+        (
+            "pod.text + 1 == ''",
+            "operator add does not support string and int",
+        ),
+        (
+            "pod.map + pod.map == {}",
+            "operator add does not support map and map",
+        ),
+        (
+            "pod.one.size() == 1",
+            "size does not support these argument types",
+        ),
+        (
+            "pod.text.contains(1)",
+            "contains does not support these argument types",
+        ),
         ("pod.one / 0 == 1", "division by zero"),
         ("pod.one % 0 == 1", "division by zero"),
         ("pod.least - 1 < 0", "overflow in sub"),
         ("pod.most + 1u > 0u", "overflow in add"),
-        ("timestamp('9999-12-31T23:59:59Z') + duration('1s') > now", "overflow in add"),
-        ("timestamp(pod.text) == now", "timestamp: premature end of input"),
-        ("int(pod.text) == 1", "int: string parse error: invalid digit found in string"),
+        (
+            "timestamp('9999-12-31T23:59:59Z') + duration('1s') > now",
+            "overflow in add",
+        ),
+        (
+            "timestamp(pod.text) == now",
+            "timestamp: premature end of input",
+        ),
+        (
+            "int(pod.text) == 1",
+            "int: string parse error: invalid digit found in string",
+        ),
         (
             "pod.text.matches('[')",
             "matches: '[' not a valid regex: regex parse error: [ ^ error: unclosed character class",
@@ -114,7 +160,10 @@ fn evaluation_errors_are_concise() {
         ("pod.one", "expression returned int instead of a boolean"),
         ("pod.list", "expression returned list instead of a boolean"),
         ("pod.map.a", "expression returned int instead of a boolean"),
-        ("pod.nothing", "expression returned null instead of a boolean"),
+        (
+            "pod.nothing",
+            "expression returned null instead of a boolean",
+        ),
         ("now", "expression returned timestamp instead of a boolean"),
         ("owner.x", "owner does not support these argument types"),
     ] {
@@ -126,7 +175,8 @@ fn evaluation_errors_are_concise() {
 #[test]
 fn errors_do_not_leak_object_values() {
     let secret = "hunter2".repeat(1000);
-    let pod = json!({"secret": secret, "map": {"token": secret}, "list": [secret], "x": {&secret: 1}});
+    let pod =
+        json!({"secret": secret, "map": {"token": secret}, "list": [secret], "x": {&secret: 1}});
     for text in [
         "pod.map + 1 == 2",
         "pod.secret + 1 == 'x'",
@@ -142,15 +192,23 @@ fn errors_do_not_leak_object_values() {
         assert!(!message.contains("hunter2"), "{text}: {message}");
     }
     // An error can include a key, but is truncated.
-    let long = evaluate("pod[pod.secret] == 1", &pod, &[]).expect_err("there is no such key").to_string();
-    assert!(long.chars().count() <= 201, "{} characters", long.chars().count());
+    let long = evaluate("pod[pod.secret] == 1", &pod, &[])
+        .expect_err("there is no such key")
+        .to_string();
+    assert!(
+        long.chars().count() <= 201,
+        "{} characters",
+        long.chars().count()
+    );
 }
 
 #[test]
 fn input_size_is_limited() {
     let list = |length: usize| json!({"a": {"b": vec![0; length]}});
     let map = |length: usize| {
-        let entries: serde_json::Map<_, _> = (0..length).map(|index| (index.to_string(), json!(index))).collect();
+        let entries: serde_json::Map<_, _> = (0..length)
+            .map(|index| (index.to_string(), json!(index)))
+            .collect();
         json!({"a": [entries]})
     };
     let wide = |length: usize| json!({"a": (0..length).map(|_| vec![0; 255]).collect::<Vec<_>>()});
@@ -164,31 +222,60 @@ fn input_size_is_limited() {
         (wide(64), false),
     ] {
         let answer = evaluate("has(pod.a)", &pod, &[]);
-        assert_eq!(answer, if fits { Ok(true) } else { Err(EvaluationError::TooLarge) });
+        assert_eq!(
+            answer,
+            if fits {
+                Ok(true)
+            } else {
+                Err(EvaluationError::TooLarge)
+            }
+        );
     }
     for (linked, expected) in [(256, Ok(true)), (257, Err(EvaluationError::TooLarge))] {
         let linked = vec![json!({"name": "x"}); linked];
-        assert_eq!(evaluate("linked.all(one, one.name == 'x')", &json!({}), &linked), expected);
+        assert_eq!(
+            evaluate("linked.all(one, one.name == 'x')", &json!({}), &linked),
+            expected
+        );
     }
     let pods = vec![json!({"list": vec![0; 255]}); 64];
-    assert_eq!(evaluate("linked.size() > 0", &json!({}), &pods), Err(EvaluationError::TooLarge));
+    assert_eq!(
+        evaluate("linked.size() > 0", &json!({}), &pods),
+        Err(EvaluationError::TooLarge)
+    );
     let owner = list(257);
-    let inputs = Inputs { pod: &json!({}), owner: Some(&owner), linked: &[], now: START };
-    assert_eq!(compile("has(owner.a)").evaluate(&inputs), Err(EvaluationError::TooLarge));
+    let inputs = Inputs {
+        pod: &json!({}),
+        owner: Some(&owner),
+        linked: &[],
+        now: START,
+    };
+    assert_eq!(
+        compile("has(owner.a)").evaluate(&inputs),
+        Err(EvaluationError::TooLarge)
+    );
 }
 
 /// The interpreter's own map order is random.
 #[test]
 fn map_iteration_is_deterministic() {
-    let entries: serde_json::Map<_, _> = (0..20).map(|index| (format!("k{index:02}"), json!(index))).collect();
+    let entries: serde_json::Map<_, _> = (0..20)
+        .map(|index| (format!("k{index:02}"), json!(index)))
+        .collect();
     let mut pod = json!({"map": entries});
     pod["map"]["k10"] = json!("no number");
     for (text, expected) in [
         ("pod.map.exists(key, pod.map[key] > 8)", Ok(true)),
-        ("pod.map.exists(key, pod.map[key] > 9)", Err("operation not supported for these types")),
+        (
+            "pod.map.exists(key, pod.map[key] > 9)",
+            Err("operation not supported for these types"),
+        ),
         ("pod.map.all(key, pod.map[key] < 5)", Ok(false)),
         ("pod.map.map(key, key)[3] == 'k03'", Ok(true)),
-        ("pod.map.filter(key, key > 'k17') == ['k18', 'k19']", Ok(true)),
+        (
+            "pod.map.filter(key, key > 'k17') == ['k18', 'k19']",
+            Ok(true),
+        ),
         ("{'b': 1, 'a': 2}.map(key, key) == ['a', 'b']", Ok(true)),
     ] {
         for _ in 0..20 {
@@ -205,8 +292,15 @@ fn the_deepest_expression_needs_little_stack() {
         format!("{}{inner}{}", open.repeat(depth), close.repeat(depth))
     };
     let deepest = |open: &str, inner: &str, close: &str| {
-        let fits = |depth: &usize| Expression::compile(&nested(open, inner, close, *depth), &["pod"]).is_ok();
-        nested(open, inner, close, (1..64).take_while(fits).last().expect("one level fits"))
+        let fits = |depth: &usize| {
+            Expression::compile(&nested(open, inner, close, *depth), &["pod"]).is_ok()
+        };
+        nested(
+            open,
+            inner,
+            close,
+            (1..64).take_while(fits).last().expect("one level fits"),
+        )
     };
     let texts = [
         deepest("", "pod", ".a"),
@@ -225,11 +319,20 @@ fn the_deepest_expression_needs_little_stack() {
     }
     let evaluate = move || {
         for text in texts {
-            let expression = Expression::compile(&text, &["pod"]).expect("the expression compiled earlier");
-            let _ = expression.evaluate(&Inputs { pod: &pod, owner: None, linked: &[], now: START });
+            let expression =
+                Expression::compile(&text, &["pod"]).expect("the expression compiled earlier");
+            let _ = expression.evaluate(&Inputs {
+                pod: &pod,
+                owner: None,
+                linked: &[],
+                now: START,
+            });
         }
     };
-    let thread = std::thread::Builder::new().stack_size(256 << 10).spawn(evaluate).expect("a thread");
+    let thread = std::thread::Builder::new()
+        .stack_size(256 << 10)
+        .spawn(evaluate)
+        .expect("a thread");
     thread.join().expect("no evaluation panics");
 }
 
@@ -326,24 +429,37 @@ fn token_sequences() -> impl Strategy<Value = String> {
 
 /// Generates preset expressions with a few characters changed.
 fn mutated() -> impl Strategy<Value = String> {
-    let texts: Vec<String> = preset_rules().into_iter().flat_map(|rule| rule.states).map(|(_, text)| text).collect();
-    let change = (any::<prop::sample::Index>(), 0..4_u8, any::<char>(), any::<prop::sample::Index>());
-    (prop::sample::select(texts), prop::collection::vec(change, 1..4)).prop_map(|(text, changes)| {
-        let mut chars: Vec<char> = text.chars().collect();
-        for (position, kind, new, other) in changes {
-            if chars.is_empty() {
-                break;
+    let texts: Vec<String> = preset_rules()
+        .into_iter()
+        .flat_map(|rule| rule.states)
+        .map(|(_, text)| text)
+        .collect();
+    let change = (
+        any::<prop::sample::Index>(),
+        0..4_u8,
+        any::<char>(),
+        any::<prop::sample::Index>(),
+    );
+    (
+        prop::sample::select(texts),
+        prop::collection::vec(change, 1..4),
+    )
+        .prop_map(|(text, changes)| {
+            let mut chars: Vec<char> = text.chars().collect();
+            for (position, kind, new, other) in changes {
+                if chars.is_empty() {
+                    break;
+                }
+                let (position, other) = (position.index(chars.len()), other.index(chars.len()));
+                match kind {
+                    0 => chars[position] = new,
+                    1 => drop(chars.remove(position)),
+                    2 => chars.swap(position, other),
+                    _ => chars.insert(position, chars[other]),
+                }
             }
-            let (position, other) = (position.index(chars.len()), other.index(chars.len()));
-            match kind {
-                0 => chars[position] = new,
-                1 => drop(chars.remove(position)),
-                2 => chars.swap(position, other),
-                _ => chars.insert(position, chars[other]),
-            }
-        }
-        chars.into_iter().collect()
-    })
+            chars.into_iter().collect()
+        })
 }
 
 pub(super) fn texts() -> impl Strategy<Value = String> {

@@ -54,7 +54,10 @@ impl Case {
     }
 
     fn live(scene: Scene) -> Self {
-        Self { read: ReadSource::Live, ..Self::cached(scene) }
+        Self {
+            read: ReadSource::Live,
+            ..Self::cached(scene)
+        }
     }
 
     fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
@@ -63,20 +66,31 @@ impl Case {
     }
 
     fn now(&self) -> Moment {
-        Moment { wall: self.scene.now, uptime: Duration::from_secs(self.uptime) }
+        Moment {
+            wall: self.scene.now,
+            uptime: Duration::from_secs(self.uptime),
+        }
     }
 
     /// Advances both the wall clock and the uptime.
     fn after(self, seconds: i64) -> Self {
         self.with(|case| {
             case.scene.now += SignedDuration::from_secs(seconds);
-            case.uptime = case.uptime.checked_add_signed(seconds).expect("uptime only grows");
+            case.uptime = case
+                .uptime
+                .checked_add_signed(seconds)
+                .expect("uptime only grows");
         })
     }
 
     fn step(&self) -> Step {
         let rule = self.scene.compiled();
-        let hold_for = |reason| self.scene.holds.iter().find(|hold| hold.spec.reason == reason);
+        let hold_for = |reason| {
+            self.scene
+                .holds
+                .iter()
+                .find(|hold| hold.spec.reason == reason)
+        };
         let facts = Facts {
             rule: &rule,
             state_inputs: self.scene.state_inputs(),
@@ -103,7 +117,11 @@ impl Case {
             abandon_after: crate::drain::DEFAULT_ABANDON_AFTER,
         };
         let step = decide(&request, &rules, &facts, self.memory.as_ref(), self.now());
-        assert_eq!(decide(&request, &rules, &facts, self.memory.as_ref(), self.now()), step, "must be deterministic");
+        assert_eq!(
+            decide(&request, &rules, &facts, self.memory.as_ref(), self.now()),
+            step,
+            "must be deterministic"
+        );
         step
     }
 
@@ -132,7 +150,11 @@ impl Case {
 
     #[track_caller]
     fn held(&self) -> Held {
-        self.decision().answer.held().cloned().expect("the eviction should be held")
+        self.decision()
+            .answer
+            .held()
+            .cloned()
+            .expect("the eviction should be held")
     }
 }
 
@@ -182,15 +204,35 @@ fn decision_follows_rule_for_each_state() {
         (
             "Starting",
             PodPhase::Running,
-            ["hold PodStarting", "hold PodStarting", "pass unheld", "pass unheld"],
-            ["hold PodStarting", "hold PodStarting", "pass unheld", "pass unheld"],
+            [
+                "hold PodStarting",
+                "hold PodStarting",
+                "pass unheld",
+                "pass unheld",
+            ],
+            [
+                "hold PodStarting",
+                "hold PodStarting",
+                "pass unheld",
+                "pass unheld",
+            ],
         ),
         // The pod has not started, so no work can be lost.
         (
             "Starting",
             PodPhase::Pending,
-            ["pass not begun", "pass not begun", "pass unheld", "pass unheld"],
-            ["pass not begun", "pass not begun", "pass unheld", "pass unheld"],
+            [
+                "pass not begun",
+                "pass not begun",
+                "pass unheld",
+                "pass unheld",
+            ],
+            [
+                "pass not begun",
+                "pass not begun",
+                "pass unheld",
+                "pass unheld",
+            ],
         ),
         (
             "Idle",
@@ -224,8 +266,16 @@ fn decision_follows_rule_for_each_state() {
                     scene.pod.phase = phase;
                     (scene.rule.on_busy, scene.rule.on_idle) = (on_busy, on_idle);
                 });
-                let step = Case { read, ..Case::cached(scene) }.step();
-                assert_eq!(format_step(&step), expected, "{state} {phase:?} {on_busy:?} {on_idle:?} {read:?}");
+                let step = Case {
+                    read,
+                    ..Case::cached(scene)
+                }
+                .step();
+                assert_eq!(
+                    format_step(&step),
+                    expected,
+                    "{state} {phase:?} {on_busy:?} {on_idle:?} {read:?}"
+                );
             }
         }
     }
@@ -237,48 +287,146 @@ fn unknown_state_follows_on_unknown() {
     let broken = |scene: &mut Scene| scene.owner.as_mut().unwrap().object = json!({});
     let young = |scene: &mut Scene| (scene.owner, scene.pod.created) = (None, after(-10));
     for (name, modify, read, busy, idle) in [
-        ("no owner", missing as fn(&mut Scene), ReadSource::Cached, "hold PodStateUnknown", "read"),
-        ("no owner, live read", missing, ReadSource::Live, "hold PodStateUnknown", "pass"),
-        ("no status", broken, ReadSource::Cached, "hold PodStateUnknown", "read"),
-        ("no status, live read", broken, ReadSource::Live, "hold PodStateUnknown", "pass"),
-        ("new pod without an owner", young, ReadSource::Cached, "hold PodStarting", "hold PodStarting"),
+        (
+            "no owner",
+            missing as fn(&mut Scene),
+            ReadSource::Cached,
+            "hold PodStateUnknown",
+            "read",
+        ),
+        (
+            "no owner, live read",
+            missing,
+            ReadSource::Live,
+            "hold PodStateUnknown",
+            "pass",
+        ),
+        (
+            "no status",
+            broken,
+            ReadSource::Cached,
+            "hold PodStateUnknown",
+            "read",
+        ),
+        (
+            "no status, live read",
+            broken,
+            ReadSource::Live,
+            "hold PodStateUnknown",
+            "pass",
+        ),
+        (
+            "new pod without an owner",
+            young,
+            ReadSource::Cached,
+            "hold PodStarting",
+            "hold PodStarting",
+        ),
         // The live read failed.
-        ("idle in the cache", |_| (), FAILED, "hold PodStateUnknown", "pass"),
-        ("no owner in the cache", missing, FAILED, "hold PodStateUnknown", "pass"),
+        (
+            "idle in the cache",
+            |_| (),
+            FAILED,
+            "hold PodStateUnknown",
+            "pass",
+        ),
+        (
+            "no owner in the cache",
+            missing,
+            FAILED,
+            "hold PodStateUnknown",
+            "pass",
+        ),
     ] {
         for (on_unknown, expected) in [(OnUnknown::Busy, busy), (OnUnknown::Idle, idle)] {
-            let scene = Scene::settled("Idle").with(modify).with(|scene| scene.rule.on_unknown = on_unknown);
-            let step = Case { read, ..Case::cached(scene) }.step();
+            let scene = Scene::settled("Idle")
+                .with(modify)
+                .with(|scene| scene.rule.on_unknown = on_unknown);
+            let step = Case {
+                read,
+                ..Case::cached(scene)
+            }
+            .step();
             assert_eq!(format_step(&step), expected, "{name}, {on_unknown:?}");
         }
     }
     // A rule that allows the eviction of busy pods also allows it if the state is unknown.
     let allows_busy = Scene::settled("Idle").with(|scene| scene.rule.on_busy = OnBusy::Allow);
-    assert_eq!(format_step(&Case { read: FAILED, ..Case::cached(allows_busy) }.step()), "pass unheld");
+    assert_eq!(
+        format_step(
+            &Case {
+                read: FAILED,
+                ..Case::cached(allows_busy)
+            }
+            .step()
+        ),
+        "pass unheld"
+    );
     // The cached owner is enough to retire the pod.
     let retired = retiring("Idle").with(|scene| scene.rule.on_unknown = OnUnknown::Idle);
-    assert_eq!(format_step(&Case { read: FAILED, ..Case::cached(retired) }.step()), "hold OwnerRetiring");
+    assert_eq!(
+        format_step(
+            &Case {
+                read: FAILED,
+                ..Case::cached(retired)
+            }
+            .step()
+        ),
+        "hold OwnerRetiring"
+    );
 }
 
 #[test]
 fn unprotected_pod_is_allowed_without_storing_state() {
     let busy = || Case::cached(Scene::busy_for(60));
     for (name, case, reason) in [
-        ("the client meant another pod of that name", busy().with(|case| case.uid = Some("pod-0")), "UidMismatch"),
-        ("the pod is terminating", busy().with(|case| case.scene.pod.terminating = true), "Terminating"),
-        ("the pod succeeded", busy().with(|case| case.scene.pod.phase = PodPhase::Succeeded), "Finished"),
-        ("the pod failed", busy().with(|case| case.scene.pod.phase = PodPhase::Failed), "Finished"),
-        ("the pod has no node", busy().with(|case| case.scene.pod.node = None), "Pending"),
-        ("the client is ignored", busy().with(|case| case.evictor = "vpa-updater"), "IgnoredEvictor"),
+        (
+            "the client meant another pod of that name",
+            busy().with(|case| case.uid = Some("pod-0")),
+            "UidMismatch",
+        ),
+        (
+            "the pod is terminating",
+            busy().with(|case| case.scene.pod.terminating = true),
+            "Terminating",
+        ),
+        (
+            "the pod succeeded",
+            busy().with(|case| case.scene.pod.phase = PodPhase::Succeeded),
+            "Finished",
+        ),
+        (
+            "the pod failed",
+            busy().with(|case| case.scene.pod.phase = PodPhase::Failed),
+            "Finished",
+        ),
+        (
+            "the pod has no node",
+            busy().with(|case| case.scene.pod.node = None),
+            "Pending",
+        ),
+        (
+            "the client is ignored",
+            busy().with(|case| case.evictor = "vpa-updater"),
+            "IgnoredEvictor",
+        ),
     ] {
         let decision = case.decision();
         assert_eq!(decision.answer.reason(), reason, "{name}");
         assert_eq!((decision.memory, decision.record), (None, None), "{name}");
         assert!(decision.answer.held().is_none(), "{name}");
     }
-    assert_eq!(format_step(&busy().with(|case| case.uid = Some("pod-1")).step()), "hold PodBusy");
-    let restarter = busy().with(|case| case.evictor = "system:serviceaccount:kube-system:vpa-updater");
-    assert_eq!(format_step(&restarter.step()), "hold PodBusy", "a restart also loses the job");
+    assert_eq!(
+        format_step(&busy().with(|case| case.uid = Some("pod-1")).step()),
+        "hold PodBusy"
+    );
+    let restarter =
+        busy().with(|case| case.evictor = "system:serviceaccount:kube-system:vpa-updater");
+    assert_eq!(
+        format_step(&restarter.step()),
+        "hold PodBusy",
+        "a restart also loses the job"
+    );
 }
 
 #[test]
@@ -286,7 +434,8 @@ fn denial_includes_cause_and_deadline() {
     let starting = Scene::settled("Idle").with(|scene| {
         scene.rule.startup_grace = SignedDuration::from_secs(7200);
     });
-    let young = Scene::settled("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
+    let young =
+        Scene::settled("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
     for (case, expected) in vec![
         (
             Case::cached(Scene::busy_for(60)),
@@ -312,12 +461,18 @@ fn denial_includes_cause_and_deadline() {
              onUnknown); released by 20:00:00Z at the latest",
         ),
         (
-            Case::cached(Scene::settled("Busy").with(|scene| scene.owner.as_mut().unwrap().object = json!({}))),
+            Case::cached(
+                Scene::settled("Busy")
+                    .with(|scene| scene.owner.as_mut().unwrap().object = json!({})),
+            ),
             "belay: holding w: an expression failed, so the pod is treated as busy (busy rule worker, states[0]: no \
              such key: status); released by 20:00:00Z at the latest",
         ),
         (
-            Case { read: FAILED, ..Case::cached(Scene::settled("Idle")) },
+            Case {
+                read: FAILED,
+                ..Case::cached(Scene::settled("Idle"))
+            },
             "belay: holding w: failed to read the pod's state (the API server does not answer), so the pod is treated \
              as busy; released by 20:00:00Z at the latest",
         ),
@@ -327,38 +482,67 @@ fn denial_includes_cause_and_deadline() {
              released by 20:00:00Z at the latest",
         ),
         (
-            Case::cached(Scene::busy_for(60)).with(|case| case.evictor = "system:serviceaccount:x:cluster-autoscaler"),
+            Case::cached(Scene::busy_for(60))
+                .with(|case| case.evictor = "system:serviceaccount:x:cluster-autoscaler"),
             "belay: holding w: the pod is busy (busy rule worker, states[1]); released by 19:59:00Z at the latest; \
              note: ",
         ),
     ] {
         let held = case.held();
         assert!(held.message.starts_with(expected), "{}", held.message);
-        assert!(held.message == expected || expected.ends_with("note: "), "{}", held.message);
-        assert_eq!(held.retry_after_seconds, None, "the end of a job cannot be predicted");
+        assert!(
+            held.message == expected || expected.ends_with("note: "),
+            "{}",
+            held.message
+        );
+        assert_eq!(
+            held.retry_after_seconds, None,
+            "the end of a job cannot be predicted"
+        );
     }
 }
 
 #[test]
 fn first_hold_is_remembered_and_recorded() {
     for (case, reason, deadline) in [
-        (Case::cached(Scene::busy_for(60)), HoldReason::Busy, 6 * 3600 - 60),
-        (Case::cached(Scene::settled("Busy")), HoldReason::Busy, 6 * 3600),
-        (Case::cached(Scene::settled("Starting")), HoldReason::Busy, 6 * 3600),
+        (
+            Case::cached(Scene::busy_for(60)),
+            HoldReason::Busy,
+            6 * 3600 - 60,
+        ),
+        (
+            Case::cached(Scene::settled("Busy")),
+            HoldReason::Busy,
+            6 * 3600,
+        ),
+        (
+            Case::cached(Scene::settled("Starting")),
+            HoldReason::Busy,
+            6 * 3600,
+        ),
         (Case::live(retiring("Idle")), HoldReason::Retire, 6 * 3600),
     ] {
         let decision = case.decision();
         let mut expected = hold(reason, after(0)).spec;
         expected.deadline = after(deadline);
         assert_eq!(decision.record, Some(expected), "{reason:?}");
-        let memory = decision.memory.expect("the replica should remember the hold");
-        assert_eq!((memory.first_request, memory.released), (moment(0, 10_000), false));
+        let memory = decision
+            .memory
+            .expect("the replica should remember the hold");
+        assert_eq!(
+            (memory.first_request, memory.released),
+            (moment(0, 10_000), false)
+        );
     }
     // If the rule has no owner, the hold's workload is the pod's controller, or empty.
     let without_owner = Scene::new("").with(|scene| {
         (scene.rule, scene.owner) = (rule_of(&[(State::Busy, "true")]), None);
     });
-    let controlled = Case::cached(without_owner.clone()).decision().record.expect("a record").workload;
+    let controlled = Case::cached(without_owner.clone())
+        .decision()
+        .record
+        .expect("a record")
+        .workload;
     assert_eq!(controlled, hold(HoldReason::Busy, after(0)).spec.workload);
     let bare = Case::cached(without_owner.with(|scene| scene.pod.controller = None))
         .decision()
@@ -367,16 +551,21 @@ fn first_hold_is_remembered_and_recorded() {
         .workload;
     assert_eq!((&*bare.kind, &*bare.name), ("", ""));
     // An existing hold is not recorded again.
-    let with_existing_hold = Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0)).decision();
+    let with_existing_hold =
+        Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0)).decision();
     assert!(with_existing_hold.answer.held().is_some() && with_existing_hold.record.is_none());
 }
 
 #[test]
 fn hold_of_another_pod_is_ignored() {
-    let foreign = Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0).with(|scene| {
-        scene.holds[0].spec.victim_uid = "pod-0".into();
-        scene.holds[0].status.phase = Phase::Released;
-    }));
+    let foreign = Case::cached(
+        Scene::busy_for(60)
+            .holding(HoldReason::Busy, 0)
+            .with(|scene| {
+                scene.holds[0].spec.victim_uid = "pod-0".into();
+                scene.holds[0].status.phase = Phase::Released;
+            }),
+    );
     assert!(foreign.decision().record.is_some() && foreign.decision().answer.held().is_some());
 }
 
@@ -385,27 +574,55 @@ fn hold_of_another_pod_is_ignored() {
 fn pod_is_retired_after_long_busy_hold() {
     for earlier_state in ["Busy", "Starting"] {
         let mut case = Case::cached(retiring(earlier_state));
-        assert_eq!(case.request_eviction(true), format!("hold Pod{earlier_state}"));
+        assert_eq!(
+            case.request_eviction(true),
+            format!("hold Pod{earlier_state}")
+        );
         // The job finished or never started.
         let mut case = case.after(600).with(|case| {
             case.scene.set_owner_phase("Idle");
             case.read = ReadSource::Live;
         });
-        assert_eq!(case.request_eviction(false), "hold OwnerRetiring", "{earlier_state}");
-        let spec = case.decision().record.expect("the decision should create an EvictionHold");
-        assert_eq!((spec.reason, spec.requested_at), (HoldReason::Retire, after(600)), "{earlier_state}");
+        assert_eq!(
+            case.request_eviction(false),
+            "hold OwnerRetiring",
+            "{earlier_state}"
+        );
+        let spec = case
+            .decision()
+            .record
+            .expect("the decision should create an EvictionHold");
+        assert_eq!(
+            (spec.reason, spec.requested_at),
+            (HoldReason::Retire, after(600)),
+            "{earlier_state}"
+        );
         let mut case = case.after(10);
-        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{earlier_state}");
+        assert_eq!(
+            case.request_eviction(true),
+            "hold OwnerRetiring",
+            "{earlier_state}"
+        );
         // The controller has deleted the owner, whose finalizer is slow.
         let mut case = case.after(1000).with(|case| {
-            for hold in case.scene.holds.iter_mut().filter(|hold| hold.spec.reason == HoldReason::Retire) {
+            for hold in case
+                .scene
+                .holds
+                .iter_mut()
+                .filter(|hold| hold.spec.reason == HoldReason::Retire)
+            {
                 hold.status.phase = Phase::Active;
             }
         });
-        assert_eq!(case.request_eviction(true), "hold OwnerRetiring", "{earlier_state}");
+        assert_eq!(
+            case.request_eviction(true),
+            "hold OwnerRetiring",
+            "{earlier_state}"
+        );
     }
     // A pod that was released after `maxBusy` is still retired once it is idle.
-    let mut case = Case::cached(Scene::busy_for(6 * 3600)).with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
+    let mut case = Case::cached(Scene::busy_for(6 * 3600))
+        .with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
     assert_eq!(case.request_eviction(true), "allow DeadlinePassed");
     case.scene.set_owner_phase("Idle");
     case.read = ReadSource::Live;
@@ -439,13 +656,30 @@ fn pod_of_terminating_owner_is_held() {
     for (state, read, delete, allow) in [
         ("Idle", ReadSource::Cached, "hold OwnerRetiring", "read"),
         ("Idle", ReadSource::Live, "hold OwnerRetiring", "pass"),
-        ("Busy", ReadSource::Cached, "hold OwnerRetiring", "hold PodBusy"),
-        ("Starting", ReadSource::Cached, "hold OwnerRetiring", "hold PodStarting"),
+        (
+            "Busy",
+            ReadSource::Cached,
+            "hold OwnerRetiring",
+            "hold PodBusy",
+        ),
+        (
+            "Starting",
+            ReadSource::Cached,
+            "hold OwnerRetiring",
+            "hold PodStarting",
+        ),
         ("Done", ReadSource::Cached, "pass", "pass"),
     ] {
         for (on_idle, expected) in [(OnIdle::DeleteOwner, delete), (OnIdle::Allow, allow)] {
-            let case = Case { read, ..Case::cached(owner_terminating(state, on_idle)) };
-            assert_eq!(format_step(&case.step()), expected, "{state} {on_idle:?} {read:?}");
+            let case = Case {
+                read,
+                ..Case::cached(owner_terminating(state, on_idle))
+            };
+            assert_eq!(
+                format_step(&case.step()),
+                expected,
+                "{state} {on_idle:?} {read:?}"
+            );
         }
     }
     // The owner's deletion was requested but is not visible yet.
@@ -461,10 +695,14 @@ fn pod_of_terminating_owner_is_held() {
 fn dry_run_warns_about_hold() {
     let held = Case::cached(Scene::busy_for(60)).decision().answer;
     let answer = Answer::Allow(Allowed::DryRun(Box::new(held)));
-    let Answer::Allow(allowed) = &answer else { panic!("{answer:?}") };
+    let Answer::Allow(allowed) = &answer else {
+        panic!("{answer:?}")
+    };
     assert_eq!(
         allowed.warning().as_deref(),
-        Some("belay: dry run: the eviction of w would be held: the pod is busy (busy rule worker, states[1])")
+        Some(
+            "belay: dry run: the eviction of w would be held: the pod is busy (busy rule worker, states[1])"
+        )
     );
 }
 
@@ -481,12 +719,23 @@ fn client_with_a_final_deadline_ends_the_hold_even_if_it_joins_later() {
         (handler, handler, tainted, false),
     ];
     for (first, second, tainted_by, ends) in table {
-        let mut case =
-            Case::cached(Scene::settled("Busy")).with(|case| (case.evictor, case.tainted_by) = (first, tainted_by));
+        let mut case = Case::cached(Scene::settled("Busy"))
+            .with(|case| (case.evictor, case.tainted_by) = (first, tainted_by));
         case.request_eviction(true);
         let other_replica = case.with(|case| (case.evictor, case.memory) = (second, None));
-        let is_released = |seconds| other_replica.clone().after(seconds).decision().release().is_some();
-        assert_eq!([89, 90].map(is_released), [false, ends], "{first} {second} {tainted_by:?}");
+        let is_released = |seconds| {
+            other_replica
+                .clone()
+                .after(seconds)
+                .decision()
+                .release()
+                .is_some()
+        };
+        assert_eq!(
+            [89, 90].map(is_released),
+            [false, ends],
+            "{first} {second} {tainted_by:?}"
+        );
     }
 }
 
@@ -500,10 +749,17 @@ fn source_decides_whether_an_idle_pod_is_read_again() {
         (FAILED, "pass", "pass"),
     ] {
         for (wait_for, expected) in [(WaitFor::Job, job), (WaitFor::Recovery, recovery)] {
-            let mut case = Case { read, ..Case::cached(Scene::settled("Idle")) };
+            let mut case = Case {
+                read,
+                ..Case::cached(Scene::settled("Idle"))
+            };
             case.scene.rule.wait_for = wait_for;
             case.scene.rule.on_unknown = OnUnknown::Idle;
-            assert_eq!(format_step(&case.step()), expected, "{read:?}, {wait_for:?}");
+            assert_eq!(
+                format_step(&case.step()),
+                expected,
+                "{read:?}, {wait_for:?}"
+            );
         }
     }
 }

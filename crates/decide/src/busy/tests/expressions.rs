@@ -17,23 +17,41 @@ fn compile_result(text: &str) -> String {
 fn syntax_error_includes_position() {
     for (text, expected) in [
         ("", "line 1, column 1: mismatched input '<EOF>'"),
-        ("  // a comment alone", "line 1, column 21: mismatched input '<EOF>'"),
+        (
+            "  // a comment alone",
+            "line 1, column 21: mismatched input '<EOF>'",
+        ),
         ("pod.x ==", "line 1, column 9: mismatched input '<EOF>'"),
-        ("pod.x == 1 &&\n\n  ) pod.y", "line 3, column 3: extraneous input ')'"),
+        (
+            "pod.x == 1 &&\n\n  ) pod.y",
+            "line 3, column 3: extraneous input ')'",
+        ),
         ("pod.x = 1", "line 1, column 7: invalid CEL at '= '"),
         ("pod.x & pod.y", "line 1, column 7: invalid CEL at '& '"),
-        ("pod.x == 'open", "line 1, column 10: invalid CEL at ''open'"),
+        (
+            "pod.x == 'open",
+            "line 1, column 10: invalid CEL at ''open'",
+        ),
         ("pod.\u{e4}", "line 1, column 5: invalid CEL at '\u{e4}'"),
         ("for == 1", "line 1, column 1: reserved identifier: for"),
-        ("pod.x == 99999999999999999999", "line 1, column 10: invalid int literal"),
+        (
+            "pod.x == 99999999999999999999",
+            "line 1, column 10: invalid int literal",
+        ),
         (
             "has(pod)",
             "line 1, column 5: invalid argument to has() macro: the argument must be a field such as pod.status; to \
              test for a map key, write 'key' in pod.metadata.labels",
         ),
-        ("linked.exists(1, true)", "line 1, column 15: argument must be a simple name"),
+        (
+            "linked.exists(1, true)",
+            "line 1, column 15: argument must be a simple name",
+        ),
         // Syntax that Kubernetes' CEL supports and this implementation does not.
-        ("pod.?x.orValue(true)", "line 1, column 4: unsupported syntax '.?'"),
+        (
+            "pod.?x.orValue(true)",
+            "line 1, column 4: unsupported syntax '.?'",
+        ),
         ("pod.`a.b`", "line 1, column 4: unsupported syntax: '`'"),
     ] {
         assert_eq!(compile_result(text), expected, "{text:?}");
@@ -60,20 +78,31 @@ fn unknown_variable_position_skips_lookalikes() {
         ("pod.x || zoo || foo", "line 1, column 10"),
     ] {
         let message = compile_result(text);
-        assert!(message.starts_with(&format!("{position}: unknown variable ")), "{text:?}: {message}");
+        assert!(
+            message.starts_with(&format!("{position}: unknown variable ")),
+            "{text:?}: {message}"
+        );
     }
 }
 
 #[test]
 fn expression_reads_only_variables_of_its_rule() {
     for (known, text, expected) in [
-        (&["pod", "now"][..], "owner.x", "line 1, column 1: unknown variable owner; available variables: pod, now"),
+        (
+            &["pod", "now"][..],
+            "owner.x",
+            "line 1, column 1: unknown variable owner; available variables: pod, now",
+        ),
         (
             &["pod", "now"],
             "pod.x || linked.size() > 0",
             "line 1, column 10: unknown variable linked; available variables: pod, now",
         ),
-        (&["pod", "owner", "now"], "pod.owner == owner.pod", "accepted"),
+        (
+            &["pod", "owner", "now"],
+            "pod.owner == owner.pod",
+            "accepted",
+        ),
         // A comprehension variable can shadow a rule variable.
         (&["pod", "now"], "pod.x.exists(owner, owner.y)", "accepted"),
         (
@@ -87,12 +116,24 @@ fn expression_reads_only_variables_of_its_rule() {
             "line 1, column 1: unknown variable Owner; available variables: pod, now",
         ),
         // The parser's names for accumulators.
-        (&["pod", "now"], "__result__", "line 1, column 1: unknown variable __result__; available variables: pod, now"),
-        (&["pod", "now"], "pod.x.exists(one, @result)", "line 1, column 19: invalid CEL at '@'"),
-        (&["pod", "now"], "@ordered(pod.x)", "line 1, column 1: invalid CEL at '@'"),
+        (
+            &["pod", "now"],
+            "__result__",
+            "line 1, column 1: unknown variable __result__; available variables: pod, now",
+        ),
+        (
+            &["pod", "now"],
+            "pod.x.exists(one, @result)",
+            "line 1, column 19: invalid CEL at '@'",
+        ),
+        (
+            &["pod", "now"],
+            "@ordered(pod.x)",
+            "line 1, column 1: invalid CEL at '@'",
+        ),
     ] {
-        let message =
-            Expression::compile(text, known).map_or_else(|error| error.to_string(), |_| "accepted".to_owned());
+        let message = Expression::compile(text, known)
+            .map_or_else(|error| error.to_string(), |_| "accepted".to_owned());
         assert_eq!(message, expected, "{text:?}");
     }
 }
@@ -102,11 +143,23 @@ fn unknown_function_is_rejected_at_compile_time() {
     for (text, expected) in [
         ("frob(pod)", "line 1, column 1: unknown function frob"),
         ("_frob(pod)", "line 1, column 1: unknown function _frob"),
-        ("pod.frob == 1 && pod.x.frob()", "line 1, column 24: unknown function frob"),
-        ("true || pod.x.lowerAscii() == 'a'", "line 1, column 15: unknown function lowerAscii"),
+        (
+            "pod.frob == 1 && pod.x.frob()",
+            "line 1, column 24: unknown function frob",
+        ),
+        (
+            "true || pod.x.lowerAscii() == 'a'",
+            "line 1, column 15: unknown function lowerAscii",
+        ),
         // With the wrong number of arguments, these are not parsed as macros.
-        ("linked.exists(pod)", "line 1, column 8: unknown function exists"),
-        ("has(pod.x, pod.y)", "line 1, column 1: unknown function has"),
+        (
+            "linked.exists(pod)",
+            "line 1, column 8: unknown function exists",
+        ),
+        (
+            "has(pod.x, pod.y)",
+            "line 1, column 1: unknown function has",
+        ),
     ] {
         assert_eq!(compile_result(text), expected, "{text:?}");
     }
@@ -115,7 +168,11 @@ fn unknown_function_is_rejected_at_compile_time() {
 #[test]
 fn non_boolean_constant_is_rejected() {
     for text in ["1", "'true'", "null", "1.5", "[true]", "{'a': true}"] {
-        assert_eq!(compile_result(text), "expression is a constant that is not a boolean", "{text}");
+        assert_eq!(
+            compile_result(text),
+            "expression is a constant that is not a boolean",
+            "{text}"
+        );
     }
     for text in ["true", "false", "(true)", "!false", "1 == 1"] {
         assert_eq!(compile_result(text), "accepted", "{text}");
@@ -126,7 +183,12 @@ fn non_boolean_constant_is_rejected() {
 fn presets_are_well_within_limits() {
     for rule in preset_rules() {
         for (state, text) in &rule.states {
-            assert!(text.len() * 4 <= MAX_LENGTH, "{} {state:?} has {} bytes", rule.name, text.len());
+            assert!(
+                text.len() * 4 <= MAX_LENGTH,
+                "{} {state:?} has {} bytes",
+                rule.name,
+                text.len()
+            );
             // A user's copy still compiles at three times the size.
             assert_eq!(
                 compile_result(&format!("({text}) && ({text}) && ({text})")),
@@ -141,12 +203,18 @@ fn presets_are_well_within_limits() {
 #[test]
 fn expression_length_is_limited() {
     let expression_of_length = |bytes: usize| format!("pod.x == '{}'", "x".repeat(bytes - 11));
-    assert_eq!(compile_result(&expression_of_length(MAX_LENGTH)), "accepted");
+    assert_eq!(
+        compile_result(&expression_of_length(MAX_LENGTH)),
+        "accepted"
+    );
     assert_eq!(
         compile_result(&expression_of_length(MAX_LENGTH + 1)),
         "expression is 2049 bytes long; the limit is 2048"
     );
-    assert_eq!(compile_result(&"(".repeat(1 << 20)), "expression is 1048576 bytes long; the limit is 2048");
+    assert_eq!(
+        compile_result(&"(".repeat(1 << 20)),
+        "expression is 1048576 bytes long; the limit is 2048"
+    );
     // Bytes, not characters.
     assert_eq!(
         compile_result(&format!("pod.x == '{}'", "\u{e4}".repeat(1024))),

@@ -14,9 +14,17 @@ const ALL: [&str; 4] = ["pod", "owner", "linked", "now"];
 
 /// Returns a rule with one expression that can read every variable.
 fn rule(text: &str) -> Result<Rule, crate::busy::RuleError> {
-    let owner = OwnerRule { kind: crate::busy::testing::runner_kind(), through: None, job_fields: Vec::new() };
+    let owner = OwnerRule {
+        kind: crate::busy::testing::runner_kind(),
+        through: None,
+        job_fields: Vec::new(),
+    };
     let spec = rule_of(&[(State::Busy, text)]);
-    Rule::compile(RuleSpec { owner: Some(owner), linked_label: Some("of".into()), ..spec })
+    Rule::compile(RuleSpec {
+        owner: Some(owner),
+        linked_label: Some("of".into()),
+        ..spec
+    })
 }
 
 fn pod() -> Json {
@@ -37,17 +45,38 @@ fn retains_only_fields_that_are_read() {
     for (text, expected) in [
         ("true", json!({})),
         ("owner.status.phase == 'Running'", json!({})),
-        ("pod.status.phase == 'Running'", json!({"status": {"phase": "Running"}})),
-        ("pod['status']['phase'] == 'Running'", json!({"status": {"phase": "Running"}})),
+        (
+            "pod.status.phase == 'Running'",
+            json!({"status": {"phase": "Running"}}),
+        ),
+        (
+            "pod['status']['phase'] == 'Running'",
+            json!({"status": {"phase": "Running"}}),
+        ),
         // `has` retains only the presence of a value.
         ("has(pod.spec)", json!({"spec": {}})),
-        ("has(pod.metadata.labels)", json!({"metadata": {"labels": {}}})),
-        ("has(pod.spec.containers)", json!({"spec": {"containers": []}})),
+        (
+            "has(pod.metadata.labels)",
+            json!({"metadata": {"labels": {}}}),
+        ),
+        (
+            "has(pod.spec.containers)",
+            json!({"spec": {"containers": []}}),
+        ),
         ("has(pod.metadata.absent)", json!({"metadata": {}})),
-        ("has(pod.status) && has(pod.status.phase)", json!({"status": {"phase": "Running"}})),
+        (
+            "has(pod.status) && has(pod.status.phase)",
+            json!({"status": {"phase": "Running"}}),
+        ),
         // A dynamic lookup retains the entire map. A literal key is treated as a field.
-        ("'app' in pod.metadata.labels", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
-        ("pod.metadata.labels['app'] == 'ci'", json!({"metadata": {"labels": {"app": "ci"}}})),
+        (
+            "'app' in pod.metadata.labels",
+            json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}}),
+        ),
+        (
+            "pod.metadata.labels['app'] == 'ci'",
+            json!({"metadata": {"labels": {"app": "ci"}}}),
+        ),
         (
             "pod.metadata.labels[pod.metadata.name] == 'ci'",
             json!({"metadata": {"name": "w", "labels": {"app": "ci", "tier": "x"}}}),
@@ -57,8 +86,14 @@ fn retains_only_fields_that_are_read() {
             "pod.spec.containers.exists(c, c.name == 'a')",
             json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}}),
         ),
-        ("pod.spec.containers[0].name == 'a'", json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}})),
-        ("pod.spec.containers.exists(c, has(c.env))", json!({"spec": {"containers": [{"env": []}, {}]}})),
+        (
+            "pod.spec.containers[0].name == 'a'",
+            json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}}),
+        ),
+        (
+            "pod.spec.containers.exists(c, has(c.env))",
+            json!({"spec": {"containers": [{"env": []}, {}]}}),
+        ),
         (
             "pod.spec.containers.exists(c, c.env.exists(e, e.name == 'TOKEN'))",
             json!({"spec": {"containers": [{"env": [{"name": "TOKEN"}]}, {}]}}),
@@ -68,17 +103,44 @@ fn retains_only_fields_that_are_read() {
             json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}}),
         ),
         // Only the number of elements is retained.
-        ("pod.spec.containers.size() > 1", json!({"spec": {"containers": [{}, {}]}})),
-        ("size(pod.spec.containers) > 1", json!({"spec": {"containers": [{}, {}]}})),
-        ("pod.spec.containers.exists(c, true)", json!({"spec": {"containers": [{}, {}]}})),
+        (
+            "pod.spec.containers.size() > 1",
+            json!({"spec": {"containers": [{}, {}]}}),
+        ),
+        (
+            "size(pod.spec.containers) > 1",
+            json!({"spec": {"containers": [{}, {}]}}),
+        ),
+        (
+            "pod.spec.containers.exists(c, true)",
+            json!({"spec": {"containers": [{}, {}]}}),
+        ),
         // A value that is used as a whole is retained entirely.
-        ("pod.spec.containers.filter(c, c.name == 'a').size() == 1", json!({"spec": {"containers": containers}})),
-        ("pod.spec.containers == []", json!({"spec": {"containers": containers}})),
-        ("pod.spec.containers.exists(c, c == pod.spec)", json!({"spec": full_pod["spec"]})),
+        (
+            "pod.spec.containers.filter(c, c.name == 'a').size() == 1",
+            json!({"spec": {"containers": containers}}),
+        ),
+        (
+            "pod.spec.containers == []",
+            json!({"spec": {"containers": containers}}),
+        ),
+        (
+            "pod.spec.containers.exists(c, c == pod.spec)",
+            json!({"spec": full_pod["spec"]}),
+        ),
         // Iterating over a map retains its keys.
-        ("pod.metadata.labels.exists(key, key == 'app')", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
-        ("pod.metadata.labels.all(key, true)", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
-        ("pod.metadata.labels.size() == 2", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
+        (
+            "pod.metadata.labels.exists(key, key == 'app')",
+            json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}}),
+        ),
+        (
+            "pod.metadata.labels.all(key, true)",
+            json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}}),
+        ),
+        (
+            "pod.metadata.labels.size() == 2",
+            json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}}),
+        ),
         // A comprehension variable shadows any other variable with its name.
         ("owner.list.exists(pod, pod.spec)", json!({})),
         (
@@ -94,7 +156,10 @@ fn retains_only_fields_that_are_read() {
         ("pod == owner", full_pod.clone()),
         ("[pod].exists(p, p.x == 1)", full_pod.clone()),
     ] {
-        let kept = rule(text).unwrap_or_else(|error| panic!("{error}")).pod_fields.project(&full_pod);
+        let kept = rule(text)
+            .unwrap_or_else(|error| panic!("{error}"))
+            .pod_fields
+            .project(&full_pod);
         assert_eq!(kept, expected, "{text}");
     }
 }
@@ -116,12 +181,20 @@ fn retains_owner_job_fields_and_linked_pod_fields() {
     // The rule only counts linked pods.
     assert_eq!(rule.linked_fields.project(&pod()), json!({}));
 
-    let project_linked = |text: &str| super::fields::rule(text).unwrap().linked_fields.project(&pod());
+    let project_linked = |text: &str| {
+        super::fields::rule(text)
+            .unwrap()
+            .linked_fields
+            .project(&pod())
+    };
     assert_eq!(
         project_linked("linked.exists(p, p.status.phase == 'Running')"),
         json!({"status": {"phase": "Running"}})
     );
-    assert_eq!(project_linked("linked[0].metadata.name == 'w'"), json!({"metadata": {"name": "w"}}));
+    assert_eq!(
+        project_linked("linked[0].metadata.name == 'w'"),
+        json!({"metadata": {"name": "w"}})
+    );
     assert_eq!(project_linked("linked.map(p, p) == []"), pod());
     assert_eq!(project_linked("pod in linked"), pod());
     assert_eq!(project_linked("pod.x"), json!({}));
@@ -145,7 +218,10 @@ fn union_retains_fields_of_all_rules() {
     });
     assert_eq!(kept, expected);
     assert_eq!(Fields::union(&[]).project(&pod()), json!({}));
-    assert_eq!(Fields::union([&parts[0], &Fields::All]).project(&pod()), pod());
+    assert_eq!(
+        Fields::union([&parts[0], &Fields::All]).project(&pod()),
+        pod()
+    );
 }
 
 /// Expressions whose field accesses are hard to analyze.
@@ -208,8 +284,13 @@ const TRICKY: &[&str] = &[
 ];
 
 fn expressions() -> impl Strategy<Value = String> {
-    let presets = preset_rules().into_iter().flat_map(|rule| rule.states).map(|(_, text)| text);
-    let known: Vec<String> = presets.chain(TRICKY.iter().map(|text| (*text).to_owned())).collect();
+    let presets = preset_rules()
+        .into_iter()
+        .flat_map(|rule| rule.states)
+        .map(|(_, text)| text);
+    let known: Vec<String> = presets
+        .chain(TRICKY.iter().map(|text| (*text).to_owned()))
+        .collect();
     prop_oneof![2 => prop::sample::select(known), 1 => texts()]
 }
 

@@ -25,7 +25,9 @@ use self::laws::Invariants;
 use self::replicas::Replica;
 use crate::busy::create::first_hints;
 use crate::busy::testing::{all_hints, bump, worker, worker_rule};
-use crate::busy::{AutoscalerHint, BusyPod, HintSwitches, Owner, OwnerLookup, Rule, RuleSpec, StateInputs};
+use crate::busy::{
+    AutoscalerHint, BusyPod, HintSwitches, Owner, OwnerLookup, Rule, RuleSpec, StateInputs,
+};
 use crate::ownership::Key;
 use crate::testing::after;
 use crate::view::PodPhase;
@@ -75,7 +77,10 @@ impl Snapshot {
     fn state_inputs(&self) -> StateInputs<'_> {
         StateInputs {
             pod: &self.pod,
-            owner: self.owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner),
+            owner: self
+                .owner
+                .as_deref()
+                .map_or(OwnerLookup::Missing, OwnerLookup::Owner),
             linked: self.linked.iter().collect(),
             related: None,
             members: None,
@@ -107,12 +112,22 @@ impl World {
     /// Creates a world with an idle worker that has no hints yet.
     fn new(config: Config) -> Self {
         let rule = |hints: HintSwitches| {
-            let spec = RuleSpec { hints, max_busy: SignedDuration::from_secs(config.max_busy), ..worker_rule() };
+            let spec = RuleSpec {
+                hints,
+                max_busy: SignedDuration::from_secs(config.max_busy),
+                ..worker_rule()
+            };
             Rule::compile(spec).expect("the rule compiles")
         };
-        let cluster_autoscaler =
-            if config.on_completion { AutoscalerHint::OnCompletion } else { AutoscalerHint::SafeToEvict };
-        let default_hints = HintSwitches { cluster_autoscaler, ..HintSwitches::default() };
+        let cluster_autoscaler = if config.on_completion {
+            AutoscalerHint::OnCompletion
+        } else {
+            AutoscalerHint::SafeToEvict
+        };
+        let default_hints = HintSwitches {
+            cluster_autoscaler,
+            ..HintSwitches::default()
+        };
         let mut world = Self {
             config,
             rules: [rule(default_hints), rule(all_hints())],
@@ -136,7 +151,9 @@ impl World {
     /// Appends the current state to the history that caches read.
     fn record_snapshot(&mut self) {
         fn shared<T: PartialEq + Clone>(previous: Option<&Rc<T>>, current: &T) -> Rc<T> {
-            previous.filter(|before| ***before == *current).map_or_else(|| Rc::new(current.clone()), Rc::clone)
+            previous
+                .filter(|before| ***before == *current)
+                .map_or_else(|| Rc::new(current.clone()), Rc::clone)
         }
         let previous = self.history.last();
         let snapshot = Snapshot {
@@ -180,16 +197,25 @@ impl World {
             phase: PodPhase::Pending,
             node: None,
             ready_since: None,
-            marks: user_hint.into_iter().map(|(key, value)| (key, value.to_owned())).collect(),
+            marks: user_hint
+                .into_iter()
+                .map(|(key, value)| (key, value.to_owned()))
+                .collect(),
             managed: None,
             ..worker()
         };
-        let owner_lookup = owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner);
+        let owner_lookup = owner
+            .as_deref()
+            .map_or(OwnerLookup::Missing, OwnerLookup::Owner);
         let inputs = StateInputs::new(&pod, owner_lookup);
         let adds = first_hints(&self.rules[self.rule], &inputs, after(self.time));
         crate::busy::testing::patch_new(&mut pod, adds);
         pod.uid = format!("pod-{}", self.counter).into();
-        (pod.phase, pod.node, pod.ready_since) = (PodPhase::Running, Some("node-1".into()), Some(after(self.time)));
+        (pod.phase, pod.node, pod.ready_since) = (
+            PodPhase::Running,
+            Some("node-1".into()),
+            Some(after(self.time)),
+        );
         pod.resource_version = (self.counter * 1_000_000).to_string().into();
         self.pod = pod;
         self.invariants.on_pod_created(&self.pod);

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use jiff::SignedDuration;
 
 use crate::action::Action;
-use crate::busy::hints::{BUSY_LABEL, BUSY_SINCE, DELETION_COST, DO_NOT_DISRUPT, PREFER_NO_EVICTION, SAFE_TO_EVICT};
+use crate::busy::hints::{
+    BUSY_LABEL, BUSY_SINCE, DELETION_COST, DO_NOT_DISRUPT, PREFER_NO_EVICTION, SAFE_TO_EVICT,
+};
 use crate::busy::reconcile::{Plan, remove_hints};
 use crate::busy::testing::{Scene, all_hints, bump, format_plan, patch};
 use crate::busy::{AutoscalerHint, HintSwitches, OnUnknown};
@@ -30,7 +32,8 @@ fn busy(since: &str) -> Vec<String> {
 }
 
 fn wakes_in(scene: &Scene, plan: &Plan) -> Option<i64> {
-    plan.wake_at.map(|at| at.duration_since(scene.now).as_secs())
+    plan.wake_at
+        .map(|at| at.duration_since(scene.now).as_secs())
 }
 
 /// Asserts that the plan has no actions.
@@ -69,11 +72,17 @@ fn existing_pod_gets_hints_in_one_patch() {
 #[test]
 fn patch_targets_observed_pod_version() {
     let plan = Scene::new("Busy").plan();
-    let Some(Action::PatchPod { pod, .. }) = plan.sequences.first().and_then(|sequence| sequence.first()) else {
+    let Some(Action::PatchPod { pod, .. }) =
+        plan.sequences.first().and_then(|sequence| sequence.first())
+    else {
         panic!("{plan:?}");
     };
-    let expected =
-        ObjectRef { namespace: "ci".into(), name: "w".into(), uid: "pod-1".into(), resource_version: "10".into() };
+    let expected = ObjectRef {
+        namespace: "ci".into(),
+        name: "w".into(),
+        uid: "pod-1".into(),
+        resource_version: "10".into(),
+    };
     assert_eq!(*pod, expected);
 }
 
@@ -109,17 +118,28 @@ fn busy_is_immediate_and_idle_is_debounced() {
     scene.set_owner_phase("Idle");
     let mut scene = scene.at(100);
     let plan = scene.reconcile_once();
-    assert_eq!((format_plan(&plan).len(), wakes_in(&scene, &plan)), (0, Some(15)));
+    assert_eq!(
+        (format_plan(&plan).len(), wakes_in(&scene, &plan)),
+        (0, Some(15))
+    );
     let mut scene = scene.at(114);
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(1));
     scene.reconcile_once();
-    assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "the debounce has not ended yet");
+    assert_eq!(
+        scene.marks(),
+        busy("2026-11-30T14:00:00Z"),
+        "the debounce has not ended yet"
+    );
     let mut scene = scene.at(115);
     scene.reconcile_once();
     assert_eq!(scene.marks(), FREE);
     assert_quiet(&scene);
     scene.reconcile_once();
-    assert_eq!((scene.memory.clone(), scene.plan().wake_at), (None, None), "no memory or requeue should remain");
+    assert_eq!(
+        (scene.memory.clone(), scene.plan().wake_at),
+        (None, None),
+        "no memory or requeue should remain"
+    );
 }
 
 #[test]
@@ -205,7 +225,10 @@ fn recreated_pod_does_not_inherit_memory() {
     next = next.at(15);
     assert_quiet(&next);
     next.reconcile_once();
-    assert_eq!(next.memory.as_ref().map(|memory| &*memory.uid), Some("pod-2"));
+    assert_eq!(
+        next.memory.as_ref().map(|memory| &*memory.uid),
+        Some("pod-2")
+    );
     assert_quiet(&next.clone().at(29));
     let mut next = next.at(30);
     next.reconcile_once();
@@ -217,7 +240,11 @@ fn recreated_pod_does_not_inherit_memory() {
 fn busy_since_before_pod_creation_is_ignored() {
     let mut scene = Scene::busy_for(8 * 3600).with(|scene| scene.pod.created = after(-10));
     scene.reconcile_once();
-    assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "busy-since is reset to now, so the pod is not overdue");
+    assert_eq!(
+        scene.marks(),
+        busy("2026-11-30T14:00:00Z"),
+        "busy-since is reset to now, so the pod is not overdue"
+    );
     assert_quiet(&scene);
     // The webhook's clock can be slightly behind the API server's.
     let mut scene = Scene::busy_for(60).with(|scene| scene.pod.created = after(0));
@@ -235,18 +262,33 @@ fn busy_since_before_pod_creation_is_ignored() {
 
 #[test]
 fn terminating_finished_and_mirror_pods_are_skipped() {
-    let stale = |modify: fn(&mut Scene)| Scene::busy_for(60).with(|scene| scene.set_owner_phase("Done")).with(modify);
+    let stale = |modify: fn(&mut Scene)| {
+        Scene::busy_for(60)
+            .with(|scene| scene.set_owner_phase("Done"))
+            .with(modify)
+    };
     assert_eq!(format_plan(&stale(|_| ()).plan()), [["w: patch"]]);
     for (name, scene) in [
         ("terminating", stale(|scene| scene.pod.terminating = true)),
-        ("finished without hints", Scene::new("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded)),
-        ("a static pod's mirror", stale(|scene| scene.pod.mirror = true)),
+        (
+            "finished without hints",
+            Scene::new("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded),
+        ),
+        (
+            "a static pod's mirror",
+            stale(|scene| scene.pod.mirror = true),
+        ),
     ] {
-        assert_eq!(format_plan(&scene.plan()), Vec::<Vec<String>>::new(), "{name}");
+        assert_eq!(
+            format_plan(&scene.plan()),
+            Vec::<Vec<String>>::new(),
+            "{name}"
+        );
     }
     // An unbound pod in phase Pending or Unknown is not skipped.
     for phase in [PodPhase::Pending, PodPhase::Unknown] {
-        let scene = Scene::new("Busy").with(|scene| (scene.pod.phase, scene.pod.node) = (phase, None));
+        let scene =
+            Scene::new("Busy").with(|scene| (scene.pod.phase, scene.pod.node) = (phase, None));
         assert_eq!(format_plan(&scene.plan()), [["w: patch"]]);
     }
 }
@@ -261,7 +303,9 @@ fn overdue_pod_is_marked_idle_with_one_event() {
     let mut scene = scene.at(1);
     let plan = scene.reconcile_once();
     assert_eq!(format_plan(&plan), [["w: patch", "warning: BusyTooLong"]]);
-    let Some(Action::Event(event)) = plan.sequences[0].last() else { panic!("{plan:?}") };
+    let Some(Action::Event(event)) = plan.sequences[0].last() else {
+        panic!("{plan:?}")
+    };
     assert_eq!(
         event.note,
         "Pod is no longer protected: it has been busy for more than 6h (maxBusy of busy rule worker). Check whether \
@@ -296,26 +340,37 @@ fn overdue_pod_is_marked_idle_with_one_event() {
 
 #[test]
 fn overdue_event_survives_concurrent_hint_removal() {
-    let scene = Scene::busy_for(6 * 3600).with(|scene| scene.external_write(&key(SAFE_TO_EVICT), None));
-    assert_eq!(format_plan(&scene.plan()), [["w: patch", "warning: BusyTooLong"]]);
+    let scene =
+        Scene::busy_for(6 * 3600).with(|scene| scene.external_write(&key(SAFE_TO_EVICT), None));
+    assert_eq!(
+        format_plan(&scene.plan()),
+        [["w: patch", "warning: BusyTooLong"]]
+    );
 }
 
 /// With a matching record the value looks like Belay's, but Belay cannot have observed a future time.
 #[test]
 fn future_busy_since_is_corrected() {
     let mut scene = Scene::new("Busy").with(|scene| {
-        scene.pod.marks.insert(key(BUSY_SINCE), "2030-01-01T00:00:00Z".into());
+        scene
+            .pod
+            .marks
+            .insert(key(BUSY_SINCE), "2030-01-01T00:00:00Z".into());
         scene.pod.managed = Some(r#"{"belay.dev/busy-since":"2030-01-01T00:00:00Z"}"#.into());
     });
     scene.settle();
     assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T14:00:00Z"));
-    assert_eq!(format_plan(&scene.at(6 * 3600).reconcile_once()), [["w: patch", "warning: BusyTooLong"]]);
+    assert_eq!(
+        format_plan(&scene.at(6 * 3600).reconcile_once()),
+        [["w: patch", "warning: BusyTooLong"]]
+    );
 }
 
 /// Another client owns busy-since, so only the process's memory has the start time.
 #[test]
 fn max_busy_applies_with_foreign_busy_since() {
-    let mut scene = Scene::new("Busy").with(|scene| scene.external_write(&key(BUSY_SINCE), Some("yesterday")));
+    let mut scene =
+        Scene::new("Busy").with(|scene| scene.external_write(&key(BUSY_SINCE), Some("yesterday")));
     scene.settle();
     let mut scene = scene.at(6 * 3600 - 1);
     assert_quiet(&scene);
@@ -331,7 +386,8 @@ fn max_busy_applies_with_foreign_busy_since() {
 #[test]
 fn on_completion_follows_after_a_minute_and_ends_with_the_job() {
     let on_completion = "on-completion";
-    let mut scene = Scene::new("Busy").with(|scene| scene.rule.hints.cluster_autoscaler = AutoscalerHint::OnCompletion);
+    let mut scene = Scene::new("Busy")
+        .with(|scene| scene.rule.hints.cluster_autoscaler = AutoscalerHint::OnCompletion);
     let plan = scene.reconcile_once();
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some("false"));
     assert_eq!(wakes_in(&scene, &plan), Some(60));
@@ -343,7 +399,11 @@ fn on_completion_follows_after_a_minute_and_ends_with_the_job() {
     let plan = scene.reconcile_once();
     assert_eq!(format_plan(&plan), [["w: patch"]]);
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some(on_completion));
-    assert_eq!(wakes_in(&scene, &scene.plan()), Some(6 * 3600 - 60), "the pod is requeued for maxBusy");
+    assert_eq!(
+        wakes_in(&scene, &scene.plan()),
+        Some(6 * 3600 - 60),
+        "the pod is requeued for maxBusy"
+    );
     assert_quiet(&scene);
     // The value survives a debounce and does not revert to "false" afterwards.
     scene.set_owner_phase("Idle");
@@ -379,9 +439,11 @@ fn hints_for_unknown_state_follow_on_unknown() {
 
 #[test]
 fn requeues_for_timed_state_change() {
-    let scene = Scene::settled("Idle").with(|scene| scene.rule.startup_grace = SignedDuration::from_secs(3700));
+    let scene = Scene::settled("Idle")
+        .with(|scene| scene.rule.startup_grace = SignedDuration::from_secs(3700));
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(100));
     assert_quiet(&scene);
-    let young = Scene::new("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
+    let young =
+        Scene::new("Idle").with(|scene| (scene.owner, scene.pod.created) = (None, after(-10)));
     assert_eq!(wakes_in(&young, &young.plan()), Some(20));
 }

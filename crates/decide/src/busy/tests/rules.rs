@@ -21,8 +21,9 @@ fn error_includes_rule_key_and_fix() {
     let span = |seconds: i64| SignedDuration::from_secs(seconds);
     let name = |name: &'static str| modified_rule(|spec| spec.name = name.into());
     let label = |key: &'static str| modified_rule(|spec| spec.linked_label = Some(key.into()));
-    let job_field =
-        |field: &'static str| modified_rule(|spec| spec.owner.as_mut().unwrap().job_fields = vec![field.into()]);
+    let job_field = |field: &'static str| {
+        modified_rule(|spec| spec.owner.as_mut().unwrap().job_fields = vec![field.into()])
+    };
     let bad_name = |name: &str| {
         format!(
             "invalid rule name {name:?}: must consist of lowercase letters, digits and '-', start and end with a \
@@ -30,10 +31,14 @@ fn error_includes_rule_key_and_fix() {
         )
     };
     let bad_field = |field: &str| {
-        format!("rule worker: owner.jobFields entry {field:?} is not a valid field path, such as status.jobId")
+        format!(
+            "rule worker: owner.jobFields entry {field:?} is not a valid field path, such as status.jobId"
+        )
     };
-    let bad_label = |key: &str| format!("rule worker: linkedPods.labelKey {key:?} is not a valid label key");
-    let bad_max_busy = || "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned();
+    let bad_label =
+        |key: &str| format!("rule worker: linkedPods.labelKey {key:?} is not a valid label key");
+    let bad_max_busy =
+        || "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned();
     let long = "x".repeat(41);
     let table = [
         (modified_rule(|_| ()), "accepted".to_owned()),
@@ -124,10 +129,20 @@ fn delete_owner_requires_direct_owner() {
         on_idle: OnIdle::DeleteOwner,
         ..rule_of(&[(State::Busy, "has(pod.x)")])
     };
-    let owner = OwnerRule { kind: runner_kind(), through: None, job_fields: Vec::new() };
-    let indirect = OwnerRule { through: Some(GroupKind::new("apps", "StatefulSet")), ..owner.clone() };
+    let owner = OwnerRule {
+        kind: runner_kind(),
+        through: None,
+        job_fields: Vec::new(),
+    };
+    let indirect = OwnerRule {
+        through: Some(GroupKind::new("apps", "StatefulSet")),
+        ..owner.clone()
+    };
     for (owner, expected) in [
-        (None, "rule worker: eviction.idle is DeleteOwner, which requires owner to be set"),
+        (
+            None,
+            "rule worker: eviction.idle is DeleteOwner, which requires owner to be set",
+        ),
         (
             Some(indirect),
             "rule worker: eviction.idle cannot be DeleteOwner if owner.through is set, because an indirect owner may \
@@ -142,13 +157,31 @@ fn delete_owner_requires_direct_owner() {
 #[test]
 fn duplicate_rule_names_are_rejected() {
     let rules = |names: &[&str]| {
-        let specs = names.iter().map(|name| modified_rule(|spec| spec.name = (*name).into())).collect();
-        Rule::compile_all(specs).map(|rules| rules.into_iter().map(|rule| rule.spec.name).collect::<Vec<_>>())
+        let specs = names
+            .iter()
+            .map(|name| modified_rule(|spec| spec.name = (*name).into()))
+            .collect();
+        Rule::compile_all(specs).map(|rules| {
+            rules
+                .into_iter()
+                .map(|rule| rule.spec.name)
+                .collect::<Vec<_>>()
+        })
     };
     assert_eq!(rules(&[]), Ok(Vec::new()));
-    assert_eq!(rules(&["b", "a", "c"]), Ok(vec!["b".into(), "a".into(), "c".into()]), "the order is preserved");
-    assert_eq!(rules(&["a", "b", "a"]), Err(RuleError::Duplicate("a".into())));
-    assert_eq!(RuleError::Duplicate("a".into()).to_string(), "duplicate rule name \"a\"");
+    assert_eq!(
+        rules(&["b", "a", "c"]),
+        Ok(vec!["b".into(), "a".into(), "c".into()]),
+        "the order is preserved"
+    );
+    assert_eq!(
+        rules(&["a", "b", "a"]),
+        Err(RuleError::Duplicate("a".into()))
+    );
+    assert_eq!(
+        RuleError::Duplicate("a".into()).to_string(),
+        "duplicate rule name \"a\""
+    );
     // The first invalid rule is reported.
     assert!(matches!(rules(&["a", "B", "a"]), Err(RuleError::Name(name)) if name == "B"));
 }
@@ -180,12 +213,31 @@ fn rule_reports_owner_kinds_and_use_of_time() {
     let kind = runner_kind();
     assert_eq!(rule(worker_rule()).owner_kinds().next(), Some(&kind));
     let through = GroupKind::new("apps", "StatefulSet");
-    let indirect = modified_rule(|spec| spec.owner.as_mut().unwrap().through = Some(through.clone()));
+    let indirect =
+        modified_rule(|spec| spec.owner.as_mut().unwrap().through = Some(through.clone()));
     assert_eq!(rule(indirect).owner_kinds().next(), Some(&through));
     let without_owner = rule(rule_of(&[(State::Busy, "true")]));
-    assert_eq!((without_owner.owner_kinds().next(), without_owner.reads_time()), (None, false));
-    assert!(rule(rule_of(&[(State::Done, "has(pod.x)"), (State::Busy, "now > timestamp(pod.x)")])).reads_time());
-    assert!(!rule(rule_of(&[(State::Busy, "pod.now || pod.x.exists(now, now == 1)")])).reads_time());
+    assert_eq!(
+        (
+            without_owner.owner_kinds().next(),
+            without_owner.reads_time()
+        ),
+        (None, false)
+    );
+    assert!(
+        rule(rule_of(&[
+            (State::Done, "has(pod.x)"),
+            (State::Busy, "now > timestamp(pod.x)")
+        ]))
+        .reads_time()
+    );
+    assert!(
+        !rule(rule_of(&[(
+            State::Busy,
+            "pod.now || pod.x.exists(now, now == 1)"
+        )]))
+        .reads_time()
+    );
     assert_eq!(kind.to_string(), "Runner.ci.example");
     assert_eq!(GroupKind::new("", "Pod").to_string(), "Pod");
 }

@@ -37,7 +37,13 @@ pub struct Budget {
 impl Budget {
     /// Compares only the fields that affect ranking.
     fn is_equivalent(&self, other: &Self) -> bool {
-        let key = |budget: &Self| (budget.created, budget.exhausted_since, budget.lets_unready_go);
+        let key = |budget: &Self| {
+            (
+                budget.created,
+                budget.exhausted_since,
+                budget.lets_unready_go,
+            )
+        };
         self.selector == other.selector && key(self) == key(other)
     }
 }
@@ -59,17 +65,26 @@ impl Budgets {
     /// Inserts or updates a budget. Returns its old and new selectors, or none if nothing relevant changed.
     pub(super) fn insert(&mut self, budget: Budget) -> Vec<Selects> {
         let by_name = self.0.entry(budget.namespace.clone()).or_default();
-        if by_name.get(&budget.name).is_some_and(|previous| previous.is_equivalent(&budget)) {
+        if by_name
+            .get(&budget.name)
+            .is_some_and(|previous| previous.is_equivalent(&budget))
+        {
             return Vec::new();
         }
         let new_selector = Arc::clone(&budget.selects);
         let previous = by_name.insert(budget.name.clone(), budget);
-        previous.map(|previous| previous.selects).into_iter().chain([new_selector]).collect()
+        previous
+            .map(|previous| previous.selects)
+            .into_iter()
+            .chain([new_selector])
+            .collect()
     }
 
     /// Removes a budget and returns its selector.
     pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Vec<Selects> {
-        let Some(by_name) = self.0.get_mut(namespace) else { return Vec::new() };
+        let Some(by_name) = self.0.get_mut(namespace) else {
+            return Vec::new();
+        };
         let removed = by_name.remove(name).map(|gone| gone.selects);
         if by_name.is_empty() {
             self.0.remove(namespace);
@@ -80,7 +95,9 @@ impl Budgets {
     pub(super) fn names(&self) -> Vec<PodName> {
         let namespaces = self.0.iter();
         namespaces
-            .flat_map(|(namespace, by_name)| by_name.keys().map(|name| (namespace.clone(), name.clone())))
+            .flat_map(|(namespace, by_name)| {
+                by_name.keys().map(|name| (namespace.clone(), name.clone()))
+            })
             .collect()
     }
 
@@ -88,7 +105,10 @@ impl Budgets {
     pub(super) fn blocked_since(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
         let by_name = self.0.get(&pod.namespace)?;
-        let covering: Vec<&Budget> = by_name.values().filter(|budget| (budget.selects)(&known.labels)).collect();
+        let covering: Vec<&Budget> = by_name
+            .values()
+            .filter(|budget| (budget.selects)(&known.labels))
+            .collect();
         let status = |budget: &&Budget| BudgetStatus {
             is_exhausted: budget.exhausted_since.is_some(),
             always_allows_unready: budget.lets_unready_go,
@@ -96,19 +116,25 @@ impl Budgets {
         };
         let state = PodState {
             phase: pod.phase,
-            readiness: if pod.is_ready() { Readiness::Ready } else { Readiness::NotReady },
+            readiness: if pod.is_ready() {
+                Readiness::Ready
+            } else {
+                Readiness::NotReady
+            },
             is_terminating: pod.terminating,
             ..PodState::pending(Controller::Custom)
         };
-        let since = match state.budget_denial(BudgetCheck::EvictionApi, covering.iter().map(status))? {
-            Blocked::Exhausted => covering.first()?.exhausted_since?,
-            // Blocked since the second budget was created.
-            Blocked::SeveralBudgets => {
-                let mut created: Vec<Timestamp> = covering.iter().map(|budget| budget.created).collect();
-                created.sort_unstable();
-                created[1]
-            }
-        };
+        let since =
+            match state.budget_denial(BudgetCheck::EvictionApi, covering.iter().map(status))? {
+                Blocked::Exhausted => covering.first()?.exhausted_since?,
+                // Blocked since the second budget was created.
+                Blocked::SeveralBudgets => {
+                    let mut created: Vec<Timestamp> =
+                        covering.iter().map(|budget| budget.created).collect();
+                    created.sort_unstable();
+                    created[1]
+                }
+            };
         Some(since.max(pod.created))
     }
 }

@@ -71,7 +71,8 @@ struct WriteBurst {
 
 impl ForeignWrites {
     fn record(&mut self, write: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) {
-        self.pods.retain(|_, (_, written_at)| is_within(*written_at, period, now));
+        self.pods
+            .retain(|_, (_, written_at)| is_within(*written_at, period, now));
         self.bursts.retain(|burst| is_within(burst.to, period, now));
         if write.replaced_ours {
             self.pods.insert(write.pod.into(), (write.set.into(), now));
@@ -79,7 +80,11 @@ impl ForeignWrites {
         // Several bursts must fit in even the shortest period.
         let (max_gap, max_length) = (BURST_GAP.min(period / 4), MAX_BURST_LENGTH.min(period / 2));
         match self.bursts.last_mut() {
-            Some(last) if is_within(last.to, max_gap, now) && is_within(last.from, max_length, now) => last.to = now,
+            Some(last)
+                if is_within(last.to, max_gap, now) && is_within(last.from, max_length, now) =>
+            {
+                last.to = now
+            }
             _ => self.bursts.push(WriteBurst { from: now, to: now }),
         }
     }
@@ -95,7 +100,9 @@ impl ForeignWrites {
     }
 
     fn are_recent(&self, period: SignedDuration, now: Timestamp) -> bool {
-        self.pods.values().any(|(_, written_at)| is_within(*written_at, period, now))
+        self.pods
+            .values()
+            .any(|(_, written_at)| is_within(*written_at, period, now))
     }
 }
 
@@ -124,10 +131,17 @@ pub(super) struct ForeignWrite<'a> {
 
 impl OtherWriters {
     /// Records a write, and returns the pauses that it starts.
-    pub(super) fn note(&mut self, write: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
+    pub(super) fn note(
+        &mut self,
+        write: ForeignWrite<'_>,
+        period: SignedDuration,
+        now: Timestamp,
+    ) -> Vec<PauseChange> {
         let node = write.node.map(|node| Scope::Node(node.into()));
         let scopes = node.into_iter().chain([Scope::Set(write.set.into())]);
-        scopes.filter_map(|scope| self.record_in_scope(scope, write, period, now)).collect()
+        scopes
+            .filter_map(|scope| self.record_in_scope(scope, write, period, now))
+            .collect()
     }
 
     fn record_in_scope(
@@ -152,25 +166,51 @@ impl OtherWriters {
             return None;
         }
         self.writes.remove(&scope);
-        let pause_count = self.pauses.get(&scope).map_or(1, |pause| (pause.count + 1).min(MAX_DOUBLINGS + 1));
+        let pause_count = self
+            .pauses
+            .get(&scope)
+            .map_or(1, |pause| (pause.count + 1).min(MAX_DOUBLINGS + 1));
         let until = pause_end(pause_count, period, now);
-        self.pauses.insert(scope.clone(), PauseState { count: pause_count, until, is_over: false });
-        Some(PauseChange { scope, until: Some(until) })
+        self.pauses.insert(
+            scope.clone(),
+            PauseState {
+                count: pause_count,
+                until,
+                is_over: false,
+            },
+        );
+        Some(PauseChange {
+            scope,
+            until: Some(until),
+        })
     }
 
     /// Ends expired pauses and returns them. Forgets a scope that has been quiet for the length of its next pause.
     pub(super) fn expire(&mut self, period: SignedDuration, now: Timestamp) -> Vec<PauseChange> {
         for pause in self.pauses.values_mut() {
-            let latest = if pause.is_over { now } else { pause_end(pause.count, period, now) };
+            let latest = if pause.is_over {
+                now
+            } else {
+                pause_end(pause.count, period, now)
+            };
             pause.until = pause.until.min(latest);
         }
-        self.pauses.retain(|_, pause| !pause.is_over || now < pause_end(pause.count + 1, period, pause.until));
-        self.writes.retain(|_, writes| writes.are_recent(period, now));
-        let expired = self.pauses.iter_mut().filter(|(_, pause)| !pause.is_over && pause.until <= now);
+        self.pauses.retain(|_, pause| {
+            !pause.is_over || now < pause_end(pause.count + 1, period, pause.until)
+        });
+        self.writes
+            .retain(|_, writes| writes.are_recent(period, now));
+        let expired = self
+            .pauses
+            .iter_mut()
+            .filter(|(_, pause)| !pause.is_over && pause.until <= now);
         expired
             .map(|(scope, pause)| {
                 pause.is_over = true;
-                PauseChange { scope: scope.clone(), until: None }
+                PauseChange {
+                    scope: scope.clone(),
+                    until: None,
+                }
             })
             .collect()
     }
@@ -183,13 +223,18 @@ impl OtherWriters {
     /// Returns the number of nodes and the number of ReplicaSets for which Belay is paused.
     pub(super) fn count(&self) -> (usize, usize) {
         let active = self.pauses.iter().filter(|(_, pause)| !pause.is_over);
-        let (nodes, sets): (Vec<_>, Vec<_>) = active.partition(|(scope, _)| matches!(scope, Scope::Node(_)));
+        let (nodes, sets): (Vec<_>, Vec<_>) =
+            active.partition(|(scope, _)| matches!(scope, Scope::Node(_)));
         (nodes.len(), sets.len())
     }
 
     /// Returns when the next pause expires.
     pub(super) fn next_expiry(&self) -> Option<Timestamp> {
-        self.pauses.values().filter(|pause| !pause.is_over).map(|known| known.until).min()
+        self.pauses
+            .values()
+            .filter(|pause| !pause.is_over)
+            .map(|known| known.until)
+            .min()
     }
 }
 

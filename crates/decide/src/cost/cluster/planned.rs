@@ -36,17 +36,31 @@ impl Cluster {
         // A new process does not know how long the nodes have been selected. The previous process most likely treated
         // them as planned already, so they take effect without waiting.
         let is_starting_up = self.last_reconcile_period.is_none();
-        let steps: HashMap<&str, u32> = nodes.iter().rev().map(|(name, step)| (&**name, *step)).collect();
+        let steps: HashMap<&str, u32> = nodes
+            .iter()
+            .rev()
+            .map(|(name, step)| (&**name, *step))
+            .collect();
         for (name, node) in &mut self.planned {
             let step = steps.get(&**name).copied();
             if node.is_selected != step.is_some() {
-                *node = PlannedNode { is_selected: step.is_some(), since: now, step_since: now, ..*node };
+                *node = PlannedNode {
+                    is_selected: step.is_some(),
+                    since: now,
+                    step_since: now,
+                    ..*node
+                };
             }
             if let Some(step) = step.filter(|step| *step != node.step) {
-                *node = PlannedNode { step, step_since: now, ..*node };
+                *node = PlannedNode {
+                    step,
+                    step_since: now,
+                    ..*node
+                };
             }
         }
-        self.planned.retain(|_, node| node.is_selected || node.effective_step.is_some());
+        self.planned
+            .retain(|_, node| node.is_selected || node.effective_step.is_some());
         for (name, step) in nodes {
             self.planned.entry(Arc::clone(name)).or_insert(PlannedNode {
                 is_selected: true,
@@ -64,14 +78,26 @@ impl Cluster {
     /// Applies the plan changes that have lasted long enough.
     pub(super) fn settle_plan(&mut self, now: Timestamp) {
         let is_due = |node: &PlannedNode| match node.effective_step {
-            Some(step) if node.is_selected => step != node.step && !self.options.is_recent(node.step_since, now),
+            Some(step) if node.is_selected => {
+                step != node.step && !self.options.is_recent(node.step_since, now)
+            }
             _ => !self.options.is_recent(node.since, now),
         };
-        let due: Vec<_> =
-            self.planned.iter().filter(|(_, node)| is_due(node)).map(|(name, one)| (Arc::clone(name), *one)).collect();
+        let due: Vec<_> = self
+            .planned
+            .iter()
+            .filter(|(_, node)| is_due(node))
+            .map(|(name, one)| (Arc::clone(name), *one))
+            .collect();
         for (name, node) in due {
             if node.is_selected {
-                self.planned.insert(Arc::clone(&name), PlannedNode { effective_step: Some(node.step), ..node });
+                self.planned.insert(
+                    Arc::clone(&name),
+                    PlannedNode {
+                        effective_step: Some(node.step),
+                        ..node
+                    },
+                );
             } else {
                 self.planned.remove(&name);
             }

@@ -37,7 +37,13 @@ impl KnownPod {
         if self.pod.blocked_since == blocked_since {
             return self == observed;
         }
-        Self { pod: CostPod { blocked_since, ..self.pod.clone() }, ..self.clone() } == *observed
+        Self {
+            pod: CostPod {
+                blocked_since,
+                ..self.pod.clone()
+            },
+            ..self.clone()
+        } == *observed
     }
 }
 
@@ -102,7 +108,9 @@ impl Pods {
     pub(super) fn expire(&mut self, now: Timestamp) {
         let all = &mut self.all;
         self.expiring.retain(|id| {
-            let Some(known) = all.get_mut(*id).map(|entry| &mut entry.known) else { return false };
+            let Some(known) = all.get_mut(*id).map(|entry| &mut entry.known) else {
+                return false;
+            };
             let is_expired = known.hold_until.is_some_and(|until| until <= now);
             if is_expired {
                 known.hold_until = None;
@@ -113,7 +121,11 @@ impl Pods {
     }
 
     pub(super) fn in_namespace(&self, namespace: &str) -> Vec<usize> {
-        self.by_name.get(namespace).into_iter().flat_map(|by_name| by_name.values().copied()).collect()
+        self.by_name
+            .get(namespace)
+            .into_iter()
+            .flat_map(|by_name| by_name.values().copied())
+            .collect()
     }
 
     pub(super) fn ids_on_node(&self, node: &str) -> &[usize] {
@@ -125,19 +137,26 @@ impl Pods {
     }
 
     pub(super) fn pods_on_node(&self, node: &str) -> impl Iterator<Item = &PodEntry> {
-        self.ids_on_node(node).iter().filter_map(|id| self.all.get(*id))
+        self.ids_on_node(node)
+            .iter()
+            .filter_map(|id| self.all.get(*id))
     }
 
     pub(super) fn pods_in_set(&self, set: &str) -> impl Iterator<Item = &PodEntry> {
-        self.ids_in_set(set).iter().filter_map(|id| self.all.get(*id))
+        self.ids_in_set(set)
+            .iter()
+            .filter_map(|id| self.all.get(*id))
     }
 
     /// Inserts a pod, and returns its ID and the previous pod with that name. The desired value is preserved for a known
     /// pod, and starts as the current value for a new one.
     pub(super) fn insert(&mut self, known: KnownPod) -> (usize, Option<KnownPod>) {
         let previous = self.remove(&known.pod.namespace, &known.pod.name);
-        let desired = previous.as_ref().filter(|before| before.known.pod.uid == known.pod.uid);
-        let desired = desired.map_or_else(|| known.pod.cost_owner.written(), |before| before.desired);
+        let desired = previous
+            .as_ref()
+            .filter(|before| before.known.pod.uid == known.pod.uid);
+        let desired =
+            desired.map_or_else(|| known.pod.cost_owner.written(), |before| before.desired);
         // A pod without a ReplicaSet gets no value.
         let desired = desired.filter(|_| known.pod.set.is_some());
         let pod = &known.pod;
@@ -168,7 +187,9 @@ impl Pods {
         let pod = &entry.known.pod;
         for (index, key) in [(&mut self.on_node, &pod.node), (&mut self.of_set, &pod.set)] {
             let Some(key) = key else { continue };
-            let Some(ids_for_key) = index.get_mut(key) else { continue };
+            let Some(ids_for_key) = index.get_mut(key) else {
+                continue;
+            };
             if let Some(position) = ids_for_key.iter().position(|other| *other == id) {
                 ids_for_key.swap_remove(position);
             }
@@ -182,7 +203,17 @@ impl Pods {
     /// Returns whether the store and all its indexes are empty.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        let Self { all, by_name: named, on_node, of_set, expiring: timed } = self;
-        all.is_empty() && named.is_empty() && on_node.is_empty() && of_set.is_empty() && timed.is_empty()
+        let Self {
+            all,
+            by_name: named,
+            on_node,
+            of_set,
+            expiring: timed,
+        } = self;
+        all.is_empty()
+            && named.is_empty()
+            && on_node.is_empty()
+            && of_set.is_empty()
+            && timed.is_empty()
     }
 }

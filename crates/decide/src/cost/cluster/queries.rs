@@ -15,13 +15,19 @@ use crate::view::cost::CostOwner;
 impl Cluster {
     /// Returns every pod that needs a write.
     pub fn pending_writes(&self) -> BTreeSet<PodName> {
-        self.pods.all().filter(|entry| entry.has_pending_write()).map(name_of).collect()
+        self.pods
+            .all()
+            .filter(|entry| entry.has_pending_write())
+            .map(name_of)
+            .collect()
     }
 
     /// Returns a pod and its desired value, or `None` if the pod is unknown or needs no write.
     pub fn pending_write(&self, namespace: &str, name: &str) -> Option<(&KnownPod, Option<i32>)> {
         let entry = self.pods.get(self.pods.id(namespace, name)?)?;
-        entry.has_pending_write().then_some((&entry.known, entry.desired))
+        entry
+            .has_pending_write()
+            .then_some((&entry.known, entry.desired))
     }
 
     /// Returns the value, if any, that `pod` should get when it is bound to `node`. `pod` is the pod before binding.
@@ -29,11 +35,19 @@ impl Cluster {
         let known = self.sets.get(pod.set.as_ref()?)?;
         // An assumed pod can also appear in `observed`, without a node. That is harmless, because unbound pods do not
         // affect values.
-        let observed = self.pods.pods_in_set(&known.set.uid).map(|entry| &entry.known.pod);
-        let assumed_in_set = self.assumed_pods.values().filter(|assumed| assumed.pod.set == pod.set);
-        let pending_binds =
-            assumed_in_set.filter(|assumed| assumed.is_unexpired(now) && !self.is_observed_bound(&assumed.pod));
-        let pods = observed.chain(pending_binds.map(|assumed| &assumed.pod)).filter(|other| !self.awaits_value(other));
+        let observed = self
+            .pods
+            .pods_in_set(&known.set.uid)
+            .map(|entry| &entry.known.pod);
+        let assumed_in_set = self
+            .assumed_pods
+            .values()
+            .filter(|assumed| assumed.pod.set == pod.set);
+        let pending_binds = assumed_in_set
+            .filter(|assumed| assumed.is_unexpired(now) && !self.is_observed_bound(&assumed.pod));
+        let pods = observed
+            .chain(pending_binds.map(|assumed| &assumed.pod))
+            .filter(|other| !self.awaits_value(other));
         let pods: Vec<&CostPod> = pods.collect();
         at_bind(&known.set, &pods, pod, node, &self.context(now))
     }
@@ -41,7 +55,9 @@ impl Cluster {
     /// Returns whether the pod is bound and about to get its first value. The value at bind time ignores such pods: the
     /// controller computes their values, which takes far longer than a scheduler should wait.
     fn awaits_value(&self, pod: &CostPod) -> bool {
-        let Some(node) = pod.node.as_deref() else { return false };
+        let Some(node) = pod.node.as_deref() else {
+            return false;
+        };
         let is_paused = self.nodes.get(node).is_some_and(|node| node.paused);
         pod.cost_owner == CostOwner::Absent && pod.priority >= LOWEST_PRIORITY && !is_paused
     }
@@ -49,26 +65,50 @@ impl Cluster {
     /// Returns whether a pod could get a value at bind time: its ReplicaSet is known, and either the node has a rank or
     /// the ReplicaSet must stay spread.
     pub fn may_have_value(&self, set: &str, node: &str) -> bool {
-        let Some(known) = self.sets.get(set) else { return false };
+        let Some(known) = self.sets.get(set) else {
+            return false;
+        };
         let is_spread = !known.set.constraints.is_empty() || self.options.span_zones;
-        known.set.replicas > 1 && known.set.skip_reason.is_none() && (is_spread || self.ranking.rank_of(node).is_some())
+        known.set.replicas > 1
+            && known.set.skip_reason.is_none()
+            && (is_spread || self.ranking.rank_of(node).is_some())
     }
 
     /// Returns the UID of the pod's ReplicaSet, if it has one. The outer `None` means that the pod is unknown.
     pub fn known_set_of(&self, namespace: &str, name: &str) -> Option<Option<&str>> {
-        Some(self.pods.get(self.pods.id(namespace, name)?)?.known.pod.set.as_deref())
+        Some(
+            self.pods
+                .get(self.pods.id(namespace, name)?)?
+                .known
+                .pod
+                .set
+                .as_deref(),
+        )
     }
 
     /// Assumes that the pod is bound to `node` until the watch confirms it. The pod does not have to be known yet.
     pub fn assume(&mut self, pod: &CostPod, node: &str, value: Option<i32>, now: Timestamp) {
         let cost_owner = value.map_or(pod.cost_owner, CostOwner::Ours);
-        let bound = CostPod { cost_owner, ..pod.bound_to(node, now) };
-        self.assumed_pods.insert(pod.uid.clone(), AssumedPod { pod: bound, admitted_at: now });
+        let bound = CostPod {
+            cost_owner,
+            ..pod.bound_to(node, now)
+        };
+        self.assumed_pods.insert(
+            pod.uid.clone(),
+            AssumedPod {
+                pod: bound,
+                admitted_at: now,
+            },
+        );
     }
 
     fn is_observed_bound(&self, pod: &CostPod) -> bool {
-        let observed = self.pods.id(&pod.namespace, &pod.name).and_then(|id| self.pods.get(id));
-        observed.is_some_and(|entry| entry.known.pod.uid == pod.uid && entry.known.pod.node.is_some())
+        let observed = self
+            .pods
+            .id(&pod.namespace, &pod.name)
+            .and_then(|id| self.pods.get(id));
+        observed
+            .is_some_and(|entry| entry.known.pod.uid == pod.uid && entry.known.pod.node.is_some())
     }
 
     /// Returns the ranks as of the last reconcile.
@@ -88,8 +128,14 @@ impl Cluster {
 
     /// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, each with its maximum skew.
     pub fn spread_over(&self, uid: &str, now: Timestamp) -> Vec<(&str, i32)> {
-        let Some(known) = self.sets.get(uid) else { return Vec::new() };
-        let pods: Vec<&CostPod> = self.pods.pods_in_set(uid).map(|entry| &entry.known.pod).collect();
+        let Some(known) = self.sets.get(uid) else {
+            return Vec::new();
+        };
+        let pods: Vec<&CostPod> = self
+            .pods
+            .pods_in_set(uid)
+            .map(|entry| &entry.known.pod)
+            .collect();
         spread_over(&known.set, &pods, &self.context(now))
     }
 
@@ -100,24 +146,50 @@ impl Cluster {
 
     /// Returns the UIDs of the ReplicaSets that have pods on a node.
     pub fn sets_on(&self, node: &str) -> BTreeSet<&str> {
-        self.pods.pods_on_node(node).filter_map(|entry| entry.known.pod.set.as_deref()).collect()
+        self.pods
+            .pods_on_node(node)
+            .filter_map(|entry| entry.known.pod.set.as_deref())
+            .collect()
     }
 
     /// Returns the pods of a ReplicaSet with their desired values.
     pub fn pods_of(&self, set: &str) -> Vec<(&KnownPod, Option<i32>)> {
-        self.pods.pods_in_set(set).map(|entry| (&entry.known, entry.desired)).collect()
+        self.pods
+            .pods_in_set(set)
+            .map(|entry| (&entry.known, entry.desired))
+            .collect()
     }
 
     /// Returns a ReplicaSet's pods in the order in which a scale-down would delete them, given their current values.
     /// Kubernetes leaves the order within each batch undefined.
     pub fn removal_order(&self, set: &str, now: Timestamp) -> Vec<Vec<&CostPod>> {
-        let pods: Vec<&CostPod> = self.pods.pods_in_set(set).map(|entry| &entry.known.pod).collect();
-        let deployment = self.sets.get(set).and_then(|known| known.deployment.as_ref());
-        let siblings = deployment.and_then(|deployment| self.sets_by_deployment.get(deployment)).into_iter().flatten();
+        let pods: Vec<&CostPod> = self
+            .pods
+            .pods_in_set(set)
+            .map(|entry| &entry.known.pod)
+            .collect();
+        let deployment = self
+            .sets
+            .get(set)
+            .and_then(|known| known.deployment.as_ref());
+        let siblings = deployment
+            .and_then(|deployment| self.sets_by_deployment.get(deployment))
+            .into_iter()
+            .flatten();
         let others = siblings.filter(|uid| ***uid != *set);
-        let related: Vec<&CostPod> =
-            others.flat_map(|uid| self.pods.pods_in_set(uid)).map(|entry| &entry.known.pod).collect();
-        let order = removal::order(&pods, &related, |index| pods[index].cost_owner.effective(), now);
-        order.into_iter().map(|batch| batch.into_iter().map(|index| pods[index]).collect()).collect()
+        let related: Vec<&CostPod> = others
+            .flat_map(|uid| self.pods.pods_in_set(uid))
+            .map(|entry| &entry.known.pod)
+            .collect();
+        let order = removal::order(
+            &pods,
+            &related,
+            |index| pods[index].cost_owner.effective(),
+            now,
+        );
+        order
+            .into_iter()
+            .map(|batch| batch.into_iter().map(|index| pods[index]).collect())
+            .collect()
     }
 }

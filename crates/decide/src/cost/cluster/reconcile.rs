@@ -85,7 +85,11 @@ impl Cluster {
     /// Runs the next step of a reconcile, and returns the outcome after the last one. All steps must use the same `now`.
     /// No step takes much longer than the ranking. The cluster can be updated and queried between steps, and the next
     /// reconcile handles those updates.
-    pub fn reconcile_step(&mut self, progress: &mut ReconcileProgress, now: Timestamp) -> Option<ReconcileOutcome> {
+    pub fn reconcile_step(
+        &mut self,
+        progress: &mut ReconcileProgress,
+        now: Timestamp,
+    ) -> Option<ReconcileOutcome> {
         progress.stage = match mem::take(&mut progress.stage) {
             Stage::Begin => {
                 let period = now.as_second().div_euclid(self.settle_seconds());
@@ -95,7 +99,9 @@ impl Cluster {
                 self.detect_karpenter();
                 let expired_pauses = self.other_writers.expire(self.pause_period, now);
                 self.apply_pause_changes(expired_pauses);
-                Stage::Occupy { nodes: mem::take(&mut self.dirty.occupied).into_iter().collect() }
+                Stage::Occupy {
+                    nodes: mem::take(&mut self.dirty.occupied).into_iter().collect(),
+                }
             }
             Stage::Occupy { mut nodes } => {
                 for node in nodes.split_off(nodes.len().saturating_sub(NODES_PER_STEP)) {
@@ -103,7 +109,11 @@ impl Cluster {
                         self.dirty.nodes.insert(node);
                     }
                 }
-                if nodes.is_empty() { Stage::Rank } else { Stage::Occupy { nodes } }
+                if nodes.is_empty() {
+                    Stage::Rank
+                } else {
+                    Stage::Occupy { nodes }
+                }
             }
             Stage::Rank => {
                 if self.dirty.all_nodes || !self.dirty.nodes.is_empty() {
@@ -115,18 +125,26 @@ impl Cluster {
                     progress.pods.clear();
                     Stage::End
                 } else {
-                    Stage::Value { sets: sets.into_iter().collect() }
+                    Stage::Value {
+                        sets: sets.into_iter().collect(),
+                    }
                 }
             }
             Stage::Value { mut sets } => {
                 for set in sets.split_off(sets.len().saturating_sub(SETS_PER_STEP)) {
                     self.update_values(&set, &mut progress.pods, now);
                 }
-                if sets.is_empty() { Stage::End } else { Stage::Value { sets } }
+                if sets.is_empty() {
+                    Stage::End
+                } else {
+                    Stage::Value { sets }
+                }
             }
             Stage::End => Stage::End,
         };
-        let Stage::End = progress.stage else { return None };
+        let Stage::End = progress.stage else {
+            return None;
+        };
         let ReconcileProgress { ranked, pods, .. } = mem::take(progress);
         Some(ReconcileOutcome {
             ranked,
@@ -137,7 +155,8 @@ impl Cluster {
     }
 
     fn mark_all_dirty(&mut self, now: Timestamp) {
-        self.assumed_pods.retain(|_, assumed| assumed.is_unexpired(now));
+        self.assumed_pods
+            .retain(|_, assumed| assumed.is_unexpired(now));
         self.pods.expire(now);
         self.forget_steered();
         self.settle_plan(now);
@@ -148,7 +167,8 @@ impl Cluster {
 
     /// Recomputes a node's occupancy, and returns whether it changed.
     fn update_occupancy(&mut self, node: &Arc<str>, now: Timestamp) -> bool {
-        let occupancy = Occupancy::from_pods(self.pods.pods_on_node(node).map(|entry| &entry.known.pod));
+        let occupancy =
+            Occupancy::from_pods(self.pods.pods_on_node(node).map(|entry| &entry.known.pod));
         if occupancy.is_held() {
             self.freed.remove(node);
         } else if self.occupancies.get(node).is_some_and(Occupancy::is_held) {
@@ -169,18 +189,34 @@ impl Cluster {
 
     fn rank(&mut self, now: Timestamp) -> RankingChanges {
         let (nodes, options) = (&self.nodes, &self.options);
-        self.freed.retain(|node, freed_at| nodes.get(node).is_some() && is_recently_freed(*freed_at, options, now));
-        let history = RankingHistory { last: Some(&self.ranking), freed: Some(&self.freed) };
+        self.freed.retain(|node, freed_at| {
+            nodes.get(node).is_some() && is_recently_freed(*freed_at, options, now)
+        });
+        let history = RankingHistory {
+            last: Some(&self.ranking),
+            freed: Some(&self.freed),
+        };
         let dirty_nodes = mem::take(&mut self.dirty.nodes);
         let is_clock_set_back = self.ranked_at.replace(now).is_some_and(|last| now < last);
         let ranking = if mem::take(&mut self.dirty.all_nodes) || is_clock_set_back {
             rank(nodes, &self.occupancies, history, options, now)
         } else {
-            rank_changed(&dirty_nodes, nodes, &self.occupancies, history, options, now)
+            rank_changed(
+                &dirty_nodes,
+                nodes,
+                &self.occupancies,
+                history,
+                options,
+                now,
+            )
         };
         let changed = ranking.changed_since(&self.ranking);
         for node in &changed {
-            self.dirty.sets.extend(self.pods.pods_on_node(node).filter_map(|entry| entry.known.pod.set.clone()));
+            self.dirty.sets.extend(
+                self.pods
+                    .pods_on_node(node)
+                    .filter_map(|entry| entry.known.pod.set.clone()),
+            );
         }
         let ranked = RankingChanges {
             changed_nodes: changed.len(),
@@ -194,12 +230,20 @@ impl Cluster {
     /// Computes the desired values for a ReplicaSet's pods, and adds the pods that need a write to `pods_to_write`.
     fn update_values(&mut self, uid: &str, pods_to_write: &mut BTreeSet<PodName>, now: Timestamp) {
         // If the ReplicaSet is not known yet, its pods keep their current values.
-        let Some(known) = self.sets.get(uid) else { return };
-        let pods: Vec<&CostPod> = self.pods.pods_in_set(uid).map(|entry| &entry.known.pod).collect();
+        let Some(known) = self.sets.get(uid) else {
+            return;
+        };
+        let pods: Vec<&CostPod> = self
+            .pods
+            .pods_in_set(uid)
+            .map(|entry| &entry.known.pod)
+            .collect();
         let values = desired(&known.set, &pods, &self.context(now));
         let ids = self.pods.ids_in_set(uid).to_vec();
         for (id, value) in ids.into_iter().zip(values) {
-            let Some(entry) = self.pods.get_mut(id) else { continue };
+            let Some(entry) = self.pods.get_mut(id) else {
+                continue;
+            };
             entry.desired = value;
             if entry.has_pending_write() {
                 pods_to_write.insert(name_of(entry));

@@ -52,7 +52,9 @@ pub(super) struct Steering {
 impl Steering {
     /// Records that another controller wrote to the pods of a node.
     pub(super) fn note_other_writer(&mut self) {
-        self.steered.values_mut().for_each(|author| *author = Author::PerhapsOtherWriter);
+        self.steered
+            .values_mut()
+            .for_each(|author| *author = Author::PerhapsOtherWriter);
     }
 
     pub(super) fn remove_set(&mut self, uid: &str) {
@@ -70,7 +72,12 @@ impl Cluster {
     /// Inserts or updates a Deployment.
     pub fn put_deployment(&mut self, KnownDeployment { uid, opts_out }: KnownDeployment) {
         if self.steering.deployments.insert(uid.clone(), opts_out) != Some(opts_out) {
-            for set in self.sets_by_deployment.get(&uid).cloned().unwrap_or_default() {
+            for set in self
+                .sets_by_deployment
+                .get(&uid)
+                .cloned()
+                .unwrap_or_default()
+            {
                 self.update_skip_reason(&set);
             }
         }
@@ -83,7 +90,9 @@ impl Cluster {
 
     /// Removes the Deployments whose UID is not in `uids`.
     pub fn retain_deployments(&mut self, uids: &HashSet<Box<str>>) {
-        self.steering.deployments.retain(|uid, _| uids.contains(uid));
+        self.steering
+            .deployments
+            .retain(|uid, _| uids.contains(uid));
     }
 
     /// Records whether a ReplicaSet opts out, and what it inherits from the workload's other ReplicaSets.
@@ -93,21 +102,32 @@ impl Cluster {
         } else {
             self.steering.annotated.remove(set);
         }
-        let author = self.workload_of(set).iter().find_map(|set| self.steering.steered.get(set)).copied();
+        let author = self
+            .workload_of(set)
+            .iter()
+            .find_map(|set| self.steering.steered.get(set))
+            .copied();
         self.set_author(set, author);
     }
 
     /// Records a change to a pod's value.
     pub(super) fn note_value(&mut self, pod: MarkedPod, previous: CostOwner, current: CostOwner) {
         let author = self.steering.steered.get(&pod.set).copied();
-        if foreign_negative_cost(current).is_some() && foreign_negative_cost(current) != foreign_negative_cost(previous)
+        if foreign_negative_cost(current).is_some()
+            && foreign_negative_cost(current) != foreign_negative_cost(previous)
         {
             let is_after_startup = self.last_reconcile_period.is_some();
             self.set_author(
                 &pod.set,
-                Some(if is_after_startup { Author::Workload } else { Author::PerhapsOtherWriter }),
+                Some(if is_after_startup {
+                    Author::Workload
+                } else {
+                    Author::PerhapsOtherWriter
+                }),
             );
-            self.steering.newly_marked.extend(author.is_none().then_some(pod));
+            self.steering
+                .newly_marked
+                .extend(author.is_none().then_some(pod));
         } else if foreign_negative_cost(previous).is_some()
             && foreign_negative_cost(current).is_none()
             && author == Some(Author::PerhapsOtherWriter)
@@ -118,7 +138,9 @@ impl Cluster {
 
     /// Drops the entries of ReplicaSets that were deleted before their last pod.
     pub(super) fn forget_steered(&mut self) {
-        self.steering.steered.retain(|set, _| self.sets.contains_key(set) || !self.pods.ids_in_set(set).is_empty());
+        self.steering
+            .steered
+            .retain(|set, _| self.sets.contains_key(set) || !self.pods.ids_in_set(set).is_empty());
     }
 
     fn set_author(&mut self, set: &Arc<str>, author: Option<Author>) {
@@ -133,16 +155,33 @@ impl Cluster {
 
     /// Returns all ReplicaSets of the workload that `set` belongs to.
     fn workload_of(&self, set: &Arc<str>) -> Vec<Arc<str>> {
-        let sibling_sets = self.sets.get(set).and_then(|known| self.sets_by_deployment.get(known.deployment.as_ref()?));
-        sibling_sets.map_or_else(|| vec![Arc::clone(set)], |all| all.iter().cloned().collect())
+        let sibling_sets = self
+            .sets
+            .get(set)
+            .and_then(|known| self.sets_by_deployment.get(known.deployment.as_ref()?));
+        sibling_sets.map_or_else(
+            || vec![Arc::clone(set)],
+            |all| all.iter().cloned().collect(),
+        )
     }
 
     fn update_skip_reason(&mut self, set: &Arc<str>) {
-        let Some(known) = self.sets.get_mut(set) else { return };
-        let Steering { deployments, annotated, steered, .. } = &self.steering;
+        let Some(known) = self.sets.get_mut(set) else {
+            return;
+        };
+        let Steering {
+            deployments,
+            annotated,
+            steered,
+            ..
+        } = &self.steering;
         // A Deployment copies its annotations to its newest ReplicaSet and never removes them, so a known Deployment
         // takes precedence (`pkg/controller/deployment/util`, `copyDeploymentAnnotationsToReplicaSet`).
-        let deployment_opts_out = known.deployment.as_ref().and_then(|uid| deployments.get(uid)).copied();
+        let deployment_opts_out = known
+            .deployment
+            .as_ref()
+            .and_then(|uid| deployments.get(uid))
+            .copied();
         let skip_reason = if deployment_opts_out.unwrap_or_else(|| annotated.contains(set)) {
             Some(SkipReason::OptedOut)
         } else {

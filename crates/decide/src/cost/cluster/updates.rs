@@ -20,29 +20,50 @@ impl Cluster {
             self.assumed_pods.remove(&known.pod.uid);
         }
         let (id, previous) = self.pods.insert(known);
-        let Some(entry) = self.pods.get(id) else { return };
+        let Some(entry) = self.pods.get(id) else {
+            return;
+        };
         let pod = &entry.known.pod;
         if entry.has_pending_write() {
-            self.dirty.pods.insert((pod.namespace.clone(), pod.name.clone()));
+            self.dirty
+                .pods
+                .insert((pod.namespace.clone(), pod.name.clone()));
         }
-        if previous.as_ref().is_some_and(|before| before.pod == *pod && before.hold_until == entry.known.hold_until) {
+        if previous
+            .as_ref()
+            .is_some_and(|before| before.pod == *pod && before.hold_until == entry.known.hold_until)
+        {
             return;
         }
         for pod in previous.iter().map(|before| &before.pod).chain([pod]) {
             self.dirty.mark(pod);
         }
-        let same_pod = previous.as_ref().map(|before| &before.pod).filter(|before| before.uid == pod.uid);
-        let (previous_owner, current_owner) =
-            (same_pod.map(|before| before.cost_owner).unwrap_or_default(), pod.cost_owner);
+        let same_pod = previous
+            .as_ref()
+            .map(|before| &before.pod)
+            .filter(|before| before.uid == pod.uid);
+        let (previous_owner, current_owner) = (
+            same_pod.map(|before| before.cost_owner).unwrap_or_default(),
+            pod.cost_owner,
+        );
         let changed_pod = pod
             .set
             .as_ref()
             .filter(|_| previous_owner != current_owner)
-            .map(|set| MarkedPod { set: Arc::clone(set), pod: Arc::clone(&pod.name) });
+            .map(|set| MarkedPod {
+                set: Arc::clone(set),
+                pod: Arc::clone(&pod.name),
+            });
         if let Some(set) = &pod.set
-            && let Some(replaced_ours) = self.detect_foreign_write(previous.as_ref().map(|before| &before.pod), pod)
+            && let Some(replaced_ours) =
+                self.detect_foreign_write(previous.as_ref().map(|before| &before.pod), pod)
         {
-            let write = ForeignWrite { pod: &pod.uid, node: pod.node.as_deref(), set, replaced_ours };
+            let write = ForeignWrite {
+                pod: &pod.uid,
+                node: pod.node.as_deref(),
+                set,
+                replaced_ours,
+            };
             let pause_changes = self.other_writers.note(write, self.pause_period, now);
             self.apply_pause_changes(pause_changes);
         }
@@ -60,21 +81,25 @@ impl Cluster {
 
     /// Returns `Some` if another client wrote the pod's value, and `Some(true)` if it replaced Belay's value.
     fn detect_foreign_write(&self, previous: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
-        let previous_owner = previous.filter(|before| before.uid == pod.uid).map(|before| before.cost_owner);
+        let previous_owner = previous
+            .filter(|before| before.uid == pod.uid)
+            .map(|before| before.cost_owner);
         match (previous_owner, pod.cost_owner) {
             // The value was already foreign. A new one shows that the other client is still active.
-            (Some(CostOwner::Theirs { value: old, .. }), CostOwner::Theirs { value, .. }) if old != value => {
+            (Some(CostOwner::Theirs { value: old, .. }), CostOwner::Theirs { value, .. })
+                if old != value =>
+            {
                 Some(false)
             }
             (Some(CostOwner::Theirs { .. }), _) => None,
             // A value found at startup can be arbitrarily old.
             (None, _) if self.last_reconcile_period.is_none() => None,
-            (Some(CostOwner::Ours(_)), CostOwner::Stripped(_)) | (_, CostOwner::Theirs { replaced: true, .. }) => {
-                Some(true)
-            }
-            (Some(CostOwner::Absent | CostOwner::GivenUp | CostOwner::Handover(_)), CostOwner::Theirs { .. }) => {
-                Some(false)
-            }
+            (Some(CostOwner::Ours(_)), CostOwner::Stripped(_))
+            | (_, CostOwner::Theirs { replaced: true, .. }) => Some(true),
+            (
+                Some(CostOwner::Absent | CostOwner::GivenUp | CostOwner::Handover(_)),
+                CostOwner::Theirs { .. },
+            ) => Some(false),
             _ => None,
         }
     }
@@ -102,13 +127,19 @@ impl Cluster {
         let uid = known.set.uid.clone();
         known.set.paused = self.other_writers.is_paused(&Scope::Set(uid.clone()));
         let opts_out = known.set.skip_reason == Some(SkipReason::OptedOut);
-        known.set.skip_reason = self.sets.get(&uid).and_then(|before| before.set.skip_reason);
+        known.set.skip_reason = self
+            .sets
+            .get(&uid)
+            .and_then(|before| before.set.skip_reason);
         if self.sets.get(&uid) != Some(&known) {
             self.dirty.sets.insert(uid.clone());
             // The ReplicaSet may have belonged to another Deployment.
             self.unindex_set(&uid);
             if let Some(deployment) = &known.deployment {
-                self.sets_by_deployment.entry(deployment.clone()).or_default().insert(uid.clone());
+                self.sets_by_deployment
+                    .entry(deployment.clone())
+                    .or_default()
+                    .insert(uid.clone());
             }
             self.sets.insert(uid.clone(), known);
         }
@@ -122,8 +153,12 @@ impl Cluster {
     }
 
     fn unindex_set(&mut self, uid: &str) {
-        let Some(known) = self.sets.remove(uid) else { return };
-        let Some(deployment) = known.deployment else { return };
+        let Some(known) = self.sets.remove(uid) else {
+            return;
+        };
+        let Some(deployment) = known.deployment else {
+            return;
+        };
         if let Some(sets) = self.sets_by_deployment.get_mut(&deployment) {
             sets.remove(uid);
             if sets.is_empty() {
@@ -153,7 +188,10 @@ impl Cluster {
         }
         self.remove_claim(&claim.name.clone());
         if let Some(node) = claim.node.clone() {
-            self.claims_by_node.entry(node.clone()).or_default().insert(claim.name.clone());
+            self.claims_by_node
+                .entry(node.clone())
+                .or_default()
+                .insert(claim.name.clone());
             self.claims.insert(claim.name.clone(), claim);
             self.rebuild_node(&node);
         }
@@ -161,7 +199,9 @@ impl Cluster {
 
     /// Removes a NodeClaim.
     pub fn remove_claim(&mut self, name: &str) {
-        let Some(node) = self.claims.remove(name).and_then(|claim| claim.node) else { return };
+        let Some(node) = self.claims.remove(name).and_then(|claim| claim.node) else {
+            return;
+        };
         if let Some(claims) = self.claims_by_node.get_mut(&node) {
             claims.remove(name);
             if claims.is_empty() {
@@ -173,10 +213,19 @@ impl Cluster {
 
     /// Inserts or updates a NodePool. `never_consolidates` is true for `consolidateAfter: Never`.
     pub fn put_pool(&mut self, name: &str, never_consolidates: bool) {
-        if self.pools.insert(name.into(), never_consolidates).unwrap_or_default() != never_consolidates {
+        if self
+            .pools
+            .insert(name.into(), never_consolidates)
+            .unwrap_or_default()
+            != never_consolidates
+        {
             let is_in_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
-            let nodes: Vec<_> =
-                self.observed_nodes.values().filter(is_in_pool).map(|facts| facts.node.name.clone()).collect();
+            let nodes: Vec<_> = self
+                .observed_nodes
+                .values()
+                .filter(is_in_pool)
+                .map(|facts| facts.node.name.clone())
+                .collect();
             for node in nodes {
                 self.rebuild_node(&node);
             }
@@ -208,7 +257,9 @@ impl Cluster {
             return;
         }
         for id in self.pods.in_namespace(namespace) {
-            let Some(entry) = self.pods.get_mut(id) else { continue };
+            let Some(entry) = self.pods.get_mut(id) else {
+                continue;
+            };
             if !selectors.iter().any(|selects| selects(&entry.known.labels)) {
                 continue;
             }
@@ -224,19 +275,31 @@ impl Cluster {
     /// A pod stays on its page until it is inserted again.
     pub fn pod_names(&self, page: usize, size: usize) -> Option<Vec<PodName>> {
         let slots = page * size..(page + 1) * size;
-        (slots.start < self.pods.slots()).then(|| slots.filter_map(|id| self.pods.get(id)).map(name_of).collect())
+        (slots.start < self.pods.slots()).then(|| {
+            slots
+                .filter_map(|id| self.pods.get(id))
+                .map(name_of)
+                .collect()
+        })
     }
 
     /// Returns whether [`put_pod`](Self::put_pod) would be a no-op for this pod.
     pub fn is_up_to_date(&self, known: &KnownPod) -> bool {
-        let entry = self.pods.id(&known.pod.namespace, &known.pod.name).and_then(|id| self.pods.get(id));
+        let entry = self
+            .pods
+            .id(&known.pod.namespace, &known.pod.name)
+            .and_then(|id| self.pods.get(id));
         entry.is_some_and(|kept| !kept.has_pending_write() && kept.known.matches_observed(known))
     }
 
     /// Removes the ReplicaSets or ReplicationControllers whose UID is not in `uids`. Called after a re-list.
     pub fn retain_sets(&mut self, kind: SetKind, uids: &HashSet<Arc<str>>) {
         let of_kind = self.sets.iter().filter(|(_, known)| known.set.kind == kind);
-        let deleted: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();
+        let deleted: Vec<_> = of_kind
+            .map(|(uid, _)| uid)
+            .filter(|uid| !uids.contains(*uid))
+            .cloned()
+            .collect();
         for uid in deleted {
             self.remove_set(&uid);
         }
@@ -244,7 +307,12 @@ impl Cluster {
 
     /// Removes the nodes that are not in `names`.
     pub fn retain_nodes(&mut self, names: &HashSet<Arc<str>>) {
-        let deleted: Vec<_> = self.observed_nodes.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        let deleted: Vec<_> = self
+            .observed_nodes
+            .keys()
+            .filter(|name| !names.contains(*name))
+            .cloned()
+            .collect();
         for name in deleted {
             self.remove_node(&name);
         }
@@ -252,7 +320,12 @@ impl Cluster {
 
     /// Removes the NodeClaims that are not in `names`.
     pub fn retain_claims(&mut self, names: &HashSet<Arc<str>>) {
-        let deleted: Vec<_> = self.claims.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        let deleted: Vec<_> = self
+            .claims
+            .keys()
+            .filter(|name| !names.contains(*name))
+            .cloned()
+            .collect();
         for name in deleted {
             self.remove_claim(&name);
         }
@@ -260,7 +333,12 @@ impl Cluster {
 
     /// Removes the NodePools that are not in `names`.
     pub fn retain_pools(&mut self, names: &HashSet<Box<str>>) {
-        let deleted: Vec<_> = self.pools.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        let deleted: Vec<_> = self
+            .pools
+            .keys()
+            .filter(|name| !names.contains(*name))
+            .cloned()
+            .collect();
         for name in deleted {
             self.remove_pool(&name);
         }
@@ -268,7 +346,12 @@ impl Cluster {
 
     /// Removes the PodDisruptionBudgets that are not in `names`.
     pub fn retain_budgets(&mut self, names: &HashSet<PodName>) {
-        for (namespace, name) in self.budgets.names().into_iter().filter(|name| !names.contains(name)) {
+        for (namespace, name) in self
+            .budgets
+            .names()
+            .into_iter()
+            .filter(|name| !names.contains(name))
+        {
             self.remove_budget(&namespace, &name);
         }
     }

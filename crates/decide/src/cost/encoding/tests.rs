@@ -37,11 +37,28 @@ fn a_value_without_a_tier_is_a_rank() {
 
 #[test]
 fn arbitrary_values_decode_within_range() {
-    for value in [i32::MIN, -MAX_COST_MAGNITUDE - 1, -MAX_COST_MAGNITUDE, -TALL, -1, 0, 1, i32::MAX] {
+    for value in [
+        i32::MIN,
+        -MAX_COST_MAGNITUDE - 1,
+        -MAX_COST_MAGNITUDE,
+        -TALL,
+        -1,
+        0,
+        1,
+        i32::MAX,
+    ] {
         for encoding in [Encoding::Ranked, Encoding::Tall] {
-            assert!(encoding.tier(value).is_none_or(|tier| tier <= encoding.highest()), "{value}");
+            assert!(
+                encoding
+                    .tier(value)
+                    .is_none_or(|tier| tier <= encoding.highest()),
+                "{value}"
+            );
         }
-        assert!(rank_of(value).is_none_or(|rank| (1 - RANKS..0).contains(&rank)), "{value}");
+        assert!(
+            rank_of(value).is_none_or(|rank| (1 - RANKS..0).contains(&rank)),
+            "{value}"
+        );
     }
 }
 

@@ -6,7 +6,8 @@ use crate::cost::view::MAX_RANKED_NODES;
 use crate::testing::runner;
 
 fn is_ascending_in_range(ranks: &[i32]) -> bool {
-    ranks.windows(2).all(|pair| pair[0] < pair[1]) && ranks.iter().all(|rank| (1 - RANKS..0).contains(rank))
+    ranks.windows(2).all(|pair| pair[0] < pair[1])
+        && ranks.iter().all(|rank| (1 - RANKS..0).contains(rank))
 }
 
 proptest! {
@@ -33,10 +34,16 @@ proptest! {
 fn maximum_node_count_fits_in_range() {
     for count in [0, 1, 2, 50, MAX_RANKED_NODES] {
         let (ranks, renumbered) = assign_ranks(&vec![None; count]);
-        assert!(is_ascending_in_range(&ranks) && ranks.len() == count && renumbered == 0, "{count}");
+        assert!(
+            is_ascending_in_range(&ranks) && ranks.len() == count && renumbered == 0,
+            "{count}"
+        );
     }
     // Worst case: all existing ranks are packed at one end.
-    let mut crowded: Vec<_> = (1..MAX_RANKED_NODES as i32).map(|rank| Some(-rank)).rev().collect();
+    let mut crowded: Vec<_> = (1..MAX_RANKED_NODES as i32)
+        .map(|rank| Some(-rank))
+        .rev()
+        .collect();
     crowded.push(None);
     assert!(is_ascending_in_range(&assign_ranks(&crowded).0));
 }
@@ -84,8 +91,17 @@ fn renumbered_per_100_nodes(count: usize, mut place: impl FnMut(usize, usize) ->
 #[test]
 fn node_churn_renumbers_few_nodes() {
     for count in [10, 50, 100] {
-        assert!(renumbered_per_100_nodes(count, |_, count| count - 1) <= 200, "nodes added at the end");
-        assert!(renumbered_per_100_nodes(count, |_, _| 0) <= 200, "nodes added at the front");
-        assert!(renumbered_per_100_nodes(count, |round, count| round * 104_729 % count) <= 100, "nodes added anywhere");
+        assert!(
+            renumbered_per_100_nodes(count, |_, count| count - 1) <= 200,
+            "nodes added at the end"
+        );
+        assert!(
+            renumbered_per_100_nodes(count, |_, _| 0) <= 200,
+            "nodes added at the front"
+        );
+        assert!(
+            renumbered_per_100_nodes(count, |round, count| round * 104_729 % count) <= 100,
+            "nodes added anywhere"
+        );
     }
 }

@@ -13,12 +13,23 @@ fn entries_match_by_pool_pattern_or_labels() {
         ("gpu-*", None, false),
         ("*", None, true),
         ("topology.kubernetes.io/zone=west-*", None, true),
-        ("topology.kubernetes.io/zone=west-1,kubernetes.io/hostname=n1", None, true),
-        ("topology.kubernetes.io/zone=west-1,kubernetes.io/hostname=n2", None, false),
+        (
+            "topology.kubernetes.io/zone=west-1,kubernetes.io/hostname=n1",
+            None,
+            true,
+        ),
+        (
+            "topology.kubernetes.io/zone=west-1,kubernetes.io/hostname=n2",
+            None,
+            false,
+        ),
         ("tier=*", None, false),
     ];
     for (entry, pool, expected) in table {
-        let node = NodeFacts { pool: pool.map(Into::into), ..node("n1", "west-1") };
+        let node = NodeFacts {
+            pool: pool.map(Into::into),
+            ..node("n1", "west-1")
+        };
         assert!(is_valid(entry), "{entry}");
         assert_eq!(selects(entry, &node), expected, "{entry} and {pool:?}");
     }
@@ -26,7 +37,17 @@ fn entries_match_by_pool_pattern_or_labels() {
 
 #[test]
 fn unmatchable_entries_are_invalid() {
-    for entry in ["", "a b", "a,b", "gpu-?", "=a", "tier!=batch", "tier==batch", "tier=a, b=c", "tier in (a)"] {
+    for entry in [
+        "",
+        "a b",
+        "a,b",
+        "gpu-?",
+        "=a",
+        "tier!=batch",
+        "tier==batch",
+        "tier=a, b=c",
+        "tier in (a)",
+    ] {
         assert!(!is_valid(entry), "{entry}");
     }
 }

@@ -30,7 +30,10 @@ struct OccupancyCursor<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>>(Pe
 impl<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>> OccupancyCursor<'a, I> {
     /// Advances to the node's occupancy. Most names are equal by pointer, which avoids a string comparison.
     fn seek(&mut self, name: &Arc<str>) -> Option<&'a Occupancy> {
-        while let Some((other, occupancy)) = self.0.next_if(|(other, _)| Arc::ptr_eq(other, name) || *other <= name) {
+        while let Some((other, occupancy)) = self
+            .0
+            .next_if(|(other, _)| Arc::ptr_eq(other, name) || *other <= name)
+        {
             if Arc::ptr_eq(other, name) || other == name {
                 return Some(occupancy);
             }
@@ -48,7 +51,10 @@ pub fn rank(
     options: &Options,
     now: Timestamp,
 ) -> Ranking {
-    let names = history.last.map(|last| &last.names).filter(|names| names.matches(nodes));
+    let names = history
+        .last
+        .map(|last| &last.names)
+        .filter(|names| names.matches(nodes));
     let names = names.map_or_else(|| Arc::new(Names::from_nodes(nodes)), Arc::clone);
     let mut builder = RankingBuilder::new(names, history, options, now);
     let mut cursor = OccupancyCursor(occupancies.iter().peekable());
@@ -69,15 +75,20 @@ pub(in crate::cost) fn rank_changed(
     now: Timestamp,
 ) -> Ranking {
     let rank_incrementally = || {
-        let last = history.last.filter(|last| last.verdicts.len() == nodes.len())?;
+        let last = history
+            .last
+            .filter(|last| last.verdicts.len() == nodes.len())?;
         // A lookup by name costs as much as iterating over several nodes.
         if (changed.len() + last.volatile.len()) * LOOKUP_COST > nodes.len() {
             return None;
         }
         // `None` if a node was added. The lookup below fails if one was removed.
-        let changed = changed.iter().map(|name| last.names.indexes.get(name).copied());
-        let mut to_evaluate: Vec<u32> =
-            changed.chain(last.volatile.iter().copied().map(Some)).collect::<Option<_>>()?;
+        let changed = changed
+            .iter()
+            .map(|name| last.names.indexes.get(name).copied());
+        let mut to_evaluate: Vec<u32> = changed
+            .chain(last.volatile.iter().copied().map(Some))
+            .collect::<Option<_>>()?;
         to_evaluate.sort_unstable();
         to_evaluate.dedup();
         let mut builder = RankingBuilder::new(Arc::clone(&last.names), history, options, now);
@@ -109,9 +120,26 @@ struct RankingBuilder<'a> {
 }
 
 impl<'a> RankingBuilder<'a> {
-    fn new(names: Arc<Names>, history: RankingHistory<'a>, options: &'a Options, now: Timestamp) -> Self {
-        let (verdicts, eligible) = (Vec::with_capacity(names.sorted.len()), Vec::with_capacity(names.sorted.len()));
-        Self { names, history, options, now, verdicts, volatile: Vec::new(), eligible, votes: Vec::new() }
+    fn new(
+        names: Arc<Names>,
+        history: RankingHistory<'a>,
+        options: &'a Options,
+        now: Timestamp,
+    ) -> Self {
+        let (verdicts, eligible) = (
+            Vec::with_capacity(names.sorted.len()),
+            Vec::with_capacity(names.sorted.len()),
+        );
+        Self {
+            names,
+            history,
+            options,
+            now,
+            verdicts,
+            volatile: Vec::new(),
+            eligible,
+            votes: Vec::new(),
+        }
     }
 
     /// Evaluates the next node.
@@ -119,22 +147,57 @@ impl<'a> RankingBuilder<'a> {
         let empty = Occupancy::default();
         let (index, occupancy) = (self.verdicts.len() as u32, occupancy.unwrap_or(&empty));
         // A node without pods does not need to keep an unwritten rank.
-        let remembered_rank = || Some((self.history.last?.rank_of(name).filter(|_| occupancy.pods > 0)?, 0));
+        let remembered_rank = || {
+            Some((
+                self.history
+                    .last?
+                    .rank_of(name)
+                    .filter(|_| occupancy.pods > 0)?,
+                0,
+            ))
+        };
         let current = occupancy.current_rank().or_else(remembered_rank);
-        let freed = self.history.freed.and_then(|freed| freed.get(name)).copied();
+        let freed = self
+            .history
+            .freed
+            .and_then(|freed| freed.get(name))
+            .copied();
         let young = self.now.duration_since(facts.created) < self.options.settle;
         // A verdict does not include the step, so the verdict of a planned node cannot be reused.
-        if current.is_some() || young || freed.is_some() || occupancy.is_blocked() || facts.planned.is_some() {
+        if current.is_some()
+            || young
+            || freed.is_some()
+            || occupancy.is_blocked()
+            || facts.planned.is_some()
+        {
             self.volatile.push(index);
         }
-        match group(facts, occupancy, current.is_some(), freed, self.options, self.now) {
+        match group(
+            facts,
+            occupancy,
+            current.is_some(),
+            freed,
+            self.options,
+            self.now,
+        ) {
             Err(protection) => self.verdicts.push(Verdict::Protected(protection)),
             Ok(group) => {
                 let (pods, (rank, votes)) = (occupancy.pods, current.unzip());
                 self.verdicts.push(Verdict::Waiting { group, pods });
-                self.votes.extend(votes.map(|votes| (self.eligible.len(), votes)));
-                let step = facts.planned.filter(|_| group == Group::Planned).unwrap_or_default();
-                self.eligible.push(Candidate { name: index, group, step, pods, young, rank });
+                self.votes
+                    .extend(votes.map(|votes| (self.eligible.len(), votes)));
+                let step = facts
+                    .planned
+                    .filter(|_| group == Group::Planned)
+                    .unwrap_or_default();
+                self.eligible.push(Candidate {
+                    name: index,
+                    group,
+                    step,
+                    pods,
+                    young,
+                    rank,
+                });
             }
         }
     }
@@ -143,33 +206,68 @@ impl<'a> RankingBuilder<'a> {
     fn reuse(&mut self, verdicts: &[Verdict]) {
         for (name, verdict) in (self.verdicts.len() as u32..).zip(verdicts) {
             if let Verdict::Waiting { group, pods } = *verdict {
-                self.eligible.push(Candidate { name, group, step: 0, pods, young: false, rank: None });
+                self.eligible.push(Candidate {
+                    name,
+                    group,
+                    step: 0,
+                    pods,
+                    young: false,
+                    rank: None,
+                });
             }
         }
         self.verdicts.extend_from_slice(verdicts);
     }
 
     fn finish(self) -> Ranking {
-        let Self { names, options, mut verdicts, volatile: mut volatile_indexes, eligible, votes, .. } = self;
+        let Self {
+            names,
+            options,
+            mut verdicts,
+            volatile: mut volatile_indexes,
+            eligible,
+            votes,
+            ..
+        } = self;
         let arranged = arrange(eligible, votes, options);
         let existing_ranks: Vec<_> = arranged.iter().map(|node| node.rank).collect();
         let (assigned_ranks, renumbered) = assign_ranks(&existing_ranks);
         let mut ranks = ByNode::default();
         for (node, rank) in arranged.iter().zip(assigned_ranks) {
-            ranks.extend(names.sorted.get(node.name as usize).map(|name| (Arc::clone(name), rank)));
+            ranks.extend(
+                names
+                    .sorted
+                    .get(node.name as usize)
+                    .map(|name| (Arc::clone(name), rank)),
+            );
             if let Some(verdict) = verdicts.get_mut(node.name as usize) {
-                *verdict = Verdict::Ranked(RankedNode { group: node.group, pods: node.pods, rank });
+                *verdict = Verdict::Ranked(RankedNode {
+                    group: node.group,
+                    pods: node.pods,
+                    rank,
+                });
             }
         }
         let order: Vec<u32> = arranged.iter().map(|node| node.name).collect();
         volatile_indexes.extend(&order);
         volatile_indexes.sort_unstable();
         volatile_indexes.dedup();
-        Ranking { names, verdicts, order, ranks, volatile: volatile_indexes, renumbered }
+        Ranking {
+            names,
+            verdicts,
+            order,
+            ranks,
+            volatile: volatile_indexes,
+            renumbered,
+        }
     }
 }
 
-fn arrange(mut eligible: Vec<Candidate>, mut votes: Vec<(usize, u32)>, options: &Options) -> Vec<Candidate> {
+fn arrange(
+    mut eligible: Vec<Candidate>,
+    mut votes: Vec<(usize, u32)>,
+    options: &Options,
+) -> Vec<Candidate> {
     // If two nodes have the same rank, the one with more pods that encode it keeps it.
     votes.sort_unstable_by_key(|&(index, votes)| (eligible[index].rank, Reverse(votes), index));
     let mut taken_rank = None;
@@ -187,5 +285,8 @@ fn arrange(mut eligible: Vec<Candidate>, mut votes: Vec<(usize, u32)>, options: 
             node.young = false;
         }
     }
-    order::arrange(&order::choose(eligible, options.max_nodes.min(MAX_RANKED_NODES)))
+    order::arrange(&order::choose(
+        eligible,
+        options.max_nodes.min(MAX_RANKED_NODES),
+    ))
 }

@@ -13,16 +13,28 @@ const TRIES: usize = 16;
 
 /// Keeps the existing tiers, except for pods that have none or are out of order in their domain. Either fits those pods
 /// in, or redistributes a domain's tiers among its pods, whichever changes fewer. Returns `None` if neither works.
-pub(super) fn repair(problem: &Problem, current_tiers: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
-    let changes =
-        |tiers: &[u32]| tiers.iter().zip(current_tiers).filter(|(new, current)| Some(**new) != **current).count();
+pub(super) fn repair(
+    problem: &Problem,
+    current_tiers: &[Option<u32>],
+    highest: u32,
+) -> Option<Vec<u32>> {
+    let changes = |tiers: &[u32]| {
+        tiers
+            .iter()
+            .zip(current_tiers)
+            .filter(|(new, current)| Some(**new) != **current)
+            .count()
+    };
     let fitted = fit(problem, current_tiers, highest);
     if fitted.as_ref().is_some_and(|tiers| changes(tiers) == 0) {
         return fitted;
     }
     let reordered = fit(problem, &reordered(problem, current_tiers), highest);
     // If both change the same number of tiers, `fitted` wins.
-    fitted.into_iter().chain(reordered).min_by_key(|tiers| changes(tiers))
+    fitted
+        .into_iter()
+        .chain(reordered)
+        .min_by_key(|tiers| changes(tiers))
 }
 
 /// Redistributes each cell's existing tiers, giving the highest to pods on ranked nodes in rank order. The other pods
@@ -38,8 +50,9 @@ fn reordered(problem: &Problem, current_tiers: &[Option<u32>]) -> Vec<Option<u32
     for cell in cells {
         let mut slots: Vec<Option<u32>> = cell.iter().map(|&pod| current_tiers[pod]).collect();
         slots.sort_unstable_by_key(|tier| Reverse(*tier));
-        let (mut ranked, others): (Vec<usize>, Vec<usize>) =
-            cell.into_iter().partition(|&pod| matches!(problem.positions[pod], NodePosition::Ranked(_)));
+        let (mut ranked, others): (Vec<usize>, Vec<usize>) = cell
+            .into_iter()
+            .partition(|&pod| matches!(problem.positions[pod], NodePosition::Ranked(_)));
         ranked.sort_by_key(|&pod| problem.positions[pod]);
         let mut remaining_tiers = slots.split_off(ranked.len());
         for (pod, tier) in ranked.into_iter().zip(slots) {
@@ -47,7 +60,10 @@ fn reordered(problem: &Problem, current_tiers: &[Option<u32>]) -> Vec<Option<u32
         }
         let mut displaced = Vec::new();
         for pod in others {
-            match remaining_tiers.iter().position(|tier| *tier == current_tiers[pod]) {
+            match remaining_tiers
+                .iter()
+                .position(|tier| *tier == current_tiers[pod])
+            {
                 Some(position) => drop(remaining_tiers.remove(position)),
                 None => displaced.push(pod),
             }
@@ -63,12 +79,18 @@ fn reordered(problem: &Problem, current_tiers: &[Option<u32>]) -> Vec<Option<u32
 /// Returns `None` if that is impossible, or needs more than half the work of a full renumbering.
 fn fit(problem: &Problem, current_tiers: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
     let mut tiers = ordered_tiers(problem, current_tiers);
-    let mut missing: Vec<usize> = (0..tiers.len()).filter(|&pod| tiers[pod].is_none()).collect();
+    let mut missing: Vec<usize> = (0..tiers.len())
+        .filter(|&pod| tiers[pod].is_none())
+        .collect();
     if missing.len() * 2 > tiers.len() + 1 {
         return None;
     }
     let turn = |pod: usize, tier: u32| Some(problem.turn(pod, Some(tier)));
-    let mut turns: Vec<_> = tiers.iter().enumerate().map(|(pod, tier)| turn(pod, (*tier)?)).collect();
+    let mut turns: Vec<_> = tiers
+        .iter()
+        .enumerate()
+        .map(|(pod, tier)| turn(pod, (*tier)?))
+        .collect();
     if !problem.is_sound(&turns) {
         return None;
     }
@@ -101,7 +123,12 @@ fn ordered_tiers(problem: &Problem, current_tiers: &[Option<u32>]) -> Vec<Option
     for mut cell in cells {
         // Pods with the same turn but different node positions need different tiers. Sort the later position first,
         // so that only one of them is kept.
-        cell.sort_by_key(|&pod| (problem.turn(pod, current_tiers[pod]), Reverse(problem.positions[pod])));
+        cell.sort_by_key(|&pod| {
+            (
+                problem.turn(pod, current_tiers[pod]),
+                Reverse(problem.positions[pod]),
+            )
+        });
         for pod in longest_non_decreasing(&cell, |&at| problem.positions[at]) {
             tiers[pod] = current_tiers[pod];
         }
@@ -142,15 +169,25 @@ fn candidates(problem: &Problem, tiers: &[Option<u32>], pod: usize, highest: u32
         let Some(tier) = *tier else { continue };
         top = top.max(tier);
         let other_position = problem.positions[other];
-        height += u32::from(problem.domains[other][0] == problem.domains[pod][0] && other_position >= position);
+        height += u32::from(
+            problem.domains[other][0] == problem.domains[pod][0] && other_position >= position,
+        );
         if problem.cells[other] != problem.cells[pod] || problem.young[other] {
             continue;
         }
         // Two pods can share a tier only if their encoded ranks order them correctly.
         if other_position < position {
-            high = high.min(if problem.tie_breakers[other] < tie_breaker { tier } else { tier.saturating_sub(1) });
+            high = high.min(if problem.tie_breakers[other] < tie_breaker {
+                tier
+            } else {
+                tier.saturating_sub(1)
+            });
         } else if other_position > position {
-            low = low.max(if tie_breaker < problem.tie_breakers[other] { tier } else { tier + 1 });
+            low = low.max(if tie_breaker < problem.tie_breakers[other] {
+                tier
+            } else {
+                tier + 1
+            });
         }
     }
     nearest(low..=high.min(top + 1), height)
@@ -162,9 +199,15 @@ fn on_top(problem: &Problem, tiers: &[Option<u32>], pod: usize, highest: u32) ->
         return Vec::new();
     }
     let own_domain = problem.domains[pod][0];
-    let domain = tiers.iter().zip(&problem.domains).filter(|(_, domains)| domains[0] == own_domain);
+    let domain = tiers
+        .iter()
+        .zip(&problem.domains)
+        .filter(|(_, domains)| domains[0] == own_domain);
     let tiers: Vec<u32> = domain.filter_map(|(tier, _)| *tier).collect();
-    nearest(tiers.iter().copied().max().unwrap_or(1)..=highest, tiers.len() as u32 + 1)
+    nearest(
+        tiers.iter().copied().max().unwrap_or(1)..=highest,
+        tiers.len() as u32 + 1,
+    )
 }
 
 /// Returns the tiers in `range` that are nearest to `height`, nearest first.
@@ -174,7 +217,8 @@ pub(super) fn nearest(range: RangeInclusive<u32>, height: u32) -> Vec<u32> {
         return Vec::new();
     }
     let (middle, reach) = (height.clamp(low, high), TRIES as u32);
-    let mut tiers: Vec<u32> = (low.max(middle.saturating_sub(reach))..=high.min(middle + reach)).collect();
+    let mut tiers: Vec<u32> =
+        (low.max(middle.saturating_sub(reach))..=high.min(middle + reach)).collect();
     tiers.sort_by_key(|tier| (tier.abs_diff(height), *tier));
     tiers.truncate(TRIES);
     tiers

@@ -12,16 +12,40 @@ use crate::testing::runner;
 
 /// Returns the node that a scheduler would choose: the emptiest, within the emptiest zone if the ReplicaSet is spread.
 fn emptiest(world: &World, set: &str) -> String {
-    let is_spread = world.sets.iter().any(|known| *known.name == *set && !known.constraints.is_empty());
+    let is_spread = world
+        .sets
+        .iter()
+        .any(|known| *known.name == *set && !known.constraints.is_empty());
     let placement = world.placement(set);
     let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
     for (name, facts) in world.nodes.iter() {
         *zones.entry(&facts.topology[ZONE]).or_default() += placement.get(&**name).unwrap_or(&0);
     }
-    let load = |node: &str| world.pods.iter().filter(|pod| pod.node.as_deref() == Some(node)).count();
-    let nodes = world.nodes.iter().filter(|(_, facts)| !facts.node.unschedulable);
-    let key = |name: &str, facts: &NodeFacts| (if is_spread { zones[&*facts.topology[ZONE]] } else { 0 }, load(name));
-    nodes.min_by_key(|(name, facts)| key(name, facts)).map(|(name, _)| name.to_string()).unwrap()
+    let load = |node: &str| {
+        world
+            .pods
+            .iter()
+            .filter(|pod| pod.node.as_deref() == Some(node))
+            .count()
+    };
+    let nodes = world
+        .nodes
+        .iter()
+        .filter(|(_, facts)| !facts.node.unschedulable);
+    let key = |name: &str, facts: &NodeFacts| {
+        (
+            if is_spread {
+                zones[&*facts.topology[ZONE]]
+            } else {
+                0
+            },
+            load(name),
+        )
+    };
+    nodes
+        .min_by_key(|(name, facts)| key(name, facts))
+        .map(|(name, _)| name.to_string())
+        .unwrap()
 }
 
 /// Scales up one pod at a time, as a scheduler binds them. Returns how many pods were written after a binding.
@@ -44,12 +68,23 @@ fn scale_down(world: &mut World, set: &str, count: usize) -> usize {
 }
 
 fn three_zones(nodes: [usize; 3], spread: bool) -> World {
-    let zones: Vec<_> = ["a", "b", "c"].into_iter().zip(nodes).filter(|zone| zone.1 > 0).collect();
+    let zones: Vec<_> = ["a", "b", "c"]
+        .into_iter()
+        .zip(nodes)
+        .filter(|zone| zone.1 > 0)
+        .collect();
     let mut world = World::with_zones(&zones);
     world.pass();
     for name in ["web", "api"] {
-        let constraints = if spread { vec![spread_constraint(ZONE, 1)] } else { Vec::new() };
-        world.sets.push(SetView { constraints, ..set(name, 100) });
+        let constraints = if spread {
+            vec![spread_constraint(ZONE, 1)]
+        } else {
+            Vec::new()
+        };
+        world.sets.push(SetView {
+            constraints,
+            ..set(name, 100)
+        });
     }
     world
 }

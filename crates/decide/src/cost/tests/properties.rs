@@ -68,7 +68,11 @@ fn build(
     span_zones: bool,
 ) -> World {
     let mut world = World::with_zones(&[]);
-    world.options = Options { max_nodes, span_zones, ..Options::default() };
+    world.options = Options {
+        max_nodes,
+        span_zones,
+        ..Options::default()
+    };
     for (index, (zone, minutes, variant)) in nodes.iter().enumerate() {
         let name = format!("n{index:02}");
         let mut facts = node(&name, ZONES[*zone]);
@@ -84,7 +88,10 @@ fn build(
         world.nodes.insert(name.into(), facts);
     }
     for (index, (replicas, constraints)) in sets.into_iter().enumerate() {
-        world.sets.push(SetView { constraints, ..set(&format!("s{index}"), replicas) });
+        world.sets.push(SetView {
+            constraints,
+            ..set(&format!("s{index}"), replicas)
+        });
     }
     for (set, node_index, cost_owner, state, priority) in pods {
         // A node index that is out of range means that the pod is unbound.
@@ -116,25 +123,41 @@ fn share(cost: i32, priority: i32) -> f64 {
 /// Returns the nodes that Karpenter treats as empty with these costs (`pkg/controllers/disruption/types.go`, `IsEmpty`).
 fn empty_to_karpenter(world: &World, cost: impl Fn(usize) -> i32) -> BTreeSet<&str> {
     let mut sums: BTreeMap<&str, f64> = world.nodes.keys().map(|name| (&**name, 1.0)).collect();
-    for (at, pod) in world.pods.iter().enumerate().filter(|(_, pod)| pod.is_active()) {
+    for (at, pod) in world
+        .pods
+        .iter()
+        .enumerate()
+        .filter(|(_, pod)| pod.is_active())
+    {
         if let Some(sum) = pod.node.as_deref().and_then(|node| sums.get_mut(node)) {
             *sum += share(cost(at), pod.priority);
         }
     }
-    sums.into_iter().filter(|(_, sum)| *sum <= 1.0).map(|(node, _)| node).collect()
+    sums.into_iter()
+        .filter(|(_, sum)| *sum <= 1.0)
+        .map(|(node, _)| node)
+        .collect()
 }
 
 /// Formats the decisions by pod name instead of by index.
 fn by_name(world: &World) -> String {
     let result = world.dry_run();
     let name = |at: usize| &world.pods[at].name;
-    let desired: BTreeMap<_, _> = result.desired.iter().enumerate().map(|(at, value)| (name(at), value)).collect();
+    let desired: BTreeMap<_, _> = result
+        .desired
+        .iter()
+        .enumerate()
+        .map(|(at, value)| (name(at), value))
+        .collect();
     let writes: BTreeSet<_> = result.writes.iter().map(|at| name(*at)).collect();
     format!("{:?} {desired:?} {writes:?}", result.ranking)
 }
 
 fn pods_on(world: &World, node: &str) -> BTreeSet<String> {
-    let on_node = world.pods.iter().filter(|pod| pod.node.as_deref() == Some(node));
+    let on_node = world
+        .pods
+        .iter()
+        .filter(|pod| pod.node.as_deref() == Some(node));
     on_node.map(|pod| pod.name.to_string()).collect()
 }
 
@@ -355,21 +378,33 @@ proptest! {
 /// Checks that after every deletion ordered by Belay's values, the skew is at most its initial value or `maxSkew`. Each
 /// starting pod can add one, and pods that have been unready for long are deleted first.
 fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(), TestCaseError> {
-    let is_ignored = |at: &usize| world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none();
+    let is_ignored = |at: &usize| {
+        world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none()
+    };
     let mut order = world.removal(set);
     order.retain(|at| !is_ignored(at));
-    let starting = order.iter().filter(|at| !world.pods[**at].is_serving()).count();
+    let starting = order
+        .iter()
+        .filter(|at| !world.pods[**at].is_serving())
+        .count();
     let mut world = world.clone();
     for at in 0..world.pods.len() {
         if !order.contains(&at) {
             world.pods[at].set = None;
         }
     }
-    let is_ordered_by_value =
-        |at: &usize| matches!(world.pods[*at].cost_owner, CostOwner::Ours(_)) || !world.pods[*at].is_serving();
-    let ordered_count = order.iter().take_while(|at| is_ordered_by_value(at)).count();
+    let is_ordered_by_value = |at: &usize| {
+        matches!(world.pods[*at].cost_owner, CostOwner::Ours(_)) || !world.pods[*at].is_serving()
+    };
+    let ordered_count = order
+        .iter()
+        .take_while(|at| is_ordered_by_value(at))
+        .count();
     let skews = world.skews(set, &constraint.key, &order[..ordered_count]);
     let limit = skews[0].max(constraint.max_skew as usize) + starting;
-    prop_assert!(skews.iter().all(|skew| *skew <= limit), "{skews:?} with {constraint:?}, {starting} starting");
+    prop_assert!(
+        skews.iter().all(|skew| *skew <= limit),
+        "{skews:?} with {constraint:?}, {starting} starting"
+    );
     Ok(())
 }

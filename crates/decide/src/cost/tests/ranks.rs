@@ -9,7 +9,11 @@ use crate::testing::after;
 /// Creates `web` with the given number of pods on each node of one zone.
 fn cluster(pods: &[usize]) -> World {
     let nodes: Vec<_> = (1..=pods.len()).map(|at| format!("a{at}")).collect();
-    let pods: Vec<_> = nodes.iter().map(String::as_str).zip(pods.iter().copied()).collect();
+    let pods: Vec<_> = nodes
+        .iter()
+        .map(String::as_str)
+        .zip(pods.iter().copied())
+        .collect();
     World::with_zones(&[("a", pods.len())]).with(set("web", 10_000), &pods)
 }
 
@@ -72,30 +76,49 @@ fn protected_node_is_never_ranked() {
             },
             Protection::OtherPool,
         ),
-        ("the node has no pool", |world| world.options.pools = Some(["spot".into()].into()), Protection::OtherPool),
-        ("Belay is paused on the node", |world| world.node("a1").paused = true, Protection::StoodDown),
+        (
+            "the node has no pool",
+            |world| world.options.pools = Some(["spot".into()].into()),
+            Protection::OtherPool,
+        ),
+        (
+            "Belay is paused on the node",
+            |world| world.node("a1").paused = true,
+            Protection::StoodDown,
+        ),
         (
             "a pod has do-not-disrupt",
             |world| world.pods[0].hold = Some(PodHold::DoNotDisrupt),
-            Protection::Pod { pod: "shop/web-001".into(), hold: PodHold::DoNotDisrupt },
+            Protection::Pod {
+                pod: "shop/web-001".into(),
+                hold: PodHold::DoNotDisrupt,
+            },
         ),
         (
             "a PodDisruptionBudget blocks a pod",
             |world| world.pods[0].blocked_since = Some(after(-1)),
-            Protection::Budget { pod: "shop/web-001".into() },
+            Protection::Budget {
+                pod: "shop/web-001".into(),
+            },
         ),
     ];
     for (name, mutate, expected) in table {
         let mut world = cluster(&[2, 2]);
         mutate(&mut world);
         assert_eq!(protection(&world, "a1"), Some(expected), "{name}");
-        assert!(world.dry_run().desired[..2].iter().all(Option::is_none), "{name}");
+        assert!(
+            world.dry_run().desired[..2].iter().all(Option::is_none),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn consolidation_off_does_not_protect_node_being_removed() {
-    for mutate in [|node: &mut NodeFacts| node.drifted = true, |node: &mut NodeFacts| node.node.unschedulable = true] {
+    for mutate in [
+        |node: &mut NodeFacts| node.drifted = true,
+        |node: &mut NodeFacts| node.node.unschedulable = true,
+    ] {
         let mut world = cluster(&[2, 2]);
         world.node("a1").keep = Some(KeepReason::ConsolidationOff);
         mutate(world.node("a1"));
@@ -111,7 +134,11 @@ fn briefly_exhausted_budget_keeps_rank() {
     world.now = after(299);
     assert_eq!(world.pass().len(), 0);
     world.now = after(300);
-    assert_eq!(world.pass().len(), 2, "the rank is removed after five minutes");
+    assert_eq!(
+        world.pass().len(),
+        2,
+        "the rank is removed after five minutes"
+    );
     // An unranked node gets no rank while a budget is exhausted, so that a restart changes nothing.
     world.pods[0].blocked_since = Some(world.now);
     assert_eq!(world.pass().len(), 0);
@@ -130,7 +157,11 @@ fn immovable_and_terminating_pods_are_not_counted() {
     world.pods[0].terminating = true;
     assert_eq!(world.clone().settled().order(), ["a1", "a2"]);
     for at in 0..3 {
-        world.pods[at] = CostPod { movable: true, terminating: false, ..world.pods[at].clone() };
+        world.pods[at] = CostPod {
+            movable: true,
+            terminating: false,
+            ..world.pods[at].clone()
+        };
     }
     assert_eq!(world.settled().order(), ["a2", "a1"]);
 }
@@ -138,18 +169,31 @@ fn immovable_and_terminating_pods_are_not_counted() {
 #[test]
 fn node_keeps_position_until_clearly_fuller() {
     let mut world = cluster(&[8, 8, 8]).settled();
-    let ranks: Vec<_> = ["a1", "a2", "a3"].map(|node| world.last.as_ref().unwrap().rank_of(node)).into();
+    let ranks: Vec<_> = ["a1", "a2", "a3"]
+        .map(|node| world.last.as_ref().unwrap().rank_of(node))
+        .into();
     for _ in 0..4 {
         world.bind("web", "a1");
         assert_eq!(world.pass().len(), 0);
     }
-    assert_eq!(world.order(), ["a1", "a2", "a3"], "12 and 8 are not clearly different");
+    assert_eq!(
+        world.order(),
+        ["a1", "a2", "a3"],
+        "12 and 8 are not clearly different"
+    );
     world.bind("web", "a1");
     let written = world.pass();
     assert_eq!(world.order(), ["a2", "a3", "a1"]);
-    assert_eq!(written.len(), 13, "only the pods on the node that moved should be written");
+    assert_eq!(
+        written.len(),
+        13,
+        "only the pods on the node that moved should be written"
+    );
     let last = world.last.as_ref().unwrap();
-    assert_eq!([last.rank_of("a2"), last.rank_of("a3")], [ranks[1], ranks[2]]);
+    assert_eq!(
+        [last.rank_of("a2"), last.rank_of("a3")],
+        [ranks[1], ranks[2]]
+    );
     // The node does not move back as soon as pod counts drop.
     world.ready();
     world.remove("web", 8);
@@ -171,7 +215,13 @@ fn misordered_node_with_fewer_pods_moves() {
 #[test]
 fn new_node_ranks_last_until_settled() {
     let mut world = cluster(&[8, 9, 9]).settled();
-    world.nodes.insert("a0".into(), NodeFacts { created: world.now, ..node("a0", "a") });
+    world.nodes.insert(
+        "a0".into(),
+        NodeFacts {
+            created: world.now,
+            ..node("a0", "a")
+        },
+    );
     assert_eq!(world.pass().len(), 0);
     assert_eq!(world.order(), ["a1", "a2", "a3", "a0"]);
     for _ in 0..3 {
@@ -186,7 +236,13 @@ fn new_node_ranks_last_until_settled() {
 #[test]
 fn new_node_that_fills_needs_no_writes_after_binding() {
     let mut world = cluster(&[8, 9, 9]).settled();
-    world.nodes.insert("a0".into(), NodeFacts { created: world.now, ..node("a0", "a") });
+    world.nodes.insert(
+        "a0".into(),
+        NodeFacts {
+            created: world.now,
+            ..node("a0", "a")
+        },
+    );
     for _ in 0..9 {
         world.bind("web", "a0");
         assert_eq!(world.pass().len(), 0);
@@ -219,13 +275,21 @@ fn protecting_a_ranked_node_rewrites_only_its_pods() {
     assert_eq!(world.order().len(), 50);
     assert_eq!(world.pass().len(), 0);
     let chosen = world.order()[7].to_owned();
-    let pods_on_node: std::collections::BTreeSet<_> =
-        world.pods.iter().filter(|pod| pod.node.as_deref() == Some(&chosen)).map(|pod| pod.name.to_string()).collect();
+    let pods_on_node: std::collections::BTreeSet<_> = world
+        .pods
+        .iter()
+        .filter(|pod| pod.node.as_deref() == Some(&chosen))
+        .map(|pod| pod.name.to_string())
+        .collect();
     world.node(&chosen).keep = Some(KeepReason::DoNotDisrupt);
     assert_eq!(world.pass(), pods_on_node);
     assert_eq!(world.values("web", &chosen), [0; 0]);
     world.node(&chosen).keep = None;
-    assert_eq!(world.pass().len(), 0, "the slot stays free, and the node does not regain it immediately");
+    assert_eq!(
+        world.pass().len(),
+        0,
+        "the slot stays free, and the node does not regain it immediately"
+    );
 }
 
 #[test]
@@ -237,7 +301,11 @@ fn slots_refill_at_a_fifth_free_or_for_clearly_emptier_node() {
         world.node(node).keep = Some(KeepReason::DoNotDisrupt);
         world.pass();
     }
-    assert_eq!(world.order().len(), 50, "the slots should refill once more than a fifth are free");
+    assert_eq!(
+        world.order().len(),
+        50,
+        "the slots should refill once more than a fifth are free"
+    );
     world.node(&chosen[20]).keep = Some(KeepReason::DoNotDisrupt);
     world.pass();
     let mut world = world.with(set("small", 9), &[]);
@@ -257,7 +325,11 @@ fn ranks_are_recovered_from_pod_values() {
     let before = world.last.take().unwrap();
     assert_eq!(before.renumbered, 0);
     assert_eq!(world.pass().len(), 0);
-    assert_eq!(world.last, Some(before), "the ranks are read from the pods alone");
+    assert_eq!(
+        world.last,
+        Some(before),
+        "the ranks are read from the pods alone"
+    );
 }
 
 #[test]
@@ -267,11 +339,19 @@ fn partly_written_rank_is_completed() {
         world.run("web", "a1");
     }
     let result = world.dry_run();
-    assert_eq!(result.writes.len(), 17, "all pods on a1 should get a new rank");
+    assert_eq!(
+        result.writes.len(),
+        17,
+        "all pods on a1 should get a new rank"
+    );
     let rank = result.ranking.rank_of("a1");
     for (done, at) in result.writes.iter().enumerate() {
         let again = world.dry_run();
-        assert_eq!((again.writes.len(), again.ranking.rank_of("a1")), (17 - done, rank), "{done}");
+        assert_eq!(
+            (again.writes.len(), again.ranking.rank_of("a1")),
+            (17 - done, rank),
+            "{done}"
+        );
         world.pods[*at].cost_owner = CostOwner::Ours(result.desired[*at].unwrap());
     }
     assert_eq!(world.pass().len(), 0);
@@ -284,7 +364,10 @@ fn duplicate_rank_is_changed_on_node_with_fewer_values() {
     for at in 3..5 {
         world.pods[at].cost_owner = CostOwner::Ours(rank);
     }
-    assert_eq!(world.pass(), ["web-004".to_owned(), "web-005".to_owned()].into());
+    assert_eq!(
+        world.pass(),
+        ["web-004".to_owned(), "web-005".to_owned()].into()
+    );
     assert_eq!(world.pass().len(), 0);
 }
 
@@ -307,14 +390,21 @@ fn unranked_node_changes_only_on_pause_or_resume() {
     let mut world = cluster(&[3, 3]);
     world.options.max_nodes = 1;
     let mut world = world.settled();
-    assert!(matches!(world.last.as_ref().unwrap().verdict("a2"), Some(Verdict::Waiting { .. })));
+    assert!(matches!(
+        world.last.as_ref().unwrap().verdict("a2"),
+        Some(Verdict::Waiting { .. })
+    ));
     let mut changed_by = |mutate: fn(&mut NodeFacts)| {
         let before = world.last.clone().unwrap();
         mutate(world.node("a2"));
         world.pass();
         world.last.as_ref().unwrap().changed_since(&before).len()
     };
-    assert_eq!(changed_by(|node| node.keep = Some(KeepReason::DoNotDisrupt)), 0, "the pods' values are unaffected");
+    assert_eq!(
+        changed_by(|node| node.keep = Some(KeepReason::DoNotDisrupt)),
+        0,
+        "the pods' values are unaffected"
+    );
     assert_eq!(changed_by(|node| node.keep = None), 0);
     assert_eq!(changed_by(|node| node.paused = true), 1);
     assert_eq!(changed_by(|node| node.paused = false), 1);

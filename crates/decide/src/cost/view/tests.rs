@@ -32,9 +32,15 @@ fn value_is_parsed_like_kubernetes() {
 
 #[test]
 fn value_is_ours_only_if_recorded() {
-    let ours = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
-    let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
-    let held_pod = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
+    let ours = Record::parse(Some(
+        r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#,
+    ));
+    let given_up = Record::parse(Some(
+        r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#,
+    ));
+    let held_pod = Record::parse(Some(
+        r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#,
+    ));
     let none = Record::default();
     let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let table = [
@@ -46,13 +52,21 @@ fn value_is_ours_only_if_recorded() {
         (None, &ours, CostOwner::Stripped(-7)),
         (None, &given_up, CostOwner::GivenUp),
         (Some("3"), &given_up, theirs(3, false)),
-        (Some("-1048576"), &held_pod, CostOwner::Handover(HELD_POD_COST)),
+        (
+            Some("-1048576"),
+            &held_pod,
+            CostOwner::Handover(HELD_POD_COST),
+        ),
         (None, &held_pod, CostOwner::Handover(0)),
         (Some("-7"), &held_pod, theirs(-7, true)),
         (Some("-1048576"), &none, theirs(HELD_POD_COST, false)),
     ];
     for (present, record, expected) in table {
-        assert_eq!(CostOwner::read(present, record), expected, "{present:?} with {record:?}");
+        assert_eq!(
+            CostOwner::read(present, record),
+            expected,
+            "{present:?} with {record:?}"
+        );
     }
 }
 
@@ -73,7 +87,11 @@ fn needs_write_agrees_with_ownership_reconcile() {
     ];
     let key = Key::annotation(COST_ANNOTATION);
     for (cost_owner, desired, expected) in table {
-        assert_eq!(cost_owner.needs_write(desired), expected, "{cost_owner:?} and {desired:?}");
+        assert_eq!(
+            cost_owner.needs_write(desired),
+            expected,
+            "{cost_owner:?} and {desired:?}"
+        );
         let mut record = Record::default();
         let written = match cost_owner {
             CostOwner::Ours(value) | CostOwner::Stripped(value) => Some(value),
@@ -84,14 +102,29 @@ fn needs_write_agrees_with_ownership_reconcile() {
             record.insert(key.clone(), value.to_string());
         }
         if cost_owner == CostOwner::GivenUp {
-            record = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
+            record = Record::parse(Some(
+                r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#,
+            ));
         }
         let present = matches!(cost_owner, CostOwner::Ours(_) | CostOwner::Theirs { .. });
-        let present = present.then(|| (key.clone(), cost_owner.effective().to_string())).into_iter().collect();
+        let present = present
+            .then(|| (key.clone(), cost_owner.effective().to_string()))
+            .into_iter()
+            .collect();
         let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
         let mut removals = ownership::Removals::default();
-        let outcome = ownership::reconcile(&record, &present, &desired, &mut removals, Timestamp::UNIX_EPOCH);
-        assert_eq!(!outcome.changes.is_empty() || outcome.record != record, expected, "{cost_owner:?}");
+        let outcome = ownership::reconcile(
+            &record,
+            &present,
+            &desired,
+            &mut removals,
+            Timestamp::UNIX_EPOCH,
+        );
+        assert_eq!(
+            !outcome.changes.is_empty() || outcome.record != record,
+            expected,
+            "{cost_owner:?}"
+        );
     }
 }
 
@@ -99,18 +132,28 @@ fn needs_write_agrees_with_ownership_reconcile() {
 fn pods_created_in_one_period_settle_together() {
     use crate::testing::after;
     let options = Options::default();
-    let pod_created_at =
-        |seconds: i64| CostPod { created: after(seconds), ..crate::cost::testing::pod("web-1", "web", "n1") };
+    let pod_created_at = |seconds: i64| CostPod {
+        created: after(seconds),
+        ..crate::cost::testing::pod("web-1", "web", "n1")
+    };
     // The test clock starts on the hour.
     for (created, until) in [(0, 600), (1, 600), (299, 600), (300, 900)] {
-        assert!(pod_created_at(created).is_young(&options, after(until - 1)), "{created}");
-        assert!(!pod_created_at(created).is_young(&options, after(until)), "{created}");
+        assert!(
+            pod_created_at(created).is_young(&options, after(until - 1)),
+            "{created}"
+        );
+        assert!(
+            !pod_created_at(created).is_young(&options, after(until)),
+            "{created}"
+        );
     }
 }
 
 #[test]
 fn lowest_priority_is_the_last_that_karpenter_always_counts() {
-    let share = |priority: i32| i64::from(1 << 27) - i64::from(MAX_COST_MAGNITUDE) + 4 * i64::from(priority);
+    let share = |priority: i32| {
+        i64::from(1 << 27) - i64::from(MAX_COST_MAGNITUDE) + 4 * i64::from(priority)
+    };
     assert!(share(LOWEST_PRIORITY) > 0);
     assert!(share(LOWEST_PRIORITY - 1) <= 0);
 }

@@ -1,7 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::testing::{NEW, START, Scene, after, cordoned_long_ago, describe_plan, pod, replica_set, runner};
+use crate::testing::{
+    NEW, START, Scene, after, cordoned_long_ago, describe_plan, pod, replica_set, runner,
+};
 use crate::view::hold::HoldTrigger;
 use crate::view::{Startup, Strategy};
 
@@ -28,19 +30,41 @@ fn ready(scene: &mut Scene, name: &str) {
 #[test]
 fn hold_is_updated_before_the_pod_is_detached_and_nothing_else_is_written() {
     let plan = Scene::crowded(Mode::Detach, 1).plan();
-    assert_eq!(describe_plan(&plan), [["a: Active AwaitingDetach", "event: EvictionHeld", "a: detach"]]);
+    assert_eq!(
+        describe_plan(&plan),
+        [[
+            "a: Active AwaitingDetach",
+            "event: EvictionHeld",
+            "a: detach"
+        ]]
+    );
     let status = &detached(1).holds[0].status;
-    assert_eq!((status.method, &*status.method_reason), (Some(Mode::Detach), "Specified"));
+    assert_eq!(
+        (status.method, &*status.method_reason),
+        (Some(Mode::Detach), "Specified")
+    );
 }
 
 #[test]
 fn pods_are_detached_concurrently_within_the_limit() {
-    let table = [(10, None, 3), (2, None, 2), (10, Some(Spread::Preferred), 3), (10, Some(Spread::Required), 1)];
+    let table = [
+        (10, None, 3),
+        (2, None, 2),
+        (10, Some(Spread::Preferred), 3),
+        (10, Some(Spread::Required), 1),
+    ];
     for (limit, spread, expected) in table {
         let mut scene = Scene::crowded(Mode::Detach, 3);
-        (scene.settings().max_detached_pods, scene.deployment.template.spread) = (limit, spread);
+        (
+            scene.settings().max_detached_pods,
+            scene.deployment.template.spread,
+        ) = (limit, spread);
         assert_eq!(scene.settle(), []);
-        assert_eq!(scene.pods.iter().filter(|pod| pod.is_detached()).count(), expected, "{limit} {spread:?}");
+        assert_eq!(
+            scene.pods.iter().filter(|pod| pod.is_detached()).count(),
+            expected,
+            "{limit} {spread:?}"
+        );
     }
 }
 
@@ -56,9 +80,10 @@ fn each_available_replacement_releases_one_pod() {
 
 #[test]
 fn replacement_on_a_leaving_node_releases_only_a_pod_whose_eviction_was_requested() {
-    for (trigger, expected) in
-        [(HoldTrigger::Eviction, DONE), (HoldTrigger::NodeRemoval, "ReplacementOnDoomedNode detached")]
-    {
+    for (trigger, expected) in [
+        (HoldTrigger::Eviction, DONE),
+        (HoldTrigger::NodeRemoval, "ReplacementOnDoomedNode detached"),
+    ] {
         let mut scene = detached(1).with(|scene| scene.leaving.push("node-2"));
         scene.holds[0].spec.trigger = trigger;
         ready(&mut scene, "x");
@@ -68,11 +93,17 @@ fn replacement_on_a_leaving_node_releases_only_a_pod_whose_eviction_was_requeste
 
 #[test]
 fn concurrent_drains_do_not_wait_for_each_other() {
-    let mut scene = Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
+    let mut scene =
+        Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
     let mut second = scene.holds.remove(1);
     // The second pod replaced another one in an earlier drain, whose hold ended after the first hold had started.
-    let earlier = HoldView { created_at: after(-20), ..crate::testing::hold("gone", crate::testing::OLD) };
-    let status = earlier.status.released(Outcome::HandedOver, String::new(), START);
+    let earlier = HoldView {
+        created_at: after(-20),
+        ..crate::testing::hold("gone", crate::testing::OLD)
+    };
+    let status = earlier
+        .status
+        .released(Outcome::HandedOver, String::new(), START);
     scene.holds.push(HoldView { status, ..earlier });
     (scene.named("b").created_at, scene.named("b").node) = (after(-10), Some("node-4".into()));
     scene.leaving.push("node-4");
@@ -81,12 +112,16 @@ fn concurrent_drains_do_not_wait_for_each_other() {
     scene.holds.push(second);
     scene.add_pod("x");
     ready(&mut scene, "x");
-    assert_eq!([&scene.summary()[0], &scene.summary()[2]], [DONE, "ReplacementNotCreated detached"]);
+    assert_eq!(
+        [&scene.summary()[0], &scene.summary()[2]],
+        [DONE, "ReplacementNotCreated detached"]
+    );
 }
 
 #[test]
 fn pod_without_a_pre_stop_hook_is_released_after_a_delay() {
-    let mut without_hook = detached(1).with(|scene| scene.deployment.template.lacks_pre_stop_hook = true);
+    let mut without_hook =
+        detached(1).with(|scene| scene.deployment.template.lacks_pre_stop_hook = true);
     ready(&mut without_hook, "x");
     assert_eq!(without_hook.plan().wake_at, Some(after(4)));
     without_hook.now = after(4);
@@ -97,7 +132,10 @@ fn pod_without_a_pre_stop_hook_is_released_after_a_delay() {
 #[test]
 fn pod_that_was_already_broken_does_not_block_the_release() {
     let mut scene = detached(1);
-    scene.pods.push(PodView { ready_since: None, ..pod("broken", crate::testing::OLD, "node-3") });
+    scene.pods.push(PodView {
+        ready_since: None,
+        ..pod("broken", crate::testing::OLD, "node-3")
+    });
     scene.scale_to(2);
     scene.settle();
     assert_eq!(scene.summary(), [STARTING]);
@@ -107,11 +145,18 @@ fn pod_that_was_already_broken_does_not_block_the_release() {
 
 #[test]
 fn pods_wait_their_turn_next_to_a_broken_pod() {
-    let mut scene = Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
-    scene.pods.push(PodView { ready_since: None, ..pod("broken", crate::testing::OLD, "node-3") });
+    let mut scene =
+        Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
+    scene.pods.push(PodView {
+        ready_since: None,
+        ..pod("broken", crate::testing::OLD, "node-3")
+    });
     scene.scale_to(3);
     scene.settle();
-    for (name, expected) in [("x", [DONE, "ReplacementNotCreated detached"]), ("y", [DONE, DONE])] {
+    for (name, expected) in [
+        ("x", [DONE, "ReplacementNotCreated detached"]),
+        ("y", [DONE, DONE]),
+    ] {
         scene.now += jiff::SignedDuration::from_secs(10);
         scene.add_pod(name);
         ready(&mut scene, name);
@@ -126,24 +171,34 @@ fn return_of_one_pod_does_not_release_another() {
     scene.settle();
     scene.add_pod("x");
     scene.now = after(100);
-    scene.holds.push(HoldView { created_at: after(100), ..later });
+    scene.holds.push(HoldView {
+        created_at: after(100),
+        ..later
+    });
     scene.settle();
     scene.add_pod("y");
-    scene.holds[0].status = scene.holds[0].status.released(Outcome::Abandoned, String::new(), after(100));
+    scene.holds[0].status =
+        scene.holds[0]
+            .status
+            .released(Outcome::Abandoned, String::new(), after(100));
     scene.settle();
     assert_eq!(scene.summary(), ["Abandoned", STARTING]);
 }
 
 #[test]
 fn deletion_of_one_pod_does_not_release_another() {
-    let mut scene = Scene::crowded(Mode::Detach, 3).with(|scene| scene.settings().max_detached_pods = 1);
+    let mut scene =
+        Scene::crowded(Mode::Detach, 3).with(|scene| scene.settings().max_detached_pods = 1);
     scene.settle();
     scene.named("a").terminating = true;
     scene.settle();
     scene.add_pod("x").ready_since = Some(START);
     scene.add_pod("y").ready_since = Some(START);
     scene.settle();
-    assert_eq!(scene.summary(), ["VictimGone evicted", DONE, "ReplacementNotCreated detached"]);
+    assert_eq!(
+        scene.summary(),
+        ["VictimGone evicted", DONE, "ReplacementNotCreated detached"]
+    );
 }
 
 #[test]
@@ -193,17 +248,41 @@ fn pod_is_detached_during_a_rollout_only_if_the_rollout_is_stuck() {
     type Change = fn(&mut Scene);
     let table: [(&str, Change, bool); 7] = [
         ("progressing", |_| {}, false),
-        ("as slow as the held pod", |scene| scene.named("a").startup = Startup::Took(46), false),
-        ("twice as slow as the held pod", |scene| scene.named("a").startup = Startup::Took(45), true),
-        ("failed", |scene| scene.deployment.has_failed_rollout = true, true),
+        (
+            "as slow as the held pod",
+            |scene| scene.named("a").startup = Startup::Took(46),
+            false,
+        ),
+        (
+            "twice as slow as the held pod",
+            |scene| scene.named("a").startup = Startup::Took(45),
+            true,
+        ),
+        (
+            "failed",
+            |scene| scene.deployment.has_failed_rollout = true,
+            true,
+        ),
         ("paused", |scene| scene.deployment.paused = true, true),
-        ("the image is missing", |scene| scene.named("new").problem = Some("ImagePullBackOff".into()), true),
-        ("never ready", |scene| scene.deployment.progress_deadline_seconds = Some(60), true),
+        (
+            "the image is missing",
+            |scene| scene.named("new").problem = Some("ImagePullBackOff".into()),
+            true,
+        ),
+        (
+            "never ready",
+            |scene| scene.deployment.progress_deadline_seconds = Some(60),
+            true,
+        ),
     ];
     for (name, change, expected) in table {
         let mut scene = Scene::crowded(Mode::Detach, 1);
         scene.sets.push(replica_set(NEW, 2, None));
-        scene.pods.push(PodView { created_at: after(-90), ready_since: None, ..pod("new", NEW, "node-2") });
+        scene.pods.push(PodView {
+            created_at: after(-90),
+            ready_since: None,
+            ..pod("new", NEW, "node-2")
+        });
         (scene.deployment.revision, scene.deployment.status.replicas) = (Some(2), 2);
         let mut scene = scene.with(change);
         scene.settle();
@@ -224,10 +303,22 @@ fn detached_pod_is_returned_as_soon_as_no_handover_is_needed() {
     type Change = fn(&mut Scene);
     let table: [(&str, Change, &str); 6] = [
         ("scaled to zero", |scene| scene.scale_to(0), "NotNeeded"),
-        ("its ReplicaSet was scaled down", |scene| scene.sets[0].replicas = 0, "NotNeeded"),
+        (
+            "its ReplicaSet was scaled down",
+            |scene| scene.sets[0].replicas = 0,
+            "NotNeeded",
+        ),
         ("opted out", |scene| scene.protection = None, "NotNeeded"),
-        ("disabled", |scene| scene.settings().disabled = vec![Mode::Detach], "NotNeeded"),
-        ("Recreate", |scene| scene.deployment.strategy = Strategy::Recreate, "NotNeeded"),
+        (
+            "disabled",
+            |scene| scene.settings().disabled = vec![Mode::Detach],
+            "NotNeeded",
+        ),
+        (
+            "Recreate",
+            |scene| scene.deployment.strategy = Strategy::Recreate,
+            "NotNeeded",
+        ),
         (
             "abandoned",
             |scene| {
@@ -257,7 +348,11 @@ fn scale_down_releases_the_pods_that_are_no_longer_needed() {
 #[test]
 fn expired_pod_is_left_to_its_client_for_a_minute_and_then_returned() {
     let mut scene = detached(1);
-    for (second, expected) in [(600, "Expired detached"), (659, "Expired detached"), (660, "Expired")] {
+    for (second, expected) in [
+        (600, "Expired detached"),
+        (659, "Expired detached"),
+        (660, "Expired"),
+    ] {
         scene.now = after(second);
         scene.settle();
         assert_eq!(scene.summary(), [expected], "{second}");
@@ -269,10 +364,19 @@ fn expired_pod_is_evicted_with_the_requested_grace_period_if_its_node_terminates
     let mut scene = detached(1).with(|scene| scene.now = after(600));
     scene.holds[0].spec.grace_period_seconds = Some(7);
     scene.settle();
-    let eviction = vec![Action::EvictPod { pod: scene.pods[0].object(), grace_period_seconds: Some(7) }];
+    let eviction = vec![Action::EvictPod {
+        pod: scene.pods[0].object(),
+        grace_period_seconds: Some(7),
+    }];
     for (terminates_at, is_evicted) in [(600, true), (7200, false)] {
-        let removal = crate::node_removal::NodeRemoval { deadline: Some(after(terminates_at)), ..cordoned_long_ago() };
-        let workload = Workload { node_removals: [("node-1", &removal)].into(), ..scene.workload() };
+        let removal = crate::node_removal::NodeRemoval {
+            deadline: Some(after(terminates_at)),
+            ..cordoned_long_ago()
+        };
+        let workload = Workload {
+            node_removals: [("node-1", &removal)].into(),
+            ..scene.workload()
+        };
         let plan = crate::handover::reconcile(&Input {
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
@@ -300,13 +404,22 @@ fn pod_that_another_client_returns_is_detached_once_more() {
 
 #[test]
 fn switch_to_another_method_finishes_the_detached_pod_and_detaches_no_other() {
-    let mut scene = Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
+    let mut scene =
+        Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
     scene.settle();
     (scene.settings().mode, scene.settings().max_detached_pods) = (Mode::Scale, 10);
     assert_eq!(scene.settle(), []);
-    assert_eq!(scene.summary(), ["ReplacementNotCreated detached", "AwaitingDetach"]);
+    assert_eq!(
+        scene.summary(),
+        ["ReplacementNotCreated detached", "AwaitingDetach"]
+    );
     scene.add_pod("x").ready_since = Some(START);
-    assert!(scene.settle().iter().any(|action| matches!(action, Action::Surge { .. })));
+    assert!(
+        scene
+            .settle()
+            .iter()
+            .any(|action| matches!(action, Action::Surge { .. }))
+    );
     assert_eq!(scene.summary(), [DONE, "AwaitingSurge"]);
 }
 

@@ -10,24 +10,38 @@ fn pod_is_marked_before_its_replacement_is_created_if_that_changes_anything() {
         (None, "drainer", vec![], false),
         (Some(Spread::Preferred), "drainer", vec![], true),
         (None, CLUSTER_AUTOSCALER, vec![], true),
-        (Some(Spread::Required), CLUSTER_AUTOSCALER, vec![Mode::Scale, Mode::Detach], false),
+        (
+            Some(Spread::Required),
+            CLUSTER_AUTOSCALER,
+            vec![Mode::Scale, Mode::Detach],
+            false,
+        ),
     ];
     for (spread, evictor, disabled, expected) in table {
         let mut scene = Scene::crowded(Mode::Restart, 1);
-        (scene.deployment.template.spread, scene.holds[0].spec.evictor) = (spread, evictor.to_owned());
+        (
+            scene.deployment.template.spread,
+            scene.holds[0].spec.evictor,
+        ) = (spread, evictor.to_owned());
         scene.settings().disabled = disabled;
-        assert_eq!(describe_plan(&scene.plan())[0] == ["a: mark"], expected, "{spread:?} {evictor}");
+        assert_eq!(
+            describe_plan(&scene.plan())[0] == ["a: mark"],
+            expected,
+            "{spread:?} {evictor}"
+        );
     }
 }
 
 #[test]
 fn pod_that_waits_for_its_turn_or_changes_its_method_is_marked() {
-    let mut queued = Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
+    let mut queued =
+        Scene::crowded(Mode::Detach, 2).with(|scene| scene.settings().max_detached_pods = 1);
     CLUSTER_AUTOSCALER.clone_into(&mut queued.holds[1].spec.evictor);
     queued.settle();
     assert_eq!(queued.summary()[1], "AwaitingDetach labeled");
 
-    let mut rejected = Scene::crowded(Mode::Detach, 1).with(|scene| scene.settings().is_auto = true);
+    let mut rejected =
+        Scene::crowded(Mode::Detach, 1).with(|scene| scene.settings().is_auto = true);
     rejected.deployment.template.spread = Some(Spread::Required);
     rejected.apply(rejected.plan_with(Some("denied"), None));
     assert_eq!(describe_plan(&rejected.plan())[0], ["a: mark"]);
@@ -39,13 +53,17 @@ fn hold_of_cluster_autoscaler_reaches_its_deadline_and_outlasts_the_next_attempt
         let mut scene = Scene::starting();
         (scene.replacement().node, scene.replacement().unschedulable) = (None, true);
         // The attempt lasts two minutes, and a request is recorded once a minute.
-        (scene.holds[0].spec.evictor, scene.holds[0].status.last_requested_at) = (evictor.to_owned(), Some(after(60)));
+        (
+            scene.holds[0].spec.evictor,
+            scene.holds[0].status.last_requested_at,
+        ) = (evictor.to_owned(), Some(after(60)));
         for second in [500, 600, 120 + 608] {
             scene.now = after(second);
             scene.settle();
         }
         assert_eq!(scene.holds[0].status.reason, expected);
-        let is_same_drain = scene.now < crate::drain::ends_at(&scene.holds[0], crate::drain::DEFAULT_ABANDON_AFTER);
+        let is_same_drain =
+            scene.now < crate::drain::ends_at(&scene.holds[0], crate::drain::DEFAULT_ABANDON_AFTER);
         assert_eq!(is_same_drain, evictor == CLUSTER_AUTOSCALER);
     }
 }
@@ -64,10 +82,16 @@ fn detached_pod_is_overdue_without_a_hold_or_a_minute_after_its_deadline() {
 
 #[test]
 fn hold_of_an_unknown_user_follows_the_taint_of_cluster_autoscaler() {
-    for (tainted_by, is_marked, minutes) in [(None, false, 6), (Some(&crate::evictors::CLUSTER_AUTOSCALER), true, 13)] {
+    for (tainted_by, is_marked, minutes) in [
+        (None, false, 6),
+        (Some(&crate::evictors::CLUSTER_AUTOSCALER), true, 13),
+    ] {
         let mut scene = Scene::crowded(Mode::Restart, 1);
         scene.holds[0].spec.tainted_by = tainted_by;
         assert_eq!(describe_plan(&scene.plan())[0] == ["a: mark"], is_marked);
-        assert_eq!(scene.holds[0].abandon_after(SignedDuration::from_mins(6)), SignedDuration::from_mins(minutes));
+        assert_eq!(
+            scene.holds[0].abandon_after(SignedDuration::from_mins(6)),
+            SignedDuration::from_mins(minutes)
+        );
     }
 }

@@ -27,7 +27,11 @@ pub(super) struct ActivePod<'a> {
 impl<'a> ActivePod<'a> {
     fn from_cache(pod: &'a PodView) -> Option<Self> {
         let is_active = !pod.terminating && !pod.is_finished();
-        is_active.then_some(Self { uid: &pod.uid, node: pod.node.as_deref(), ready_since: pod.ready_since })
+        is_active.then_some(Self {
+            uid: &pod.uid,
+            node: pod.node.as_deref(),
+            ready_since: pod.ready_since,
+        })
     }
 
     fn from_live(live: &'a LivePod) -> Option<Self> {
@@ -37,7 +41,11 @@ impl<'a> ActivePod<'a> {
             Readiness::Ready(since) => Some(since.unwrap_or(Timestamp::UNIX_EPOCH)),
             Readiness::NotReady(_) => None,
         };
-        pod.is_active().then_some(Self { uid: &pod.uid, node: pod.node.as_deref(), ready_since })
+        pod.is_active().then_some(Self {
+            uid: &pod.uid,
+            node: pod.node.as_deref(),
+            ready_since,
+        })
     }
 }
 
@@ -53,8 +61,16 @@ pub(super) struct Capacity<'a> {
 }
 
 impl<'a> Capacity<'a> {
-    pub(super) fn from_cache(workload: &'a Workload<'a>, released_uids: BTreeSet<&'a str>, now: Timestamp) -> Self {
-        let pods = workload.pods.iter().filter_map(|pod| ActivePod::from_cache(pod)).collect();
+    pub(super) fn from_cache(
+        workload: &'a Workload<'a>,
+        released_uids: BTreeSet<&'a str>,
+        now: Timestamp,
+    ) -> Self {
+        let pods = workload
+            .pods
+            .iter()
+            .filter_map(|pod| ActivePod::from_cache(pod))
+            .collect();
         Self {
             workload,
             pods,
@@ -75,7 +91,10 @@ impl<'a> Capacity<'a> {
 
     /// Returns a copy that uses the pods from a live read.
     pub(super) fn with_live_pods(&self, live: &'a [LivePod]) -> Self {
-        Self { pods: live.iter().filter_map(ActivePod::from_live).collect(), ..self.clone() }
+        Self {
+            pods: live.iter().filter_map(ActivePod::from_live).collect(),
+            ..self.clone()
+        }
     }
 
     fn is_available(&self, pod: &ActivePod<'_>) -> bool {
@@ -84,28 +103,37 @@ impl<'a> Capacity<'a> {
 
     fn is_ready_for(&self, pod: &ActivePod<'_>, seconds: i32) -> bool {
         let wait = jiff::SignedDuration::from_secs(i64::from(seconds.max(0)));
-        pod.ready_since.is_some_and(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX) <= self.now)
+        pod.ready_since
+            .is_some_and(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX) <= self.now)
     }
 
     /// Counts the available pods that have not been released, on any node.
     pub(super) fn available(&self) -> usize {
-        self.pods.iter().filter(|pod| self.is_available(pod) && !self.released_uids.contains(pod.uid)).count()
+        self.pods
+            .iter()
+            .filter(|pod| self.is_available(pod) && !self.released_uids.contains(pod.uid))
+            .count()
     }
 
     fn counts_toward_floor(&self, pod: &ActivePod<'_>, surge_start: Timestamp) -> bool {
         self.is_ready_for(pod, self.required_ready_seconds)
             && !self.released_uids.contains(pod.uid)
-            && (pod.ready_since.is_some_and(|ready| ready < surge_start) || self.workload.is_stable_node(pod.node))
+            && (pod.ready_since.is_some_and(|ready| ready < surge_start)
+                || self.workload.is_stable_node(pod.node))
     }
 
     /// Counts the available pods other than `victim`, for a surge that started at `since`.
     fn available_without(&self, victim: &str, since: Timestamp) -> usize {
-        self.pods.iter().filter(|pod| pod.uid != victim && self.counts_toward_floor(pod, since)).count()
+        self.pods
+            .iter()
+            .filter(|pod| pod.uid != victim && self.counts_toward_floor(pod, since))
+            .count()
     }
 
     /// Returns whether enough other pods are available to release `victim`.
     pub(super) fn suffices_without(&self, victim: &str, record: &SurgeRecord) -> bool {
-        i32::try_from(self.available_without(victim, record.since)).unwrap_or(i32::MAX) >= record.floor
+        i32::try_from(self.available_without(victim, record.since)).unwrap_or(i32::MAX)
+            >= record.floor
     }
 
     /// Returns the *floor*: how many pods must be available to release a pod, for a surge that starts now from `base`
@@ -122,7 +150,9 @@ impl<'a> Capacity<'a> {
 /// point would make the ReplicaSet create another pod, which nothing would remove.
 pub fn is_released_by_surge(workload: &Workload<'_>, victim_uid: &str) -> bool {
     let scale_target = ScaleTarget::for_workload(workload);
-    scale_target.record.is_some_and(|record| is_recorded_as_released(record, victim_uid))
+    scale_target
+        .record
+        .is_some_and(|record| is_recorded_as_released(record, victim_uid))
         && scale_target.lag(workload.deployment) == 0
 }
 
@@ -131,30 +161,43 @@ fn is_recorded_as_released(record: &SurgeRecord, victim_uid: &str) -> bool {
 }
 
 /// Returns what the pod's hold is waiting for, based on the cache.
-pub(in crate::handover) fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
+pub(in crate::handover) fn awaited<'a>(
+    workload: &Workload<'a>,
+    victim: &PodView,
+    now: Timestamp,
+) -> Awaited<'a> {
     let record = ScaleTarget::for_workload(workload).record;
     if record.is_some_and(|record| is_recorded_as_released(record, &victim.uid)) {
         return Awaited::Turn;
     }
     let Some(record) = record.filter(|record| record.is_raised()) else {
-        return check_rolled_out(workload, victim, now).err().unwrap_or(Awaited::Surge);
+        return check_rolled_out(workload, victim, now)
+            .err()
+            .unwrap_or(Awaited::Surge);
     };
     let released_uids = record.released.iter().map(String::as_str).collect();
     let capacity = Capacity::from_cache(workload, released_uids, now);
     if capacity.suffices_without(&victim.uid, record) {
         return Awaited::Turn;
     }
-    let uncounted_pods = workload.pods.iter().filter(|pod| pod.uid != victim.uid).filter(|pod| {
-        let active = ActivePod::from_cache(pod);
-        active.is_some_and(|pod| {
-            !capacity.released_uids.contains(pod.uid) && !capacity.counts_toward_floor(&pod, record.since)
-        })
-    });
+    let uncounted_pods = workload
+        .pods
+        .iter()
+        .filter(|pod| pod.uid != victim.uid)
+        .filter(|pod| {
+            let active = ActivePod::from_cache(pod);
+            active.is_some_and(|pod| {
+                !capacity.released_uids.contains(pod.uid)
+                    && !capacity.counts_toward_floor(&pod, record.since)
+            })
+        });
     let min_ready = capacity.required_ready_seconds;
-    let replacement_states = uncounted_pods
-        .map(|pod| situation::replacement_state(pod, workload.is_stable_node(pod.node.as_deref()), min_ready));
+    let replacement_states = uncounted_pods.map(|pod| {
+        situation::replacement_state(pod, workload.is_stable_node(pod.node.as_deref()), min_ready)
+    });
     Awaited::SurgePod {
-        replacement: situation::most_advanced(workload, replacement_states).unless_quota_is_freed(workload),
+        replacement: situation::most_advanced(workload, replacement_states)
+            .unless_quota_is_freed(workload),
         serving: capacity.available_without(&victim.uid, record.since),
         floor: record.floor,
     }

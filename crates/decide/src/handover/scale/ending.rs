@@ -16,22 +16,41 @@ use crate::view::hold::{HoldStatus, HoldView};
 use crate::view::surge::{RaisedField, SurgeRecord};
 
 /// Returns the actions that restore the scaled field and remove the surge record.
-pub(super) fn end_surge(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, why: &str) -> Vec<Action> {
-    let Some(record) = scale_target.record else { return Vec::new() };
+pub(super) fn end_surge(
+    workload: &Workload<'_>,
+    scale_target: &ScaleTarget<'_>,
+    why: &str,
+) -> Vec<Action> {
+    let Some(record) = scale_target.record else {
+        return Vec::new();
+    };
     let mut steps = vec![scale_target.restore()];
     let was_changed = scale_target.was_changed();
     if was_changed || record.is_raised() {
-        let number = if was_changed { scale_target.number } else { record.original };
+        let number = if was_changed {
+            scale_target.number
+        } else {
+            record.original
+        };
         let number = number.map_or_else(|| "its default".to_owned(), |number| number.to_string());
-        let outcome_text = if was_changed { "was changed by another client and remains at" } else { "was restored to" };
-        let note = format!("{} of {} {outcome_text} {number}: {why}", scale_target.field(), scale_target.name());
+        let outcome_text = if was_changed {
+            "was changed by another client and remains at"
+        } else {
+            "was restored to"
+        };
+        let note = format!(
+            "{} of {} {outcome_text} {number}: {why}",
+            scale_target.field(),
+            scale_target.name()
+        );
         steps.push(event(workload, false, "SurgeEnded", "ScaleBack", note));
     }
     // Scale down directly, because an autoscaler takes minutes to do so.
     let deployment = workload.deployment;
     let has_original_minimum = !was_changed || scale_target.number == record.original;
-    let is_own_autoscaler_surge =
-        scale_target.scaler_kind.is_autoscaler() && has_original_minimum && record.workload == deployment.uid;
+    let is_own_autoscaler_surge = scale_target.scaler_kind.is_autoscaler()
+        && has_original_minimum
+        && record.workload == deployment.uid;
     if is_own_autoscaler_surge && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
@@ -66,9 +85,16 @@ pub(super) fn event(
 /// Returns the update that clears the surge from an open hold's status, so that the hold continues without it.
 pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<Action> {
     let restarted = workload.deployment.record_for(hold).is_some();
-    let refers_to_surge = !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
-    let status = HoldStatus { restarted_at: None, ..hold.status.clone() };
-    refers_to_surge.then(|| Action::UpdateHold { hold: hold.object(), status })
+    let refers_to_surge =
+        !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
+    let status = HoldStatus {
+        restarted_at: None,
+        ..hold.status.clone()
+    };
+    refers_to_surge.then(|| Action::UpdateHold {
+        hold: hold.object(),
+        status,
+    })
 }
 
 /// Ends any leftover surge after protection was disabled or switched to another method. Returns whether this must finish
@@ -78,20 +104,38 @@ pub(in crate::handover) fn end_leftover_surges(
     holds: &[(&HoldView, Option<&PodView>)],
     plan: &mut Plan,
 ) -> bool {
-    let Some(workload) = input.workload else { return false };
+    let Some(workload) = input.workload else {
+        return false;
+    };
     let scale_targets = ScaleTarget::with_records(workload);
     if scale_targets.is_empty() {
-        victim_costs::sync_marks(workload, input.live, &victim_costs::DesiredMarks::default(), plan, input.now);
+        victim_costs::sync_marks(
+            workload,
+            input.live,
+            &victim_costs::DesiredMarks::default(),
+            plan,
+            input.now,
+        );
         return false;
     }
     // Clear the surge from the holds. They would otherwise mistake it for the write of their own method.
-    let continues = input.protection.is_some_and(|protection| protection.settings.mode != Mode::Scale);
-    let holds =
-        holds.iter().filter(|(_, pod)| continues && !pod.is_some_and(PodView::is_detached)).map(|(hold, _)| *hold);
-    let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
+    let continues = input
+        .protection
+        .is_some_and(|protection| protection.settings.mode != Mode::Scale);
+    let holds = holds
+        .iter()
+        .filter(|(_, pod)| continues && !pod.is_some_and(PodView::is_detached))
+        .map(|(hold, _)| *hold);
+    let mut steps: Vec<Action> = holds
+        .filter_map(|hold| forget_surge(workload, hold))
+        .collect();
     let must_finish_first = !steps.is_empty();
     for scale_target in &scale_targets {
-        steps.extend(end_surge(workload, scale_target, "the workload no longer uses handover: Scale"));
+        steps.extend(end_surge(
+            workload,
+            scale_target,
+            "the workload no longer uses handover: Scale",
+        ));
     }
     plan.add(steps);
     must_finish_first
@@ -113,6 +157,10 @@ pub(in crate::handover) fn sync_surge_copy(workload: &Workload<'_>, plan: &mut P
     let label = |record: &SurgeRecord| RaisedField::Minimum.label(record);
     if record.map(label) != deployment.autoscaler_surge.as_ref().map(label) {
         let workload = super::workload_object_ref(deployment);
-        plan.add(vec![Action::CopySurge { kind: deployment.kind, workload, record: record.cloned() }]);
+        plan.add(vec![Action::CopySurge {
+            kind: deployment.kind,
+            workload,
+            record: record.cloned(),
+        }]);
     }
 }

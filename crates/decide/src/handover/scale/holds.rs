@@ -53,13 +53,19 @@ impl HeldPods<'_> {
     /// Returns when all holds are treated as abandoned, or `None` if there are no holds or they cannot be abandoned.
     pub(super) fn abandoned_at(&self, input: &Input<'_>) -> Option<Timestamp> {
         let last = self.last_requested.filter(|_| !self.has_node_removal)?;
-        Some(last.saturating_add(input.rules.abandon_after.max(self.abandon_after)).unwrap_or(Timestamp::MAX))
+        Some(
+            last.saturating_add(input.rules.abandon_after.max(self.abandon_after))
+                .unwrap_or(Timestamp::MAX),
+        )
     }
 }
 
 /// Returns the time of the last eviction request. A release counts as a request, to give the client time to retry.
 fn last_requested_at(hold: &HoldView) -> Timestamp {
-    hold.status.released_at.into_iter().fold(drain::last_request(hold), Timestamp::max)
+    hold.status
+        .released_at
+        .into_iter()
+        .fold(drain::last_request(hold), Timestamp::max)
 }
 
 /// Ends the holds that do not depend on the surge, and returns the remaining held pods.
@@ -76,34 +82,63 @@ pub(super) fn classify<'a>(
     let record = scale_target.record;
     let mut victims = HeldPods::default();
     let recorded = record.iter().flat_map(|record| &record.released);
-    victims.released_uids.extend(recorded.map(String::as_str).filter(|uid| is_running(workload, uid)));
+    victims.released_uids.extend(
+        recorded
+            .map(String::as_str)
+            .filter(|uid| is_running(workload, uid)),
+    );
     let has_hold = |uid: &&str| holds.iter().any(|(hold, _)| hold.spec.victim_uid == **uid);
     let awaited = record.iter().flat_map(|record| &record.awaited);
-    let uids_without_hold: Vec<&str> = awaited.map(String::as_str).filter(|uid| !has_hold(uid)).collect();
+    let uids_without_hold: Vec<&str> = awaited
+        .map(String::as_str)
+        .filter(|uid| !has_hold(uid))
+        .collect();
     // A pod that is missing from the cache may not have been cached yet.
-    victims.needs_live_pods = input.live.is_none() && uids_without_hold.iter().any(|uid| !is_running(workload, uid));
+    victims.needs_live_pods = input.live.is_none()
+        && uids_without_hold
+            .iter()
+            .any(|uid| !is_running(workload, uid));
     let is_gone = |uid: &&str| {
         let is_same_active_pod = |live: &LivePod| live.pod.is_active() && &*live.pod.uid == *uid;
-        !is_running(workload, uid) && input.live.is_some_and(|live| !live.iter().any(is_same_active_pod))
+        !is_running(workload, uid)
+            && input
+                .live
+                .is_some_and(|live| !live.iter().any(is_same_active_pod))
     };
-    victims.missing_holds.extend(uids_without_hold.into_iter().filter(|uid| !is_gone(uid)));
-    victims.has_node_removal = victims.missing_holds.iter().any(|uid| will_be_recreated(input, workload, uid));
+    victims
+        .missing_holds
+        .extend(uids_without_hold.into_iter().filter(|uid| !is_gone(uid)));
+    victims.has_node_removal = victims
+        .missing_holds
+        .iter()
+        .any(|uid| will_be_recreated(input, workload, uid));
     // For a pod whose hold was deleted, the start of the surge is the only known request time.
     let has_recorded_pods = !victims.released_uids.is_empty() || !victims.missing_holds.is_empty();
-    victims.last_requested = record.filter(|_| has_recorded_pods).map(|record| record.since);
+    victims.last_requested = record
+        .filter(|_| has_recorded_pods)
+        .map(|record| record.since);
     let mut spare_pods_used = 0;
     for (hold, victim) in holds.iter().copied() {
         let running_victim = victim.filter(|victim| !victim.terminating);
         let is_same_workload = deployment.uid == hold.spec.workload.uid;
-        let is_pod_released = victims.released_uids.contains(hold.spec.victim_uid.as_str());
+        let is_pod_released = victims
+            .released_uids
+            .contains(hold.spec.victim_uid.as_str());
         let sequence = match (hold.status.phase, running_victim) {
             (Phase::Completed, _) => delete_after_ttl(input, hold, victim, plan),
             (Phase::Released, _) => reconcile_released(input, workload, hold, victim, plan),
-            _ if !is_same_workload => {
-                release(hold, Outcome::VictimGone, "the pod's Deployment was deleted".to_owned(), now)
-            }
+            _ if !is_same_workload => release(
+                hold,
+                Outcome::VictimGone,
+                "the pod's Deployment was deleted".to_owned(),
+                now,
+            ),
             (_, None) => victim_gone(workload, hold, record, now),
-            (_, Some(victim)) if is_pod_released && scale_target.lag(deployment) > 0 && now < hold.spec.deadline => {
+            (_, Some(victim))
+                if is_pod_released
+                    && scale_target.lag(deployment) > 0
+                    && now < hold.spec.deadline =>
+            {
                 victims.awaiting_scale_down.push(OpenHold { hold, victim });
                 plan.wake(hold.spec.deadline);
                 Vec::new()
@@ -114,16 +149,28 @@ pub(super) fn classify<'a>(
                 release(hold, Outcome::NotNeeded, why, now)
             }
             (_, Some(_)) if now >= hold.spec.deadline => {
-                let why = format!("timed out at {} waiting for a surge pod", hold.spec.deadline.strftime("%H:%M:%SZ"));
-                release(hold, Outcome::Expired, hold.status.ending_message(&why), now)
+                let why = format!(
+                    "timed out at {} waiting for a surge pod",
+                    hold.spec.deadline.strftime("%H:%M:%SZ")
+                );
+                release(
+                    hold,
+                    Outcome::Expired,
+                    hold.status.ending_message(&why),
+                    now,
+                )
             }
             (_, Some(_))
-                if record.is_none() && unsupported.is_some() && spare_pods(input, workload, hold) > spare_pods_used =>
+                if record.is_none()
+                    && unsupported.is_some()
+                    && spare_pods(input, workload, hold) > spare_pods_used =>
             {
                 spare_pods_used += 1;
                 handed_over(hold, now)
             }
-            (_, Some(_)) if record.is_none() && is_abandoned(input, hold, plan) => abandon(hold, now),
+            (_, Some(_)) if record.is_none() && is_abandoned(input, hold, plan) => {
+                abandon(hold, now)
+            }
             (_, Some(victim)) => {
                 victims.open.push(OpenHold { hold, victim });
                 Vec::new()
@@ -137,11 +184,17 @@ pub(super) fn classify<'a>(
             }
             if is_open || victims.released_uids.contains(&*victim.uid) {
                 // A hold that is released in this reconcile is treated as requested now.
-                let requested_at =
-                    if is_open || hold.status.phase.is_released() { last_requested_at(hold) } else { now };
+                let requested_at = if is_open || hold.status.phase.is_released() {
+                    last_requested_at(hold)
+                } else {
+                    now
+                };
                 // Progress also counts as a request, so that all pods move even if the client asks only once.
                 let progressed_at = deadlines::turn_started_at(input, hold).filter(|_| is_open);
-                victims.last_requested = victims.last_requested.max(Some(requested_at)).max(progressed_at);
+                victims.last_requested = victims
+                    .last_requested
+                    .max(Some(requested_at))
+                    .max(progressed_at);
                 victims.abandon_after = hold.abandon_after(victims.abandon_after);
                 victims.has_node_removal |= is_open && is_for_ongoing_node_removal(workload, hold);
             }
@@ -160,45 +213,77 @@ fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> us
         return 0;
     }
     let since = Some(hold.spec.requested_at);
-    let new_pods =
-        workload.active_pods().filter(|pod| pod.ready_since >= since && workload.is_stable_node(pod.node.as_deref()));
-    new_pods.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
+    let new_pods = workload
+        .active_pods()
+        .filter(|pod| pod.ready_since >= since && workload.is_stable_node(pod.node.as_deref()));
+    new_pods.count().saturating_sub(
+        input
+            .holds
+            .iter()
+            .filter(|(other, _)| other.status.released_at >= since)
+            .count(),
+    )
 }
 
 /// Returns whether the pod exists and is neither terminating nor finished.
 fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
-    workload.pods.iter().any(|pod| &*pod.uid == uid && !pod.terminating && !pod.is_finished())
+    workload
+        .pods
+        .iter()
+        .any(|pod| &*pod.uid == uid && !pod.terminating && !pod.is_finished())
 }
 
 /// Returns whether the hold continues without eviction requests because its node is being removed. This is not needed
 /// for an EvictionRequest, whose responder keeps renewing the request.
 fn is_for_ongoing_node_removal(workload: &Workload<'_>, hold: &HoldView) -> bool {
-    hold.spec.trigger == HoldTrigger::NodeRemoval && has_proactive_signal(workload, &hold.spec.victim_node)
+    hold.spec.trigger == HoldTrigger::NodeRemoval
+        && has_proactive_signal(workload, &hold.spec.victim_node)
 }
 
 /// Returns whether the node has a removal signal other than Belay's own taint, which starts no proactive handover.
 fn has_proactive_signal(workload: &Workload<'_>, node: &str) -> bool {
-    workload.node_removals.get(node).is_some_and(|removal| !removal.is_own_command())
+    workload
+        .node_removals
+        .get(node)
+        .is_some_and(|removal| !removal.is_own_command())
 }
 
 /// Returns whether the pod's hold will be recreated because its node is being removed. The surge continues meanwhile.
 fn will_be_recreated(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> bool {
-    let is_proactive = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
-    let node = workload.pods.iter().find(|pod| &*pod.uid == uid).and_then(|pod| pod.node.as_deref());
+    let is_proactive = input
+        .protection
+        .is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
+    let node = workload
+        .pods
+        .iter()
+        .find(|pod| &*pod.uid == uid)
+        .and_then(|pod| pod.node.as_deref());
     is_proactive && node.is_some_and(|node| has_proactive_signal(workload, node))
 }
 
 /// Releases the hold because enough other pods are available.
 pub(super) fn handed_over(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    release(hold, Outcome::HandedOver, "enough other pods are available".to_owned(), now)
+    release(
+        hold,
+        Outcome::HandedOver,
+        "enough other pods are available".to_owned(),
+        now,
+    )
 }
 
 /// Releases an open hold whose pod is terminating or gone.
-fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, now: Timestamp) -> Vec<Action> {
+fn victim_gone(
+    workload: &Workload<'_>,
+    hold: &HoldView,
+    record: Option<&SurgeRecord>,
+    now: Timestamp,
+) -> Vec<Action> {
     let uid = hold.spec.victim_uid.as_str();
-    let newest = workload.newest().and_then(|newest| newest.template_hash.as_deref());
-    let has_newer_revision =
-        !hold.spec.victim_hash.is_empty() && newest.is_some_and(|newest| newest != hold.spec.victim_hash);
+    let newest = workload
+        .newest()
+        .and_then(|newest| newest.template_hash.as_deref());
+    let has_newer_revision = !hold.spec.victim_hash.is_empty()
+        && newest.is_some_and(|newest| newest != hold.spec.victim_hash);
     let has_enough_pods = match record {
         Some(record) => {
             let released_uids = record.released.iter().map(String::as_str).collect();
@@ -210,9 +295,15 @@ fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRe
     let (outcome, message) = if has_enough_pods {
         (Outcome::HandedOver, "enough other pods are available")
     } else if now >= hold.spec.deadline {
-        (Outcome::Expired, "the hold timed out and the pod was removed before a surge pod was available")
+        (
+            Outcome::Expired,
+            "the hold timed out and the pod was removed before a surge pod was available",
+        )
     } else if has_newer_revision && workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
-        (Outcome::HandedOver, "a rollout of the Deployment is replacing the pod")
+        (
+            Outcome::HandedOver,
+            "a rollout of the Deployment is replacing the pod",
+        )
     } else {
         (Outcome::VictimGone, POD_GONE)
     };
@@ -254,9 +345,16 @@ pub(super) fn waiting_status(
     let OpenHold { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
     let denial = Held::awaiting(workload, victim, &awaited, hold.spec.deadline, input.now);
-    let refusal = input.refused.map(|why| format!("cannot add a surge replica (retrying): {why}"));
+    let refusal = input
+        .refused
+        .map(|why| format!("cannot add a surge replica (retrying): {why}"));
     let denial = denial.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
-    hold.status.waiting(denial.reason, denial.awaited, denial.is_write_rejected, input.now)
+    hold.status.waiting(
+        denial.reason,
+        denial.awaited,
+        denial.is_write_rejected,
+        input.now,
+    )
 }
 
 /// Updates the status of a waiting hold if it changed, and schedules a reconcile for its deadline.
@@ -271,9 +369,16 @@ pub(super) fn wait(
     let OpenHold { hold, .. } = open;
     // A hold that records a surge is treated as interrupted if that surge disappears. So record the surge in the hold
     // only if the surge record lists the pod: Belay never ends such a surge while the hold is open.
-    let surge =
-        ScaleTarget::for_workload(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
-    let restarted_at = hold.status.restarted_at.or(surge.map(|record| record.since));
-    let status = HoldStatus { restarted_at, ..waiting_status(input, workload, open, unsupported) };
+    let surge = ScaleTarget::for_workload(workload)
+        .record
+        .filter(|record| record.awaited.contains(&hold.spec.victim_uid));
+    let restarted_at = hold
+        .status
+        .restarted_at
+        .or(surge.map(|record| record.since));
+    let status = HoldStatus {
+        restarted_at,
+        ..waiting_status(input, workload, open, unsupported)
+    };
     plan.add(update_waiting_status(workload.deployment, hold, status));
 }

@@ -13,10 +13,14 @@ use crate::view::AutoscalerView;
 /// Returns the actions that restore the minimum of an autoscaler that no longer targets a Deployment.
 pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
     let scale_target = ScaleTarget::of_autoscaler(autoscaler);
-    let Some(record) = scale_target.record else { return Vec::new() };
+    let Some(record) = scale_target.record else {
+        return Vec::new();
+    };
     let mut steps = vec![scale_target.restore()];
     if record.is_raised() && !scale_target.was_changed() {
-        let number = record.original.map_or_else(|| "its default".to_owned(), |number| number.to_string());
+        let number = record
+            .original
+            .map_or_else(|| "its default".to_owned(), |number| number.to_string());
         let note = format!(
             "{} was restored to {number}: the Deployment that it was raised for was deleted or is no longer the target",
             scale_target.field()
@@ -31,7 +35,13 @@ fn surge_ended_event(autoscaler: &AutoscalerView, note: String) -> Action {
     let (kind, object) = (autoscaler.scaler_kind.kind(), &autoscaler.object);
     Action::Event(Event {
         namespace: object.namespace.clone(),
-        regarding: Reference { api_version, kind, name: object.name.clone(), uid: object.uid.clone(), field: None },
+        regarding: Reference {
+            api_version,
+            kind,
+            name: object.name.clone(),
+            uid: object.uid.clone(),
+            field: None,
+        },
         related: None,
         warning: false,
         reason: "SurgeEnded",

@@ -31,7 +31,10 @@ impl<'a> ScaleTarget<'a> {
     fn of_deployment(workload: &Workload<'a>) -> Self {
         let deployment = workload.deployment;
         // If the autoscaler was deleted during a surge, the Deployment inherits the record and must be scaled back.
-        let inherited = deployment.autoscaler_surge.as_ref().filter(|_| workload.autoscaler.is_none());
+        let inherited = deployment
+            .autoscaler_surge
+            .as_ref()
+            .filter(|_| workload.autoscaler.is_none());
         Self {
             scaler_kind: deployment.kind.scaler_kind(),
             object: workload_object_ref(deployment),
@@ -53,24 +56,41 @@ impl<'a> ScaleTarget<'a> {
 
     /// Returns the object that controls the workload's replicas. Ignores a record that belongs to another Deployment.
     pub(super) fn for_workload(workload: &Workload<'a>) -> Self {
-        let scale_target = workload.autoscaler.map_or_else(|| Self::of_deployment(workload), Self::of_autoscaler);
-        let record = scale_target.record.filter(|record| record.workload == workload.deployment.uid);
-        Self { record, ..scale_target }
+        let scale_target = workload
+            .autoscaler
+            .map_or_else(|| Self::of_deployment(workload), Self::of_autoscaler);
+        let record = scale_target
+            .record
+            .filter(|record| record.workload == workload.deployment.uid);
+        Self {
+            record,
+            ..scale_target
+        }
     }
 
     /// Returns the workload and its autoscaler, each only if it has a surge record.
     pub(super) fn with_records(workload: &Workload<'a>) -> Vec<Self> {
-        let all = [Some(Self::of_deployment(workload)), workload.autoscaler.map(Self::of_autoscaler)];
-        all.into_iter().flatten().filter(|scale_target| scale_target.record.is_some()).collect()
+        let all = [
+            Some(Self::of_deployment(workload)),
+            workload.autoscaler.map(Self::of_autoscaler),
+        ];
+        all.into_iter()
+            .flatten()
+            .filter(|scale_target| scale_target.record.is_some())
+            .collect()
     }
 
     /// Returns the objects whose surge record no longer applies, because an autoscaler was added, deleted or retargeted
     /// during the surge.
     pub(super) fn stray_surges(workload: &Workload<'a>) -> Vec<Self> {
         let governing = Self::for_workload(workload);
-        let is_current_surge =
-            |scale_target: &Self| governing.record.is_some() && scale_target.object == governing.object;
-        Self::with_records(workload).into_iter().filter(|scale_target| !is_current_surge(scale_target)).collect()
+        let is_current_surge = |scale_target: &Self| {
+            governing.record.is_some() && scale_target.object == governing.object
+        };
+        Self::with_records(workload)
+            .into_iter()
+            .filter(|scale_target| !is_current_surge(scale_target))
+            .collect()
     }
 
     /// Returns the replica count that a surge is added to.
@@ -80,7 +100,8 @@ impl<'a> ScaleTarget<'a> {
 
     /// Returns whether another client changed the field after Belay raised it.
     pub(super) fn was_changed(&self) -> bool {
-        self.record.is_some_and(|record| self.number != record.field_value())
+        self.record
+            .is_some_and(|record| self.number != record.field_value())
     }
 
     /// Returns how many replicas exceed the autoscaler's minimum, including the surge. An autoscaler takes minutes to
@@ -89,7 +110,8 @@ impl<'a> ScaleTarget<'a> {
     /// Returns 0 if the excess is greater than the number of released pods, because the load then needs those replicas.
     pub(super) fn lag(&self, deployment: &DeploymentView) -> i32 {
         let record = self.record.filter(|_| self.scaler_kind.is_autoscaler());
-        let surplus = |record: &SurgeRecord| deployment.replicas.saturating_sub(record.raised()).max(0);
+        let surplus =
+            |record: &SurgeRecord| deployment.replicas.saturating_sub(record.raised()).max(0);
         let is_surplus_from_releases = |record: &&SurgeRecord| {
             usize::try_from(surplus(record)).is_ok_and(|excess| excess <= record.released.len())
         };
@@ -100,15 +122,28 @@ impl<'a> ScaleTarget<'a> {
     pub(super) fn write(&self, number: Option<i32>, record: Option<SurgeRecord>) -> Action {
         let (scaler_kind, object) = (self.scaler_kind, self.object.clone());
         if number == self.number {
-            Action::UpdateSurgeRecord { scaler_kind, object, record }
+            Action::UpdateSurgeRecord {
+                scaler_kind,
+                object,
+                record,
+            }
         } else {
-            Action::Surge { scaler_kind, object, number, record, field_manager: None }
+            Action::Surge {
+                scaler_kind,
+                object,
+                number,
+                record,
+                field_manager: None,
+            }
         }
     }
 
     /// Returns the action that ends the surge. It restores the original value unless another client changed the field.
     pub(super) fn restore(&self) -> Action {
-        let original = self.record.filter(|_| !self.was_changed()).map_or(self.number, |record| record.original);
+        let original = self
+            .record
+            .filter(|_| !self.was_changed())
+            .map_or(self.number, |record| record.original);
         self.write(original, None)
     }
 
@@ -125,5 +160,7 @@ impl<'a> ScaleTarget<'a> {
 
 /// Returns how many replicas a surge currently adds to the workload.
 pub(in crate::handover) fn surge_replicas(workload: &Workload<'_>) -> i32 {
-    ScaleTarget::for_workload(workload).record.map_or(0, |record| record.surge)
+    ScaleTarget::for_workload(workload)
+        .record
+        .map_or(0, |record| record.surge)
 }

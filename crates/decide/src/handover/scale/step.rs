@@ -55,7 +55,10 @@ pub(in crate::handover) fn reconcile<'a>(
     let unsupported = workload.supported(settings).err();
     let victims = holds::classify(input, workload, unsupported, holds, plan);
     let mut capacity = Capacity::from_cache(workload, victims.released_uids.clone(), now);
-    let next = victims.open.first().filter(|_| capacity.has_propagation_delay());
+    let next = victims
+        .open
+        .first()
+        .filter(|_| capacity.has_propagation_delay());
     if next.is_some_and(|next| !min_ready::has_time_to_wait(next.hold, now, plan)) {
         capacity.skip_propagation_delay();
     }
@@ -73,9 +76,19 @@ pub(in crate::handover) fn reconcile<'a>(
     let surge_actions = match step.scale_target.record {
         _ if !ScaleTarget::stray_surges(workload).is_empty() => step.undo_stray_surges(),
         None => step.without_surge(plan),
-        Some(_) if unsupported.is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate) => {
-            let forget_surge = step.victims.open.iter().filter_map(|open| forget_surge(workload, open.hold));
-            plan.add(forget_surge.chain(step.end("the workload no longer supports a Scale handover")).collect());
+        Some(_)
+            if unsupported.is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate) =>
+        {
+            let forget_surge = step
+                .victims
+                .open
+                .iter()
+                .filter_map(|open| forget_surge(workload, open.hold));
+            plan.add(
+                forget_surge
+                    .chain(step.end("the workload no longer supports a Scale handover"))
+                    .collect(),
+            );
             return;
         }
         Some(record) if step.scale_target.was_changed() => step.handle_external_change(record),
@@ -88,7 +101,11 @@ pub(in crate::handover) fn reconcile<'a>(
             _ => None,
         })
         .collect();
-    let waiting = step.victims.open.iter().filter(|open| !updated_hold_uids.contains(open.hold.uid.as_str()));
+    let waiting = step
+        .victims
+        .open
+        .iter()
+        .filter(|open| !updated_hold_uids.contains(open.hold.uid.as_str()));
     for open in waiting {
         holds::wait(input, workload, open, unsupported, plan);
     }
@@ -107,11 +124,20 @@ impl Step<'_> {
     /// Ends surges on objects that no longer control the replica count. The holds are cleared first, so that they can
     /// continue with a surge on the object that does.
     fn undo_stray_surges(&self) -> Vec<Action> {
-        let forget_surge = self.victims.open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
+        let forget_surge = self
+            .victims
+            .open
+            .iter()
+            .filter_map(|open| forget_surge(self.workload, open.hold));
         let stray_surges = ScaleTarget::stray_surges(self.workload);
-        let why = "this object no longer controls the replica count of the workload it was raised for";
+        let why =
+            "this object no longer controls the replica count of the workload it was raised for";
         forget_surge
-            .chain(stray_surges.iter().flat_map(|scale_target| end_surge(self.workload, scale_target, why)))
+            .chain(
+                stray_surges
+                    .iter()
+                    .flat_map(|scale_target| end_surge(self.workload, scale_target, why)),
+            )
             .collect()
     }
 
@@ -125,8 +151,10 @@ impl Step<'_> {
             self.now,
         );
         let restarted = |hold: &HoldView| self.workload.deployment.record_for(hold).is_some();
-        let interrupted = |open: &&OpenHold<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
-        let interrupted: Vec<&OpenHold<'_>> = self.victims.open.iter().filter(interrupted).collect();
+        let interrupted =
+            |open: &&OpenHold<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
+        let interrupted: Vec<&OpenHold<'_>> =
+            self.victims.open.iter().filter(interrupted).collect();
         if interrupted.is_empty() {
             return self.start_surge();
         }
@@ -137,20 +165,33 @@ impl Step<'_> {
                 let why = "the surge was removed twice; check whether a GitOps tool removes belay.dev/surge";
                 return release(hold, Outcome::Reverted, why.to_owned(), self.now);
             }
-            let status = HoldStatus { restarted_at: None, reverted_at: Some(self.now), ..hold.status.clone() };
-            vec![Action::UpdateHold { hold: hold.object(), status }]
+            let status = HoldStatus {
+                restarted_at: None,
+                reverted_at: Some(self.now),
+                ..hold.status.clone()
+            };
+            vec![Action::UpdateHold {
+                hold: hold.object(),
+                status,
+            }]
         };
-        std::iter::once(guard).chain(interrupted.into_iter().flat_map(handle_interruption)).collect()
+        std::iter::once(guard)
+            .chain(interrupted.into_iter().flat_map(handle_interruption))
+            .collect()
     }
 
     /// Starts a surge if a hold needs one and no rollout is in progress.
     fn start_surge(&self) -> Vec<Action> {
-        let eligible =
-            self.victims.open.iter().filter(|open| check_rolled_out(self.workload, open.victim, self.now).is_ok());
+        let eligible = self
+            .victims
+            .open
+            .iter()
+            .filter(|open| check_rolled_out(self.workload, open.victim, self.now).is_ok());
         let eligible: Vec<&OpenHold<'_>> = eligible.collect();
         let base = self.scale_target.base(self.workload.deployment.replicas);
         let surge = self.desired_surge(eligible.len(), base);
-        let (Some(first), true) = (eligible.first(), surge > 0 && self.unsupported.is_none()) else {
+        let (Some(first), true) = (eligible.first(), surge > 0 && self.unsupported.is_none())
+        else {
             return Vec::new();
         };
         let record = SurgeRecord {
@@ -178,7 +219,13 @@ impl Step<'_> {
             first.hold.spec.victim_node
         );
         steps.push(self.scale_target.write(Some(record.raised()), Some(record)));
-        steps.push(event(self.workload, false, "HandoverStarted", "Surge", note));
+        steps.push(event(
+            self.workload,
+            false,
+            "HandoverStarted",
+            "Surge",
+            note,
+        ));
         steps
     }
 
@@ -190,13 +237,18 @@ impl Step<'_> {
         } else {
             holds::waiting_status(self.input, self.workload, open, None)
         };
-        Action::UpdateHold { hold: open.hold.object(), status }
+        Action::UpdateHold {
+            hold: open.hold.object(),
+            status,
+        }
     }
 
     /// Returns how many replicas to add for `victims` held pods.
     fn desired_surge(&self, victims: usize, base: i32) -> i32 {
         let victims = i32::try_from(victims).unwrap_or(i32::MAX);
-        victims.min(self.max_surge).min(self.scale_target.maximum.saturating_sub(base))
+        victims
+            .min(self.max_surge)
+            .min(self.scale_target.maximum.saturating_sub(base))
     }
 
     /// Advances a surge whose replica count no other client has changed.
@@ -204,7 +256,8 @@ impl Step<'_> {
         let open = &self.victims.open;
         if let Some(at) = self.victims.abandoned_at(self.input) {
             if self.now >= at {
-                let mut steps = self.end("evictions of the held pods are no longer being requested");
+                let mut steps =
+                    self.end("evictions of the held pods are no longer being requested");
                 steps.extend(open.iter().flat_map(|open| match open.hold {
                     hold if is_unrequested(hold) => proactive::cancel_handover(self.workload, hold),
                     hold => abandon(hold, self.now),
@@ -218,21 +271,38 @@ impl Step<'_> {
             return self.end("no hold is waiting for the surge pod");
         }
         let is_listed = |open: &OpenHold<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
-        let has_no_pods_to_track = self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
-        let is_between_turns = self.victims.released_uids.is_empty() && !open.is_empty() && !record.is_raised();
+        let has_no_pods_to_track =
+            self.victims.released_uids.is_empty() && self.victims.missing_holds.is_empty();
+        let is_between_turns =
+            self.victims.released_uids.is_empty() && !open.is_empty() && !record.is_raised();
         if is_between_turns || has_no_pods_to_track && open.is_empty() {
-            let next_surge = if open.is_empty() { Vec::new() } else { self.start_surge() };
+            let next_surge = if open.is_empty() {
+                Vec::new()
+            } else {
+                self.start_surge()
+            };
             if !next_surge.is_empty() {
                 return next_surge;
             }
             // A hold that refers to this surge would treat its end as an interruption. Keep the surge record until the
             // next surge can start.
             let is_still_referenced = !has_no_pods_to_track
-                || open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
-            return if is_still_referenced { Vec::new() } else { self.end("no held pods remain") };
+                || open
+                    .iter()
+                    .any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
+            return if is_still_referenced {
+                Vec::new()
+            } else {
+                self.end("no held pods remain")
+            };
         }
-        let are_marks_synced =
-            victim_costs::sync_marks(self.workload, self.input.live, &self.marks(record), plan, self.now);
+        let are_marks_synced = victim_costs::sync_marks(
+            self.workload,
+            self.input.live,
+            &self.marks(record),
+            plan,
+            self.now,
+        );
         let wanted = self.desired_surge(open.len(), record.base);
         if record.is_raised() && wanted > record.surge && !self.is_scaling_down() {
             return self.grow(record, wanted);
@@ -248,36 +318,57 @@ impl Step<'_> {
         let has_released_pods = !self.victims.released_uids.is_empty() && record.is_raised();
         let lagging = self.is_autoscaler_lagging();
         let Some(live) = self.input.live else {
-            plan.needs_live_pods |= has_releasable_pod || has_released_pods || lagging || self.victims.needs_live_pods;
+            plan.needs_live_pods |=
+                has_releasable_pod || has_released_pods || lagging || self.victims.needs_live_pods;
             return Vec::new();
         };
         // Use the live pods, because another controller may already have counted one of them for a different hold.
         let capacity = self.capacity.with_live_pods(live);
         let mut releasable = open.iter().filter(|open| can_release(&capacity, open));
-        if let Some(next) = releasable.clone().find(|open| self.is_release_rejected(open.hold)) {
+        if let Some(next) = releasable
+            .clone()
+            .find(|open| self.is_release_rejected(open.hold))
+        {
             return holds::handed_over(next.hold, self.now);
         }
         if !are_marks_synced {
             // The deletion cost is optional. If an earlier reconcile could not write it, the client evicts the pod.
             let next = releasable.find(|open| awaits_turn(open.hold));
-            return next.map(|next| self.release_pod(record, next, 0)).unwrap_or_default();
+            return next
+                .map(|next| self.release_pod(record, next, 0))
+                .unwrap_or_default();
         }
         if let Some((next, scale_down_by)) =
             releasable.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?)))
         {
             return self.release_pod(record, next, scale_down_by);
         }
-        let removable = |max| victim_costs::removable(self.workload, live, &self.victims.released_uids, max, self.now);
+        let removable = |max| {
+            victim_costs::removable(
+                self.workload,
+                live,
+                &self.victims.released_uids,
+                max,
+                self.now,
+            )
+        };
         if has_released_pods && self.replicas_follow_surge(record) {
             let scale_down_by = removable(record.surge);
-            return if scale_down_by > 0 { vec![self.scale_down(record, scale_down_by, None)] } else { Vec::new() };
+            return if scale_down_by > 0 {
+                vec![self.scale_down(record, scale_down_by, None)]
+            } else {
+                Vec::new()
+            };
         }
         if lagging {
             let deployment = self.workload.deployment;
             let scale_down_by = removable(self.scale_target.lag(deployment));
             let replicas = deployment.replicas - scale_down_by;
             // Until KEDA has lowered its HorizontalPodAutoscaler's minimum, that autoscaler would add the replica again.
-            let generated_minimum = self.workload.autoscaler.and_then(|autoscaler| autoscaler.generated_minimum);
+            let generated_minimum = self
+                .workload
+                .autoscaler
+                .and_then(|autoscaler| autoscaler.generated_minimum);
             if scale_down_by > 0 && generated_minimum > Some(replicas) {
                 return Vec::new();
             }
@@ -288,9 +379,17 @@ impl Step<'_> {
                 field_manager: None,
             };
             // If a scale-down might not remove the released pods, their eviction clients evict them instead.
-            let mut steps = if scale_down_by > 0 { vec![scale] } else { Vec::new() };
-            steps
-                .extend(self.victims.awaiting_scale_down.iter().flat_map(|due| holds::handed_over(due.hold, self.now)));
+            let mut steps = if scale_down_by > 0 {
+                vec![scale]
+            } else {
+                Vec::new()
+            };
+            steps.extend(
+                self.victims
+                    .awaiting_scale_down
+                    .iter()
+                    .flat_map(|due| holds::handed_over(due.hold, self.now)),
+            );
             return steps;
         }
         Vec::new()
@@ -298,50 +397,89 @@ impl Step<'_> {
 
     /// Returns whether the write that precedes a release fails. The client must then evict the pod.
     fn is_release_rejected(&self, hold: &HoldView) -> bool {
-        let has_lasted = hold.status.wait.is_some_and(|wait| self.now.duration_since(wait.since) >= REJECTED_WAIT);
+        let has_lasted = hold
+            .status
+            .wait
+            .is_some_and(|wait| self.now.duration_since(wait.since) >= REJECTED_WAIT);
         self.input.refused.is_some() && !is_unrequested(hold) || awaits_turn(hold) && has_lasted
     }
 
     /// Returns whether only released pods remain, and the surge does not replace them: either their holds have failed, or
     /// they were released for other pods, and a scale-down would remove only surge pods that are not ready.
     fn is_surge_useless(&self, record: &SurgeRecord) -> bool {
-        let HeldPods { open, released_uids, missing_holds, .. } = &self.victims;
+        let HeldPods {
+            open,
+            released_uids,
+            missing_holds,
+            ..
+        } = &self.victims;
         let has_failed = |uid: &&str| {
             let mut holds = self.input.holds.iter().map(|(hold, _)| hold);
-            holds.any(|hold| hold.spec.victim_uid == *uid && hold.status.outcome.is_some_and(Outcome::is_failure))
+            holds.any(|hold| {
+                hold.spec.victim_uid == *uid && hold.status.outcome.is_some_and(Outcome::is_failure)
+            })
         };
-        let is_unused =
-            |pod: &&PodView| pod.ready_since.is_none() && pod.created_at.as_second() >= record.since.as_second();
+        let is_unused = |pod: &&PodView| {
+            pod.ready_since.is_none() && pod.created_at.as_second() >= record.since.as_second()
+        };
         let unused = self.workload.active_pods().filter(is_unused).count();
-        let is_unneeded = record.is_raised() && i32::try_from(unused).is_ok_and(|unused| unused >= record.surge);
+        let is_unneeded =
+            record.is_raised() && i32::try_from(unused).is_ok_and(|unused| unused >= record.surge);
         let is_waited_for = !open.is_empty() || !missing_holds.is_empty();
-        !is_waited_for && !released_uids.is_empty() && (is_unneeded || released_uids.iter().all(has_failed))
+        !is_waited_for
+            && !released_uids.is_empty()
+            && (is_unneeded || released_uids.iter().all(has_failed))
     }
 
     /// Returns which pods get the lowest deletion cost: the released pods, or the next pod if there are none. A
     /// scale-down could remove any marked pod, so a pod that is still held is never marked alongside another.
     fn marks(&self, record: &SurgeRecord) -> victim_costs::DesiredMarks<'_> {
-        let next = self.victims.open.iter().find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
-        let next = next.filter(|_| self.victims.released_uids.is_empty()).map(|open| &*open.victim.uid);
-        let marked: BTreeSet<&str> = self.victims.released_uids.iter().copied().chain(next).collect();
+        let next = self
+            .victims
+            .open
+            .iter()
+            .find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
+        let next = next
+            .filter(|_| self.victims.released_uids.is_empty())
+            .map(|open| &*open.victim.uid);
+        let marked: BTreeSet<&str> = self
+            .victims
+            .released_uids
+            .iter()
+            .copied()
+            .chain(next)
+            .collect();
         let kept = marked.union(&self.victims.missing_holds).copied().collect();
-        let guard = self.scale_target.write(self.scale_target.number, Some(record.clone()));
-        victim_costs::DesiredMarks { marked, kept, guard: Some(guard) }
+        let guard = self
+            .scale_target
+            .write(self.scale_target.number, Some(record.clone()));
+        victim_costs::DesiredMarks {
+            marked,
+            kept,
+            guard: Some(guard),
+        }
     }
 
     /// Returns whether a released pod is still running because the autoscaler has not yet followed its lowered minimum.
     fn is_autoscaler_lagging(&self) -> bool {
-        !self.victims.released_uids.is_empty() && self.scale_target.lag(self.workload.deployment) > 0
+        !self.victims.released_uids.is_empty()
+            && self.scale_target.lag(self.workload.deployment) > 0
     }
 
     /// Returns whether the replica count follows the surge. It does not if an autoscaler has scaled higher for load.
     fn replicas_follow_surge(&self, record: &SurgeRecord) -> bool {
-        !self.scale_target.scaler_kind.is_autoscaler() || self.workload.deployment.replicas == record.raised()
+        !self.scale_target.scaler_kind.is_autoscaler()
+            || self.workload.deployment.replicas == record.raised()
     }
 
     /// Returns whether a scale-down is in progress. Scaling up now would cancel it.
     fn is_scaling_down(&self) -> bool {
-        let pods = self.workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished()).count();
+        let pods = self
+            .workload
+            .pods
+            .iter()
+            .filter(|pod| !pod.terminating && !pod.is_finished())
+            .count();
         let replicas = self.workload.deployment.replicas;
         let is_removing = i32::try_from(pods).is_ok_and(|pods| pods > replicas);
         !self.victims.released_uids.is_empty() && (is_removing || self.is_autoscaler_lagging())
@@ -349,8 +487,15 @@ impl Step<'_> {
 
     /// Returns the UIDs of the pods that the surge is for, except the one being released.
     fn awaited(&self, released_uid: Option<&str>) -> Vec<String> {
-        let open = self.victims.open.iter().map(|open| &*open.victim.uid).filter(|uid| Some(*uid) != released_uid);
-        let all: BTreeSet<&str> = open.chain(self.victims.missing_holds.iter().copied()).collect();
+        let open = self
+            .victims
+            .open
+            .iter()
+            .map(|open| &*open.victim.uid)
+            .filter(|uid| Some(*uid) != released_uid);
+        let all: BTreeSet<&str> = open
+            .chain(self.victims.missing_holds.iter().copied())
+            .collect();
         all.into_iter().map(str::to_owned).collect()
     }
 
@@ -364,7 +509,12 @@ impl Step<'_> {
     ///
     /// The result is 0 if a scale-down might remove another pod. The eviction client then evicts the pod. A pod without
     /// an eviction client can only be removed by a scale-down, so it keeps waiting.
-    fn replicas_to_remove(&self, record: &SurgeRecord, next: &OpenHold<'_>, live: &[LivePod]) -> Option<i32> {
+    fn replicas_to_remove(
+        &self,
+        record: &SurgeRecord,
+        next: &OpenHold<'_>,
+        live: &[LivePod],
+    ) -> Option<i32> {
         let mut removal_uids = self.victims.released_uids.clone();
         removal_uids.insert(&next.victim.uid);
         let removable = |max| {
@@ -375,13 +525,19 @@ impl Step<'_> {
             }
         };
         if is_unrequested(next.hold) {
-            return Some(removable(1)).filter(|count| *count > 0 && self.victims.released_uids.is_empty());
+            return Some(removable(1))
+                .filter(|count| *count > 0 && self.victims.released_uids.is_empty());
         }
         Some(removable(record.surge))
     }
 
     /// Releases a pod and scales down by `scale_down_by` replicas.
-    fn release_pod(&self, record: &SurgeRecord, next: &OpenHold<'_>, scale_down_by: i32) -> Vec<Action> {
+    fn release_pod(
+        &self,
+        record: &SurgeRecord,
+        next: &OpenHold<'_>,
+        scale_down_by: i32,
+    ) -> Vec<Action> {
         let mut steps = vec![self.scale_down(record, scale_down_by, Some(&next.victim.uid))];
         // With an autoscaler, the hold remains open until the replica count follows the lowered minimum.
         if scale_down_by == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
@@ -394,31 +550,54 @@ impl Step<'_> {
     fn scale_down(&self, record: &SurgeRecord, scale_down_by: i32, next: Option<&str>) -> Action {
         // Deleted pods can be dropped from the record. A controller reads the pods after the record, so it sees that
         // they are gone.
-        let released: BTreeSet<&str> = self.victims.released_uids.iter().copied().chain(next).collect();
+        let released: BTreeSet<&str> = self
+            .victims
+            .released_uids
+            .iter()
+            .copied()
+            .chain(next)
+            .collect();
         let released = released.into_iter().map(str::to_owned).collect();
         let lowered = record.lowered(scale_down_by, self.awaited(next), released);
-        self.scale_target.write(lowered.field_value(), Some(lowered))
+        self.scale_target
+            .write(lowered.field_value(), Some(lowered))
     }
 
     /// Handles a replica count that another client changed. If a hold still needs a surge, raises the new value once.
     fn handle_external_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
         if open.is_empty() || !record.is_raised() {
-            let next_surge = if self.victims.released_uids.is_empty() { self.start_surge() } else { Vec::new() };
-            return if next_surge.is_empty() { self.end("Belay ended the surge") } else { next_surge };
+            let next_surge = if self.victims.released_uids.is_empty() {
+                self.start_surge()
+            } else {
+                Vec::new()
+            };
+            return if next_surge.is_empty() {
+                self.end("Belay ended the surge")
+            } else {
+                next_surge
+            };
         }
         let replicas = self.workload.deployment.replicas;
         // After an autoscaler's minimum is reverted, the replica count still includes the surge pods.
-        let is_raised = self.scale_target.scaler_kind.is_autoscaler() && replicas == record.raised();
-        let base = self.scale_target.base(if is_raised { record.base } else { replicas });
+        let is_raised =
+            self.scale_target.scaler_kind.is_autoscaler() && replicas == record.raised();
+        let base = self
+            .scale_target
+            .base(if is_raised { record.base } else { replicas });
         let surge = self.desired_surge(open.len(), base);
         if surge <= 0 && record.stage() == Stage::Raised {
             // The new value leaves no capacity for a surge. The holds remain open and wait for the pods that it adds.
-            let forget_surge = open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
-            return forget_surge.chain(self.end("the autoscaler's maximum allows no further replica")).collect();
+            let forget_surge = open
+                .iter()
+                .filter_map(|open| forget_surge(self.workload, open.hold));
+            return forget_surge
+                .chain(self.end("the autoscaler's maximum allows no further replica"))
+                .collect();
         }
         if record.stage() == Stage::Renewed {
-            let why = "the replica count was overwritten twice; check whether a GitOps tool resets it";
+            let why =
+                "the replica count was overwritten twice; check whether a GitOps tool resets it";
             return self.give_up(
                 self.scale_target.write(self.scale_target.number, None),
                 open.iter().collect(),
@@ -427,7 +606,9 @@ impl Step<'_> {
             );
         }
         let floor = self.capacity.floor(base).max(record.floor.min(base));
-        let renewed = record.renewed(self.scale_target.number, base, floor).grown(surge, self.awaited(None));
+        let renewed = record
+            .renewed(self.scale_target.number, base, floor)
+            .grown(surge, self.awaited(None));
         let note = format!(
             "Another client changed {} of {} during a surge; raising it to {}. If it is changed again, Belay stops the \
              handover",
@@ -436,7 +617,8 @@ impl Step<'_> {
             renewed.raised()
         );
         vec![
-            self.scale_target.write(Some(renewed.raised()), Some(renewed)),
+            self.scale_target
+                .write(Some(renewed.raised()), Some(renewed)),
             event(self.workload, true, "SurgeRenewed", "Surge", note),
         ]
     }
@@ -446,8 +628,16 @@ impl Step<'_> {
     }
 
     /// Releases the holds without changing the replica count again.
-    fn give_up(&self, write: Action, open: Vec<&OpenHold<'_>>, outcome: Outcome, why: &str) -> Vec<Action> {
-        let releases = open.into_iter().flat_map(|open| release(open.hold, outcome, why.to_owned(), self.now));
+    fn give_up(
+        &self,
+        write: Action,
+        open: Vec<&OpenHold<'_>>,
+        outcome: Outcome,
+        why: &str,
+    ) -> Vec<Action> {
+        let releases = open
+            .into_iter()
+            .flat_map(|open| release(open.hold, outcome, why.to_owned(), self.now));
         std::iter::once(write).chain(releases).collect()
     }
 }

@@ -17,10 +17,14 @@ use crate::handover::{LivePod, Workload};
 use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection};
-use crate::testing::{START, after, deployment, describe_plan, hold, pod, protection, replica_set, workload};
+use crate::testing::{
+    START, after, deployment, describe_plan, hold, pod, protection, replica_set, workload,
+};
 use crate::view::hold::{HoldStatus, HoldView, Phase};
 use crate::view::surge::SurgeRecord;
-use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, ScaleDownMark};
+use crate::view::{
+    AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, ScaleDownMark,
+};
 
 use jiff::Timestamp;
 
@@ -54,7 +58,9 @@ impl Stage {
         let mut stage = Self {
             deployment: deployment("shop", "web"),
             sets: vec![replica_set(SET, 1, None)],
-            pods: ["a", "b", "c"].map(|name| pod(name, SET, &format!("node-{name}"))).into(),
+            pods: ["a", "b", "c"]
+                .map(|name| pod(name, SET, &format!("node-{name}")))
+                .into(),
             values: BTreeMap::new(),
             leaving: Vec::new(),
             cordoned: Vec::new(),
@@ -89,15 +95,23 @@ impl Stage {
         held.spec.victim_node = format!("node-{victim}");
         held.spec.requested_at = after(second);
         held.spec.deadline = after(second + 600);
-        self.leaving.push(Box::leak(held.spec.victim_node.clone().into_boxed_str()));
+        self.leaving
+            .push(Box::leak(held.spec.victim_node.clone().into_boxed_str()));
         self.holds.push(held);
     }
 
     /// Returns the state after a surge of `surge` replicas was written and recorded in the holds.
     pub(super) fn surged(victims: &[&'static str], surge: i32) -> Self {
         let mut stage = Self::requested(victims);
-        let awaited = victims.iter().map(|victim| format!("{victim}-uid")).collect();
-        stage.deployment.surge = Some(SurgeRecord { surge, awaited, ..record() });
+        let awaited = victims
+            .iter()
+            .map(|victim| format!("{victim}-uid"))
+            .collect();
+        stage.deployment.surge = Some(SurgeRecord {
+            surge,
+            awaited,
+            ..record()
+        });
         stage.scaled(3 + surge);
         for hold in &mut stage.holds {
             hold.status = HoldStatus {
@@ -116,7 +130,10 @@ impl Stage {
 
     /// Adds a surge pod on `node-<name>` that became ready at second `since`.
     pub(super) fn with_surge_pod(mut self, name: &str, since: i64) -> Self {
-        self.pods.push(PodView { ready_since: Some(after(since)), ..pod(name, SET, &format!("node-{name}")) });
+        self.pods.push(PodView {
+            ready_since: Some(after(since)),
+            ..pod(name, SET, &format!("node-{name}"))
+        });
         self.now = self.now.max(after(since));
         self.apply_status_updates()
     }
@@ -147,7 +164,10 @@ impl Stage {
     }
 
     pub(super) fn record(&mut self) -> &mut SurgeRecord {
-        self.deployment.surge.as_mut().expect("the Deployment should have a surge record")
+        self.deployment
+            .surge
+            .as_mut()
+            .expect("the Deployment should have a surge record")
     }
 
     pub(super) fn with(mut self, modify: impl FnOnce(&mut Self)) -> Self {
@@ -173,7 +193,9 @@ impl Stage {
                     node: pod.node.clone(),
                     phase: pod.phase,
                     terminating: pod.terminating,
-                    readiness: pod.ready_since.map_or(Readiness::NotReady(None), |at| Readiness::Ready(Some(at))),
+                    readiness: pod
+                        .ready_since
+                        .map_or(Readiness::NotReady(None), |at| Readiness::Ready(Some(at))),
                     restarts: 0,
                     sidecar_restarts: 0,
                     created: START,
@@ -193,17 +215,33 @@ impl Stage {
 
     pub(super) fn workload(&self) -> Workload<'_> {
         let workload = workload(&self.deployment, &self.sets, &self.pods, &self.leaving);
-        let node_removals = self.cordoned.iter().map(|node| (*node, &*CORDONED)).collect();
-        Workload { autoscaler: self.autoscaler.as_ref(), node_removals, ..workload }
+        let node_removals = self
+            .cordoned
+            .iter()
+            .map(|node| (*node, &*CORDONED))
+            .collect();
+        Workload {
+            autoscaler: self.autoscaler.as_ref(),
+            node_removals,
+            ..workload
+        }
     }
 
     fn decide(&self, live: Option<&[LivePod]>) -> Plan {
         let workload = self.workload();
-        let pod_for = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let pod_for = |hold: &HoldView| {
+            self.pods
+                .iter()
+                .find(|pod| *pod.uid == *hold.spec.victim_uid)
+        };
         reconcile(&Input {
             workload: Some(&workload),
             protection: self.protection.as_ref(),
-            holds: self.holds.iter().map(|hold| (hold, pod_for(hold))).collect(),
+            holds: self
+                .holds
+                .iter()
+                .map(|hold| (hold, pod_for(hold)))
+                .collect(),
             live,
             refused: self.refused,
             rules: &HandoverRules::default(),
@@ -223,7 +261,10 @@ impl Stage {
             return plan;
         }
         let plan = self.decide(Some(&self.live()));
-        assert!(!plan.needs_live_pods, "the plan requests a second live read");
+        assert!(
+            !plan.needs_live_pods,
+            "the plan requests a second live read"
+        );
         plan
     }
 

@@ -33,12 +33,18 @@ pub(super) fn sync_marks(
     now: Timestamp,
 ) -> bool {
     let Some(live) = live else {
-        let differs = workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished()).any(|pod| {
-            // Do not overwrite a cost that a busy rule manages.
-            let is_missing =
-                wanted.marked.contains(&*pod.uid) && pod.scale_down_mark == ScaleDownMark::Free && !pod.has_busy_hints;
-            is_missing || (is_belay_mark(pod.scale_down_mark) && !wanted.kept.contains(&*pod.uid))
-        });
+        let differs = workload
+            .pods
+            .iter()
+            .filter(|pod| !pod.terminating && !pod.is_finished())
+            .any(|pod| {
+                // Do not overwrite a cost that a busy rule manages.
+                let is_missing = wanted.marked.contains(&*pod.uid)
+                    && pod.scale_down_mark == ScaleDownMark::Free
+                    && !pod.has_busy_hints;
+                is_missing
+                    || (is_belay_mark(pod.scale_down_mark) && !wanted.kept.contains(&*pod.uid))
+            });
         plan.needs_live_pods |= differs;
         return !differs;
     };
@@ -47,9 +53,17 @@ pub(super) fn sync_marks(
     let mut are_all_marked = true;
     for live in pods {
         let scale_down_mark = ScaleDownMark::read(live.value.as_deref(), &live.record);
-        let can_mark = scale_down_mark == ScaleDownMark::Free && !matches!(live.pod.cost_owner, CostOwner::Handover(_));
+        let can_mark = scale_down_mark == ScaleDownMark::Free
+            && !matches!(live.pod.cost_owner, CostOwner::Handover(_));
         if can_mark && wanted.marked.contains(&*live.pod.uid) {
-            plan.add(wanted.guard.iter().cloned().chain(deletion_cost_patch(live, Some(HELD_POD_COST), now)).collect());
+            plan.add(
+                wanted
+                    .guard
+                    .iter()
+                    .cloned()
+                    .chain(deletion_cost_patch(live, Some(HELD_POD_COST), now))
+                    .collect(),
+            );
             are_all_marked = false;
         } else if is_belay_mark(scale_down_mark) && !wanted.kept.contains(&*live.pod.uid) {
             plan.add(deletion_cost_patch(live, None, now).into_iter().collect());
@@ -59,14 +73,27 @@ pub(super) fn sync_marks(
 }
 
 fn is_belay_mark(scale_down_mark: ScaleDownMark) -> bool {
-    matches!(scale_down_mark, ScaleDownMark::Lowest | ScaleDownMark::Stripped)
+    matches!(
+        scale_down_mark,
+        ScaleDownMark::Lowest | ScaleDownMark::Stripped
+    )
 }
 
 fn deletion_cost_patch(live: &LivePod, value: Option<i32>, now: Timestamp) -> Option<Action> {
     let key = Key::annotation(COST_ANNOTATION);
-    let current = live.value.iter().map(|value| (key.clone(), value.to_string())).collect();
+    let current = live
+        .value
+        .iter()
+        .map(|value| (key.clone(), value.to_string()))
+        .collect();
     let desired = BTreeMap::from([(key, value.map(|value| value.to_string()))]);
-    let outcome = ownership::reconcile(&live.record, &current, &desired, &mut Removals::default(), now);
+    let outcome = ownership::reconcile(
+        &live.record,
+        &current,
+        &desired,
+        &mut Removals::default(),
+        now,
+    );
     let changes = outcome.to_patch(&live.record);
     let pod = ObjectRef {
         namespace: live.pod.namespace.to_string(),
@@ -86,15 +113,38 @@ pub(super) fn removable(
     max: i32,
     now: Timestamp,
 ) -> i32 {
-    let Some(newest) = workload.newest() else { return 0 };
-    let mut pods: Vec<&CostPod> = live.iter().map(|live| &live.pod).filter(|pod| pod.is_active()).collect();
+    let Some(newest) = workload.newest() else {
+        return 0;
+    };
+    let mut pods: Vec<&CostPod> = live
+        .iter()
+        .map(|live| &live.pod)
+        .filter(|pod| pod.is_active())
+        .collect();
     pods.sort_by_key(|pod| &pod.uid);
-    let are_all_newest = pods.iter().all(|pod| pod.set.as_deref() == Some(&*newest.uid));
+    let are_all_newest = pods
+        .iter()
+        .all(|pod| pod.set.as_deref() == Some(&*newest.uid));
     if !are_all_newest || i32::try_from(pods.len()) != Ok(workload.deployment.replicas) {
         return 0;
     }
-    let batches = removal::order(&pods, &[], |at| pods.get(at).map_or(0, |pod| pod.cost_owner.effective()), now);
-    let is_released = |index: &usize| pods.get(*index).is_some_and(|pod| released_uids.contains(&*pod.uid));
-    let released_at_front: usize = batches.iter().take_while(|batch| batch.iter().all(is_released)).map(Vec::len).sum();
-    i32::try_from(released_at_front).unwrap_or(i32::MAX).min(max).max(0)
+    let batches = removal::order(
+        &pods,
+        &[],
+        |at| pods.get(at).map_or(0, |pod| pod.cost_owner.effective()),
+        now,
+    );
+    let is_released = |index: &usize| {
+        pods.get(*index)
+            .is_some_and(|pod| released_uids.contains(&*pod.uid))
+    };
+    let released_at_front: usize = batches
+        .iter()
+        .take_while(|batch| batch.iter().all(is_released))
+        .map(Vec::len)
+        .sum();
+    i32::try_from(released_at_front)
+        .unwrap_or(i32::MAX)
+        .min(max)
+        .max(0)
 }

@@ -11,7 +11,13 @@ fn drained() -> Scene {
 fn step(scene: &mut Scene, second: i64) {
     scene.now = after(second);
     for _ in 0..3 {
-        let plan = reconcile(&scene.workload(), &mut scene.holds.clone(), Some(Outlook::default()), None, scene.now);
+        let plan = reconcile(
+            &scene.workload(),
+            &mut scene.holds.clone(),
+            Some(Outlook::default()),
+            None,
+            scene.now,
+        );
         scene.apply(plan);
     }
 }
@@ -19,12 +25,19 @@ fn step(scene: &mut Scene, second: i64) {
 #[test]
 fn workload_is_skipped_if_an_additional_pod_is_unwanted_or_skews_its_spread() {
     let spread = |replicas| {
-        Scene::crowded(Mode::Detach, replicas).with(|scene| scene.deployment.template.spread = Some(Spread::Required))
+        Scene::crowded(Mode::Detach, replicas)
+            .with(|scene| scene.deployment.template.spread = Some(Spread::Required))
     };
     let table = [
         (drained(), Ok(())),
-        (drained().with(|scene| scene.deployment.handover = Some("Off".into())), Err(Skip::OptedOut)),
-        (drained().with(|scene| scene.deployment.strategy = Strategy::Recreate), Err(Skip::NoSurge)),
+        (
+            drained().with(|scene| scene.deployment.handover = Some("Off".into())),
+            Err(Skip::OptedOut),
+        ),
+        (
+            drained().with(|scene| scene.deployment.strategy = Strategy::Recreate),
+            Err(Skip::NoSurge),
+        ),
         (spread(1), Ok(())),
         (spread(2), Err(Skip::RequiredSpread)),
     ];
@@ -40,23 +53,41 @@ fn pod_is_evicted_only_if_its_replacement_becomes_available() {
         step(&mut scene, 0);
         scene.add_pod("new");
         step(&mut scene, 1);
-        assert!(is_on_track(&scene.holds[0].status) && scene.pods[0].is_detached() && !scene.pods[0].terminating);
+        assert!(
+            is_on_track(&scene.holds[0].status)
+                && scene.pods[0].is_detached()
+                && !scene.pods[0].terminating
+        );
         scene.named("new").ready_since = is_ready.then(|| after(2));
         scene.named("new").problem = (!is_ready).then(|| "CrashLoopBackOff".into());
         step(&mut scene, 30);
         step(&mut scene, 90);
-        assert_eq!((is_on_track(&scene.holds[0].status), scene.pods[0].terminating), (is_ready, is_ready));
+        assert_eq!(
+            (
+                is_on_track(&scene.holds[0].status),
+                scene.pods[0].terminating
+            ),
+            (is_ready, is_ready)
+        );
     }
 }
 
 #[test]
 fn controller_does_not_return_a_pod_of_belay_drain_for_an_old_hold() {
-    for (mark, is_returned) in [(HoldMark::Detached { since: 0 }, true), (HoldMark::Drained { since: 0 }, false)] {
+    for (mark, is_returned) in [
+        (HoldMark::Detached { since: 0 }, true),
+        (HoldMark::Drained { since: 0 }, false),
+    ] {
         let mut scene = Scene::crowded(Mode::Detach, 1);
         scene.now = after(900);
         scene.settle();
         scene.now = after(1000);
         scene.victim().hold_mark = Some(mark);
-        assert_eq!(describe_plan(&scene.plan()).concat().contains(&"a: unmark".to_owned()), is_returned);
+        assert_eq!(
+            describe_plan(&scene.plan())
+                .concat()
+                .contains(&"a: unmark".to_owned()),
+            is_returned
+        );
     }
 }

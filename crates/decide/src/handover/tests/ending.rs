@@ -13,11 +13,26 @@ fn check_actions(table: Vec<(&str, Scene, &[&str])>) {
     }
 }
 
-const HANDED_OVER: &[&str] = &["web-7d9f-x-web7d9fx: Released HandedOver", "event: EvictionReleased"];
-const VICTIM_GONE: &[&str] = &["web-7d9f-x-web7d9fx: Released VictimGone", "event: EvictionReleased"];
-const NOT_NEEDED: &[&str] = &["web-7d9f-x-web7d9fx: Released NotNeeded", "event: EvictionReleased"];
-const EXPIRED: &[&str] = &["web-7d9f-x-web7d9fx: Released Expired", "warning: HandoverFailed"];
-const REVERTED: &[&str] = &["web-7d9f-x-web7d9fx: Released Reverted", "warning: HandoverFailed"];
+const HANDED_OVER: &[&str] = &[
+    "web-7d9f-x-web7d9fx: Released HandedOver",
+    "event: EvictionReleased",
+];
+const VICTIM_GONE: &[&str] = &[
+    "web-7d9f-x-web7d9fx: Released VictimGone",
+    "event: EvictionReleased",
+];
+const NOT_NEEDED: &[&str] = &[
+    "web-7d9f-x-web7d9fx: Released NotNeeded",
+    "event: EvictionReleased",
+];
+const EXPIRED: &[&str] = &[
+    "web-7d9f-x-web7d9fx: Released Expired",
+    "warning: HandoverFailed",
+];
+const REVERTED: &[&str] = &[
+    "web-7d9f-x-web7d9fx: Released Reverted",
+    "warning: HandoverFailed",
+];
 
 const UNDONE: &str = "template: slot none, records web-7d9f-x-uid undone";
 
@@ -37,21 +52,43 @@ fn recreate(scene: Scene) -> Scene {
 fn hold_is_released_when_pod_is_replaced() {
     let terminating = |scene: Scene| scene.with(|scene| scene.victim().terminating = true);
     check_actions(vec![
-        ("the replacement is available", Scene::ready_for(0), HANDED_OVER),
-        ("the replacement is available at the deadline", at_second(600, Scene::ready_for(0)), HANDED_OVER),
+        (
+            "the replacement is available",
+            Scene::ready_for(0),
+            HANDED_OVER,
+        ),
+        (
+            "the replacement is available at the deadline",
+            at_second(600, Scene::ready_for(0)),
+            HANDED_OVER,
+        ),
         (
             "the replacement is available, and the hold was never reconciled",
             Scene::ready_for(0).with(|s| s.holds = vec![hold(VICTIM, OLD)]),
             HANDED_OVER,
         ),
-        ("the rollout deletes the pod", terminating(Scene::ready_for(0)), HANDED_OVER),
-        ("Recreate deletes the pod first", recreate(terminating(Scene::rolling())), HANDED_OVER),
         (
-            "Recreate deletes the pod, which is observed before the restart",
-            recreate(terminating(Scene::restarted().with(|scene| scene.deployment = Scene::quiet().deployment))),
+            "the rollout deletes the pod",
+            terminating(Scene::ready_for(0)),
             HANDED_OVER,
         ),
-        ("the pod is gone after the rollout", Scene::handed_over(), HANDED_OVER),
+        (
+            "Recreate deletes the pod first",
+            recreate(terminating(Scene::rolling())),
+            HANDED_OVER,
+        ),
+        (
+            "Recreate deletes the pod, which is observed before the restart",
+            recreate(terminating(
+                Scene::restarted().with(|scene| scene.deployment = Scene::quiet().deployment),
+            )),
+            HANDED_OVER,
+        ),
+        (
+            "the pod is gone after the rollout",
+            Scene::handed_over(),
+            HANDED_OVER,
+        ),
         (
             "a user's rollout replaced the pod",
             Scene::handed_over().with(|scene| {
@@ -69,15 +106,31 @@ fn hold_is_released_when_pod_is_replaced() {
 fn a_hold_ends_when_there_is_nothing_to_wait_for() {
     let requested_with = |modify: fn(&mut Scene)| Scene::requested().with(modify);
     check_actions(vec![
-        ("another client deleted the pod", requested_with(|scene| scene.victim().terminating = true), VICTIM_GONE),
-        ("the pod is gone", requested_with(|scene| scene.pods.clear()), VICTIM_GONE),
+        (
+            "another client deleted the pod",
+            requested_with(|scene| scene.victim().terminating = true),
+            VICTIM_GONE,
+        ),
+        (
+            "the pod is gone",
+            requested_with(|scene| scene.pods.clear()),
+            VICTIM_GONE,
+        ),
         (
             "the pod with this name has a different UID",
             requested_with(|scene| scene.victim().uid = "another-uid".into()),
             VICTIM_GONE,
         ),
-        ("protection was disabled", requested_with(|scene| scene.protection = None), NOT_NEEDED),
-        ("the Deployment was scaled to zero", requested_with(|scene| scene.deployment.replicas = 0), NOT_NEEDED),
+        (
+            "protection was disabled",
+            requested_with(|scene| scene.protection = None),
+            NOT_NEEDED,
+        ),
+        (
+            "the Deployment was scaled to zero",
+            requested_with(|scene| scene.deployment.replicas = 0),
+            NOT_NEEDED,
+        ),
         (
             "another client deleted the pod before its replacement was available",
             Scene::starting().with(|scene| scene.victim().terminating = true),
@@ -91,21 +144,39 @@ fn open_hold_continues_when_workload_becomes_unsupported() {
     let changes: [fn(&mut Scene); 2] = [
         |scene| scene.deployment.paused = true,
         |scene| {
-            scene.deployment.strategy =
-                Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) }
+            scene.deployment.strategy = Strategy::RollingUpdate {
+                max_surge: IntOrPercent::Int(0),
+                max_unavailable: IntOrPercent::Int(1),
+            }
         },
     ];
-    let blocked = &["web-7d9f-x-web7d9fx: Active HandoverBlocked", "event: EvictionHeld", "warning: HandoverBlocked"];
+    let blocked = &[
+        "web-7d9f-x-web7d9fx: Active HandoverBlocked",
+        "event: EvictionHeld",
+        "warning: HandoverBlocked",
+    ];
     for modify in changes {
         check_actions(vec![
-            ("nothing can be restarted", Scene::requested().with(modify), blocked),
+            (
+                "nothing can be restarted",
+                Scene::requested().with(modify),
+                blocked,
+            ),
             (
                 "the replacement starts",
                 Scene::starting().with(modify),
                 &["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
             ),
-            ("the replacement is available", Scene::ready_for(0).with(modify), HANDED_OVER),
-            ("the replacement never becomes available", at_second(600, Scene::starting().with(modify)), EXPIRED),
+            (
+                "the replacement is available",
+                Scene::ready_for(0).with(modify),
+                HANDED_OVER,
+            ),
+            (
+                "the replacement never becomes available",
+                at_second(600, Scene::starting().with(modify)),
+                EXPIRED,
+            ),
         ]);
     }
     let two_replicas = Scene::starting().with(|scene| scene.deployment.replicas = 2);
@@ -145,14 +216,26 @@ fn reverted_restart_is_retried_only_once() {
         "warning: RestartRenewed",
     ];
     check_actions(vec![
-        ("the restart was reverted once", Scene::reverted(), restarted_again),
-        ("the restart was reverted once, and its record was removed", record_removed.clone(), restarted_again),
+        (
+            "the restart was reverted once",
+            Scene::reverted(),
+            restarted_again,
+        ),
+        (
+            "the restart was reverted once, and its record was removed",
+            record_removed.clone(),
+            restarted_again,
+        ),
         (
             "the hold shows an earlier revert",
             record_removed.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))),
             REVERTED,
         ),
-        ("the record shows an earlier revert", second_try.clone(), REVERTED),
+        (
+            "the record shows an earlier revert",
+            second_try.clone(),
+            REVERTED,
+        ),
         (
             "the restart was reverted twice, and the reverting rollout is in progress",
             second_try.with(|scene| scene.deployment.status.replicas = 2),
@@ -174,19 +257,42 @@ fn reverted_restart_is_retried_only_once() {
 #[test]
 fn a_hold_expires_at_its_deadline_and_not_before() {
     check_actions(vec![
-        ("no leader ever reconciled the hold", at_second(600, Scene::requested()), EXPIRED),
-        ("the replacement never becomes available", at_second(600, Scene::starting()), EXPIRED),
-        ("Recreate, and the pod does not terminate", recreate(at_second(600, Scene::rolling())), EXPIRED),
-        ("the deadline passed long ago", at_second(6000, Scene::starting()), EXPIRED),
+        (
+            "no leader ever reconciled the hold",
+            at_second(600, Scene::requested()),
+            EXPIRED,
+        ),
+        (
+            "the replacement never becomes available",
+            at_second(600, Scene::starting()),
+            EXPIRED,
+        ),
+        (
+            "Recreate, and the pod does not terminate",
+            recreate(at_second(600, Scene::rolling())),
+            EXPIRED,
+        ),
+        (
+            "the deadline passed long ago",
+            at_second(6000, Scene::starting()),
+            EXPIRED,
+        ),
         (
             "the pod was evicted and replaced while no controller was running",
-            at_second(600, Scene::requested().with(|scene| scene.victim().uid = "another-uid".into())),
+            at_second(
+                600,
+                Scene::requested().with(|scene| scene.victim().uid = "another-uid".into()),
+            ),
             EXPIRED,
         ),
     ]);
     for seconds in [0, 599] {
         let actions = describe_plan(&at_second(seconds, Scene::starting()).plan()).concat();
-        assert_eq!(actions, ["web-7d9f-x-web7d9fx: Active ReplacementStarting"], "after {seconds} s");
+        assert_eq!(
+            actions,
+            ["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
+            "after {seconds} s"
+        );
     }
 }
 
@@ -197,39 +303,62 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
         "template: slot none, records web-7d9f-x-uid undone",
         "warning: HandoverRolledBack",
     ];
-    let already_rolled_back =
-        |scene: Scene| roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true);
+    let already_rolled_back = |scene: Scene| {
+        roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true)
+    };
     check_actions(vec![
-        ("the deadline passed", roll_back(at_second(600, Scene::starting())), rolled_back),
-        ("onFailure: Release does not change the template", at_second(600, Scene::starting()), EXPIRED),
-        ("there is no restart to roll back", roll_back(at_second(600, Scene::requested())), EXPIRED),
+        (
+            "the deadline passed",
+            roll_back(at_second(600, Scene::starting())),
+            rolled_back,
+        ),
+        (
+            "onFailure: Release does not change the template",
+            at_second(600, Scene::starting()),
+            EXPIRED,
+        ),
+        (
+            "there is no restart to roll back",
+            roll_back(at_second(600, Scene::requested())),
+            EXPIRED,
+        ),
         (
             "another client changed the slot",
-            roll_back(at_second(600, Scene::starting())).with(|scene| scene.deployment.slot = Some("b".into())),
+            roll_back(at_second(600, Scene::starting()))
+                .with(|scene| scene.deployment.slot = Some("b".into())),
             EXPIRED,
         ),
         (
             "the Deployment was replaced, so its revision is unknown",
-            roll_back(at_second(600, Scene::starting())).with(|scene| scene.deployment.revision = None),
+            roll_back(at_second(600, Scene::starting()))
+                .with(|scene| scene.deployment.revision = None),
             EXPIRED,
         ),
         (
             "the Deployment controller has not observed a newer spec",
-            roll_back(at_second(600, Scene::starting())).with(|scene| scene.deployment.generation = 3),
+            roll_back(at_second(600, Scene::starting()))
+                .with(|scene| scene.deployment.generation = 3),
             EXPIRED,
         ),
         (
             "a user's rollout after the restart is not reverted",
             roll_back(at_second(600, Scene::starting())).with(|scene| {
                 scene.deployment.revision = Some(3);
-                scene.sets.push(crate::testing::replica_set("user", 3, Some("a")));
+                scene
+                    .sets
+                    .push(crate::testing::replica_set("user", 3, Some("a")));
             }),
             EXPIRED,
         ),
-        ("already rolled back: the release follows", already_rolled_back(at_second(600, Scene::reverted())), EXPIRED),
+        (
+            "already rolled back: the release follows",
+            already_rolled_back(at_second(600, Scene::reverted())),
+            EXPIRED,
+        ),
         (
             "RollBack was chosen after the release: too late",
-            roll_back(Scene::starting()).with(|scene| scene.holds[0].status.phase = Phase::Released),
+            roll_back(Scene::starting())
+                .with(|scene| scene.holds[0].status.phase = Phase::Released),
             &[],
         ),
     ]);
@@ -252,20 +381,49 @@ fn hold_completes_when_pod_is_gone_and_workload_available() {
     let gone = |scene: Scene| released(scene).with(|scene| drop(scene.pods.remove(0)));
     check_actions(vec![
         ("the pod still exists", released(Scene::ready_for(0)), &[]),
-        ("the pod is terminating", released(Scene::ready_for(0)).with(|scene| scene.victim().terminating = true), &[]),
-        ("the pod is gone, its replacement is available", gone(Scene::ready_for(0)), COMPLETED),
-        ("the pod is gone, its replacement is starting", gone(Scene::starting()), &[]),
-        ("the pod is gone, no replacement exists", gone(Scene::restarted()), &[]),
-        ("the replacement never becomes available", at_second(600, gone(Scene::starting())), COMPLETED),
-        ("the Deployment is paused", gone(Scene::starting()).with(|scene| scene.deployment.paused = true), COMPLETED),
+        (
+            "the pod is terminating",
+            released(Scene::ready_for(0)).with(|scene| scene.victim().terminating = true),
+            &[],
+        ),
+        (
+            "the pod is gone, its replacement is available",
+            gone(Scene::ready_for(0)),
+            COMPLETED,
+        ),
+        (
+            "the pod is gone, its replacement is starting",
+            gone(Scene::starting()),
+            &[],
+        ),
+        (
+            "the pod is gone, no replacement exists",
+            gone(Scene::restarted()),
+            &[],
+        ),
+        (
+            "the replacement never becomes available",
+            at_second(600, gone(Scene::starting())),
+            COMPLETED,
+        ),
+        (
+            "the Deployment is paused",
+            gone(Scene::starting()).with(|scene| scene.deployment.paused = true),
+            COMPLETED,
+        ),
         (
             "a pod with the same name and a different UID is a replacement",
             released(Scene::requested()).with(|scene| scene.victim().uid = "another-uid".into()),
             COMPLETED,
         ),
     ]);
-    assert_eq!(gone(Scene::starting()).plan().wake_at, Some(after(600)), "ten minutes after the release");
-    let available_soon = gone(Scene::ready_for(3)).with(|scene| scene.deployment.min_ready_seconds = 10);
+    assert_eq!(
+        gone(Scene::starting()).plan().wake_at,
+        Some(after(600)),
+        "ten minutes after the release"
+    );
+    let available_soon =
+        gone(Scene::ready_for(3)).with(|scene| scene.deployment.min_ready_seconds = 10);
     assert_eq!(available_soon.plan().wake_at, Some(after(7)));
     assert_eq!(describe_plan(&available_soon.plan()), [[""; 0]; 0]);
 }
@@ -280,8 +438,16 @@ fn completed_hold_is_deleted_after_history_ttl() {
     };
     let thirty_days = 3_600 * 24 * 30;
     check_actions(vec![
-        ("the TTL has not passed", at_second(3609, completed(Scene::handed_over())), &[]),
-        ("the TTL has passed", at_second(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
+        (
+            "the TTL has not passed",
+            at_second(3609, completed(Scene::handed_over())),
+            &[],
+        ),
+        (
+            "the TTL has passed",
+            at_second(3610, completed(Scene::handed_over())),
+            &["web-7d9f-x-web7d9fx: delete"],
+        ),
         (
             "the pod was not evicted",
             at_second(thirty_days, completed(Scene::ready_for(0))),
@@ -289,12 +455,18 @@ fn completed_hold_is_deleted_after_history_ttl() {
         ),
         (
             "the pod with this name has a different UID",
-            at_second(thirty_days, completed(Scene::quiet().with(|scene| scene.holds = vec![hold(VICTIM, OLD)])))
-                .with(|scene| scene.victim().uid = "another-uid".into()),
+            at_second(
+                thirty_days,
+                completed(Scene::quiet().with(|scene| scene.holds = vec![hold(VICTIM, OLD)])),
+            )
+            .with(|scene| scene.victim().uid = "another-uid".into()),
             &["web-7d9f-x-web7d9fx: delete"],
         ),
     ]);
-    assert_eq!(completed(Scene::handed_over()).plan().wake_at, Some(after(3610)));
+    assert_eq!(
+        completed(Scene::handed_over()).plan().wake_at,
+        Some(after(3610))
+    );
 }
 
 #[test]
@@ -303,14 +475,24 @@ fn holds_end_independently() {
         scene.pods.push(pod("web-7d9f-z", OLD, "node-1"));
         scene.holds.push(hold("web-7d9f-z", OLD));
         scene.holds.push(crate::view::hold::HoldView {
-            status: HoldStatus { phase: Phase::Completed, completed_at: Some(after(-9000)), ..HoldStatus::default() },
+            status: HoldStatus {
+                phase: Phase::Completed,
+                completed_at: Some(after(-9000)),
+                ..HoldStatus::default()
+            },
             ..hold("web-0000-w", "0000")
         });
     });
     let expected: [&[&str]; 3] = [
         &["web-0000-w-web0000w: delete"],
-        &["web-7d9f-x-web7d9fx: Released HandedOver", "event: EvictionReleased"],
-        &["web-7d9f-z-web7d9fz: Released HandedOver", "event: EvictionReleased"],
+        &[
+            "web-7d9f-x-web7d9fx: Released HandedOver",
+            "event: EvictionReleased",
+        ],
+        &[
+            "web-7d9f-z-web7d9fz: Released HandedOver",
+            "event: EvictionReleased",
+        ],
     ];
     assert_eq!(describe_plan(&scene.plan()), expected);
 }
@@ -320,11 +502,20 @@ fn eviction_at_deadline_is_not_reported_as_handover() {
     // The client retried at the deadline, and the webhook allowed the eviction before the controller reconciled.
     let evicted = at_second(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
     let gone = at_second(601, Scene::starting()).with(|scene| drop(scene.pods.remove(0)));
-    let served = at_second(600, Scene::ready_for(0)).with(|scene| scene.victim().terminating = true);
+    let served =
+        at_second(600, Scene::ready_for(0)).with(|scene| scene.victim().terminating = true);
     check_actions(vec![
-        ("the pod is terminating, no pod is available", evicted, EXPIRED),
+        (
+            "the pod is terminating, no pod is available",
+            evicted,
+            EXPIRED,
+        ),
         ("the pod is gone, no pod is available", gone, EXPIRED),
-        ("the pod is terminating, its replacement is available", served, HANDED_OVER),
+        (
+            "the pod is terminating, its replacement is available",
+            served,
+            HANDED_OVER,
+        ),
     ]);
 }
 
@@ -342,10 +533,22 @@ fn expired_unschedulable() -> Scene {
 
 #[test]
 fn unschedulable_restart_is_rolled_back_after_release() {
-    const WITHDRAWN: &[&str] = &["web-7d9f-x-web7d9fx: Released Expired", UNDONE, "warning: HandoverRolledBack"];
+    const WITHDRAWN: &[&str] = &[
+        "web-7d9f-x-web7d9fx: Released Expired",
+        UNDONE,
+        "warning: HandoverRolledBack",
+    ];
     check_actions(vec![
-        ("the pod still exists, and the rollout is stuck", expired_unschedulable(), WITHDRAWN),
-        ("protection was disabled", expired_unschedulable().with(|scene| scene.protection = None), WITHDRAWN),
+        (
+            "the pod still exists, and the rollout is stuck",
+            expired_unschedulable(),
+            WITHDRAWN,
+        ),
+        (
+            "protection was disabled",
+            expired_unschedulable().with(|scene| scene.protection = None),
+            WITHDRAWN,
+        ),
         (
             "the replacement is scheduled",
             expired_unschedulable().with(|scene| scene.replacement().node = Some("node-2".into())),
@@ -356,20 +559,29 @@ fn unschedulable_restart_is_rolled_back_after_release() {
             expired_unschedulable().with(|scene| scene.replacement().unschedulable = false),
             &[],
         ),
-        ("a user started a rollout", expired_unschedulable().with(|scene| scene.deployment.revision = Some(3)), &[]),
+        (
+            "a user started a rollout",
+            expired_unschedulable().with(|scene| scene.deployment.revision = Some(3)),
+            &[],
+        ),
         (
             "already rolled back",
             expired_unschedulable().with(|scene| scene.deployment.records[0].rolled_back = true),
             &[],
         ),
-        ("Recreate adds no node affinity", recreate(expired_unschedulable()), &[]),
+        (
+            "Recreate adds no node affinity",
+            recreate(expired_unschedulable()),
+            &[],
+        ),
     ]);
 }
 
 #[test]
 fn rollback_retry_does_not_change_status() {
     let retry = expired_unschedulable().with(|scene| {
-        let Action::UpdateHold { status, .. } = scene.plan().sequences.concat().swap_remove(0) else {
+        let Action::UpdateHold { status, .. } = scene.plan().sequences.concat().swap_remove(0)
+        else {
             panic!("the first action should update the hold");
         };
         scene.holds[0].status = status;
@@ -384,24 +596,49 @@ fn rollback_retry_does_not_change_status() {
 fn rollback_policy_applies_after_eviction_at_deadline() {
     let late = at_second(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
     check_actions(vec![
-        ("onFailure: Release does not change the template", late.clone(), EXPIRED),
+        (
+            "onFailure: Release does not change the template",
+            late.clone(),
+            EXPIRED,
+        ),
         (
             "onFailure: RollBack restores the template",
             roll_back(late),
-            &["web-7d9f-x-web7d9fx: Active RollingBack", UNDONE, "warning: HandoverRolledBack"],
+            &[
+                "web-7d9f-x-web7d9fx: Active RollingBack",
+                UNDONE,
+                "warning: HandoverRolledBack",
+            ],
         ),
     ]);
 }
 
 #[test]
 fn failed_restart_is_rolled_back_when_the_previous_template_recovers_first() {
-    const WITHDRAWN: &[&str] = &["web-7d9f-x-web7d9fx: Released Expired", UNDONE, "warning: HandoverRolledBack"];
-    let serving = expired_unschedulable().with(|scene| scene.replacement().node = Some("node-2".into()));
-    let overtaken = serving.clone().with(|scene| scene.pods[0] = pod("web-7d9f-z", OLD, "node-3"));
+    const WITHDRAWN: &[&str] = &[
+        "web-7d9f-x-web7d9fx: Released Expired",
+        UNDONE,
+        "warning: HandoverRolledBack",
+    ];
+    let serving =
+        expired_unschedulable().with(|scene| scene.replacement().node = Some("node-2".into()));
+    let overtaken = serving
+        .clone()
+        .with(|scene| scene.pods[0] = pod("web-7d9f-z", OLD, "node-3"));
     check_actions(vec![
         ("the held pod is still serving", serving, &[]),
-        ("its ReplicaSet has replaced it", overtaken.clone(), WITHDRAWN),
-        ("that pod is not ready either", overtaken.clone().with(|scene| scene.pods[0].ready_since = None), &[]),
+        (
+            "its ReplicaSet has replaced it",
+            overtaken.clone(),
+            WITHDRAWN,
+        ),
+        (
+            "that pod is not ready either",
+            overtaken
+                .clone()
+                .with(|scene| scene.pods[0].ready_since = None),
+            &[],
+        ),
         (
             "the replacement is ready too, and waits for minReadySeconds",
             overtaken.with(|scene| {

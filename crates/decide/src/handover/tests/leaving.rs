@@ -38,7 +38,11 @@ fn removal_since(since: Timestamp) -> NodeRemoval {
 fn cordoned() -> Case {
     let mut scene = Scene::quiet();
     scene.protection.as_mut().unwrap().settings.trigger = Trigger::OnNodeRemoval;
-    Case { scene, node: Some(removal_since(after(-60))), rules: HandoverRules::default() }
+    Case {
+        scene,
+        node: Some(removal_since(after(-60))),
+        rules: HandoverRules::default(),
+    }
 }
 
 /// Returns a proactive hold for the pod.
@@ -65,13 +69,29 @@ impl Case {
 
     fn plan(&self) -> Plan {
         let scene = &self.scene;
-        let node_removals = self.node.iter().map(|removal| ("node-1", removal)).collect();
-        let workload = Workload { node_removals, ..scene.workload() };
-        let pod_for = |hold: &HoldView| scene.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
+        let node_removals = self
+            .node
+            .iter()
+            .map(|removal| ("node-1", removal))
+            .collect();
+        let workload = Workload {
+            node_removals,
+            ..scene.workload()
+        };
+        let pod_for = |hold: &HoldView| {
+            scene
+                .pods
+                .iter()
+                .find(|pod| *pod.uid == *hold.spec.victim_uid)
+        };
         reconcile(&Input {
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
-            holds: scene.holds.iter().map(|hold| (hold, pod_for(hold))).collect(),
+            holds: scene
+                .holds
+                .iter()
+                .map(|hold| (hold, pod_for(hold)))
+                .collect(),
             live: None,
             refused: None,
             rules: &self.rules,
@@ -83,10 +103,14 @@ impl Case {
     /// Returns the deadlines of the holds that the plan creates.
     fn deadlines(&self) -> Vec<Timestamp> {
         let plan = self.plan();
-        let created = plan.sequences.iter().flatten().filter_map(|action| match action {
-            Action::CreateHold { spec, .. } => Some(spec.deadline),
-            _ => None,
-        });
+        let created = plan
+            .sequences
+            .iter()
+            .flatten()
+            .filter_map(|action| match action {
+                Action::CreateHold { spec, .. } => Some(spec.deadline),
+                _ => None,
+            });
         created.collect()
     }
 }
@@ -104,14 +128,47 @@ fn node_removal_starts_handover_of_serving_pod() {
             }),
             &nothing,
         ),
-        ("no protection", cordoned().with(|case| case.scene.protection = None), &nothing),
-        ("a node that is not being removed", cordoned().with(|case| case.node = None), &nothing),
-        ("a soft signal, Restart", cordoned().soft().with(|case| case.rules.soft_signals = true), &nothing),
-        ("a soft signal, Scale, not enabled", cordoned().soft().scaling(), &nothing),
-        ("a soft signal, Scale", cordoned().soft().scaling().with(|case| case.rules.soft_signals = true), &started),
+        (
+            "no protection",
+            cordoned().with(|case| case.scene.protection = None),
+            &nothing,
+        ),
+        (
+            "a node that is not being removed",
+            cordoned().with(|case| case.node = None),
+            &nothing,
+        ),
+        (
+            "a soft signal, Restart",
+            cordoned()
+                .soft()
+                .with(|case| case.rules.soft_signals = true),
+            &nothing,
+        ),
+        (
+            "a soft signal, Scale, not enabled",
+            cordoned().soft().scaling(),
+            &nothing,
+        ),
+        (
+            "a soft signal, Scale",
+            cordoned()
+                .soft()
+                .scaling()
+                .with(|case| case.rules.soft_signals = true),
+            &started,
+        ),
         ("a hard signal, Scale", cordoned().scaling(), &started),
-        ("Belay's own taint", cordoned().with(|case| case.node.as_mut().unwrap().by = "Belay".into()), &nothing),
-        ("a paused Deployment", cordoned().with(|case| case.scene.deployment.paused = true), &nothing),
+        (
+            "Belay's own taint",
+            cordoned().with(|case| case.node.as_mut().unwrap().by = "Belay".into()),
+            &nothing,
+        ),
+        (
+            "a paused Deployment",
+            cordoned().with(|case| case.scene.deployment.paused = true),
+            &nothing,
+        ),
         (
             "a Recreate Deployment, Scale",
             cordoned().scaling().with(|case| {
@@ -119,15 +176,35 @@ fn node_removal_starts_handover_of_serving_pod() {
             }),
             &nothing,
         ),
-        ("a pod that does not serve", cordoned().with(|case| case.scene.victim().ready_since = None), &nothing),
-        ("a terminating pod", cordoned().with(|case| case.scene.victim().terminating = true), &nothing),
-        ("a busy pod", cordoned().with(|case| case.scene.victim().has_busy_hints = true), &nothing),
-        ("a pod elsewhere", cordoned().with(|case| case.scene.victim().node = Some("node-2".into())), &nothing),
+        (
+            "a pod that does not serve",
+            cordoned().with(|case| case.scene.victim().ready_since = None),
+            &nothing,
+        ),
+        (
+            "a terminating pod",
+            cordoned().with(|case| case.scene.victim().terminating = true),
+            &nothing,
+        ),
+        (
+            "a busy pod",
+            cordoned().with(|case| case.scene.victim().has_busy_hints = true),
+            &nothing,
+        ),
+        (
+            "a pod elsewhere",
+            cordoned().with(|case| case.scene.victim().node = Some("node-2".into())),
+            &nothing,
+        ),
         (
             "a pod that a rollout has already replaced",
             cordoned().with(|case| {
                 let settings = case.scene.protection.clone();
-                case.scene = Scene { protection: settings, holds: Vec::new(), ..Scene::ready_for(10) };
+                case.scene = Scene {
+                    protection: settings,
+                    holds: Vec::new(),
+                    ..Scene::ready_for(10)
+                };
             }),
             &nothing,
         ),
@@ -139,12 +216,21 @@ fn node_removal_starts_handover_of_serving_pod() {
 
 #[test]
 fn pod_gets_no_new_hold_until_previous_one_completes() {
-    for phase in [Phase::Pending, Phase::Active, Phase::Released, Phase::Completed] {
+    for phase in [
+        Phase::Pending,
+        Phase::Active,
+        Phase::Released,
+        Phase::Completed,
+    ] {
         let mut case = cordoned();
         let mut hold = proactive_hold();
         hold.status.phase = phase;
         case.scene.holds.push(hold);
-        assert_eq!(case.deadlines().len(), usize::from(phase == Phase::Completed), "{phase:?}");
+        assert_eq!(
+            case.deadlines().len(),
+            usize::from(phase == Phase::Completed),
+            "{phase:?}"
+        );
     }
 }
 
@@ -166,36 +252,71 @@ fn signal_must_be_stable_before_handover_starts() {
     let case = cordoned().with(|case| case.node = Some(removal_since(after(-29))));
     let plan = case.plan();
     assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(1))));
-    assert_eq!(cordoned().with(|case| case.node = Some(removal_since(after(-30)))).deadlines(), [after(600)]);
+    assert_eq!(
+        cordoned()
+            .with(|case| case.node = Some(removal_since(after(-30))))
+            .deadlines(),
+        [after(600)]
+    );
 }
 
 #[test]
 fn notice_period_skips_stability_wait() {
     let with_notice = |since, seconds| {
         let notice = Some(SignedDuration::from_secs(seconds));
-        cordoned().with(|case| case.node = Some(NodeRemoval { notice, ..removal_since(since) }))
+        cordoned().with(|case| {
+            case.node = Some(NodeRemoval {
+                notice,
+                ..removal_since(since)
+            })
+        })
     };
-    assert_eq!(with_notice(START, 90).deadlines(), [after(90)], "starts immediately, capped by the notice period");
-    assert_eq!(with_notice(START, 3600).deadlines(), [after(600)], "capped by the policy");
-    assert_eq!(with_notice(after(-90), 90).deadlines(), [], "the notice period has already ended");
+    assert_eq!(
+        with_notice(START, 90).deadlines(),
+        [after(90)],
+        "starts immediately, capped by the notice period"
+    );
+    assert_eq!(
+        with_notice(START, 3600).deadlines(),
+        [after(600)],
+        "capped by the policy"
+    );
+    assert_eq!(
+        with_notice(after(-90), 90).deadlines(),
+        [],
+        "the notice period has already ended"
+    );
 }
 
 #[test]
 fn requested_hold_expires_with_notice_period() {
     let mut case = cordoned();
     case.scene.holds.push(hold(VICTIM, OLD));
-    case.node = Some(NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..removal_since(START) });
-    let plan = case.plan();
-    let records = plan.sequences.iter().flatten().find_map(|action| match action {
-        Action::PatchTemplate { records, .. } => Some(records.clone()),
-        _ => None,
+    case.node = Some(NodeRemoval {
+        notice: Some(SignedDuration::from_secs(90)),
+        ..removal_since(START)
     });
+    let plan = case.plan();
+    let records = plan
+        .sequences
+        .iter()
+        .flatten()
+        .find_map(|action| match action {
+            Action::PatchTemplate { records, .. } => Some(records.clone()),
+            _ => None,
+        });
     assert_eq!(records.unwrap()[0].deadline, after(90));
     case.scene.now = after(80);
     case.scene.holds[0].spec.requested_at = after(50);
     assert_eq!(case.plan().wake_at, Some(after(90)));
     case.scene.now = after(90);
-    assert_eq!(describe_plan(&case.plan())[0], ["web-7d9f-x-web7d9fx: Released Expired", "warning: HandoverFailed"]);
+    assert_eq!(
+        describe_plan(&case.plan())[0],
+        [
+            "web-7d9f-x-web7d9fx: Released Expired",
+            "warning: HandoverFailed"
+        ]
+    );
 }
 
 #[test]
@@ -230,19 +351,46 @@ fn hold_is_deleted_if_signal_clears_before_handover() {
         "no restart has started"
     );
     assert_eq!(
-        actions_without_signal(&|case| case.node = Some(NodeRemoval { soft: true, ..removal_since(START) })),
+        actions_without_signal(&|case| case.node = Some(NodeRemoval {
+            soft: true,
+            ..removal_since(START)
+        })),
         withdrawn,
         "only a soft signal remains"
     );
-    let is_kept =
-        |modify: &dyn Fn(&mut Case)| actions_without_signal(modify).iter().all(|word| !word.contains("delete"));
-    assert!(is_kept(&|case| case.node = Some(removal_since(START))), "the signal is back");
-    assert!(is_kept(&|case| case.scene.holds[0].status.last_requested_at = Some(START)), "eviction was requested");
-    assert!(is_kept(&|case| case.scene.holds[0].spec.trigger = HoldTrigger::Eviction), "an eviction created the hold");
-    assert!(is_kept(&|case| case.scene.holds[0].status.from_revision = Some(1)), "a restart may be written");
-    assert!(is_kept(&|case| case.scene.holds[0].status.phase = Phase::Released), "already released");
-    assert!(is_kept(&|case| case.scene.victim().terminating = true), "the pod is terminating");
-    assert!(is_kept(&|case| case.scene.protection = None), "without protection, the hold is released instead");
+    let is_kept = |modify: &dyn Fn(&mut Case)| {
+        actions_without_signal(modify)
+            .iter()
+            .all(|word| !word.contains("delete"))
+    };
+    assert!(
+        is_kept(&|case| case.node = Some(removal_since(START))),
+        "the signal is back"
+    );
+    assert!(
+        is_kept(&|case| case.scene.holds[0].status.last_requested_at = Some(START)),
+        "eviction was requested"
+    );
+    assert!(
+        is_kept(&|case| case.scene.holds[0].spec.trigger = HoldTrigger::Eviction),
+        "an eviction created the hold"
+    );
+    assert!(
+        is_kept(&|case| case.scene.holds[0].status.from_revision = Some(1)),
+        "a restart may be written"
+    );
+    assert!(
+        is_kept(&|case| case.scene.holds[0].status.phase = Phase::Released),
+        "already released"
+    );
+    assert!(
+        is_kept(&|case| case.scene.victim().terminating = true),
+        "the pod is terminating"
+    );
+    assert!(
+        is_kept(&|case| case.scene.protection = None),
+        "without protection, the hold is released instead"
+    );
 }
 
 #[test]
@@ -265,7 +413,11 @@ fn failed_proactive_handover_prevents_further_ones() {
         case.scene.holds.push(former.clone());
         assert_eq!(!case.deadlines().is_empty(), should_start, "{outcome:?}");
         case.scene.holds[0].spec.trigger = HoldTrigger::Eviction;
-        assert_eq!(case.deadlines().len(), 1, "{outcome:?} of a requested eviction must not prevent a handover");
+        assert_eq!(
+            case.deadlines().len(),
+            1,
+            "{outcome:?} of a requested eviction must not prevent a handover"
+        );
         case.scene.holds[0].spec.victim_node = "node-1".into();
         assert_eq!(
             case.deadlines().is_empty(),
@@ -282,7 +434,8 @@ fn replacement_on_same_node_is_skipped_until_signal_clears() {
     (former.status.phase, former.status.outcome) = (Phase::Completed, Some(Outcome::HandedOver));
     former.status.completed_at = Some(after(10));
     // One day later, with a controller that first observed the signal a minute ago.
-    let mut case = cordoned().with(|case| (case.scene.now, case.scene.holds) = (after(86_400), vec![former]));
+    let mut case =
+        cordoned().with(|case| (case.scene.now, case.scene.holds) = (after(86_400), vec![former]));
     case.node = Some(removal_since(after(86_340)));
     assert_eq!(describe_plan(&case.plan()), [[""; 0]; 0]);
 
@@ -374,15 +527,27 @@ proptest! {
 #[test]
 fn deadline_shortened_by_notice_survives_leader_change() {
     let deadlines = |case: &Case| {
-        let updates = case.plan().sequences.concat().into_iter().filter_map(|action| match action {
-            Action::UpdateHold { status, .. } => Some(status.deadline),
-            _ => None,
-        });
+        let updates =
+            case.plan()
+                .sequences
+                .concat()
+                .into_iter()
+                .filter_map(|action| match action {
+                    Action::UpdateHold { status, .. } => Some(status.deadline),
+                    _ => None,
+                });
         updates.collect::<Vec<_>>()
     };
     let with_notice = |scene: Scene, since| {
-        let node = NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..removal_since(since) };
-        Case { scene, node: Some(node), rules: HandoverRules::default() }
+        let node = NodeRemoval {
+            notice: Some(SignedDuration::from_secs(90)),
+            ..removal_since(since)
+        };
+        Case {
+            scene,
+            node: Some(node),
+            rules: HandoverRules::default(),
+        }
     };
     assert_eq!(
         deadlines(&with_notice(Scene::requested(), START)),
@@ -390,16 +555,37 @@ fn deadline_shortened_by_notice_survives_leader_change() {
         "in the hold's first status update"
     );
     let mut waiting = Scene::restarted();
-    let actions = Case { node: None, ..with_notice(waiting.clone(), START) }.plan().sequences.concat();
+    let actions = Case {
+        node: None,
+        ..with_notice(waiting.clone(), START)
+    }
+    .plan()
+    .sequences
+    .concat();
     if let Some(Action::UpdateHold { status, .. }) = actions.first() {
         waiting.holds[0].status = status.clone();
     }
-    assert_eq!(deadlines(&Case { node: None, ..with_notice(waiting.clone(), START) }), [], "nothing changed");
-    assert_eq!(deadlines(&with_notice(waiting.clone(), START)), [Some(after(90))], "in a separate write");
+    assert_eq!(
+        deadlines(&Case {
+            node: None,
+            ..with_notice(waiting.clone(), START)
+        }),
+        [],
+        "nothing changed"
+    );
+    assert_eq!(
+        deadlines(&with_notice(waiting.clone(), START)),
+        [Some(after(90))],
+        "in a separate write"
+    );
     // The hold's view now has the shorter deadline. The next leader observes the notice later.
     waiting.holds[0].status.deadline = Some(after(90));
     waiting.holds[0].spec.deadline = after(90);
     waiting.now = after(80);
     let next = with_notice(waiting, after(60));
-    assert_eq!((deadlines(&next), next.plan().wake_at), (vec![], Some(after(90))), "the stored deadline still applies");
+    assert_eq!(
+        (deadlines(&next), next.plan().wake_at),
+        (vec![], Some(after(90))),
+        "the stored deadline still applies"
+    );
 }

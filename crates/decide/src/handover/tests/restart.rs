@@ -1,7 +1,9 @@
 //! Restart handovers, from the recorded hold to the rollout.
 
 use crate::action::Action;
-use crate::testing::{NEW, OLD, Scene, VICTIM, after, describe_plan, hold, pod, record, replica_set};
+use crate::testing::{
+    NEW, OLD, Scene, VICTIM, after, describe_plan, hold, pod, record, replica_set,
+};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{ObjectRef, PodPhase, Strategy};
@@ -10,7 +12,11 @@ use crate::view::{ObjectRef, PodPhase, Strategy};
 fn check(table: Vec<(&str, Scene, &[&str])>) {
     for (name, scene, expected) in table {
         let plan = scene.plan();
-        assert_eq!(describe_plan(&plan).join(&String::new()), expected, "{name}");
+        assert_eq!(
+            describe_plan(&plan).join(&String::new()),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -31,7 +37,11 @@ fn a_steady_workload_is_restarted_once() {
     };
     check(vec![
         ("RollingUpdate", Scene::requested(), RESTART),
-        ("Recreate", Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate), RESTART),
+        (
+            "Recreate",
+            Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate),
+            RESTART,
+        ),
         (
             "the hold was updated but the restart failed: both are retried, without a duplicate Event",
             active(|_| ()),
@@ -53,7 +63,10 @@ fn a_steady_workload_is_restarted_once() {
         (
             "records of other pods are kept",
             Scene::requested().with(|scene| {
-                scene.deployment.records = vec![HandoverRecord { victim: "earlier".into(), ..record() }];
+                scene.deployment.records = vec![HandoverRecord {
+                    victim: "earlier".into(),
+                    ..record()
+                }];
             }),
             &[
                 "web-7d9f-x-web7d9fx: Active Restarting",
@@ -69,10 +82,17 @@ fn a_steady_workload_is_restarted_once() {
 fn restart_includes_preconditions_and_record() {
     let scene = Scene::requested().with(|scene| {
         scene.now = after(3);
-        scene.protection.as_mut().unwrap().settings.field_manager = Some("flux-client-side-apply".into());
+        scene.protection.as_mut().unwrap().settings.field_manager =
+            Some("flux-client-side-apply".into());
     });
     let plan = scene.plan();
-    let [Action::UpdateHold { hold, status }, Action::Event(_), Action::Event(_), patch, ..] = &plan.sequences[0][..]
+    let [
+        Action::UpdateHold { hold, status },
+        Action::Event(_),
+        Action::Event(_),
+        patch,
+        ..,
+    ] = &plan.sequences[0][..]
     else {
         panic!("{plan:?}");
     };
@@ -83,8 +103,15 @@ fn restart_includes_preconditions_and_record() {
         resource_version: "7".into(),
     };
     assert_eq!(hold, &expected);
-    assert_eq!(status.from_revision, Some(1), "the revision is recorded before the restart is written");
-    assert_eq!(status.restarted_at, None, "the restart has not been observed yet");
+    assert_eq!(
+        status.from_revision,
+        Some(1),
+        "the revision is recorded before the restart is written"
+    );
+    assert_eq!(
+        status.restarted_at, None,
+        "the restart has not been observed yet"
+    );
     let deployment = ObjectRef {
         namespace: "shop".into(),
         name: "web".into(),
@@ -94,24 +121,36 @@ fn restart_includes_preconditions_and_record() {
     let expected = Action::PatchTemplate {
         deployment,
         slot: Some("a".into()),
-        records: vec![HandoverRecord { restarted_at: after(3), ..record() }],
+        records: vec![HandoverRecord {
+            restarted_at: after(3),
+            ..record()
+        }],
         raise_min_ready_from: None,
         field_manager: Some("flux-client-side-apply".into()),
     };
     assert_eq!(patch, &expected);
-    assert_eq!(plan.wake_at, Some(after(63)), "the hold is requeued for the end of its first step");
+    assert_eq!(
+        plan.wake_at,
+        Some(after(63)),
+        "the hold is requeued for the end of its first step"
+    );
 }
 
 #[test]
 fn eviction_held_event_reports_user_and_deadline() {
     let note = |evictor: &str| {
         let scene = Scene::requested().with(|scene| scene.holds[0].spec.evictor = evictor.into());
-        let notes = scene.plan().sequences.concat().into_iter().find_map(|action| match action {
-            Action::Event(event) if event.reason == "EvictionHeld" => {
-                Some((event.note, event.related.expect("the held pod").uid))
-            }
-            _ => None,
-        });
+        let notes = scene
+            .plan()
+            .sequences
+            .concat()
+            .into_iter()
+            .find_map(|action| match action {
+                Action::Event(event) if event.reason == "EvictionHeld" => {
+                    Some((event.note, event.related.expect("the held pod").uid))
+                }
+                _ => None,
+            });
         notes.expect("an EvictionHeld Event")
     };
     let (text, uid) = note("drainer");
@@ -138,22 +177,43 @@ fn apply_status_updates(scene: Scene) -> Scene {
 
 #[test]
 fn waiting_status_is_written_once() {
-    let recreate = |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
+    let recreate =
+        |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
     let user_rollout = Scene::requested().with(|scene| {
         scene.deployment.revision = Some(2);
         scene.sets.push(replica_set(NEW, 2, None));
     });
     let table = [
-        ("the restart is not observed", Scene::restarted(), "RolloutNotObserved"),
-        ("the replacement is not created", Scene::rolling(), "ReplacementNotCreated"),
-        ("the replacement is not created, Recreate", recreate(Scene::rolling()), "VictimTerminatesFirst"),
-        ("the replacement starts", Scene::starting(), "ReplacementStarting"),
+        (
+            "the restart is not observed",
+            Scene::restarted(),
+            "RolloutNotObserved",
+        ),
+        (
+            "the replacement is not created",
+            Scene::rolling(),
+            "ReplacementNotCreated",
+        ),
+        (
+            "the replacement is not created, Recreate",
+            recreate(Scene::rolling()),
+            "VictimTerminatesFirst",
+        ),
+        (
+            "the replacement starts",
+            Scene::starting(),
+            "ReplacementStarting",
+        ),
         (
             "the replacement is ready and not yet available",
             Scene::ready_for(1).with(|scene| scene.deployment.min_ready_seconds = 9),
             "ReplacementNotAvailable",
         ),
-        ("a user's rollout replaces a pod of an old revision: no restart", user_rollout, "ReplacementNotCreated"),
+        (
+            "a user's rollout replaces a pod of an old revision: no restart",
+            user_rollout,
+            "ReplacementNotCreated",
+        ),
         (
             "a user's rollout to the pod's revision is in progress: no restart until it completes",
             Scene::requested().with(|scene| scene.deployment.status.replicas = 2),
@@ -172,8 +232,15 @@ fn waiting_status_is_written_once() {
         assert_eq!(describe_plan(&scene.plan()), [expected], "{name}");
 
         let settled = apply_status_updates(scene);
-        assert_eq!(describe_plan(&settled.plan()), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
-        assert!(settled.plan().wake_at.is_some_and(|at| at > settled.now), "{name}: the hold is requeued");
+        assert_eq!(
+            describe_plan(&settled.plan()),
+            [[""; 0]; 0],
+            "{name}: a second reconcile writes nothing"
+        );
+        assert!(
+            settled.plan().wake_at.is_some_and(|at| at > settled.now),
+            "{name}: the hold is requeued"
+        );
     }
 }
 
@@ -181,27 +248,59 @@ fn waiting_status_is_written_once() {
 fn new_leader_keeps_reporting_a_rejected_restart_while_it_retries() {
     let scene = Scene::requested().with(|scene| {
         let status = &mut scene.holds[0].status;
-        *status = status.waiting("RestartRefused", "changes are frozen".to_owned(), true, after(0));
+        *status = status.waiting(
+            "RestartRefused",
+            "changes are frozen".to_owned(),
+            true,
+            after(0),
+        );
     });
-    assert!(scene.plan().sequences.iter().flatten().any(|action| matches!(action, Action::PatchTemplate { .. })));
+    assert!(
+        scene
+            .plan()
+            .sequences
+            .iter()
+            .flatten()
+            .any(|action| matches!(action, Action::PatchTemplate { .. }))
+    );
     let status = apply_status_updates(scene).holds.remove(0).status;
-    assert_eq!((status.is_refused(), &*status.message), (true, "changes are frozen"));
+    assert_eq!(
+        (status.is_refused(), &*status.message),
+        (true, "changes are frozen")
+    );
 }
 
 #[test]
 fn observed_restart_is_recorded_in_hold() {
-    assert_eq!(apply_status_updates(Scene::rolling()).holds[0].status.restarted_at, Some(after(1)));
+    assert_eq!(
+        apply_status_updates(Scene::rolling()).holds[0]
+            .status
+            .restarted_at,
+        Some(after(1))
+    );
     let stripped = Scene::rolling().with(|scene| scene.deployment.records.clear());
-    assert_eq!(apply_status_updates(stripped).holds[0].status.restarted_at, None, "the time is unknown");
+    assert_eq!(
+        apply_status_updates(stripped).holds[0].status.restarted_at,
+        None,
+        "the time is unknown"
+    );
 }
 
 #[test]
 fn requeue_is_at_availability_or_deadline() {
     let soon = Scene::ready_for(4).with(|scene| scene.deployment.min_ready_seconds = 30);
     let late = Scene::ready_for(4).with(|scene| scene.deployment.min_ready_seconds = 3600);
-    assert_eq!(soon.plan().wake_at, Some(after(26)), "the replacement counts as available");
+    assert_eq!(
+        soon.plan().wake_at,
+        Some(after(26)),
+        "the replacement counts as available"
+    );
     assert_eq!(late.plan().wake_at, Some(after(600)), "the deadline");
-    assert_eq!(Scene::starting().plan().wake_at, Some(after(600)), "the deadline");
+    assert_eq!(
+        Scene::starting().plan().wake_at,
+        Some(after(600)),
+        "the deadline"
+    );
 }
 
 #[test]
@@ -214,8 +313,18 @@ fn one_restart_replaces_two_held_pods() {
         scene.pods.push(pod(sibling, OLD, "node-1"));
         scene.holds.insert(0, second);
     });
-    let expected: [&[&str]; 2] = [RESTART, &["web-7d9f-z-web7d9fz: Active AwaitingRestart", "event: EvictionHeld"]];
-    assert_eq!(describe_plan(&scene.plan()), expected, "the older hold triggers the restart");
+    let expected: [&[&str]; 2] = [
+        RESTART,
+        &[
+            "web-7d9f-z-web7d9fz: Active AwaitingRestart",
+            "event: EvictionHeld",
+        ],
+    ];
+    assert_eq!(
+        describe_plan(&scene.plan()),
+        expected,
+        "the older hold triggers the restart"
+    );
 
     let rolling = Scene::rolling().with(|scene| {
         scene.pods.push(pod(sibling, OLD, "node-1"));
@@ -223,9 +332,16 @@ fn one_restart_replaces_two_held_pods() {
     });
     let expected: [&[&str]; 2] = [
         &["web-7d9f-x-web7d9fx: Active ReplacementNotCreated"],
-        &["web-7d9f-z-web7d9fz: Active ReplacementNotCreated", "event: EvictionHeld"],
+        &[
+            "web-7d9f-z-web7d9fz: Active ReplacementNotCreated",
+            "event: EvictionHeld",
+        ],
     ];
-    assert_eq!(describe_plan(&rolling.plan()), expected, "its rollout replaces both");
+    assert_eq!(
+        describe_plan(&rolling.plan()),
+        expected,
+        "its rollout replaces both"
+    );
 }
 
 #[test]
@@ -237,7 +353,10 @@ fn drained_replacement_restarts_while_old_pod_terminates() {
         let mut lingering = pod(VICTIM, OLD, "node-1");
         lingering.terminating = true;
         scene.pods.push(lingering);
-        scene.holds[0].status = HoldStatus { phase: Phase::Released, ..HoldStatus::default() };
+        scene.holds[0].status = HoldStatus {
+            phase: Phase::Released,
+            ..HoldStatus::default()
+        };
         let mut second = hold("web-58c6-y", NEW);
         second.spec.requested_at = after(30);
         scene.holds.push(second);
@@ -272,8 +391,14 @@ fn a_restart_is_never_made_a_third_time() {
     ];
     for (name, scene) in table {
         let actions = describe_plan(&scene.plan()).concat();
-        assert!(!actions.iter().any(|word| word.starts_with("template")), "{name}: {actions:?}");
-        assert_eq!(actions[0], "web-7d9f-x-web7d9fx: Released Reverted", "{name}");
+        assert!(
+            !actions.iter().any(|word| word.starts_with("template")),
+            "{name}: {actions:?}"
+        );
+        assert_eq!(
+            actions[0], "web-7d9f-x-web7d9fx: Released Reverted",
+            "{name}"
+        );
     }
 }
 
@@ -289,16 +414,31 @@ fn stale_deployment_is_not_restarted_or_seen_as_reverted() {
     };
     let waits: &[&str] = &["web-7d9f-x-web7d9fx: Active AwaitingRestart"];
     check(vec![
-        ("the cache shows the revision before the restart", restart_recorded_from(Some(1)), waits),
-        ("the cache shows an even older revision", restart_recorded_from(Some(5)), waits),
-        ("the hold was recreated and has no revision", restart_recorded_from(None), waits),
+        (
+            "the cache shows the revision before the restart",
+            restart_recorded_from(Some(1)),
+            waits,
+        ),
+        (
+            "the cache shows an even older revision",
+            restart_recorded_from(Some(5)),
+            waits,
+        ),
+        (
+            "the hold was recreated and has no revision",
+            restart_recorded_from(None),
+            waits,
+        ),
     ]);
 }
 
 #[test]
 fn hold_never_restarts_recreated_deployment() {
     let scene = Scene::requested().with(|scene| scene.deployment.uid = "another-web".into());
-    let expected: [&[&str]; 1] = [&["web-7d9f-x-web7d9fx: Released VictimGone", "event: EvictionReleased"]];
+    let expected: [&[&str]; 1] = [&[
+        "web-7d9f-x-web7d9fx: Released VictimGone",
+        "event: EvictionReleased",
+    ]];
     assert_eq!(describe_plan(&scene.plan()), expected);
 }
 
@@ -329,6 +469,17 @@ fn cache_order_does_not_affect_plan() {
 #[test]
 fn new_hold_is_reported_on_the_node() {
     let is_on_node = |action: &Action| matches!(action, Action::Event(event) if (event.regarding.kind, &*event.regarding.name) == ("Node", "node-1"));
-    let count = |scene: Scene| scene.plan().sequences.concat().into_iter().filter(is_on_node).count();
-    assert_eq!((count(Scene::requested()), count(Scene::starting())), (1, 0));
+    let count = |scene: Scene| {
+        scene
+            .plan()
+            .sequences
+            .concat()
+            .into_iter()
+            .filter(is_on_node)
+            .count()
+    };
+    assert_eq!(
+        (count(Scene::requested()), count(Scene::starting())),
+        (1, 0)
+    );
 }

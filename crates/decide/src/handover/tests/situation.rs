@@ -25,16 +25,36 @@ fn check(table: Vec<(&str, Scene, &str)>) {
 fn rolled_out_workload_is_steady() {
     let quiet_with = |modify: fn(&mut Scene)| Scene::quiet().with(modify);
     check(vec![
-        ("one available pod of the newest revision", Scene::quiet(), "Steady"),
-        ("the node does not have to be marked for removal", quiet_with(|scene| scene.leaving.clear()), "Steady"),
-        ("the pod is not available yet", quiet_with(|scene| scene.deployment.status.available = 0), "Settling"),
-        ("a pod of an old revision still runs", quiet_with(|scene| scene.deployment.status.replicas = 2), "Settling"),
+        (
+            "one available pod of the newest revision",
+            Scene::quiet(),
+            "Steady",
+        ),
+        (
+            "the node does not have to be marked for removal",
+            quiet_with(|scene| scene.leaving.clear()),
+            "Steady",
+        ),
+        (
+            "the pod is not available yet",
+            quiet_with(|scene| scene.deployment.status.available = 0),
+            "Settling",
+        ),
+        (
+            "a pod of an old revision still runs",
+            quiet_with(|scene| scene.deployment.status.replicas = 2),
+            "Settling",
+        ),
         (
             "no pod is counted as updated, so the newest ReplicaSet does not exist yet",
             quiet_with(|scene| scene.deployment.status.updated = 0),
             "Unobserved",
         ),
-        ("a newer spec was not observed", quiet_with(|scene| scene.deployment.generation = 2), "Unobserved"),
+        (
+            "a newer spec was not observed",
+            quiet_with(|scene| scene.deployment.generation = 2),
+            "Unobserved",
+        ),
     ]);
 }
 
@@ -42,9 +62,21 @@ fn rolled_out_workload_is_steady() {
 fn newest_revision_needs_matching_slot_and_generation() {
     let rolling_with = |modify: fn(&mut Scene)| Scene::rolling().with(modify);
     check(vec![
-        ("revision, slot and generation agree", Scene::rolling(), "Rolling: ReplacementNotCreated"),
-        ("the Deployment has no revision", rolling_with(|scene| scene.deployment.revision = None), "Unobserved"),
-        ("its ReplicaSet is not in the cache yet", rolling_with(|scene| drop(scene.sets.pop())), "Unobserved"),
+        (
+            "revision, slot and generation agree",
+            Scene::rolling(),
+            "Rolling: ReplacementNotCreated",
+        ),
+        (
+            "the Deployment has no revision",
+            rolling_with(|scene| scene.deployment.revision = None),
+            "Unobserved",
+        ),
+        (
+            "its ReplicaSet is not in the cache yet",
+            rolling_with(|scene| drop(scene.sets.pop())),
+            "Unobserved",
+        ),
         (
             "the generation is observed, the revision is still the old ReplicaSet's",
             rolling_with(|scene| scene.deployment.revision = Some(1)),
@@ -74,11 +106,24 @@ fn newest_revision_needs_matching_slot_and_generation() {
 #[test]
 fn replacement_must_be_newest_available_and_on_stable_node() {
     let ready_with = |modify: fn(&mut Scene)| Scene::ready_for(0).with(modify);
-    let waiting = |seconds| Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 10);
+    let waiting =
+        |seconds| Scene::ready_for(seconds).with(|scene| scene.deployment.min_ready_seconds = 10);
     check(vec![
-        ("ready, and no minReadySeconds to wait for", Scene::ready_for(0), "Served by web-58c6-y"),
-        ("ready for minReadySeconds", waiting(10), "Served by web-58c6-y"),
-        ("ready for one second less than minReadySeconds", waiting(9), "Rolling: ReplacementNotAvailable"),
+        (
+            "ready, and no minReadySeconds to wait for",
+            Scene::ready_for(0),
+            "Served by web-58c6-y",
+        ),
+        (
+            "ready for minReadySeconds",
+            waiting(10),
+            "Served by web-58c6-y",
+        ),
+        (
+            "ready for one second less than minReadySeconds",
+            waiting(9),
+            "Rolling: ReplacementNotAvailable",
+        ),
         (
             "its node is being removed",
             ready_with(|scene| scene.leaving.push("node-2")),
@@ -102,7 +147,11 @@ fn replacement_must_be_newest_available_and_on_stable_node() {
             ready_with(|scene| scene.replacement().phase = PodPhase::Failed),
             "Rolling: ReplacementNotCreated",
         ),
-        ("unready pod", ready_with(|scene| scene.replacement().ready_since = None), "Rolling: ReplacementNotReady"),
+        (
+            "unready pod",
+            ready_with(|scene| scene.replacement().ready_since = None),
+            "Rolling: ReplacementNotReady",
+        ),
         (
             "the replacement belongs to an old revision",
             ready_with(|scene| scene.replacement().replica_set = Some("rs-older".into())),
@@ -132,9 +181,12 @@ fn reason_describes_most_advanced_replacement() {
     let order = [
         candidate("available-soon", |pod| pod.ready_since = Some(after(-1))),
         candidate("not-ready", |pod| pod.ready_since = None),
-        candidate("starting", |pod| (pod.ready_since, pod.phase) = (None, PodPhase::Pending)),
+        candidate("starting", |pod| {
+            (pod.ready_since, pod.phase) = (None, PodPhase::Pending)
+        }),
         candidate("nowhere", |pod| {
-            (pod.ready_since, pod.phase, pod.node, pod.unschedulable) = (None, PodPhase::Pending, None, true);
+            (pod.ready_since, pod.phase, pod.node, pod.unschedulable) =
+                (None, PodPhase::Pending, None, true);
         }),
         candidate("doomed", |pod| pod.node = Some("node-1".into())),
     ];
@@ -149,11 +201,25 @@ fn reason_describes_most_advanced_replacement() {
         let mut scene = Scene::rolling();
         scene.deployment.min_ready_seconds = 10;
         scene.pods.extend(order[first..].iter().cloned());
-        assert_eq!(describe_situation(&scene.situation()), format!("Rolling: {reason}"));
+        assert_eq!(
+            describe_situation(&scene.situation()),
+            format!("Rolling: {reason}")
+        );
         scene.pods[1..].reverse();
-        assert_eq!(describe_situation(&scene.situation()), format!("Rolling: {reason}"), "in the other order");
+        assert_eq!(
+            describe_situation(&scene.situation()),
+            format!("Rolling: {reason}"),
+            "in the other order"
+        );
     }
     let recreate = Scene::rolling().with(|scene| scene.deployment.strategy = Strategy::Recreate);
-    assert_eq!(recreate.situation(), Situation::Rolling(Replacement::AfterTermination));
-    assert_eq!(describe_situation(&Scene::starting().situation()), "Rolling: ReplacementStarting", "{REPLACEMENT}");
+    assert_eq!(
+        recreate.situation(),
+        Situation::Rolling(Replacement::AfterTermination)
+    );
+    assert_eq!(
+        describe_situation(&Scene::starting().situation()),
+        "Rolling: ReplacementStarting",
+        "{REPLACEMENT}"
+    );
 }

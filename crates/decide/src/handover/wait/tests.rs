@@ -15,7 +15,10 @@ const NO_HELP: Outlook = Outlook {
     stranded_since: None,
 };
 
-const NODE_RETURNS: Outlook = Outlook { is_node_returning: true, ..NO_HELP };
+const NODE_RETURNS: Outlook = Outlook {
+    is_node_returning: true,
+    ..NO_HELP
+};
 
 fn outcomes(scene: &Scene) -> Vec<Option<Outcome>> {
     scene.holds.iter().map(|hold| hold.status.outcome).collect()
@@ -35,18 +38,26 @@ fn unschedulable(replicas: i32) -> Scene {
 
 #[test]
 fn rejected_write_releases_the_pod_unless_the_policy_waits() {
-    let table =
-        [(OnBlocked::Release, 24, None), (OnBlocked::Release, 25, Some(Outcome::Failed)), (OnBlocked::Wait, 300, None)];
+    let table = [
+        (OnBlocked::Release, 24, None),
+        (OnBlocked::Release, 25, Some(Outcome::Failed)),
+        (OnBlocked::Wait, 300, None),
+    ];
     for mode in [Mode::Restart, Mode::Scale, Mode::Detach] {
         for (on_blocked, second, expected) in table {
-            let mut scene = Scene::crowded(mode, 1).with(|scene| scene.settings().on_blocked = on_blocked);
+            let mut scene =
+                Scene::crowded(mode, 1).with(|scene| scene.settings().on_blocked = on_blocked);
             for now in [after(0), after(second)] {
                 scene.now = now;
                 scene.apply(scene.plan_with(Some("frozen"), None));
                 // The write failed.
                 scene.named("a").hold_mark = None;
             }
-            assert_eq!(outcomes(&scene), [expected], "{mode:?} {on_blocked:?} {second}");
+            assert_eq!(
+                outcomes(&scene),
+                [expected],
+                "{mode:?} {on_blocked:?} {second}"
+            );
             assert!(scene.holds[0].status.message.contains("frozen"), "{mode:?}");
         }
     }
@@ -65,7 +76,11 @@ fn rejected_replacement_releases_the_pod_unless_a_terminating_pod_frees_the_quot
         scene.now = after(25);
         scene.settle();
         assert_eq!(outcomes(&scene), [expected]);
-        assert_eq!(scene.named("a").is_detached(), expected.is_none(), "a released pod is returned immediately");
+        assert_eq!(
+            scene.named("a").is_detached(),
+            expected.is_none(),
+            "a released pod is returned immediately"
+        );
     }
 }
 
@@ -78,8 +93,22 @@ fn unschedulable_replacement_releases_the_pods_if_nothing_can_help() {
         (59, NO_HELP, [failed, failed, waiting]),
         (60, NO_HELP, [failed; 3]),
         (60, NODE_RETURNS, [failed, failed, waiting]),
-        (60, Outlook { is_node_being_added: true, ..NO_HELP }, [waiting; 3]),
-        (60, Outlook { budget_denies: true, ..NO_HELP }, [waiting; 3]),
+        (
+            60,
+            Outlook {
+                is_node_being_added: true,
+                ..NO_HELP
+            },
+            [waiting; 3],
+        ),
+        (
+            60,
+            Outlook {
+                budget_denies: true,
+                ..NO_HELP
+            },
+            [waiting; 3],
+        ),
     ];
     for (second, outlook, expected) in table {
         let mut scene = unschedulable(3).with(|scene| scene.now = after(second));
@@ -105,17 +134,37 @@ type Change = fn(&mut Scene, &mut Outlook);
 
 fn starting(scene: &mut Scene, phase: PodPhase, starting: Starting) {
     let pod = scene.named("new");
-    (pod.phase, pod.startup) = (phase, Startup::Underway(Box::new(Starting { since: START, ..starting })));
+    (pod.phase, pod.startup) = (
+        phase,
+        Startup::Underway(Box::new(Starting {
+            since: START,
+            ..starting
+        })),
+    );
 }
 
 fn unscheduled(scene: &mut Scene, is_nominated: bool) {
-    starting(scene, PodPhase::Pending, Starting { is_nominated, ..Starting::default() });
+    starting(
+        scene,
+        PodPhase::Pending,
+        Starting {
+            is_nominated,
+            ..Starting::default()
+        },
+    );
     (scene.named("new").node, scene.named("new").unschedulable) = (None, true);
 }
 
 fn initializing(scene: &mut Scene) {
     scene.named("a").startup = Startup::Took(100);
-    starting(scene, PodPhase::Pending, Starting { init_container: Some("wait".into()), ..Starting::default() });
+    starting(
+        scene,
+        PodPhase::Pending,
+        Starting {
+            init_container: Some("wait".into()),
+            ..Starting::default()
+        },
+    );
 }
 
 /// Returns when the hold of pod `a` ends, and its last reason. The pod took 10 seconds to start, and its replacement
@@ -145,37 +194,96 @@ fn hold_lasts_as_long_as_its_reason() {
     let table: [(&str, i32, Change, (i64, WaitReason)); 22] = [
         ("never ready", 2, |_, _| {}, (60, Progress)),
         ("waits for the last pod", 1, |_, _| {}, (60, Progress)),
-        ("slow held pod", 2, |it, _| it.named("a").startup = Startup::Took(70), (140, Progress)),
-        ("startup probe", 2, |it, _| it.deployment.template.declared_startup_seconds = 300, (300, Progress)),
-        ("unknown startup", 2, |it, _| it.named("a").startup = Startup::Unknown, (600, Progress)),
-        ("raised timeout", 2, |it, _| it.settings().readiness_deadline_seconds = 601, (600, Progress)),
+        (
+            "slow held pod",
+            2,
+            |it, _| it.named("a").startup = Startup::Took(70),
+            (140, Progress),
+        ),
+        (
+            "startup probe",
+            2,
+            |it, _| it.deployment.template.declared_startup_seconds = 300,
+            (300, Progress),
+        ),
+        (
+            "unknown startup",
+            2,
+            |it, _| it.named("a").startup = Startup::Unknown,
+            (600, Progress),
+        ),
+        (
+            "raised timeout",
+            2,
+            |it, _| it.settings().readiness_deadline_seconds = 601,
+            (600, Progress),
+        ),
         (
             "crash loop",
             1,
             |it, _| {
                 it.named("a").startup = Startup::Unknown;
-                starting(it, PodPhase::Running, Starting { is_failing: true, ..Starting::default() });
+                starting(
+                    it,
+                    PodPhase::Running,
+                    Starting {
+                        is_failing: true,
+                        ..Starting::default()
+                    },
+                );
             },
             (60, Progress),
         ),
         (
             "minReadySeconds",
             2,
-            |it, _| (it.deployment.min_ready_seconds, it.named("new").ready_since) = (200, Some(START)),
+            |it, _| {
+                (it.deployment.min_ready_seconds, it.named("new").ready_since) = (200, Some(START))
+            },
             (200, Progress),
         ),
-        ("stuck mount", 2, |it, _| it.named("new").phase = PodPhase::Pending, (60, Progress)),
+        (
+            "stuck mount",
+            2,
+            |it, _| it.named("new").phase = PodPhase::Pending,
+            (60, Progress),
+        ),
         (
             "pull",
             2,
             |it, out| (it.named("new").phase, out.is_pulling_image) = (PodPhase::Pending, true),
             (600, Progress),
         ),
-        ("gate", 2, |it, _| (it.named("new").phase, it.named("new").node) = (PodPhase::Pending, None), (60, Progress)),
-        ("not created", 2, |it, _| drop(it.pods.pop()), (60, Progress)),
-        ("unschedulable", 2, |it, _| unscheduled(it, false), (30, Progress)),
-        ("nominated", 2, |it, _| unscheduled(it, true), (600, Progress)),
-        ("last pod", 1, |it, _| unscheduled(it, false), (60, Progress)),
+        (
+            "gate",
+            2,
+            |it, _| (it.named("new").phase, it.named("new").node) = (PodPhase::Pending, None),
+            (60, Progress),
+        ),
+        (
+            "not created",
+            2,
+            |it, _| drop(it.pods.pop()),
+            (60, Progress),
+        ),
+        (
+            "unschedulable",
+            2,
+            |it, _| unscheduled(it, false),
+            (30, Progress),
+        ),
+        (
+            "nominated",
+            2,
+            |it, _| unscheduled(it, true),
+            (600, Progress),
+        ),
+        (
+            "last pod",
+            1,
+            |it, _| unscheduled(it, false),
+            (60, Progress),
+        ),
         (
             "last pod, stranded neighbor",
             1,
@@ -186,8 +294,18 @@ fn hold_lasts_as_long_as_its_reason() {
             },
             (67, LastPod),
         ),
-        ("init container", 2, |it, _| initializing(it), (200, Progress)),
-        ("init container of the last pod", 1, |it, _| initializing(it), (600, LastPod)),
+        (
+            "init container",
+            2,
+            |it, _| initializing(it),
+            (200, Progress),
+        ),
+        (
+            "init container of the last pod",
+            1,
+            |it, _| initializing(it),
+            (600, LastPod),
+        ),
         (
             "init container, stranded neighbor",
             1,
@@ -202,15 +320,30 @@ fn hold_lasts_as_long_as_its_reason() {
             1,
             |it, out| {
                 let init_container = Some("wait".into());
-                let starting = Starting { since: after(100), init_container, ..Starting::default() };
+                let starting = Starting {
+                    since: after(100),
+                    init_container,
+                    ..Starting::default()
+                };
                 let pod = it.named("new");
-                (pod.phase, pod.startup) = (PodPhase::Pending, Startup::Underway(Box::new(starting)));
+                (pod.phase, pod.startup) =
+                    (PodPhase::Pending, Startup::Underway(Box::new(starting)));
                 out.stranded_since = Some(START);
             },
             (160, Progress),
         ),
-        ("budget", 2, |_, out| out.budget_denies = true, (600, Budget)),
-        ("onBlocked", 2, |it, _| it.settings().on_blocked = OnBlocked::Wait, (600, Policy)),
+        (
+            "budget",
+            2,
+            |_, out| out.budget_denies = true,
+            (600, Budget),
+        ),
+        (
+            "onBlocked",
+            2,
+            |it, _| it.settings().on_blocked = OnBlocked::Wait,
+            (600, Policy),
+        ),
     ];
     for (name, replicas, change, expected) in table {
         assert_eq!(end_of_hold(replicas, change), expected, "{name}");
@@ -221,7 +354,14 @@ fn hold_lasts_as_long_as_its_reason() {
 fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
     use WaitReason::{LastPod, Policy, Progress};
     fn gated(scene: &mut Scene, phase: PodPhase, gate: Gate) {
-        starting(scene, phase, Starting { gate: Some(gate), ..Starting::default() });
+        starting(
+            scene,
+            phase,
+            Starting {
+                gate: Some(gate),
+                ..Starting::default()
+            },
+        );
     }
     let table: [(&str, Change, (i64, WaitReason)); 6] = [
         (
@@ -261,7 +401,11 @@ fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
             },
             (60, Progress),
         ),
-        ("readiness gate", |it, _| gated(it, PodPhase::Running, Gate::Readiness), (600, Progress)),
+        (
+            "readiness gate",
+            |it, _| gated(it, PodPhase::Running, Gate::Readiness),
+            (600, Progress),
+        ),
     ];
     for (name, change, expected) in table {
         assert_eq!(end_of_hold(1, change), expected, "{name}");
@@ -271,22 +415,51 @@ fn last_pod_waits_only_for_a_replacement_that_can_still_start() {
 #[test]
 fn webhook_releases_all_but_the_last_pod_if_no_controller_runs() {
     let scene = Scene::crowded(Mode::Detach, 3);
-    let (workload, settings) = (scene.workload(), &scene.protection.as_ref().unwrap().settings);
+    let (workload, settings) = (
+        scene.workload(),
+        &scene.protection.as_ref().unwrap().settings,
+    );
     for (second, expected) in [(89, [false; 3]), (90, [true, true, false])] {
-        let is_overdue =
-            |at: usize| is_overdue(&workload, settings, &scene.pods[at], Some(&scene.holds[at]), START, after(second));
+        let is_overdue = |at: usize| {
+            is_overdue(
+                &workload,
+                settings,
+                &scene.pods[at],
+                Some(&scene.holds[at]),
+                START,
+                after(second),
+            )
+        };
         assert_eq!([0, 1, 2].map(is_overdue), expected, "{second}");
     }
 }
 
 #[test]
 fn recreate_is_not_restarted_while_a_budget_denies_the_eviction() {
-    for (outlook, expected) in [(None, None), (Some(true), Some(WaitReason::Budget)), (Some(false), None)] {
-        let mut scene = Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate);
-        let plan = scene.plan_with(None, outlook.map(|budget_denies| Outlook { budget_denies, ..NO_HELP }));
+    for (outlook, expected) in [
+        (None, None),
+        (Some(true), Some(WaitReason::Budget)),
+        (Some(false), None),
+    ] {
+        let mut scene =
+            Scene::requested().with(|scene| scene.deployment.strategy = Strategy::Recreate);
+        let plan = scene.plan_with(
+            None,
+            outlook.map(|budget_denies| Outlook {
+                budget_denies,
+                ..NO_HELP
+            }),
+        );
         assert_eq!(plan.needs_outlook.is_some(), outlook.is_none());
-        assert_eq!(scene.apply(plan).is_empty(), outlook != Some(false), "{outlook:?}");
-        assert_eq!(scene.holds[0].status.wait.unwrap().reason, expected.unwrap_or(WaitReason::Progress));
+        assert_eq!(
+            scene.apply(plan).is_empty(),
+            outlook != Some(false),
+            "{outlook:?}"
+        );
+        assert_eq!(
+            scene.holds[0].status.wait.unwrap().reason,
+            expected.unwrap_or(WaitReason::Progress)
+        );
     }
 }
 
@@ -298,33 +471,59 @@ fn restart_whose_pod_is_never_ready_is_rolled_back() {
         (scene.victim().startup, scene.replacement().phase) = (Startup::Took(5), PodPhase::Running);
         scene.now = after(second);
         let actions = scene.settle_with(None, Some(NO_HELP));
-        assert!(matches!(actions[..], [Action::PatchTemplate { slot: None, .. }]), "{on_blocked:?}: {actions:?}");
+        assert!(
+            matches!(actions[..], [Action::PatchTemplate { slot: None, .. }]),
+            "{on_blocked:?}: {actions:?}"
+        );
     }
 }
 
 #[test]
 fn surge_pod_that_the_release_did_not_need_is_removed() {
     let mut scene = Scene::crowded(Mode::Scale, 2).with(|scene| scene.holds.truncate(1));
-    let Some(Action::Surge { record, .. }) = scene.apply(scene.plan()).pop() else { panic!("no surge") };
+    let Some(Action::Surge { record, .. }) = scene.apply(scene.plan()).pop() else {
+        panic!("no surge")
+    };
     scene.deployment.surge = record;
     scene.scale_to(3);
     scene.add_pod("surge").node = None;
     scene.now = after(10);
-    scene.holds[0].status = scene.holds[0].status.released(Outcome::HandedOver, String::new(), scene.now);
-    assert!(matches!(scene.settle()[..], [Action::Surge { number: Some(2), record: None, .. }]));
+    scene.holds[0].status =
+        scene.holds[0]
+            .status
+            .released(Outcome::HandedOver, String::new(), scene.now);
+    assert!(matches!(
+        scene.settle()[..],
+        [Action::Surge {
+            number: Some(2),
+            record: None,
+            ..
+        }]
+    ));
 }
 
 #[test]
 fn surge_ends_with_its_failed_hold_so_that_the_budget_allows_the_eviction() {
     ensure_surge_ends(60, NO_HELP, Outcome::Failed);
-    ensure_surge_ends(600, Outlook { is_node_being_added: true, ..NO_HELP }, Outcome::Expired);
+    ensure_surge_ends(
+        600,
+        Outlook {
+            is_node_being_added: true,
+            ..NO_HELP
+        },
+        Outcome::Expired,
+    );
 }
 
 fn ensure_surge_ends(second: i64, outlook: Outlook, outcome: Outcome) {
     let written = |actions: Vec<Action>| {
-        actions
-            .into_iter()
-            .find_map(|it| if let Action::Surge { number, record, .. } = it { Some((number, record)) } else { None })
+        actions.into_iter().find_map(|it| {
+            if let Action::Surge { number, record, .. } = it {
+                Some((number, record))
+            } else {
+                None
+            }
+        })
     };
     let mut scene = Scene::crowded(Mode::Scale, 2).with(|scene| scene.holds.truncate(1));
     scene.deployment.surge = written(scene.apply(scene.plan())).unwrap().1;
@@ -332,16 +531,25 @@ fn ensure_surge_ends(second: i64, outlook: Outlook, outcome: Outcome) {
     let surge_pod = scene.add_pod("surge");
     (surge_pod.node, surge_pod.unschedulable) = (None, true);
     scene.now = after(60);
-    assert_eq!(scene.plan().needs_outlook.map(|query| query.surge_replicas), Some(1));
+    assert_eq!(
+        scene.plan().needs_outlook.map(|query| query.surge_replicas),
+        Some(1)
+    );
     scene.now = after(second);
-    assert_eq!(written(scene.settle_with(None, Some(outlook))), Some((Some(2), None)));
+    assert_eq!(
+        written(scene.settle_with(None, Some(outlook))),
+        Some((Some(2), None))
+    );
     assert_eq!(outcomes(&scene), [Some(outcome)]);
 }
 
 #[test]
 fn hold_without_an_eviction_request_keeps_waiting() {
     let mut scene = unschedulable(2).with(|scene| scene.now = after(60));
-    scene.holds.iter_mut().for_each(|hold| hold.spec.trigger = HoldTrigger::NodeRemoval);
+    scene
+        .holds
+        .iter_mut()
+        .for_each(|hold| hold.spec.trigger = HoldTrigger::NodeRemoval);
     scene.settle_with(None, Some(NO_HELP));
     assert_eq!(outcomes(&scene), [None, None]);
 }
@@ -351,7 +559,10 @@ fn failed_rollout_releases_the_pod_that_waits_for_it() {
     for mode in [Mode::Restart, Mode::Scale] {
         let mut scene = Scene::crowded(mode, 1);
         scene.sets.push(replica_set(NEW, 2, None));
-        scene.pods.push(PodView { ready_since: None, ..pod("new", NEW, "node-2") });
+        scene.pods.push(PodView {
+            ready_since: None,
+            ..pod("new", NEW, "node-2")
+        });
         (scene.deployment.revision, scene.deployment.status.replicas) = (Some(2), 2);
         scene.settle();
         assert_eq!(outcomes(&scene), [None], "{mode:?}");

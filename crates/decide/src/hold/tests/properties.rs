@@ -50,12 +50,15 @@ impl CachedRequest {
             scene.holds.push(hold);
         }
         if let Some((requested, rolled_back)) = self.record {
-            scene.deployment.records.push(crate::view::handover::HandoverRecord {
-                requested_at: after(requested),
-                deadline: after(requested + i64::from(self.deadline_seconds)),
-                rolled_back,
-                ..record()
-            });
+            scene
+                .deployment
+                .records
+                .push(crate::view::handover::HandoverRecord {
+                    requested_at: after(requested),
+                    deadline: after(requested + i64::from(self.deadline_seconds)),
+                    rolled_back,
+                    ..record()
+                });
         }
         if let Some(protection) = &mut scene.protection {
             protection.settings.readiness_deadline_seconds = self.deadline_seconds;
@@ -118,7 +121,16 @@ fn cached_requests() -> impl Strategy<Value = CachedRequest> {
         4 => Just(Phase::Pending), 4 => Just(Phase::Active), 1 => Just(Phase::Released), 1 => Just(Phase::Completed),
     ];
     let seldom = || prop::bool::weighted(0.06);
-    let flags = [seldom(), seldom(), seldom(), seldom(), seldom(), seldom(), seldom(), seldom()];
+    let flags = [
+        seldom(),
+        seldom(),
+        seldom(),
+        seldom(),
+        seldom(),
+        seldom(),
+        seldom(),
+        seldom(),
+    ];
     let time_offset = || prop_oneof![3 => -60..60_i64, 1 => -90_000..90_000_i64];
     (
         prop_oneof![3 => 0..10_u64, 1 => 0..200_u64],
@@ -130,16 +142,18 @@ fn cached_requests() -> impl Strategy<Value = CachedRequest> {
         flags,
         prop::bool::weighted(0.1),
     )
-        .prop_map(|(elapsed, wall, scene, hold, record, limit, flags, dry_run)| CachedRequest {
-            elapsed,
-            wall,
-            scene,
-            hold,
-            record,
-            deadline_seconds: limit,
-            flags,
-            dry_run,
-        })
+        .prop_map(
+            |(elapsed, wall, scene, hold, record, limit, flags, dry_run)| CachedRequest {
+                elapsed,
+                wall,
+                scene,
+                hold,
+                record,
+                deadline_seconds: limit,
+                flags,
+                dry_run,
+            },
+        )
 }
 
 fn is_release(answer: &Answer) -> bool {

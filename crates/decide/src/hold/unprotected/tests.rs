@@ -13,14 +13,38 @@ struct Case {
 /// Returns the verdict on the eviction of a single replica from a drained node, after applying a modification.
 fn verdict(modify: &dyn Fn(&mut Case)) -> &'static str {
     let scene = Scene::crowded(Mode::Detach, 1);
-    let removal = Removal { pod: scene.pods[0].clone(), at: START, is_eviction: true, is_node_drained: true };
-    let mut case = Case { scene, removal, rules: Rules { ignore_restarters: true, ..Rules::default() }, second: 2 };
+    let removal = Removal {
+        pod: scene.pods[0].clone(),
+        at: START,
+        is_eviction: true,
+        is_node_drained: true,
+    };
+    let mut case = Case {
+        scene,
+        removal,
+        rules: Rules {
+            ignore_restarters: true,
+            ..Rules::default()
+        },
+        second: 2,
+    };
     case.scene.pods.clear();
     modify(&mut case);
-    let Case { scene, removal, rules, second } = &case;
+    let Case {
+        scene,
+        removal,
+        rules,
+        second,
+    } = &case;
     let workload = scene.workload();
     let (protection, hold) = (scene.protection.as_ref(), scene.holds.first());
-    let facts = Facts { synced: true, workload: Some(&workload), protection, hold, ..Facts::default() };
+    let facts = Facts {
+        synced: true,
+        workload: Some(&workload),
+        protection,
+        hold,
+        ..Facts::default()
+    };
     match check(removal, &facts, rules, after(*second)) {
         Verdict::Undecided => "Undecided",
         Verdict::NotReported => "NotReported",
@@ -43,7 +67,11 @@ fn outcome_of_the_hold_decides() {
     let table: [Row; 10] = [
         ("the hold is open", |_| {}, "Undecided"),
         ("the hold remains open", |case| case.second = 30, BYPASSED),
-        ("evicted during the hold", |case| end(case, Outcome::VictimGone), BYPASSED),
+        (
+            "evicted during the hold",
+            |case| end(case, Outcome::VictimGone),
+            BYPASSED,
+        ),
         (
             "restarted during the hold",
             |case| {
@@ -60,7 +88,11 @@ fn outcome_of_the_hold_decides() {
             },
             "NotReported",
         ),
-        ("handed over", |case| end(case, Outcome::HandedOver), "NotReported"),
+        (
+            "handed over",
+            |case| end(case, Outcome::HandedOver),
+            "NotReported",
+        ),
         ("expired", |case| end(case, Outcome::Expired), "Expired"),
         (
             "deleted during the hold",
@@ -96,18 +128,46 @@ fn outcome_of_the_hold_decides() {
 fn eviction_without_a_hold_is_reported_only_if_the_webhook_would_have_denied_it() {
     let table: [Row; 9] = [
         ("protected", |_| {}, BYPASSED),
-        ("the hold may not be cached yet", |case| case.second = 1, "Undecided"),
-        ("unprotected", |case| case.scene.protection = None, "NotReported"),
-        ("scaled to zero", |case| case.scene.scale_to(0), "NotReported"),
-        ("an excluded namespace", |case| case.rules.excluded_namespaces = vec!["shop".into()], "NotReported"),
-        ("a client is exempt", |case| case.scene.settings().ignore_evictors = vec!["a".into()], "NotReported"),
-        ("possibly a restart", |case| case.removal.is_node_drained = false, "NotReported"),
+        (
+            "the hold may not be cached yet",
+            |case| case.second = 1,
+            "Undecided",
+        ),
+        (
+            "unprotected",
+            |case| case.scene.protection = None,
+            "NotReported",
+        ),
+        (
+            "scaled to zero",
+            |case| case.scene.scale_to(0),
+            "NotReported",
+        ),
+        (
+            "an excluded namespace",
+            |case| case.rules.excluded_namespaces = vec!["shop".into()],
+            "NotReported",
+        ),
+        (
+            "a client is exempt",
+            |case| case.scene.settings().ignore_evictors = vec!["a".into()],
+            "NotReported",
+        ),
+        (
+            "possibly a restart",
+            |case| case.removal.is_node_drained = false,
+            "NotReported",
+        ),
         (
             "restarts are not exempt",
             |case| (case.removal.is_node_drained, case.rules.ignore_restarters) = (false, false),
             BYPASSED,
         ),
-        ("belay drain", |case| case.removal.pod.hold_mark = Some(HoldMark::Drained { since: 0 }), "NotReported"),
+        (
+            "belay drain",
+            |case| case.removal.pod.hold_mark = Some(HoldMark::Drained { since: 0 }),
+            "NotReported",
+        ),
     ];
     for (name, modify, expected) in table {
         let without_hold = |case: &mut Case| {

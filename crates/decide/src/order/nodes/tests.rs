@@ -6,19 +6,44 @@ fn group_loses_more_pods_only_within_its_limit() {
     let plain = Redundancy::Replicas;
     // The columns are the desired pods, the budget, the unavailable pods and the pods on the next node.
     let table = [
-        ("nothing is unavailable, so the node is no worse than alone", plain, (2, None, 0, 2), true),
+        (
+            "nothing is unavailable, so the node is no worse than alone",
+            plain,
+            (2, None, 0, 2),
+            true,
+        ),
         ("a quarter", plain, (8, None, 1, 1), true),
         ("more than a quarter", plain, (7, None, 1, 1), false),
         ("a budget allows more", plain, (4, Some(2), 1, 1), true),
         ("a budget allows less", plain, (20, Some(1), 1, 1), false),
-        ("a budget allows all replicas", plain, (2, Some(2), 1, 1), false),
+        (
+            "a budget allows all replicas",
+            plain,
+            (2, Some(2), 1, 1),
+            false,
+        ),
         ("a large quorum", Quorum, (9, None, 1, 1), false),
-        ("a quorum with a generous budget", Quorum, (5, Some(2), 1, 1), false),
+        (
+            "a quorum with a generous budget",
+            Quorum,
+            (5, Some(2), 1, 1),
+            false,
+        ),
         ("half of a DaemonSet", PerNode, (16, None, 7, 1), true),
         ("a DaemonSet on two nodes", PerNode, (2, None, 1, 1), false),
     ];
     for (name, redundancy, (desired, allowed_by_budget, unavailable, pods), expected) in table {
-        assert_eq!(Replicas { redundancy, desired, allowed_by_budget, unavailable }.can_lose(pods), expected, "{name}");
+        assert_eq!(
+            Replicas {
+                redundancy,
+                desired,
+                allowed_by_budget,
+                unavailable
+            }
+            .can_lose(pods),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -57,11 +82,20 @@ impl Upgrade for Queue {
 
     fn replicas(&mut self, group: usize) -> Replicas {
         let unavailable = u32::from(self.nodes[group] == b'u');
-        Replicas { redundancy: Quorum, desired: 3, allowed_by_budget: None, unavailable }
+        Replicas {
+            redundancy: Quorum,
+            desired: 3,
+            allowed_by_budget: None,
+            unavailable,
+        }
     }
 
     fn try_placement(&mut self, node: usize) -> Result<(), Misplaced<usize>> {
-        if self.nodes[node] == b'f' { Err(Misplaced::NoNode(node)) } else { Ok(()) }
+        if self.nodes[node] == b'f' {
+            Err(Misplaced::NoNode(node))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -73,25 +107,89 @@ fn first_node_that_is_no_worse_than_alone_starts() {
         ("a full window", "o", "oo", 2, true, Err(Delay::Window)),
         ("alone", "f", "", 3, true, Ok(0)),
         ("alongside", "o", "o", 3, true, Ok(0)),
-        ("two control plane nodes", "Co", "C", 3, true, Err(Delay::ControlPlane)),
-        ("a worker during the control plane", "o", "C", 3, true, Err(Delay::ControlPlane)),
-        ("a named control plane node", "Co", "o", 3, false, Err(Delay::ControlPlane)),
+        (
+            "two control plane nodes",
+            "Co",
+            "C",
+            3,
+            true,
+            Err(Delay::ControlPlane),
+        ),
+        (
+            "a worker during the control plane",
+            "o",
+            "C",
+            3,
+            true,
+            Err(Delay::ControlPlane),
+        ),
+        (
+            "a named control plane node",
+            "Co",
+            "o",
+            3,
+            false,
+            Err(Delay::ControlPlane),
+        ),
         ("overtaking", "ufdo", "o", 3, true, Ok(3)),
-        ("named nodes", "uo", "o", 3, false, Err(Delay::Unavailable(0))),
-        ("one at a time keeps the order", "uo", "", 1, true, Err(Delay::Unavailable(0))),
-        ("a primary does not overtake", "fP", "o", 3, true, Err(Delay::Placement(Misplaced::NoNode(0)))),
-        ("the last DNS pod leaves", "d", "o", 3, true, Err(Delay::Dependency(0))),
+        (
+            "named nodes",
+            "uo",
+            "o",
+            3,
+            false,
+            Err(Delay::Unavailable(0)),
+        ),
+        (
+            "one at a time keeps the order",
+            "uo",
+            "",
+            1,
+            true,
+            Err(Delay::Unavailable(0)),
+        ),
+        (
+            "a primary does not overtake",
+            "fP",
+            "o",
+            3,
+            true,
+            Err(Delay::Placement(Misplaced::NoNode(0))),
+        ),
+        (
+            "the last DNS pod leaves",
+            "d",
+            "o",
+            3,
+            true,
+            Err(Delay::Dependency(0)),
+        ),
         ("DNS is down", "o", "d", 3, true, Err(Delay::Dependency(9))),
     ];
     for (name, nodes, in_progress, limit, can_reorder, expected) in table {
-        let window = Window { limit, in_progress: in_progress.len(), is_unproven: false };
-        let mut queue = Queue { nodes: nodes.as_bytes(), in_progress };
-        assert_eq!(next_node(&mut queue, window, nodes.len(), can_reorder), expected, "{name}");
+        let window = Window {
+            limit,
+            in_progress: in_progress.len(),
+            is_unproven: false,
+        };
+        let mut queue = Queue {
+            nodes: nodes.as_bytes(),
+            in_progress,
+        };
+        assert_eq!(
+            next_node(&mut queue, window, nodes.len(), can_reorder),
+            expected,
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn first_maintenance_runs_alone() {
-    let window = |in_progress| Window { limit: 4, in_progress, is_unproven: true };
+    let window = |in_progress| Window {
+        limit: 4,
+        in_progress,
+        is_unproven: true,
+    };
     assert_eq!([0, 1].map(|nodes| window(nodes).is_open()), [true, false]);
 }

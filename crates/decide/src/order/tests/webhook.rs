@@ -13,26 +13,81 @@ fn last_pod_waits_only_for_a_pod_that_leaves_without_it() {
     use Group::{Critical, Daemon, Regular};
     for row @ (activity, group, is_pinned, client, expected) in [
         (Held(Cause::Handover), Critical, false, ByGroup, true),
-        (Queued(Some(Cause::Handover)), Critical, false, ByGroup, false),
-        (Queued(Some(Cause::Handover)), Critical, false, WithoutDaemons, true),
-        (Queued(Some(Cause::Busy)), Daemon, false, WithoutDaemons, false),
+        (
+            Queued(Some(Cause::Handover)),
+            Critical,
+            false,
+            ByGroup,
+            false,
+        ),
+        (
+            Queued(Some(Cause::Handover)),
+            Critical,
+            false,
+            WithoutDaemons,
+            true,
+        ),
+        (
+            Queued(Some(Cause::Busy)),
+            Daemon,
+            false,
+            WithoutDaemons,
+            false,
+        ),
         (Queued(Some(Cause::Busy)), Daemon, false, WithDaemons, true),
         (Held(Cause::Busy), Regular, true, WithoutDaemons, true),
         (Held(Cause::Recreate), Regular, false, WithoutDaemons, true),
-        (Queued(Some(Cause::Recreate)), Regular, true, WithoutDaemons, false),
+        (
+            Queued(Some(Cause::Recreate)),
+            Regular,
+            true,
+            WithoutDaemons,
+            false,
+        ),
         (Terminating, Regular, false, WithoutDaemons, true),
         (Terminating, Regular, true, WithoutDaemons, false),
         (Terminating, Daemon, false, WithDaemons, false),
     ] {
-        assert_eq!(LastPod::default().waits_for(Neighbor { activity, group, is_pinned }, client), expected, "{row:?}");
+        assert_eq!(
+            LastPod::default().waits_for(
+                Neighbor {
+                    activity,
+                    group,
+                    is_pinned
+                },
+                client
+            ),
+            expected,
+            "{row:?}"
+        );
     }
-    let busy = Neighbor { activity: Held(Cause::Busy), group: Regular, is_pinned: false };
-    assert!(!LastPod { can_become_busy: true, ..LastPod::default() }.waits_for(busy, WithoutDaemons));
+    let busy = Neighbor {
+        activity: Held(Cause::Busy),
+        group: Regular,
+        is_pinned: false,
+    };
+    assert!(
+        !LastPod {
+            can_become_busy: true,
+            ..LastPod::default()
+        }
+        .waits_for(busy, WithoutDaemons)
+    );
 }
 
 fn neighbor() -> impl Strategy<Value = Neighbor> {
-    let causes = select(vec![None, Some(Cause::Handover), Some(Cause::Recreate), Some(Cause::Busy)]);
-    let groups = select(vec![Group::Regular, Group::Daemon, Group::Critical, Group::CriticalDaemon]);
+    let causes = select(vec![
+        None,
+        Some(Cause::Handover),
+        Some(Cause::Recreate),
+        Some(Cause::Busy),
+    ]);
+    let groups = select(vec![
+        Group::Regular,
+        Group::Daemon,
+        Group::Critical,
+        Group::CriticalDaemon,
+    ]);
     (causes, groups, any::<bool>()).prop_map(|(cause, group, is_pinned)| Neighbor {
         activity: Activity::Queued(cause),
         group,
@@ -42,14 +97,20 @@ fn neighbor() -> impl Strategy<Value = Neighbor> {
 
 /// Returns whether a pod can take its next step, without any timeout.
 fn can_advance(pod: Neighbor, pods: &[Neighbor], client: ClientOrder) -> bool {
-    let Activity::Queued(cause) = pod.activity else { return true };
+    let Activity::Queued(cause) = pod.activity else {
+        return true;
+    };
     let is_requested = match client {
         ClientOrder::WithoutDaemons => !pod.group.is_daemon(),
         ClientOrder::WithDaemons => true,
         ClientOrder::ByGroup => pods.iter().all(|other| other.group >= pod.group),
     };
-    let is_last = matches!(cause, None | Some(Cause::Recreate)) && (pod.is_pinned || pod.group.is_daemon());
-    let own = LastPod { group: pod.group, can_become_busy: false };
+    let is_last =
+        matches!(cause, None | Some(Cause::Recreate)) && (pod.is_pinned || pod.group.is_daemon());
+    let own = LastPod {
+        group: pod.group,
+        can_become_busy: false,
+    };
     is_requested && !(is_last && pods.iter().any(|other| own.waits_for(*other, client)))
 }
 

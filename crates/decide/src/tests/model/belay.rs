@@ -72,7 +72,10 @@ impl World {
             on_failure: self.config.on_failure,
             ..Settings::default()
         };
-        Protection { source: Source::Policy("web".into()), settings }
+        Protection {
+            source: Source::Policy("web".into()),
+            settings,
+        }
     }
 
     /// Computes the replica's decision without applying it.
@@ -106,7 +109,10 @@ impl World {
                 victim,
                 workload: Some(&workload),
                 protection: Some(&protection),
-                hold: cached.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
+                hold: cached
+                    .holds
+                    .iter()
+                    .find(|hold| hold.spec.victim_uid == *target.uid),
                 opt_in_error: None,
                 controller_is_stopped: false,
             },
@@ -119,7 +125,9 @@ impl World {
     /// Simulates an eviction request. Returns the response, or `None` if the pod does not exist.
     pub(super) fn request_eviction(&mut self, attempt: EvictionAttempt) -> Option<Answer> {
         let (decision, now, cached) = self.compute_decision(&attempt, false)?;
-        let reversed_decision = self.compute_decision(&attempt, true).map(|(decision, ..)| decision);
+        let reversed_decision = self
+            .compute_decision(&attempt, true)
+            .map(|(decision, ..)| decision);
         assert_eq!(
             reversed_decision.as_ref(),
             Some(&decision),
@@ -128,7 +136,11 @@ impl World {
 
         let victim = self.api.pods[attempt.pod].view.clone();
         self.check_decision(&attempt, &victim, &decision, now, &cached);
-        let Decision { answer, memory, record } = decision;
+        let Decision {
+            answer,
+            memory,
+            record,
+        } = decision;
         let replica = &mut self.replicas[attempt.replica];
         if let Some(memory) = memory {
             replica.memory.insert(victim.uid.to_string(), memory);
@@ -141,10 +153,15 @@ impl World {
                 .map(crate::view::hold::HoldView::object);
             // `create_hold` only replaces the version of an earlier drain's hold that the replica has cached. If the cached
             // version is stale, the stored hold remains and this record is lost.
-            let surviving_hold = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier_hold);
-            self.invariants.durable &= surviving_hold.is_none_or(|hold| after(self.time) < hold.spec.deadline);
+            let surviving_hold = self
+                .api
+                .hold_of(&spec.victim_uid)
+                .filter(|hold| Some(hold.object()) != earlier_hold);
+            self.invariants.durable &=
+                surviving_hold.is_none_or(|hold| after(self.time) < hold.spec.deadline);
             if self.config.records_immediately {
-                self.api.create_hold(earlier_hold.as_ref(), spec, after(self.time));
+                self.api
+                    .create_hold(earlier_hold.as_ref(), spec, after(self.time));
             } else {
                 replica.queue.push((earlier_hold, spec));
             }
@@ -166,7 +183,8 @@ impl World {
         if lost {
             self.invariants.durable = false;
         } else {
-            self.api.create_hold(earlier.as_ref(), spec, after(self.time));
+            self.api
+                .create_hold(earlier.as_ref(), spec, after(self.time));
         }
         self.record_state();
     }
@@ -190,24 +208,53 @@ impl World {
         let mut holds: Vec<_> = cached
             .holds
             .iter()
-            .map(|hold| (hold, cached.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid)))
+            .map(|hold| {
+                (
+                    hold,
+                    cached
+                        .pods
+                        .iter()
+                        .find(|pod| *pod.uid == *hold.spec.victim_uid),
+                )
+            })
             .collect();
         if reversed {
             holds.reverse();
         }
-        let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
+        let rules = HandoverRules {
+            history_ttl: HISTORY,
+            ..HandoverRules::default()
+        };
         let (workload, protection) = (Some(&workload), Some(&protection));
         let outlook = Some(crate::handover::plan::Outlook::default());
-        reconcile(&Input { workload, protection, holds, live: None, refused: None, rules: &rules, now, outlook })
+        reconcile(&Input {
+            workload,
+            protection,
+            holds,
+            live: None,
+            refused: None,
+            rules: &rules,
+            now,
+            outlook,
+        })
     }
 
     /// Runs one reconcile and applies its actions. Returns the number of attempted writes.
-    pub(super) fn run_controller(&mut self, leader_index: usize, lag: Lag, fault: Option<Fault>) -> usize {
+    pub(super) fn run_controller(
+        &mut self,
+        leader_index: usize,
+        lag: Lag,
+        fault: Option<Fault>,
+    ) -> usize {
         let leader = &mut self.leaders[leader_index];
         let now = after(self.time + leader.offset);
         let cached = leader.cache.read(&self.history, lag);
         let plan = self.plan(&cached, now, false);
-        assert_eq!(self.plan(&cached, now, true), plan, "the plan depends on the order of objects in the caches");
+        assert_eq!(
+            self.plan(&cached, now, true),
+            plan,
+            "the plan depends on the order of objects in the caches"
+        );
         check_plan(&plan, &cached);
         let mut writes = 0;
         for sequence in plan.sequences {
@@ -229,16 +276,15 @@ impl World {
 
     /// Applies a write like the API server, with UID and `resourceVersion` preconditions.
     fn apply(&mut self, action: Action) -> bool {
-        let matches_ref =
-            |object: &ObjectRef, uid: &str, version: &str| object.uid == uid && object.resource_version == version;
+        let matches_ref = |object: &ObjectRef, uid: &str, version: &str| {
+            object.uid == uid && object.resource_version == version
+        };
         match action {
             Action::UpdateHold { hold, status } => {
                 let version = self.api.next().to_string();
-                let stored = self
-                    .api
-                    .holds
-                    .iter_mut()
-                    .find(|candidate| matches_ref(&hold, &candidate.uid, &candidate.resource_version));
+                let stored = self.api.holds.iter_mut().find(|candidate| {
+                    matches_ref(&hold, &candidate.uid, &candidate.resource_version)
+                });
                 let Some(stored) = stored else { return false };
                 check_hold_update(&stored.status, &status);
                 if stored.status != status {
@@ -247,18 +293,26 @@ impl World {
             }
             Action::DeleteHold { hold } => {
                 let holds = &mut self.api.holds;
-                let Some(index) =
-                    holds.iter().position(|candidate| matches_ref(&hold, &candidate.uid, &candidate.resource_version))
-                else {
+                let Some(index) = holds.iter().position(|candidate| {
+                    matches_ref(&hold, &candidate.uid, &candidate.resource_version)
+                }) else {
                     return false;
                 };
                 let gone = holds.remove(index);
-                assert_eq!(gone.status.phase, Phase::Completed, "deleted a hold that was not completed");
+                assert_eq!(
+                    gone.status.phase,
+                    Phase::Completed,
+                    "deleted a hold that was not completed"
+                );
             }
             Action::DeleteReplicaSet { set } => {
                 let sets = &mut self.api.sets;
                 let Some(index) = sets.iter().position(|candidate| {
-                    matches_ref(&set, &candidate.view.uid, &candidate.current_view().resource_version)
+                    matches_ref(
+                        &set,
+                        &candidate.view.uid,
+                        &candidate.current_view().resource_version,
+                    )
                 }) else {
                     return false;
                 };
@@ -268,7 +322,12 @@ impl World {
                     "still needed: {gone:?}"
                 );
             }
-            Action::PatchTemplate { deployment, slot, records, .. } => {
+            Action::PatchTemplate {
+                deployment,
+                slot,
+                records,
+                ..
+            } => {
                 let target = &mut self.api.deployment;
                 if !matches_ref(&deployment, &target.uid, &target.resource_version) {
                     return false;
@@ -278,8 +337,14 @@ impl World {
                 let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
                 // Belay reverts a restart whose replacement is unschedulable even after the release, but it never starts a
                 // restart after the release.
-                let is_rollback = records.iter().any(|record| record.victim == victim && record.rolled_back);
-                let latest_phase = if is_rollback { Phase::Completed } else { Phase::Active };
+                let is_rollback = records
+                    .iter()
+                    .any(|record| record.victim == victim && record.rolled_back);
+                let latest_phase = if is_rollback {
+                    Phase::Completed
+                } else {
+                    Phase::Active
+                };
                 assert!(
                     phase.is_some_and(|phase| phase <= latest_phase),
                     "the template was changed for {victim}: {phase:?}"
@@ -302,7 +367,9 @@ impl World {
             | Action::RestoreMinReady { .. }
             | Action::Scale { .. }
             | Action::RecordRequest { .. }
-            | Action::Respond { .. }) => panic!("unexpected action for a Restart handover: {other:?}"),
+            | Action::Respond { .. }) => {
+                panic!("unexpected action for a Restart handover: {other:?}")
+            }
             Action::Event(_) => {}
         }
         true

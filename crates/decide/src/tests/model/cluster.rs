@@ -10,7 +10,9 @@ use crate::handover::Workload;
 use crate::testing::deployment;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
-use crate::view::{DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView, Strategy};
+use crate::view::{
+    DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView, Strategy,
+};
 
 pub(super) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
@@ -49,7 +51,11 @@ impl ReplicaSet {
     /// Returns the ReplicaSet as a watch would currently show it.
     pub(super) fn current_view(&self) -> ReplicaSetView {
         let resource_version = format!("{:?} {}", self.view.revision, self.desired).into();
-        ReplicaSetView { replicas: self.desired, resource_version, ..self.view.clone() }
+        ReplicaSetView {
+            replicas: self.desired,
+            resource_version,
+            ..self.view.clone()
+        }
     }
 }
 
@@ -72,7 +78,10 @@ impl Api {
         let strategy = if config.recreate {
             Strategy::Recreate
         } else {
-            Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) }
+            Strategy::RollingUpdate {
+                max_surge: IntOrPercent::Int(1),
+                max_unavailable: IntOrPercent::Int(0),
+            }
         };
         Self {
             deployment: DeploymentView {
@@ -105,7 +114,9 @@ impl Api {
     /// Returns the index of the ReplicaSet whose pod template matches the Deployment's.
     pub(super) fn newest(&self) -> Option<usize> {
         let slot = self.deployment.slot.as_deref();
-        self.sets.iter().position(|set| set.release == self.release && set.view.slot.as_deref() == slot)
+        self.sets
+            .iter()
+            .position(|set| set.release == self.release && set.view.slot.as_deref() == slot)
     }
 
     pub(super) fn pod(&self, uid: &str) -> Option<&Pod> {
@@ -117,7 +128,12 @@ impl Api {
     }
 
     /// Records a hold like a webhook replica. Does nothing if a hold with the same name exists.
-    pub(super) fn create_hold(&mut self, earlier: Option<&ObjectRef>, spec: HoldSpec, now: Timestamp) {
+    pub(super) fn create_hold(
+        &mut self,
+        earlier: Option<&ObjectRef>,
+        spec: HoldSpec,
+        now: Timestamp,
+    ) {
         self.holds.retain(|hold| Some(&hold.object()) != earlier);
         let name = hold_name(spec.reason, &spec.victim_name, &spec.victim_uid);
         if self.holds.iter().any(|hold| hold.name == name) {
@@ -142,23 +158,40 @@ impl Api {
                 && !pod.terminating
                 && pod.is_available(self.deployment.min_ready_seconds, now)
                 && pod.node != victim.node
-                && pod.node.as_deref().is_some_and(|node| !self.cordoned.contains(node))
+                && pod
+                    .node
+                    .as_deref()
+                    .is_some_and(|node| !self.cordoned.contains(node))
         })
     }
 
     pub(super) fn running(&self) -> usize {
-        self.pods.iter().filter(|pod| pod.view.phase == PodPhase::Running).count()
+        self.pods
+            .iter()
+            .filter(|pod| pod.view.phase == PodPhase::Running)
+            .count()
     }
 
     /// Returns the current objects, sharing unchanged ones with `previous`.
     pub(super) fn state(&self, previous: Option<&ClusterState>) -> ClusterState {
         fn shared<T: PartialEq>(previous: Option<&Rc<T>>, current: T) -> Rc<T> {
-            previous.filter(|before| ***before == current).map_or_else(|| Rc::new(current), Rc::clone)
+            previous
+                .filter(|before| ***before == current)
+                .map_or_else(|| Rc::new(current), Rc::clone)
         }
         ClusterState {
-            deployment: shared(previous.map(|state| &state.deployment), self.deployment.clone()),
-            sets: shared(previous.map(|state| &state.sets), self.sets.iter().map(ReplicaSet::current_view).collect()),
-            pods: shared(previous.map(|state| &state.pods), self.pods.iter().map(|pod| pod.view.clone()).collect()),
+            deployment: shared(
+                previous.map(|state| &state.deployment),
+                self.deployment.clone(),
+            ),
+            sets: shared(
+                previous.map(|state| &state.sets),
+                self.sets.iter().map(ReplicaSet::current_view).collect(),
+            ),
+            pods: shared(
+                previous.map(|state| &state.pods),
+                self.pods.iter().map(|pod| pod.view.clone()).collect(),
+            ),
             cordoned: shared(previous.map(|state| &state.cordoned), self.cordoned.clone()),
             holds: shared(previous.map(|state| &state.holds), self.holds.clone()),
         }
@@ -178,12 +211,20 @@ pub(super) struct ClusterState {
 impl ClusterState {
     /// Returns the workload as a cache presents it. `reversed` reverses the order of all lists.
     pub(super) fn workload(&self, reversed: bool) -> Workload<'_> {
-        let open = self.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
+        let open = self
+            .holds
+            .iter()
+            .filter(|hold| hold.status.phase != Phase::Completed);
         let mut workload = Workload {
             deployment: &self.deployment,
             replica_sets: self.sets.iter().collect(),
             pods: self.pods.iter().collect(),
-            leaving_nodes: self.cordoned.iter().copied().chain(open.map(|hold| &*hold.spec.victim_node)).collect(),
+            leaving_nodes: self
+                .cordoned
+                .iter()
+                .copied()
+                .chain(open.map(|hold| &*hold.spec.victim_node))
+                .collect(),
             node_removals: BTreeMap::new(),
             autoscaler: None,
             exclusive_claim: None,

@@ -17,10 +17,22 @@ use crate::view::hold::{Outcome, Phase};
 
 /// Generates one second of activity without failures: controllers run in any order, repeatedly, with stale caches.
 fn activity() -> impl Strategy<Value = Vec<Step>> {
-    let reconcile = (0..2_usize, lags()).prop_map(|(who, lag)| Step::Reconcile { who, lag, fault: None });
-    let evict = (0..2_usize, lags(), prop::bool::weighted(0.3)).prop_map(|(replica, lag, refused_later)| {
-        Step::Evict(EvictionAttempt { replica, pod: 0, lag, dry_run: false, refused_later })
+    let reconcile = (0..2_usize, lags()).prop_map(|(who, lag)| Step::Reconcile {
+        who,
+        lag,
+        fault: None,
     });
+    let evict = (0..2_usize, lags(), prop::bool::weighted(0.3)).prop_map(
+        |(replica, lag, refused_later)| {
+            Step::Evict(EvictionAttempt {
+                replica,
+                pod: 0,
+                lag,
+                dry_run: false,
+                refused_later,
+            })
+        },
+    );
     let step = prop_oneof![
         1 => Just(Step::RollOut), 1 => Just(Step::Replicate), 1 => Just(Step::RunPods), 2 => reconcile, 2 => evict,
     ];
@@ -45,11 +57,22 @@ struct Drain {
 
 fn drains() -> impl Strategy<Value = Drain> {
     let rollout = prop::option::weighted(0.4, (0..12_usize, any::<bool>()));
-    (configs(), 0..15_u8, rollout, vec(activity(), 1..25)).prop_map(|(config, startup, release, seconds)| {
-        // Allows for two slow replacements, because a rollout can supersede the restart just before it finishes.
-        let config = Config { deadline_seconds: 90, records_immediately: true, ..config };
-        Drain { config, startup, rollout: release, seconds }
-    })
+    (configs(), 0..15_u8, rollout, vec(activity(), 1..25)).prop_map(
+        |(config, startup, release, seconds)| {
+            // Allows for two slow replacements, because a rollout can supersede the restart just before it finishes.
+            let config = Config {
+                deadline_seconds: 90,
+                records_immediately: true,
+                ..config
+            };
+            Drain {
+                config,
+                startup,
+                rollout: release,
+                seconds,
+            }
+        },
+    )
 }
 
 impl Drain {
@@ -79,17 +102,36 @@ impl Drain {
             }
             for step in &self.seconds[second % self.seconds.len()] {
                 match step {
-                    Step::Evict(_) if world.api.pods.first().is_none_or(|pod| *pod.view.uid != *victim) => {}
-                    Step::Evict(attempt) if no_rollout => world.request_eviction_checked(*attempt, true),
+                    Step::Evict(_)
+                        if world
+                            .api
+                            .pods
+                            .first()
+                            .is_none_or(|pod| *pod.view.uid != *victim) => {}
+                    Step::Evict(attempt) if no_rollout => {
+                        world.request_eviction_checked(*attempt, true)
+                    }
                     Step::Evict(attempt) => {
-                        world.request_eviction_checked(EvictionAttempt { lag: [0; 5], ..*attempt }, false);
+                        world.request_eviction_checked(
+                            EvictionAttempt {
+                                lag: [0; 5],
+                                ..*attempt
+                            },
+                            false,
+                        );
                     }
                     step => world.step(*step),
                 }
                 world.check_service(no_rollout);
             }
             world.run_controller(second % 2, [0; 5], None);
-            for step in [Step::RollOut, Step::Replicate, Step::RunPods, Step::Replicate, Step::RollOut] {
+            for step in [
+                Step::RollOut,
+                Step::Replicate,
+                Step::RunPods,
+                Step::Replicate,
+                Step::RollOut,
+            ] {
                 world.step(step);
                 world.check_service(no_rollout);
             }
@@ -103,12 +145,19 @@ impl Drain {
         }
         let status = &world.api.hold_of(&victim).expect("history is kept").status;
         // With Recreate, a rollout deletes the held pod before the new ReplicaSet exists, so the cause is unknown.
-        let is_cause_unknown =
-            world.config.recreate && self.rollout.is_some() && status.outcome == Some(Outcome::VictimGone);
-        assert!(status.outcome == Some(Outcome::HandedOver) || is_cause_unknown, "{status:?}");
+        let is_cause_unknown = world.config.recreate
+            && self.rollout.is_some()
+            && status.outcome == Some(Outcome::VictimGone);
+        assert!(
+            status.outcome == Some(Outcome::HandedOver) || is_cause_unknown,
+            "{status:?}"
+        );
         assert_eq!(status.phase, Phase::Completed, "{status:?}");
         let restarts = world.invariants.restarts.get(&victim).copied().unwrap_or(0);
-        assert!(restarts == 1 || self.rollout.is_some(), "{restarts} restarts");
+        assert!(
+            restarts == 1 || self.rollout.is_some(),
+            "{restarts} restarts"
+        );
     }
 }
 
@@ -117,13 +166,21 @@ impl World {
     /// no user rolls out the Deployment during the drain.
     fn request_eviction_checked(&mut self, attempt: EvictionAttempt, no_rollout: bool) {
         let victim = self.api.pods[attempt.pod].view.clone();
-        let has_replacement = self.api.has_available_replacement(&victim, after(self.time));
+        let has_replacement = self
+            .api
+            .has_available_replacement(&victim, after(self.time));
         let answer = self.request_eviction(attempt);
         let allowed = matches!(answer, Some(Answer::Allow(_)));
         if allowed && !victim.terminating {
-            assert!(!self.config.recreate, "with Recreate, only the Deployment may delete the pod: {answer:?}");
+            assert!(
+                !self.config.recreate,
+                "with Recreate, only the Deployment may delete the pod: {answer:?}"
+            );
             let is_guaranteed = no_rollout || answer != Some(Answer::Allow(Allowed::Released));
-            assert!(has_replacement || !is_guaranteed, "released before the replacement was available: {answer:?}");
+            assert!(
+                has_replacement || !is_guaranteed,
+                "released before the replacement was available: {answer:?}"
+            );
         }
     }
 
@@ -131,10 +188,18 @@ impl World {
     fn check_service(&self, no_rollout: bool) {
         let now = after(self.time);
         if self.config.recreate {
-            assert!(self.api.running() <= 1, "{} pods are running concurrently with Recreate", self.api.running());
+            assert!(
+                self.api.running() <= 1,
+                "{} pods are running concurrently with Recreate",
+                self.api.running()
+            );
         } else if no_rollout {
-            let serves = |pod: &PodView| !pod.terminating && pod.is_available(self.config.min_ready, now);
-            assert!(self.api.pods.iter().any(|pod| serves(&pod.view)), "no pod is available");
+            let serves =
+                |pod: &PodView| !pod.terminating && pod.is_available(self.config.min_ready, now);
+            assert!(
+                self.api.pods.iter().any(|pod| serves(&pod.view)),
+                "no pod is available"
+            );
         }
     }
 }
@@ -154,12 +219,21 @@ proptest! {
 /// Requests eviction of the only pod until it is deleted, with no failures.
 fn hand_over(world: &mut World, request_count: &mut usize) {
     let victim = world.api.pods[0].view.clone();
-    let node = NODES.iter().position(|node| victim.node.as_deref() == Some(*node)).expect("the pod is bound");
+    let node = NODES
+        .iter()
+        .position(|node| victim.node.as_deref() == Some(*node))
+        .expect("the pod is bound");
     world.apply_user_action(UserAction::Cordon(node));
     while world.api.pod(&victim.uid).is_some() {
         *request_count += 1;
         world.request_eviction_checked(
-            EvictionAttempt { replica: *request_count % 2, pod: 0, lag: [0; 5], dry_run: false, refused_later: false },
+            EvictionAttempt {
+                replica: *request_count % 2,
+                pod: 0,
+                lag: [0; 5],
+                dry_run: false,
+                refused_later: false,
+            },
             true,
         );
         world.run_controller(0, [0; 5], None);
@@ -171,8 +245,16 @@ fn hand_over(world: &mut World, request_count: &mut usize) {
         world.round();
     }
     world.apply_user_action(UserAction::Uncordon(node));
-    let status = &world.api.hold_of(&victim.uid).expect("history is kept").status;
-    assert_eq!((status.phase, status.outcome), (Phase::Completed, Some(Outcome::HandedOver)), "{status:?}");
+    let status = &world
+        .api
+        .hold_of(&victim.uid)
+        .expect("history is kept")
+        .status;
+    assert_eq!(
+        (status.phase, status.outcome),
+        (Phase::Completed, Some(Outcome::HandedOver)),
+        "{status:?}"
+    );
     assert_eq!(world.invariants.restarts.get(&*victim.uid), Some(&1));
 }
 

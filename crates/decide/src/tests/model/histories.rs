@@ -98,7 +98,11 @@ impl World {
             if victims.is_empty() {
                 return;
             }
-            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.deadline_seconds);
+            assert!(
+                self.time <= until,
+                "still held after {} s of eviction requests",
+                self.config.deadline_seconds
+            );
             for pod in victims {
                 let replica = usize::from(self.time % 2 == 0);
                 self.request_eviction(EvictionAttempt {
@@ -136,7 +140,12 @@ impl World {
 pub(super) fn configs() -> impl Strategy<Value = Config> {
     let limits = prop_oneof![Just(20), Just(45), Just(90)];
     let failures = prop_oneof![Just(OnFailure::Release), Just(OnFailure::RollBack)];
-    let settings = (any::<bool>(), prop_oneof![Just(0), Just(5)], limits, failures);
+    let settings = (
+        any::<bool>(),
+        prop_oneof![Just(0), Just(5)],
+        limits,
+        failures,
+    );
     (settings, 0..12_i64, any::<bool>()).prop_map(
         |((recreate, min_ready, limit, on_failure), grace, prompt_records)| Config {
             recreate,
@@ -155,13 +164,27 @@ pub(super) fn lags() -> impl Strategy<Value = Lag> {
 }
 
 fn eviction_attempts() -> impl Strategy<Value = EvictionAttempt> {
-    (0..2_usize, 0..3_usize, lags(), prop::bool::weighted(0.1), prop::bool::weighted(0.3)).prop_map(
-        |(replica, pod, lag, dry_run, refused_later)| EvictionAttempt { replica, pod, lag, dry_run, refused_later },
+    (
+        0..2_usize,
+        0..3_usize,
+        lags(),
+        prop::bool::weighted(0.1),
+        prop::bool::weighted(0.3),
     )
+        .prop_map(
+            |(replica, pod, lag, dry_run, refused_later)| EvictionAttempt {
+                replica,
+                pod,
+                lag,
+                dry_run,
+                refused_later,
+            },
+        )
 }
 
 fn faults() -> impl Strategy<Value = Option<Fault>> {
-    let fault = (0..3_usize, any::<bool>()).prop_map(|(write, performed)| Some(Fault { write, performed }));
+    let fault =
+        (0..3_usize, any::<bool>()).prop_map(|(write, performed)| Some(Fault { write, performed }));
     prop_oneof![3 => Just(None), 1 => fault]
 }
 
@@ -257,20 +280,41 @@ fn histories_reach_every_outcome_and_response() {
     let strategy = (configs(), startups(), vec(steps(), 60..150));
     let (mut outcomes, mut answers, mut restarts) = (BTreeSet::new(), BTreeSet::new(), 0);
     for _ in 0..600 {
-        let (config, startup, history) = strategy.new_tree(&mut runner).expect("a history").current();
+        let (config, startup, history) =
+            strategy.new_tree(&mut runner).expect("a history").current();
         let mut world = World::new(config, startup.map(i64::from));
         for step in history {
             world.step(step);
-            outcomes.extend(world.api.holds.iter().filter_map(|hold| hold.status.outcome).map(Outcome::as_str));
+            outcomes.extend(
+                world
+                    .api
+                    .holds
+                    .iter()
+                    .filter_map(|hold| hold.status.outcome)
+                    .map(Outcome::as_str),
+            );
         }
         answers.extend(world.invariants.answers.iter().copied());
         restarts += world.invariants.restarts.values().sum::<u32>();
     }
     let assert_reached = |expected: &[&'static str], reached: &BTreeSet<&'static str>| {
-        let missing: Vec<_> = expected.iter().copied().filter(|name| !reached.contains(name)).collect();
+        let missing: Vec<_> = expected
+            .iter()
+            .copied()
+            .filter(|name| !reached.contains(name))
+            .collect();
         assert_eq!(missing, [""; 0], "reached: {reached:?}");
     };
-    assert_reached(&["HandedOver", "NotNeeded", "VictimGone", "Expired", "Reverted"], &outcomes);
+    assert_reached(
+        &[
+            "HandedOver",
+            "NotNeeded",
+            "VictimGone",
+            "Expired",
+            "Reverted",
+        ],
+        &outcomes,
+    );
     assert_reached(
         &[
             "DryRun",

@@ -65,7 +65,12 @@ pub(super) fn check_hold_update(previous: &HoldStatus, current: &HoldStatus) {
         previous != current || is_precondition_write,
         "a status write changed nothing and precedes no restart or rollback"
     );
-    assert!(previous.phase <= current.phase, "a hold went back from {:?} to {:?}", previous.phase, current.phase);
+    assert!(
+        previous.phase <= current.phase,
+        "a hold went back from {:?} to {:?}",
+        previous.phase,
+        current.phase
+    );
     if previous.phase.is_released() {
         assert_eq!(
             (previous.outcome, previous.released_at),
@@ -85,18 +90,38 @@ impl Invariants {
     }
 
     /// Checks a pod template patch. Returns the UID of the held pod that it is for.
-    pub(super) fn check_patch(&mut self, previous: &[HandoverRecord], current: &[HandoverRecord]) -> String {
+    pub(super) fn check_patch(
+        &mut self,
+        previous: &[HandoverRecord],
+        current: &[HandoverRecord],
+    ) -> String {
         let is_rolled_back = |records: &[HandoverRecord], victim: &str| {
-            records.iter().any(|record| record.victim == victim && record.rolled_back)
+            records
+                .iter()
+                .any(|record| record.victim == victim && record.rolled_back)
         };
-        let rolled_back = current.iter().find(|entry| entry.rolled_back && !is_rolled_back(previous, &entry.victim));
-        let record = rolled_back.or(current.last()).expect("a restart is recorded in its own write");
+        let rolled_back = current
+            .iter()
+            .find(|entry| entry.rolled_back && !is_rolled_back(previous, &entry.victim));
+        let record = rolled_back
+            .or(current.last())
+            .expect("a restart is recorded in its own write");
         *self.restarts.entry(record.victim.clone()).or_default() += u32::from(!record.rolled_back);
-        let is_new = self.changes.insert((record.victim.clone(), record.second_try, record.rolled_back));
+        let is_new =
+            self.changes
+                .insert((record.victim.clone(), record.second_try, record.rolled_back));
         // A hold that ended as not needed and then resumes gets a new restart.
-        self.changes.remove(&(record.victim.clone(), record.second_try, !record.rolled_back));
+        self.changes.remove(&(
+            record.victim.clone(),
+            record.second_try,
+            !record.rolled_back,
+        ));
         let excused = self.untraceable.contains(&record.victim) || !self.clocks_correct;
-        assert!(is_new || excused, "the template was changed twice for {}: {current:?}", record.victim);
+        assert!(
+            is_new || excused,
+            "the template was changed twice for {}: {current:?}",
+            record.victim
+        );
         record.victim.clone()
     }
 }
@@ -108,9 +133,18 @@ pub(super) fn check_plan(plan: &Plan, cached: &ClusterState) {
     }
     for hold in cached.holds.iter() {
         let open = !hold.status.phase.is_released();
-        let is_pod_deleted = !cached.pods.iter().any(|pod| *pod.uid == *hold.spec.victim_uid);
-        assert!(!(open || is_pod_deleted) || plan.wake_at.is_some(), "no requeue for {hold:?}");
-        assert!(!open || plan.wake_at <= Some(hold.spec.deadline), "the deadline of {hold:?} will be missed");
+        let is_pod_deleted = !cached
+            .pods
+            .iter()
+            .any(|pod| *pod.uid == *hold.spec.victim_uid);
+        assert!(
+            !(open || is_pod_deleted) || plan.wake_at.is_some(),
+            "no requeue for {hold:?}"
+        );
+        assert!(
+            !open || plan.wake_at <= Some(hold.spec.deadline),
+            "the deadline of {hold:?} will be missed"
+        );
     }
 }
 
@@ -127,13 +161,19 @@ impl World {
         let api = &self.api;
         for victim in self.invariants.restarts.keys() {
             let Some(pod) = api.pod(victim) else { continue };
-            let is_of_newest_revision =
-                api.newest().is_some_and(|newest| Some(&api.sets[newest].view.uid) == pod.view.replica_set.as_ref());
-            let hold_shows_restart = api.hold_of(victim).is_some_and(|hold| {
-                let has_later_revision = |from| api.sets.iter().any(|set| set.view.revision > Some(from));
-                hold.status.restarted_at.is_some() || hold.status.from_revision.is_some_and(has_later_revision)
+            let is_of_newest_revision = api.newest().is_some_and(|newest| {
+                Some(&api.sets[newest].view.uid) == pod.view.replica_set.as_ref()
             });
-            if is_of_newest_revision && !hold_shows_restart && api.deployment.record_of(victim).is_none() {
+            let hold_shows_restart = api.hold_of(victim).is_some_and(|hold| {
+                let has_later_revision =
+                    |from| api.sets.iter().any(|set| set.view.revision > Some(from));
+                hold.status.restarted_at.is_some()
+                    || hold.status.from_revision.is_some_and(has_later_revision)
+            });
+            if is_of_newest_revision
+                && !hold_shows_restart
+                && api.deployment.record_of(victim).is_none()
+            {
                 self.invariants.untraceable.insert(victim.clone());
             }
         }
@@ -150,15 +190,33 @@ impl World {
     ) {
         self.invariants.answers.insert(decision.answer.reason());
         if attempt.dry_run {
-            assert_eq!((&decision.memory, &decision.record), (&None, &None), "a dry run leaves no trace");
-            assert!(matches!(decision.answer, Answer::Allow(_)), "a dry run is never held");
+            assert_eq!(
+                (&decision.memory, &decision.record),
+                (&None, &None),
+                "a dry run leaves no trace"
+            );
+            assert!(
+                matches!(decision.answer, Answer::Allow(_)),
+                "a dry run is never held"
+            );
             return;
         }
         let uid = victim.uid.to_string();
-        let key: HoldKey = (attempt.replica, self.replicas[attempt.replica].restart_count, uid.clone());
-        if matches!(decision.answer, Answer::Allow(Allowed::ReplacementAvailable { .. })) && attempt.lag == [0; 5] {
+        let key: HoldKey = (
+            attempt.replica,
+            self.replicas[attempt.replica].restart_count,
+            uid.clone(),
+        );
+        if matches!(
+            decision.answer,
+            Answer::Allow(Allowed::ReplacementAvailable { .. })
+        ) && attempt.lag == [0; 5]
+        {
             assert!(
-                self.api.has_available_replacement(victim, after(self.time + self.replicas[attempt.replica].offset)),
+                self.api.has_available_replacement(
+                    victim,
+                    after(self.time + self.replicas[attempt.replica].offset)
+                ),
                 "no replacement is available"
             );
         }
@@ -166,11 +224,20 @@ impl World {
             self.invariants.released.insert(key);
             return;
         }
-        let Answer::Hold(_) = &decision.answer else { return };
-        assert!(!self.invariants.released.contains(&key), "held again after this replica had released it");
+        let Answer::Hold(_) = &decision.answer else {
+            return;
+        };
+        assert!(
+            !self.invariants.released.contains(&key),
+            "held again after this replica had released it"
+        );
 
         // One process never holds a pod for longer than the limit, regardless of clocks, caches and records.
-        let replica_first_held_at = *self.invariants.first_held_at.entry(key).or_insert(self.time);
+        let replica_first_held_at = *self
+            .invariants
+            .first_held_at
+            .entry(key)
+            .or_insert(self.time);
         let limit = i64::from(self.config.deadline_seconds);
         assert!(
             self.time - replica_first_held_at < limit,
@@ -182,12 +249,26 @@ impl World {
         // record.
         let hold = cached.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let memory = self.replicas[attempt.replica].memory.get(&uid);
-        let Drain { hold, record, .. } =
-            Drain::current(&uid, memory, hold, &cached.deployment, DEFAULT_ABANDON_AFTER, now);
-        for deadline in
-            [hold.map(|hold| hold.spec.deadline), record.map(|record| record.deadline)].into_iter().flatten()
+        let Drain { hold, record, .. } = Drain::current(
+            &uid,
+            memory,
+            hold,
+            &cached.deployment,
+            DEFAULT_ABANDON_AFTER,
+            now,
+        );
+        for deadline in [
+            hold.map(|hold| hold.spec.deadline),
+            record.map(|record| record.deadline),
+        ]
+        .into_iter()
+        .flatten()
         {
-            assert!(now.wall < deadline, "held at {} after the recorded deadline {deadline}", now.wall);
+            assert!(
+                now.wall < deadline,
+                "held at {} after the recorded deadline {deadline}",
+                now.wall
+            );
         }
         let grace = Duration::as_secs(&UNRECORDED_GRACE) as i64;
         assert!(
@@ -197,7 +278,13 @@ impl World {
 
         // A recorded release is final for this drain, unless the hold was not needed or was abandoned.
         let outcome = hold.and_then(|hold| hold.status.outcome);
-        assert!(matches!(outcome, None | Some(Outcome::NotNeeded | Outcome::Abandoned)), "held although {outcome:?}");
+        assert!(
+            matches!(
+                outcome,
+                None | Some(Outcome::NotNeeded | Outcome::Abandoned)
+            ),
+            "held although {outcome:?}"
+        );
 
         // With correct clocks, no lost records and up-to-date caches, the first hold sets the deadline for all replicas.
         let drain_started_at = *self.invariants.held.entry(uid.clone()).or_insert(self.time);
@@ -214,7 +301,9 @@ impl World {
         }
         let cached_pod = cached.pods.iter().find(|pod| *pod.uid == *uid);
         assert!(
-            cached_pod.is_some_and(|pod| (pod.ready_since.is_some() || self.config.recreate) && !pod.terminating),
+            cached_pod.is_some_and(
+                |pod| (pod.ready_since.is_some() || self.config.recreate) && !pod.terminating
+            ),
             "held a pod that is not serving"
         );
     }

@@ -34,11 +34,16 @@ impl World {
             let mut active: Vec<usize> = (0..self.api.pods.len())
                 .filter(|pod| {
                     let view = &self.api.pods[*pod].view;
-                    view.replica_set.as_deref() == Some(&*set.view.uid) && !view.terminating && !view.is_finished()
+                    view.replica_set.as_deref() == Some(&*set.view.uid)
+                        && !view.terminating
+                        && !view.is_finished()
                 })
                 .collect();
-            let available =
-                |pod: &&usize| self.api.pods[**pod].view.is_available(self.api.deployment.min_ready_seconds, now);
+            let available = |pod: &&usize| {
+                self.api.pods[**pod]
+                    .view
+                    .is_available(self.api.deployment.min_ready_seconds, now)
+            };
             self.api.sets[index].available = active.iter().filter(available).count() as i32;
             self.api.sets[index].pods = active.len() as i32;
             for _ in active.len() as i32..set.desired {
@@ -47,7 +52,11 @@ impl World {
             // Deletion order: unbound, then not ready, then most recently ready.
             active.sort_by_key(|pod| {
                 let view = &self.api.pods[*pod].view;
-                (view.node.is_some(), view.ready_since.is_some(), view.ready_since.map(std::cmp::Reverse))
+                (
+                    view.node.is_some(),
+                    view.ready_since.is_some(),
+                    view.ready_since.map(std::cmp::Reverse),
+                )
             });
             let surplus = active.len().saturating_sub(set.desired as usize);
             for pod in active.into_iter().take(surplus) {
@@ -61,8 +70,13 @@ impl World {
         let id = self.api.next();
         let hash = set.view.template_hash.as_deref().unwrap_or_default();
         let holds: Vec<_> = self.api.holds.iter().collect();
-        let workload = HandoverState { holds: &holds, leaving_nodes: &self.api.cordoned };
-        let avoid = node_affinity::nodes_to_avoid(&workload).into_iter().collect();
+        let workload = HandoverState {
+            holds: &holds,
+            leaving_nodes: &self.api.cordoned,
+        };
+        let avoid = node_affinity::nodes_to_avoid(&workload)
+            .into_iter()
+            .collect();
         let view = PodView {
             unready_since: None,
             has_busy_hints: false,
@@ -84,7 +98,13 @@ impl World {
             do_not_disrupt: None,
             shutdown: <_>::default(),
         };
-        self.api.pods.push(Pod { view, avoid, bound_at: 0, startup: self.startup, gone_at: None });
+        self.api.pods.push(Pod {
+            view,
+            avoid,
+            bound_at: 0,
+            startup: self.startup,
+            gone_at: None,
+        });
     }
 
     /// Starts deleting a pod, for the ReplicaSet controller or an eviction.
@@ -99,7 +119,9 @@ impl World {
     /// Runs the scheduler and kubelets, which bind, start and remove pods.
     pub(super) fn run_pods(&mut self) {
         let time = self.time;
-        self.api.pods.retain(|pod| pod.gone_at.is_none_or(|removed_at| removed_at > time));
+        self.api
+            .pods
+            .retain(|pod| pod.gone_at.is_none_or(|removed_at| removed_at > time));
         for index in 0..self.api.pods.len() {
             let pod = &self.api.pods[index];
             if pod.view.node.is_none() && !pod.view.terminating {
@@ -113,7 +135,9 @@ impl World {
             let pod = &mut self.api.pods[index];
             if pod.view.node.is_some() {
                 pod.view.phase = PodPhase::Running;
-                let ready = pod.startup.is_some_and(|startup| pod.bound_at + startup <= time);
+                let ready = pod
+                    .startup
+                    .is_some_and(|startup| pod.bound_at + startup <= time);
                 if ready && pod.view.ready_since.is_none() && !pod.view.terminating {
                     pod.view.ready_since = Some(after(time));
                 }
@@ -131,7 +155,10 @@ impl World {
     }
 
     fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Pod> {
-        self.api.pods.iter().filter(move |pod| pod.view.node.as_deref() == Some(node))
+        self.api
+            .pods
+            .iter()
+            .filter(move |pod| pod.view.node.as_deref() == Some(node))
     }
 }
 
@@ -146,7 +173,11 @@ fn sync_deployment(api: &mut Api) {
         return;
     }
     let replicas = api.deployment.replicas;
-    if api.sets.iter().any(|set| set.desired > 0 && set.desired_replicas_annotation != replicas) {
+    if api
+        .sets
+        .iter()
+        .any(|set| set.desired > 0 && set.desired_replicas_annotation != replicas)
+    {
         scale(api, newest);
         return update_status(api, newest);
     }
@@ -171,7 +202,9 @@ fn sync_deployment(api: &mut Api) {
 
 /// Models `getNewReplicaSet` for an existing ReplicaSet. Returns its index and whether anything was written.
 fn sync_newest_set(api: &mut Api) -> (Option<usize>, bool) {
-    let Some(newest) = api.newest() else { return (None, false) };
+    let Some(newest) = api.newest() else {
+        return (None, false);
+    };
     let revision = next_revision(api, Some(newest));
     let records = api.deployment.records.clone();
     let set = &mut api.sets[newest];
@@ -192,8 +225,15 @@ fn sync_newest_set(api: &mut Api) -> (Option<usize>, bool) {
 }
 
 fn next_revision(api: &Api, newest: Option<usize>) -> u64 {
-    let old = api.sets.iter().enumerate().filter(|(index, _)| Some(*index) != newest);
-    old.filter_map(|(_, set)| set.view.revision).max().unwrap_or(0) + 1
+    let old = api
+        .sets
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| Some(*index) != newest);
+    old.filter_map(|(_, set)| set.view.revision)
+        .max()
+        .unwrap_or(0)
+        + 1
 }
 
 /// Models `getNewReplicaSet` for a ReplicaSet that does not exist yet.
@@ -235,9 +275,12 @@ fn create_set(api: &mut Api) {
 /// `scale`: replicas changed, or the Deployment is paused.
 fn scale(api: &mut Api, newest: Option<usize>) {
     let replicas = api.deployment.replicas;
-    let active: Vec<usize> = (0..api.sets.len()).filter(|index| api.sets[*index].desired > 0).collect();
-    let resize =
-        |set: &mut ReplicaSet, desired: i32| (set.desired, set.desired_replicas_annotation) = (desired, replicas);
+    let active: Vec<usize> = (0..api.sets.len())
+        .filter(|index| api.sets[*index].desired > 0)
+        .collect();
+    let resize = |set: &mut ReplicaSet, desired: i32| {
+        (set.desired, set.desired_replicas_annotation) = (desired, replicas)
+    };
     if let [only] = active[..] {
         return resize(&mut api.sets[only], replicas);
     }
@@ -249,7 +292,9 @@ fn scale(api: &mut Api, newest: Option<usize>) {
     }
     let saturated = newest.is_some_and(|newest| {
         let set = &api.sets[newest];
-        set.desired == replicas && set.desired_replicas_annotation == replicas && set.available == replicas
+        set.desired == replicas
+            && set.desired_replicas_annotation == replicas
+            && set.available == replicas
     });
     if saturated {
         for index in active.into_iter().filter(|index| Some(*index) != newest) {
@@ -259,7 +304,11 @@ fn scale(api: &mut Api, newest: Option<usize>) {
     }
     // Proportional scaling. With this few pods, the newest ReplicaSet grows and the oldest shrinks first.
     let allowed = if replicas > 0 { replicas + SURGE } else { 0 };
-    let mut surplus = active.iter().map(|index| api.sets[*index].desired).sum::<i32>() - allowed;
+    let mut surplus = active
+        .iter()
+        .map(|index| api.sets[*index].desired)
+        .sum::<i32>()
+        - allowed;
     for index in active.iter().copied() {
         let desired = api.sets[index].desired;
         let reduction = desired.min(surplus).max(0);
@@ -310,7 +359,11 @@ fn scale_down(api: &mut Api, newest: usize) {
     let available: i32 = api.sets.iter().map(|set| set.available).sum();
     let mut unhealthy_budget = max_scale_down;
     let mut surplus_available = (available - replicas).max(0);
-    let old = api.sets.iter_mut().enumerate().filter(|(index, _)| *index != newest);
+    let old = api
+        .sets
+        .iter_mut()
+        .enumerate()
+        .filter(|(index, _)| *index != newest);
     for (_, set) in old {
         let cleaned = (set.desired - set.available).clamp(0, unhealthy_budget);
         unhealthy_budget -= cleaned;
@@ -330,7 +383,9 @@ struct Created;
 /// Models `rolloutRecreate`: creates no new pods until all old pods have terminated.
 fn recreate(api: &mut Api, newest: Option<usize>) -> Result<Option<usize>, Created> {
     let replicas = api.deployment.replicas;
-    let old: BTreeSet<usize> = (0..api.sets.len()).filter(|index| Some(*index) != newest).collect();
+    let old: BTreeSet<usize> = (0..api.sets.len())
+        .filter(|index| Some(*index) != newest)
+        .collect();
     let mut scaled = false;
     for index in &old {
         let set = &mut api.sets[*index];
@@ -339,10 +394,24 @@ fn recreate(api: &mut Api, newest: Option<usize>) -> Result<Option<usize>, Creat
             (set.desired, set.desired_replicas_annotation) = (0, replicas);
         }
     }
-    let uids: BTreeSet<_> = old.iter().map(|index| api.sets[*index].view.uid.clone()).collect();
-    let is_old_pod = |pod: &Pod| pod.view.replica_set.as_ref().is_some_and(|uid| uids.contains(uid));
+    let uids: BTreeSet<_> = old
+        .iter()
+        .map(|index| api.sets[*index].view.uid.clone())
+        .collect();
+    let is_old_pod = |pod: &Pod| {
+        pod.view
+            .replica_set
+            .as_ref()
+            .is_some_and(|uid| uids.contains(uid))
+    };
     let status_reports_old_pods = old.iter().any(|index| api.sets[*index].pods > 0);
-    if scaled || status_reports_old_pods || api.pods.iter().any(|pod| is_old_pod(pod) && !pod.view.is_finished()) {
+    if scaled
+        || status_reports_old_pods
+        || api
+            .pods
+            .iter()
+            .any(|pod| is_old_pod(pod) && !pod.view.is_finished())
+    {
         return Ok(newest);
     }
     let Some(newest) = newest else {

@@ -14,7 +14,11 @@ fn world_with_hold(on_failure: OnFailure, startup: Option<i64>) -> (World, Strin
     world_with_hold_and_strategy(false, on_failure, startup)
 }
 
-fn world_with_hold_and_strategy(recreate: bool, on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
+fn world_with_hold_and_strategy(
+    recreate: bool,
+    on_failure: OnFailure,
+    startup: Option<i64>,
+) -> (World, String) {
     let config = Config {
         recreate,
         min_ready: 0,
@@ -25,13 +29,25 @@ fn world_with_hold_and_strategy(recreate: bool, on_failure: OnFailure, startup: 
     };
     let mut world = World::new(config, startup);
     let victim = world.api.pods[0].view.uid.to_string();
-    world.request_eviction(EvictionAttempt { replica: 0, pod: 0, lag: FRESH, dry_run: false, refused_later: true });
+    world.request_eviction(EvictionAttempt {
+        replica: 0,
+        pod: 0,
+        lag: FRESH,
+        dry_run: false,
+        refused_later: true,
+    });
     (world, victim)
 }
 
 /// Returns a lag of `steps` for holds only.
 fn holds_behind(steps: usize) -> Lag {
-    [0, 0, 0, 0, u8::try_from(steps).expect("the lag fits in a u8")]
+    [
+        0,
+        0,
+        0,
+        0,
+        u8::try_from(steps).expect("the lag fits in a u8"),
+    ]
 }
 
 #[test]
@@ -58,14 +74,20 @@ fn stale_hold_does_not_roll_back_a_finished_handover() {
         world.run_controller(0, FRESH, None);
         world.round();
     }
-    let outcome = world.api.hold_of(&victim).and_then(|hold| hold.status.outcome);
+    let outcome = world
+        .api
+        .hold_of(&victim)
+        .and_then(|hold| hold.status.outcome);
     assert_eq!(outcome, Some(Outcome::HandedOver));
     let slot = world.api.deployment.slot.clone();
     // The deadline passes while the other leader has stale pods, nodes and holds.
     world.advance(20);
     let behind = u8::try_from(world.history.len() - before).expect("the lag fits in a u8");
     world.run_controller(1, [0, 0, behind, behind, behind], None);
-    assert_eq!(world.api.deployment.slot, slot, "the pod template must not be reverted");
+    assert_eq!(
+        world.api.deployment.slot, slot,
+        "the pod template must not be reverted"
+    );
 }
 
 #[test]
@@ -77,7 +99,10 @@ fn stale_deployment_is_not_reported_as_reverted() {
     world.run_controller(0, FRESH, None);
     let behind = u8::try_from(world.history.len() - 1 - before).expect("the lag fits in a u8");
     world.run_controller(1, [behind, 0, 0, 0, 0], None);
-    assert_eq!(world.api.hold_of(&victim).map(|hold| hold.status.phase), Some(Phase::Active));
+    assert_eq!(
+        world.api.hold_of(&victim).map(|hold| hold.status.phase),
+        Some(Phase::Active)
+    );
 }
 
 #[test]
@@ -88,12 +113,21 @@ fn an_undo_to_the_failed_revision_is_not_rolled_back_again() {
     world.advance(20);
     world.run_controller(0, FRESH, None);
     world.round();
-    assert_eq!(world.api.deployment.slot, None, "the restart should have been rolled back");
+    assert_eq!(
+        world.api.deployment.slot, None,
+        "the restart should have been rolled back"
+    );
     // `undo` restores the failed revision's records with its template, and those do not include the rollback.
     world.apply_user_action(UserAction::StripBoth);
     world.apply_user_action(UserAction::Undo);
-    let before = (world.api.deployment.slot.clone(), world.api.deployment.record_of(&victim).cloned());
-    assert!(matches!(&before, (Some(_), Some(record)) if !record.rolled_back), "{before:?}");
+    let before = (
+        world.api.deployment.slot.clone(),
+        world.api.deployment.record_of(&victim).cloned(),
+    );
+    assert!(
+        matches!(&before, (Some(_), Some(record)) if !record.rolled_back),
+        "{before:?}"
+    );
     world.run_controller(0, FRESH, None);
     assert_eq!(world.api.deployment.slot, before.0);
 }
@@ -108,7 +142,13 @@ fn an_undo_while_the_rollback_is_under_way_is_not_rolled_back_again() {
     world.roll_out();
     world.apply_user_action(UserAction::Undo);
     world.roll_out();
-    assert!(world.api.deployment.record_of(&victim).is_some_and(|record| !record.rolled_back));
+    assert!(
+        world
+            .api
+            .deployment
+            .record_of(&victim)
+            .is_some_and(|record| !record.rolled_back)
+    );
     let slot = world.api.deployment.slot.clone();
     assert!(slot.is_some());
     world.run_controller(0, FRESH, None);
@@ -126,5 +166,11 @@ fn rollout_during_recreate_restart_is_not_reported_as_reverted() {
     world.roll_out();
     let behind = u8::try_from(world.history.len() - 1 - before).expect("the lag fits in a u8");
     world.run_controller(1, [0, 0, behind, 0, 0], None);
-    assert_eq!(world.api.hold_of(&victim).and_then(|hold| hold.status.outcome), None);
+    assert_eq!(
+        world
+            .api
+            .hold_of(&victim)
+            .and_then(|hold| hold.status.outcome),
+        None
+    );
 }

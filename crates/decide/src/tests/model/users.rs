@@ -56,7 +56,9 @@ impl World {
                 self.edit(|deployment| std::mem::replace(&mut deployment.paused, paused) != paused);
             }
             UserAction::Scale(replicas) => {
-                self.edit(|deployment| std::mem::replace(&mut deployment.replicas, replicas) != replicas);
+                self.edit(|deployment| {
+                    std::mem::replace(&mut deployment.replicas, replicas) != replicas
+                });
             }
             UserAction::DeleteHold(index) => {
                 if index < self.api.holds.len() {
@@ -97,7 +99,11 @@ impl World {
         let mut sets: Vec<_> = self.api.sets.iter().collect();
         sets.sort_by_key(|set| std::cmp::Reverse(set.view.revision));
         let Some(previous) = sets.get(1) else { return };
-        let (release, slot, records) = (previous.release, previous.view.slot.clone(), previous.records.clone());
+        let (release, slot, records) = (
+            previous.release,
+            previous.view.slot.clone(),
+            previous.records.clone(),
+        );
         self.api.release = release;
         self.api.deployment.slot = slot.map(Into::into);
         self.api.deployment.records = records;

@@ -28,7 +28,14 @@ fn slots_alternate_between_two_values() {
 
 #[test]
 fn records_round_trip_and_invalid_json_is_empty() {
-    let records = vec![record("one"), HandoverRecord { rolled_back: true, from: Some("b".into()), ..record("two") }];
+    let records = vec![
+        record("one"),
+        HandoverRecord {
+            rolled_back: true,
+            from: Some("b".into()),
+            ..record("two")
+        },
+    ];
     assert_eq!(parse(Some(&render(&records))), records);
     assert_eq!(parse(Some("{not json")), []);
     assert_eq!(parse(None), []);
@@ -42,6 +49,12 @@ fn records_are_unique_per_pod_and_limited_to_the_newest() {
         records = with_record(&records, record(&format!("victim-{index}")));
     }
     assert_eq!(records.len(), MAX_RECORDS);
-    assert_eq!(records.first().map(|record| record.victim.as_str()), Some("victim-15"));
-    assert_eq!(records.last().map(|record| record.victim.as_str()), Some("victim-24"));
+    assert_eq!(
+        records.first().map(|record| record.victim.as_str()),
+        Some("victim-15")
+    );
+    assert_eq!(
+        records.last().map(|record| record.victim.as_str()),
+        Some("victim-24")
+    );
 }

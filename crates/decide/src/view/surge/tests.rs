@@ -16,7 +16,14 @@ fn record_round_trips_and_invalid_record_is_none() {
     };
     assert_eq!(parse(Some(&render(&record))), Some(record.clone()));
     assert_eq!((record.raised(), record.field_value()), (4, Some(4)));
-    assert_eq!(SurgeRecord { surge: 0, ..record.clone() }.field_value(), None);
+    assert_eq!(
+        SurgeRecord {
+            surge: 0,
+            ..record.clone()
+        }
+        .field_value(),
+        None
+    );
     assert_eq!(parse(Some("{not json")), None);
     assert_eq!(parse(None), None);
     let corruptions: [fn(&mut SurgeRecord); 6] = [
@@ -36,7 +43,10 @@ fn record_round_trips_and_invalid_record_is_none() {
 
 #[test]
 fn surge_is_raised_renewed_and_restored() {
-    let raised = RaisedField::Replicas.parse_label(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
+    let raised = RaisedField::Replicas
+        .parse_label(Some("replicas.3.3.1.0"), "uid", None)
+        .unwrap()
+        .grown(2, Vec::new());
     let renewed = raised.renewed(Some(5), 5, 4);
     let lowered_by = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
     let table = [

@@ -21,38 +21,65 @@ impl Run<'_> {
         let mut workloads = Vec::new();
         let mut pods = Vec::new();
         for (pod, departure) in self.departures(node) {
-            let Some(state) = self.departure_state(pod, node, departure.phase) else { continue };
-            let workload = *positions.entry(self.inventory.pod(pod).workload).or_insert_with_key(|index| {
-                workloads.push(self.workload_state(*index, node, is_stalled));
-                workloads.len() - 1
-            });
+            let Some(state) = self.departure_state(pod, node, departure.phase) else {
+                continue;
+            };
+            let workload = *positions
+                .entry(self.inventory.pod(pod).workload)
+                .or_insert_with_key(|index| {
+                    workloads.push(self.workload_state(*index, node, is_stalled));
+                    workloads.len() - 1
+                });
             let readiness = match self.replica(pod).is_ready {
                 false => Readiness::Unready,
                 true if self.inventory.runs_to_completion(pod) => Readiness::Working,
                 true => Readiness::Ready,
             };
-            pods.push((pod, order::Pod { workload, rules: departure.rules, readiness, state }));
+            pods.push((
+                pod,
+                order::Pod {
+                    workload,
+                    rules: departure.rules,
+                    readiness,
+                    state,
+                },
+            ));
         }
         pods.sort_by_key(|(pod, _)| {
-            (Some(*pod) != retried, self.denied.get(*pod).is_some(), &self.inventory.pod(*pod).name)
+            (
+                Some(*pod) != retried,
+                self.denied.get(*pod).is_some(),
+                &self.inventory.pod(*pod).name,
+            )
         });
         let (indexes, pods): (Vec<_>, Vec<_>) = pods.into_iter().unzip();
-        indexes.into_iter().zip(order::next_steps(&pods, &workloads)).collect()
+        indexes
+            .into_iter()
+            .zip(order::next_steps(&pods, &workloads))
+            .collect()
     }
 
     /// Returns whether the drain has yet to remove the pod. A replacement that tolerates the cordon is another pod.
     pub(super) fn is_running_on(&self, pod: PodIndex, node: NodeIndex) -> bool {
         self.replica(pod).stage == Stage::Bound(node)
             && !self.terminating.contains(&(pod, node))
-            && self.drains.get(&node).is_some_and(|drain| drain.remaining.contains(&pod))
+            && self
+                .drains
+                .get(&node)
+                .is_some_and(|drain| drain.remaining.contains(&pod))
     }
 
     fn departure_state(&self, pod: PodIndex, node: NodeIndex, phase: Phase) -> Option<State> {
         let is_handed_over = matches!(phase, Phase::Detached | Phase::Held);
         if self.terminating.contains(&(pod, node)) {
-            return Some(State::Terminating { was_handed_over: is_handed_over });
+            return Some(State::Terminating {
+                was_handed_over: is_handed_over,
+            });
         }
-        let is_scheduled = !matches!(self.denied.get(pod), Some(Denial::Handover { surge: None, .. }));
+        let is_scheduled = !matches!(
+            self.denied.get(pod),
+            Some(Denial::Handover { surge: None, .. })
+        );
         self.is_running_on(pod, node).then_some(if is_handed_over {
             State::HandingOver { is_scheduled }
         } else {
@@ -64,20 +91,42 @@ impl Run<'_> {
     fn workload_state(&self, index: usize, node: NodeIndex, is_stalled: bool) -> order::Workload {
         let inventory = self.inventory;
         let workload = &inventory.workloads[index];
-        let mut recovery = Recovery { is_stalled, ..Recovery::default() };
-        for pod in inventory.members(index).iter().copied().filter(|pod| !self.is_running_on(*pod, node)) {
+        let mut recovery = Recovery {
+            is_stalled,
+            ..Recovery::default()
+        };
+        for pod in inventory
+            .members(index)
+            .iter()
+            .copied()
+            .filter(|pod| !self.is_running_on(*pod, node))
+        {
             let replica = self.replica(pod);
             let is_warming = self.is_warming(pod);
             let is_awaited = || {
-                matches!(replica.stage, Stage::Uncreated | Stage::Rejected | Stage::Unplaced)
-                    && inventory.becomes_ready(pod)
-                    && self.departures(node).any(|(other, departure)| other == pod && !departure.rules.is_pinned)
+                matches!(
+                    replica.stage,
+                    Stage::Uncreated | Stage::Rejected | Stage::Unplaced
+                ) && inventory.becomes_ready(pod)
+                    && self
+                        .departures(node)
+                        .any(|(other, departure)| other == pod && !departure.rules.is_pinned)
             };
             recovery.ready += u32::from(replica.is_ready);
             recovery.available += u32::from(replica.is_ready && !is_warming);
-            recovery.missing += u32::from(is_warming || !replica.is_ready && (self.is_starting(pod) || is_awaited()));
+            recovery.missing += u32::from(
+                is_warming || !replica.is_ready && (self.is_starting(pod) || is_awaited()),
+            );
         }
-        let members = if workload.is_stateful_set() { inventory.desired_pods(index) } else { 0 };
-        order::Workload { members, consent: Consent::Outage, recovery }
+        let members = if workload.is_stateful_set() {
+            inventory.desired_pods(index)
+        } else {
+            0
+        };
+        order::Workload {
+            members,
+            consent: Consent::Outage,
+            recovery,
+        }
     }
 }

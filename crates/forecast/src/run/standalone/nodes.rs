@@ -43,20 +43,37 @@ impl Run<'_> {
     ) -> Result<(u64, Option<LongestWait>), String> {
         self.prepare_standalone(client, maintenance);
         let inventory = self.inventory;
-        let (in_progress, queue): (Vec<NodeIndex>, Vec<NodeIndex>) =
-            inventory.model.targets().iter().partition(|node| progress.nodes.contains(&self.node_name(**node)));
+        let (in_progress, queue): (Vec<NodeIndex>, Vec<NodeIndex>) = inventory
+            .model
+            .targets()
+            .iter()
+            .partition(|node| progress.nodes.contains(&self.node_name(**node)));
         for node in &in_progress {
             self.state.cordon(*node);
         }
         let missing = inventory.workloads.iter().enumerate();
-        let missing =
-            missing.filter_map(|(index, workload)| Some((index, *progress.missing_pods.get(&workload.id())?)));
+        let missing = missing.filter_map(|(index, workload)| {
+            Some((index, *progress.missing_pods.get(&workload.id())?))
+        });
         // The command has checked its window already.
-        let window = Window { limit: usize::MAX, in_progress: progress.nodes.len(), is_unproven: false };
-        let mut view = View::new(self, &queue, &in_progress, maintenance.is_some(), missing.collect());
+        let window = Window {
+            limit: usize::MAX,
+            in_progress: progress.nodes.len(),
+            is_unproven: false,
+        };
+        let mut view = View::new(
+            self,
+            &queue,
+            &in_progress,
+            maintenance.is_some(),
+            missing.collect(),
+        );
         match nodes::next_node(&mut view, window, queue.len(), progress.can_reorder) {
             Ok(position) => {
-                let order = NodeOrder { queue: vec![queue[position]], can_reorder: false };
+                let order = NodeOrder {
+                    queue: vec![queue[position]],
+                    can_reorder: false,
+                };
                 self.drain_in_order(client, &order, maintenance);
                 Ok(self.finish_drains())
             }
@@ -69,21 +86,33 @@ impl Run<'_> {
             Group::Workload(index) => self.inventory.workloads[index].id().to_string(),
             Group::Budget(budget) => {
                 let metadata = &self.inventory.budget(budget).object.metadata;
-                format!("PodDisruptionBudget/{}/{}", metadata.namespace, metadata.name)
+                format!(
+                    "PodDisruptionBudget/{}/{}",
+                    metadata.namespace, metadata.name
+                )
             }
         };
         match delay {
             Delay::Window => "no node is queued".to_owned(),
             Delay::ControlPlane => "a control plane node must be in progress alone".to_owned(),
-            Delay::Dependency(group) => format!("other pods need {}, so no nodes overlap while it moves", name(group)),
+            Delay::Dependency(group) => format!(
+                "other pods need {}, so no nodes overlap while it moves",
+                name(group)
+            ),
             Delay::Unavailable(group) => {
-                format!("{} cannot lose more pods until its replacements are available", name(group))
+                format!(
+                    "{} cannot lose more pods until its replacements are available",
+                    name(group)
+                )
             }
             Delay::Placement(Misplaced::QueuedNode(group)) => {
                 format!("{} would restart on a node that drains later", name(group))
             }
             Delay::Placement(Misplaced::NoNode(group)) => {
-                format!("a pod of {} would find no node while other nodes are in progress", name(group))
+                format!(
+                    "a pod of {} would find no node while other nodes are in progress",
+                    name(group)
+                )
             }
         }
     }
@@ -93,11 +122,20 @@ impl Run<'_> {
         self.is_racing = client.parallel > 1;
         self.continue_input();
         if maintenance.is_none() {
-            self.inventory.model.targets().iter().for_each(|node| self.state.cordon(*node));
+            self.inventory
+                .model
+                .targets()
+                .iter()
+                .for_each(|node| self.state.cordon(*node));
         }
     }
 
-    fn drain_in_order(&mut self, client: &ClientSettings, order: &NodeOrder, maintenance: Option<u64>) {
+    fn drain_in_order(
+        &mut self,
+        client: &ClientSettings,
+        order: &NodeOrder,
+        maintenance: Option<u64>,
+    ) {
         let mut queue = order.queue.clone();
         let mut returns: BTreeMap<NodeIndex, u64> = BTreeMap::new();
         let mut is_unproven = maintenance.is_some();
@@ -114,14 +152,28 @@ impl Run<'_> {
                     self.start_maintenance(*node);
                 }
             }
-            let due: Vec<NodeIndex> = returns.extract_if(.., |_, at| *at <= self.now).map(|(node, _)| node).collect();
+            let due: Vec<NodeIndex> = returns
+                .extract_if(.., |_, at| *at <= self.now)
+                .map(|(node, _)| node)
+                .collect();
             if !due.is_empty() {
                 is_unproven = false;
                 self.finish_nodes(&due, maintenance);
             }
-            let in_progress: Vec<NodeIndex> = self.drains.keys().chain(returns.keys()).copied().collect();
-            let window = Window { limit: client.parallel as usize, in_progress: in_progress.len(), is_unproven };
-            let mut view = View::new(self, &queue, &in_progress, maintenance.is_some(), BTreeMap::new());
+            let in_progress: Vec<NodeIndex> =
+                self.drains.keys().chain(returns.keys()).copied().collect();
+            let window = Window {
+                limit: client.parallel as usize,
+                in_progress: in_progress.len(),
+                is_unproven,
+            };
+            let mut view = View::new(
+                self,
+                &queue,
+                &in_progress,
+                maintenance.is_some(),
+                BTreeMap::new(),
+            );
             let next = nodes::next_node(&mut view, window, queue.len(), order.can_reorder).ok();
             // A replacement that never becomes available stops the real run, but the forecast shows the later nodes too.
             if let Some(position) = next.or((is_idle && ended.is_empty()).then_some(0)) {
@@ -130,7 +182,9 @@ impl Run<'_> {
                 self.start_drains(&[queue.remove(position)], client);
                 is_idle = false;
             } else {
-                is_idle = ended.is_empty() && due.is_empty() && !self.advance(returns.values().min().copied());
+                is_idle = ended.is_empty()
+                    && due.is_empty()
+                    && !self.advance(returns.values().min().copied());
             }
         }
     }
@@ -145,7 +199,13 @@ impl Run<'_> {
                 continue;
             }
             self.report(pod, FindingReason::PodLeftOnNode, node, true);
-            let removal = Removal { node, second: self.now, cause: Cause::Forced, is_certain: true, row: None };
+            let removal = Removal {
+                node,
+                second: self.now,
+                cause: Cause::Forced,
+                is_certain: true,
+                row: None,
+            };
             self.replica_mut(pod).removal = Some(removal);
             self.health.set_ready(inventory, pod, false);
             if replica.is_ready {
@@ -155,11 +215,21 @@ impl Run<'_> {
     }
 
     fn finish_nodes(&mut self, nodes: &[NodeIndex], maintenance: Option<u64>) {
-        let Some(seconds) = maintenance else { return self.release_nodes(nodes, Afterward::Cordoned, false) };
+        let Some(seconds) = maintenance else {
+            return self.release_nodes(nodes, Afterward::Cordoned, false);
+        };
         let inventory = self.inventory;
-        for pod in nodes.iter().flat_map(|node| self.state.pods_on(*node)).collect::<Vec<_>>() {
+        for pod in nodes
+            .iter()
+            .flat_map(|node| self.state.pods_on(*node))
+            .collect::<Vec<_>>()
+        {
             if inventory.pod(pod).is_unselected && inventory.becomes_ready(pod) {
-                self.schedule(self.now + inventory.startup_seconds(pod), pod, EventKind::Ready);
+                self.schedule(
+                    self.now + inventory.startup_seconds(pod),
+                    pod,
+                    EventKind::Ready,
+                );
             }
         }
         self.release_nodes(nodes, Afterward::Returns, seconds > 0);

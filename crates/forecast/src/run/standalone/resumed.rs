@@ -13,19 +13,34 @@ use crate::run::queue::EventKind;
 impl Run<'_> {
     pub(super) fn resume_handover(&mut self, pod: PodIndex) {
         let inventory = self.inventory;
-        let starting = self.siblings(pod).iter().copied().filter(|other| self.is_starting(*other));
+        let starting = self
+            .siblings(pod)
+            .iter()
+            .copied()
+            .filter(|other| self.is_starting(*other));
         let awaited = starting.chain((!self.has_placed_replacement(pod)).then_some(pod));
-        let seconds = awaited.map(|new| inventory.startup_seconds(new) + inventory.availability_delay(pod)).max();
+        let seconds = awaited
+            .map(|new| inventory.startup_seconds(new) + inventory.availability_delay(pod))
+            .max();
         self.wait(pod, Denial::Detached);
-        self.schedule(self.now + seconds.unwrap_or(0), pod, EventKind::ResumedHandoverEnds);
+        self.schedule(
+            self.now + seconds.unwrap_or(0),
+            pod,
+            EventKind::ResumedHandoverEnds,
+        );
     }
 
     /// Removes the detached pod. If the input has no replacement with a node, the pod's index stands for one.
     pub(in crate::run) fn complete_resumed_handover(&mut self, pod: PodIndex) {
         let is_replaced = self.has_placed_replacement(pod);
-        let placed = if is_replaced { None } else { self.state.place_alongside(pod) };
+        let placed = if is_replaced {
+            None
+        } else {
+            self.state.place_alongside(pod)
+        };
         self.start_termination(pod, Cause::HandedOver);
-        self.replica_mut(pod).stage = placed.map_or(Stage::Absent, |placed| Stage::Bound(placed.node));
+        self.replica_mut(pod).stage =
+            placed.map_or(Stage::Absent, |placed| Stage::Bound(placed.node));
         self.health.set_ready(self.inventory, pod, !is_replaced);
         self.set_outcome(pod, PodOutcome::HandedOver);
     }
@@ -37,7 +52,8 @@ impl Run<'_> {
         let remains = |other: &&PodIndex| {
             let replica = self.replica(**other);
             // The detached pods get the replacements in the order of their indexes.
-            (replica.is_ready || matches!(replica.stage, Stage::Bound(_))) && (!is_detached(**other) || **other > pod)
+            (replica.is_ready || matches!(replica.stage, Stage::Bound(_)))
+                && (!is_detached(**other) || **other > pod)
         };
         let desired = inventory.desired_pods(inventory.pod(pod).workload) as usize;
         is_detached(pod) && self.siblings(pod).iter().filter(remains).count() >= desired

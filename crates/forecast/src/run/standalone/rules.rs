@@ -11,15 +11,21 @@ use crate::run::eviction::Denial;
 impl Run<'_> {
     pub(super) fn pod_rules(&mut self, pod: PodIndex) -> PodRules {
         let inventory = self.inventory;
-        let needs_ready_pod = inventory.downtime_reason(pod).is_some() && self.budgets_allow_last_pod(pod);
-        let allowed = inventory.budgets.of(pod).iter().map(|budget| inventory.allowed_evictions(*budget));
+        let needs_ready_pod =
+            inventory.downtime_reason(pod).is_some() && self.budgets_allow_last_pod(pod);
+        let allowed = inventory
+            .budgets
+            .of(pod)
+            .iter()
+            .map(|budget| inventory.allowed_evictions(*budget));
         // A single replica without capacity elsewhere also depends on this node. So does a pod that would return to it.
         let is_single = needs_ready_pod && inventory.desired_pods(inventory.pod(pod).workload) == 1;
         PodRules {
             handover: self.handover_rule(pod, needs_ready_pod),
             is_pinned: inventory.pod(pod).needs_own_node
                 || inventory.controller(pod).belongs_to_node()
-                || (is_single || inventory.model.tolerates_cordon(pod)) && !self.state.fits_alongside(pod),
+                || (is_single || inventory.model.tolerates_cordon(pod))
+                    && !self.state.fits_alongside(pod),
             needs_ready_pod,
             allowed_by_budget: allowed.min().unwrap_or(0),
         }
@@ -38,7 +44,11 @@ impl Run<'_> {
         if self.is_handed_over_by_webhook(pod) {
             return Handover::ByWebhook;
         }
-        let verdict = inventory.workload_of(pod).standalone.as_ref().filter(|_| !inventory.is_detached(pod));
+        let verdict = inventory
+            .workload_of(pod)
+            .standalone
+            .as_ref()
+            .filter(|_| !inventory.is_detached(pod));
         let (verdict, rule) = match verdict {
             Some(verdict) if self.stays_denied(pod, 0) => (verdict, Handover::Always),
             Some(verdict) if needs_ready_pod => (verdict, Handover::IfLast),
@@ -47,7 +57,9 @@ impl Run<'_> {
         let why = match (verdict, self.busy_rule(pod)) {
             (Err(why), _) => why.clone(),
             (_, Some(rule)) => format!("busy rule {rule} holds the pod"),
-            _ if inventory.budgets.of(pod).len() > 1 => "several PodDisruptionBudgets select the pod".to_owned(),
+            _ if inventory.budgets.of(pod).len() > 1 => {
+                "several PodDisruptionBudgets select the pod".to_owned()
+            }
             _ if self.stays_denied(pod, 1) => {
                 "its PodDisruptionBudget denies the eviction even with an additional pod".to_owned()
             }
@@ -59,9 +71,12 @@ impl Run<'_> {
 
     /// Returns why the replacement of a held pod cannot start, after an attempt to place it.
     pub(super) fn handover_failure(&mut self, pod: PodIndex, node: NodeIndex) -> Option<String> {
-        let Denial::Handover { surge, .. } = self.denied.get(pod)? else { return None };
+        let Denial::Handover { surge, .. } = self.denied.get(pod)? else {
+            return None;
+        };
         if let Some(target) = surge {
-            return (target == node).then(|| "an additional pod fits only on the drained node".to_owned());
+            return (target == node)
+                .then(|| "an additional pod fits only on the drained node".to_owned());
         }
         // An earlier handover of the workload frees its turn and its quota.
         let is_ahead = |other: &PodIndex| {
@@ -72,14 +87,25 @@ impl Run<'_> {
             return None;
         }
         if let Err(rejection) = self.create_pod(pod) {
-            return Some(format!("the API server rejects an additional pod: {}", rejection.message));
+            return Some(format!(
+                "the API server rejects an additional pod: {}",
+                rejection.message
+            ));
         }
         self.admission.cancel(pod);
-        Some(format!("an additional pod fits on no node: {}", self.explain(pod).message))
+        Some(format!(
+            "an additional pod fits on no node: {}",
+            self.explain(pod).message
+        ))
     }
 
     fn busy_rule(&self, pod: PodIndex) -> Option<&str> {
-        self.inventory.pod(pod).busy.as_ref().filter(|_| self.replica(pod).generation == 0).map(|busy| &*busy.rule)
+        self.inventory
+            .pod(pod)
+            .busy
+            .as_ref()
+            .filter(|_| self.replica(pod).generation == 0)
+            .map(|busy| &*busy.rule)
     }
 
     /// Returns whether the budgets deny the eviction even if the pod, the starting pods and `added` more are ready.
@@ -89,7 +115,11 @@ impl Run<'_> {
             [] => false,
             [budget] => {
                 inventory.operator_of(pod).is_none()
-                    && !inventory.allows(budget, self.settled(budget) + added + u32::from(!self.will_serve(pod)), true)
+                    && !inventory.allows(
+                        budget,
+                        self.settled(budget) + added + u32::from(!self.will_serve(pod)),
+                        true,
+                    )
             }
             _ => true,
         }
@@ -99,7 +129,11 @@ impl Run<'_> {
     fn budgets_allow_last_pod(&self, pod: PodIndex) -> bool {
         let inventory = self.inventory;
         let allows_last = |budget: &BudgetIndex| {
-            let own = self.siblings(pod).iter().filter(|other| self.will_serve(**other)).count() as u32;
+            let own = self
+                .siblings(pod)
+                .iter()
+                .filter(|other| self.will_serve(**other))
+                .count() as u32;
             inventory.allows(*budget, self.settled(*budget).saturating_sub(own) + 1, true)
         };
         inventory.budgets.of(pod).iter().all(allows_last)
@@ -107,7 +141,10 @@ impl Run<'_> {
 
     /// Returns the number of a budget's healthy pods after the current startups and handovers.
     fn settled(&self, budget: BudgetIndex) -> u32 {
-        self.inventory.budget_pods(budget).filter(|pod| self.will_serve(*pod)).count() as u32
+        self.inventory
+            .budget_pods(budget)
+            .filter(|pod| self.will_serve(*pod))
+            .count() as u32
     }
 
     fn will_serve(&self, pod: PodIndex) -> bool {

@@ -23,7 +23,9 @@ fn generate(rng: &mut SeededRng) -> (Cluster, usize) {
             2 => rng.choose(&[2, 3, 4, 8]),
             _ => rng.choose(&[2, 3, 3, 5]),
         };
-        let mut placed: Vec<usize> = (0..replicas).map(|_| free.swap_remove(rng.below(free.len()))).collect();
+        let mut placed: Vec<usize> = (0..replicas)
+            .map(|_| free.swap_remove(rng.below(free.len())))
+            .collect();
         let index = cluster.facts.workloads.len();
         let name = format!("w{index}");
         cluster = match kind {
@@ -40,11 +42,18 @@ fn generate(rng: &mut SeededRng) -> (Cluster, usize) {
         }
         if replicas > 1 && kind < 5 && rng.one_in(2) {
             let spec = json!({"maxUnavailable": 1 + rng.below(2), "selector": {"matchLabels": {"app": name}}});
-            cluster = cluster.object(&json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
-                "metadata": {"namespace": "shop", "name": name}, "spec": spec}));
+            cluster = cluster.object(
+                &json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+                "metadata": {"namespace": "shop", "name": name}, "spec": spec}),
+            );
         }
         let (startup, grace) = (rng.choose(&[2, 10, 60, 200]), rng.choose(&[1, 30, 90]));
-        for pod in cluster.facts.pods.iter_mut().filter(|pod| pod.workload == index) {
+        for pod in cluster
+            .facts
+            .pods
+            .iter_mut()
+            .filter(|pod| pod.workload == index)
+        {
             (pod.startup_seconds, pod.grace_seconds) = (Some(startup), grace);
         }
     }
@@ -52,16 +61,27 @@ fn generate(rng: &mut SeededRng) -> (Cluster, usize) {
 }
 
 fn harms(forecast: &Forecast) -> impl Iterator<Item = &Finding> {
-    forecast.findings.iter().filter(|finding| finding.severity != Severity::Warning)
+    forecast
+        .findings
+        .iter()
+        .filter(|finding| finding.severity != Severity::Warning)
 }
 
 fn most_in_progress(forecast: &Forecast, maintenance: u64) -> usize {
-    let spans = forecast
-        .nodes
-        .iter()
-        .map(|node| node.start_seconds..node.start_seconds + node.estimated_seconds.unwrap_or(0) + maintenance);
+    let spans = forecast.nodes.iter().map(|node| {
+        node.start_seconds..node.start_seconds + node.estimated_seconds.unwrap_or(0) + maintenance
+    });
     let spans: Vec<_> = spans.collect();
-    spans.iter().map(|span| spans.iter().filter(|other| other.contains(&span.start)).count()).max().unwrap()
+    spans
+        .iter()
+        .map(|span| {
+            spans
+                .iter()
+                .filter(|other| other.contains(&span.start))
+                .count()
+        })
+        .max()
+        .unwrap()
 }
 
 #[test]
@@ -75,16 +95,42 @@ fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
         let limit = 2 + rng.below(nodes - 1);
         let maintenance = rng.choose(&[30, MAINTENANCE]);
         let with = |limit: usize| {
-            run(cluster.clone(), Drain { maintenance_seconds: Some(maintenance), ..upgrade(limit as u32) })
+            run(
+                cluster.clone(),
+                Drain {
+                    maintenance_seconds: Some(maintenance),
+                    ..upgrade(limit as u32)
+                },
+            )
         };
         let (serial, parallel) = (with(1), with(limit));
-        let drained = |forecast: &Forecast| forecast.nodes.iter().filter(|it| it.result == NodeResult::Drained).count();
-        assert_eq!((parallel.nodes.len(), drained(&parallel)), (nodes, drained(&serial)), "seed {seed}");
-        assert!(most_in_progress(&parallel, maintenance) <= limit, "seed {seed}");
+        let drained = |forecast: &Forecast| {
+            forecast
+                .nodes
+                .iter()
+                .filter(|it| it.result == NodeResult::Drained)
+                .count()
+        };
+        assert_eq!(
+            (parallel.nodes.len(), drained(&parallel)),
+            (nodes, drained(&serial)),
+            "seed {seed}"
+        );
+        assert!(
+            most_in_progress(&parallel, maintenance) <= limit,
+            "seed {seed}"
+        );
         for finding in harms(&parallel) {
-            let alone = harms(&serial).find(|it| it.workload == finding.workload && it.reason == finding.reason);
-            let describe =
-                |it: &Finding| (it.impact.harm, it.impact.seconds, it.impact.times, it.ready.map(|it| it.fewest));
+            let alone = harms(&serial)
+                .find(|it| it.workload == finding.workload && it.reason == finding.reason);
+            let describe = |it: &Finding| {
+                (
+                    it.impact.harm,
+                    it.impact.seconds,
+                    it.impact.times,
+                    it.ready.map(|it| it.fewest),
+                )
+            };
             // Only the scheduler decides whether a replacement starts on a node that drains later. So two runs can differ
             // by one restart.
             let is_no_worse = alone.is_some_and(|alone| {
@@ -105,5 +151,8 @@ fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
         faster += u64::from(parallel.estimated_seconds < serial.estimated_seconds);
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
-    assert!(faster * 2 > seeds, "only {faster} of {seeds} upgrades are faster");
+    assert!(
+        faster * 2 > seeds,
+        "only {faster} of {seeds} upgrades are faster"
+    );
 }

@@ -6,8 +6,8 @@ use belay_core::eviction::Controller;
 use belay_core::labels::REVISION_HASH;
 use belay_decide::view::GroupKind;
 use belay_objects::{
-    Kind, LimitRange, Namespace, Object, Pod, PriorityClass, ResourceClaimTemplate, ResourceQuota, RuntimeClass,
-    Workload,
+    Kind, LimitRange, Namespace, Object, Pod, PriorityClass, ResourceClaimTemplate, ResourceQuota,
+    RuntimeClass, Workload,
 };
 use belay_simulate::{Builder, Recreation};
 use belay_snapshot::RelatedKind;
@@ -27,7 +27,12 @@ struct Reads {
 
 impl Reads {
     /// Marks a kind as read only if its request succeeded, so that a denial is not mistaken for a missing object.
-    fn add(&mut self, kind: Kind, what: &str, read: kube::Result<impl IntoIterator<Item: Into<Object>>>) {
+    fn add(
+        &mut self,
+        kind: Kind,
+        what: &str,
+        read: kube::Result<impl IntoIterator<Item: Into<Object>>>,
+    ) {
         match read {
             Ok(objects) => {
                 self.builder.mark_read(kind);
@@ -44,66 +49,104 @@ impl Fetcher<'_> {
     /// Returns whether the pod returns after an eviction. A failed request can hide a rejection, so it makes the result
     /// unknown.
     pub(super) async fn recreation(&mut self, pod: &Pod) -> Recreation {
-        let mut reads = Reads { builder: Builder::for_evictions(), errors: Vec::new() };
+        let mut reads = Reads {
+            builder: Builder::for_evictions(),
+            errors: Vec::new(),
+        };
         if pod.eviction_state().needs_another_node() && !pod.is_task() {
             self.read_admission(pod, &mut reads).await;
         }
-        let Reads { mut builder, errors } = reads;
+        let Reads {
+            mut builder,
+            errors,
+        } = reads;
         builder.add_object(pod.clone().into());
         for (what, error) in &errors {
             self.add_unread(what, error);
         }
         match recreation(builder, &pod.metadata) {
-            Recreation::Recreated | Recreation::Updated { needs_more: false, has_failed: false }
-                if !errors.is_empty() =>
-            {
-                Recreation::Unknown
-            }
+            Recreation::Recreated
+            | Recreation::Updated {
+                needs_more: false,
+                has_failed: false,
+            } if !errors.is_empty() => Recreation::Unknown,
             verdict => verdict,
         }
     }
 
     async fn read_admission(&self, pod: &Pod, reads: &mut Reads) {
         let namespace = get::<Namespace>(&self.api(Kind::Namespace), self.namespace).await;
-        reads.add(Kind::Namespace, &format!("namespace {}", self.namespace), namespace);
+        reads.add(
+            Kind::Namespace,
+            &format!("namespace {}", self.namespace),
+            namespace,
+        );
         reads.add(
             Kind::ResourceQuota,
             "ResourceQuotas",
             list_as::<ResourceQuota>(&self.api(Kind::ResourceQuota)).await,
         );
-        reads.add(Kind::LimitRange, "LimitRanges", list_as::<LimitRange>(&self.api(Kind::LimitRange)).await);
+        reads.add(
+            Kind::LimitRange,
+            "LimitRanges",
+            list_as::<LimitRange>(&self.api(Kind::LimitRange)).await,
+        );
         let set = self.stateful_set(pod, reads).await;
         // During an update, the replacement has the classes and claims of the newer template.
         let update = set.as_ref().and_then(Workload::pending_update);
         let specs = [Some(&pod.spec), update.map(|update| update.spec)];
         for spec in specs.into_iter().flatten() {
-            self.read_class::<PriorityClass>(Kind::PriorityClass, &spec.priority_class_name, reads).await;
-            self.read_class::<RuntimeClass>(Kind::RuntimeClass, &spec.runtime_class_name, reads).await;
+            self.read_class::<PriorityClass>(Kind::PriorityClass, &spec.priority_class_name, reads)
+                .await;
+            self.read_class::<RuntimeClass>(Kind::RuntimeClass, &spec.runtime_class_name, reads)
+                .await;
         }
-        let has_templates = specs
-            .into_iter()
-            .flatten()
-            .any(|spec| spec.resource_claims.iter().any(|claim| !claim.resource_claim_template_name.is_empty()));
+        let has_templates = specs.into_iter().flatten().any(|spec| {
+            spec.resource_claims
+                .iter()
+                .any(|claim| !claim.resource_claim_template_name.is_empty())
+        });
         if has_templates {
-            reads.add(Kind::ResourceClaimTemplate, "ResourceClaimTemplates", self.claim_templates().await);
+            reads.add(
+                Kind::ResourceClaimTemplate,
+                "ResourceClaimTemplates",
+                self.claim_templates().await,
+            );
         }
         if let Some(set) = &set {
             reads.builder.add_stateful_set(set);
         }
         if let Some(update) = update {
-            reads.add(Kind::Pod, "the updated pods of the StatefulSet", self.pods_of_revision(update.revision).await);
+            reads.add(
+                Kind::Pod,
+                "the updated pods of the StatefulSet",
+                self.pods_of_revision(update.revision).await,
+            );
         }
     }
 
     /// These pods show whether an update has failed.
     async fn pods_of_revision(&self, revision: &str) -> kube::Result<Vec<Pod>> {
         let selection = ListParams::default().labels(&format!("{REVISION_HASH}={revision}"));
-        list_selected(&self.api(Kind::Pod), &selection).await?.iter().map(read).collect()
+        list_selected(&self.api(Kind::Pod), &selection)
+            .await?
+            .iter()
+            .map(read)
+            .collect()
     }
 
-    async fn read_class<T: DeserializeOwned + Into<Object>>(&self, kind: Kind, name: &str, reads: &mut Reads) {
+    async fn read_class<T: DeserializeOwned + Into<Object>>(
+        &self,
+        kind: Kind,
+        name: &str,
+        reads: &mut Reads,
+    ) {
         if !name.is_empty() {
-            reads.add(kind, &format!("{} {name}", kind.name()), get::<T>(&self.api(kind), name).await);
+            reads.add(
+                kind,
+                &format!("{} {name}", kind.name()),
+                get::<T>(&self.api(kind), name).await,
+            );
         }
     }
 
@@ -118,11 +161,21 @@ impl Fetcher<'_> {
 
     async fn stateful_set(&self, pod: &Pod, reads: &mut Reads) -> Option<Workload> {
         let is_member = pod.metadata.pod_controller() == Controller::StatefulSet;
-        let owner = pod.metadata.owner_references.iter().find(|owner| owner.controller && is_member)?;
+        let owner = pod
+            .metadata
+            .owner_references
+            .iter()
+            .find(|owner| owner.controller && is_member)?;
         let kind = RelatedKind::StatefulSet;
-        let sets = Api::namespaced_with(self.client.clone(), self.namespace, &v1_resource(kind.group(), kind.name()));
+        let sets = Api::namespaced_with(
+            self.client.clone(),
+            self.namespace,
+            &v1_resource(kind.group(), kind.name()),
+        );
         get(&sets, &owner.name).await.unwrap_or_else(|error| {
-            reads.errors.push((format!("{} {}", kind.name(), owner.name), error));
+            reads
+                .errors
+                .push((format!("{} {}", kind.name(), owner.name), error));
             None
         })
     }

@@ -15,7 +15,8 @@ use super::*;
 fn answer(case: &Value, request_line: &str) -> Reply {
     let meta = &case["pod"]["metadata"];
     let is_requested = |owner: &Value| {
-        let [version, kind, name] = ["apiVersion", "kind", "name"].map(|key| owner[key].as_str().unwrap());
+        let [version, kind, name] =
+            ["apiVersion", "kind", "name"].map(|key| owner[key].as_str().unwrap());
         request_line.contains(&format!("/{version}/"))
             && request_line.ends_with(&format!("/{}s/{name}", kind.to_lowercase()))
     };
@@ -29,7 +30,13 @@ fn answer(case: &Value, request_line: &str) -> Reply {
                 .cloned()
                 .collect::<Vec<_>>(),
         )
-    } else if case["ownerGone"] != true && meta["ownerReferences"].as_array().into_iter().flatten().any(is_requested) {
+    } else if case["ownerGone"] != true
+        && meta["ownerReferences"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .any(is_requested)
+    {
         Reply::Json(json!({"metadata": {}}))
     } else {
         Reply::Status(404, "there is no such thing")
@@ -39,8 +46,14 @@ fn answer(case: &Value, request_line: &str) -> Reply {
 /// Returns the verdicts that match a recorded case, and text that the reason must contain.
 fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
     let owners = case["pod"]["metadata"]["ownerReferences"].as_array();
-    let has_controller = owners.into_iter().flatten().any(|owner| owner["controller"] == true);
-    match (case["outcome"].as_str().unwrap(), case["rule"].as_str().unwrap_or_default()) {
+    let has_controller = owners
+        .into_iter()
+        .flatten()
+        .any(|owner| owner["controller"] == true);
+    match (
+        case["outcome"].as_str().unwrap(),
+        case["rule"].as_str().unwrap_or_default(),
+    ) {
         _ if case["unseen"].is_string() => (&["Goes", "Ignored"], ""),
         ("skip", _) | ("drain", "DaemonSet") => (&["Ignored"], ""),
         ("drain" | "undefined", _) => (&["Goes"], ""),
@@ -70,34 +83,47 @@ fn must_stay(case: &Value) -> Option<bool> {
 
 #[tokio::test]
 async fn predictions_match_recorded_cluster_autoscaler_results() {
-    let records: Value =
-        serde_json::from_str(include_str!("../../../../../tests/fixtures/cluster-autoscaler-drainability.json"))
-            .unwrap();
+    let records: Value = serde_json::from_str(include_str!(
+        "../../../../../tests/fixtures/cluster-autoscaler-drainability.json"
+    ))
+    .unwrap();
     let now: Timestamp = records["now"].as_str().unwrap().parse().unwrap();
     let cases = records["cases"].as_array().unwrap();
     assert_eq!(cases.len(), 590);
     let current = Arc::new(Mutex::new(Value::Null));
     let served = Arc::clone(&current);
-    let api = ApiServer::start(move |request| answer(&served.lock(), &request.method_and_path)).await;
+    let api =
+        ApiServer::start(move |request| answer(&served.lock(), &request.method_and_path)).await;
     let config = testing::config("evictionHold: {enabled: false}");
     let mut differences = Vec::new();
     for case in cases {
         current.lock().clone_from(case);
         let namespace = case["pod"]["metadata"]["namespace"].as_str().unwrap();
-        let fetched = fetch::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
+        let fetched = fetch::pod(&api.client, &config, "belay-system", namespace, "pod")
+            .await
+            .unwrap();
         let (report, _) = render(&pod::explain(&fetched, now));
         let (prediction, stays) = (&report["removers"][0], report["mustStay"].is_string());
         // The records end when a node is selected. A PodDisruptionBudget can still deny the eviction that follows.
         let (verdicts, expected_text) = match expected(case) {
-            (["Goes"], _) if report["eviction"]["blockedBy"].is_string() => (&["Stays"][..], "Kubernetes denies"),
+            (["Goes"], _) if report["eviction"]["blockedBy"].is_string() => {
+                (&["Stays"][..], "Kubernetes denies")
+            }
             recorded => recorded,
         };
-        let agrees = verdicts.iter().any(|verdict| prediction["verdict"] == *verdict)
-            && prediction["because"].as_str().unwrap().contains(expected_text)
+        let agrees = verdicts
+            .iter()
+            .any(|verdict| prediction["verdict"] == *verdict)
+            && prediction["because"]
+                .as_str()
+                .unwrap()
+                .contains(expected_text)
             && must_stay(case).is_none_or(|expected| expected == stays);
         if !agrees {
-            differences
-                .push(format!("{}: {} by {}, not {prediction} ({stays})", case["name"], case["outcome"], case["rule"]));
+            differences.push(format!(
+                "{}: {} by {}, not {prediction} ({stays})",
+                case["name"], case["outcome"], case["rule"]
+            ));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));

@@ -13,29 +13,49 @@ use crate::forecast::installation::Installation;
 
 const DUMP: &str = include_str!("../../../../../docs/examples/upgrade-cluster.yaml");
 const POD: &str = "web-7d9c6b5f48-4xk2p";
-const PROTECTED: &str = "evictionHold: {defaultPolicy: {enabled: true, handover: Auto, namespaces: [shop]}}";
+const PROTECTED: &str =
+    "evictionHold: {defaultPolicy: {enabled: true, handover: Auto, namespaces: [shop]}}";
 
 fn explainer(dump: &str, values: Option<&str>) -> Explainer {
     let directory = TempDir::new();
     let dump = format!("{dump}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {{name: shop}}\n");
-    let cluster = Cluster::read_with_related(&[directory.write("dump.yaml", &dump).into()], &<_>::default()).unwrap();
-    let config = values.map(|text| Box::new(Config::parse_values(Path::new("values"), text).unwrap()));
+    let cluster = Cluster::read_with_related(
+        &[directory.write("dump.yaml", &dump).into()],
+        &<_>::default(),
+    )
+    .unwrap();
+    let config =
+        values.map(|text| Box::new(Config::parse_values(Path::new("values"), text).unwrap()));
     let installation = Installation::find(&cluster, config, "belay-system").unwrap();
     Explainer::from_dump(cluster, installation).unwrap()
 }
 
 #[tokio::test]
 async fn values_decide_whether_a_pod_is_held() {
-    let unselected = format!("{PROTECTED}\nadmission: {{namespaceSelector: {{matchLabels: {{team: a}}}}}}");
-    for (values, is_held) in [(None, false), (Some(PROTECTED), true), (Some(&*unselected), false)] {
+    let unselected =
+        format!("{PROTECTED}\nadmission: {{namespaceSelector: {{matchLabels: {{team: a}}}}}}");
+    for (values, is_held) in [
+        (None, false),
+        (Some(PROTECTED), true),
+        (Some(&*unselected), false),
+    ] {
         let explainer = explainer(DUMP, values);
         let report = json!(explainer.pod("shop", POD).await.unwrap());
         assert_eq!(report["eviction"]["held"], is_held, "{report:#}");
         let unread = report["unread"].to_string();
-        assert!(unread.contains("holds in progress") && unread.contains("HandoverPolicy: not in"), "{unread}");
+        assert!(
+            unread.contains("holds in progress") && unread.contains("HandoverPolicy: not in"),
+            "{unread}"
+        );
         assert!(!unread.contains("Lease"), "{unread}");
         for (name, exists) in [("checkout", true), ("other", false)] {
-            assert_eq!(explainer.workload(WorkloadKind::Deployment, "shop", name).await.is_ok(), exists);
+            assert_eq!(
+                explainer
+                    .workload(WorkloadKind::Deployment, "shop", name)
+                    .await
+                    .is_ok(),
+                exists
+            );
         }
     }
 }
@@ -46,14 +66,32 @@ async fn serving_container_without_a_delay_is_reported() {
     for (containers, is_reported) in [
         ("[{name: web}]".to_owned(), true),
         (format!("[{{name: web, {sleep}}}]"), false),
-        (format!("[{{name: web, ports: [{{containerPort: 80}}]}}, {{name: proxy, {sleep}}}]"), true),
-        (format!("[{{name: web, ports: [{{containerPort: 80}}], {sleep}}}, {{name: proxy}}]"), false),
-        ("[{name: web, lifecycle: {preStop: {exec: {command: [nginx, -s, quit]}}}}]".to_owned(), true),
+        (
+            format!("[{{name: web, ports: [{{containerPort: 80}}]}}, {{name: proxy, {sleep}}}]"),
+            true,
+        ),
+        (
+            format!("[{{name: web, ports: [{{containerPort: 80}}], {sleep}}}, {{name: proxy}}]"),
+            false,
+        ),
+        (
+            "[{name: web, lifecycle: {preStop: {exec: {command: [nginx, -s, quit]}}}}]".to_owned(),
+            true,
+        ),
     ] {
         let explainer = explainer(&DUMP.replace("[{name: web}]", &containers), Some(PROTECTED));
-        let workload = json!(explainer.workload(WorkloadKind::Deployment, "shop", "web").await.unwrap());
+        let workload = json!(
+            explainer
+                .workload(WorkloadKind::Deployment, "shop", "web")
+                .await
+                .unwrap()
+        );
         for report in [workload, json!(explainer.pod("shop", POD).await.unwrap())] {
-            assert_eq!(report["warnings"].to_string().contains("preStop"), is_reported, "{containers}: {report:#}");
+            assert_eq!(
+                report["warnings"].to_string().contains("preStop"),
+                is_reported,
+                "{containers}: {report:#}"
+            );
         }
     }
 }
@@ -64,7 +102,10 @@ async fn error_does_not_claim_that_a_missing_object_is_not_in_the_cluster() {
     let errors = [
         explainer.pod("shop", "other").await.map(drop),
         explainer.node("other").await.map(drop),
-        explainer.workload(WorkloadKind::Rollout, "shop", "web").await.map(drop),
+        explainer
+            .workload(WorkloadKind::Rollout, "shop", "web")
+            .await
+            .map(drop),
     ];
     for error in errors.map(Result::unwrap_err) {
         assert!(error.to_string().ends_with("not in the input"), "{error}");
@@ -74,17 +115,36 @@ async fn error_does_not_claim_that_a_missing_object_is_not_in_the_cluster() {
 #[tokio::test]
 async fn owner_of_a_deletion_cost_is_unknown() {
     let name = format!("name: {POD}");
-    let annotated = format!("{name}\n    annotations: {{controller.kubernetes.io/pod-deletion-cost: '-5'}}");
+    let annotated =
+        format!("{name}\n    annotations: {{controller.kubernetes.io/pod-deletion-cost: '-5'}}");
     let explainer = explainer(&DUMP.replace(&name, &annotated), None);
-    assert_eq!(json!(explainer.pod("shop", POD).await.unwrap())["hints"][0]["owner"], "Unknown");
+    assert_eq!(
+        json!(explainer.pod("shop", POD).await.unwrap())["hints"][0]["owner"],
+        "Unknown"
+    );
     let node = json!(explainer.node("node-1").await.unwrap()).to_string();
-    assert!(node.contains(r#""owner":"Unknown""#) && !node.contains("another client"), "{node}");
+    assert!(
+        node.contains(r#""owner":"Unknown""#) && !node.contains("another client"),
+        "{node}"
+    );
 }
 
 #[tokio::test]
 async fn budget_denial_of_an_unready_pod_is_qualified() {
     for (ready, is_qualified) in [("\"True\"", false), ("\"False\"", true)] {
-        let report = json!(explainer(&DUMP.replace("\"True\"", ready), None).pod("shop", "db-0").await.unwrap());
-        assert_eq!(report["eviction"]["blockedBy"].as_str().unwrap().contains("unready"), is_qualified, "{report:#}");
+        let report = json!(
+            explainer(&DUMP.replace("\"True\"", ready), None)
+                .pod("shop", "db-0")
+                .await
+                .unwrap()
+        );
+        assert_eq!(
+            report["eviction"]["blockedBy"]
+                .as_str()
+                .unwrap()
+                .contains("unready"),
+            is_qualified,
+            "{report:#}"
+        );
     }
 }

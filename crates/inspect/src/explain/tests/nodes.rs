@@ -99,7 +99,9 @@ impl MockCluster {
     /// Applies a merge patch to an object.
     fn with(mut self, request_line: &'static str, name: &str, merge: &Value) -> Self {
         let mut objects = self.objects.get_mut(request_line).unwrap().iter_mut();
-        let object = objects.find(|object| object["metadata"]["name"] == name).expect("the object exists");
+        let object = objects
+            .find(|object| object["metadata"]["name"] == name)
+            .expect("the object exists");
         json_patch::merge(object, merge);
         self
     }
@@ -115,32 +117,51 @@ impl MockCluster {
     }
 
     fn on_karpenter(self) -> Self {
-        Self { has_karpenter: true, ..self }
+        Self {
+            has_karpenter: true,
+            ..self
+        }
     }
 
     async fn api(&self) -> ApiServer {
         let mock = self.clone();
-        ApiServer::serving(if self.has_karpenter { KARPENTER } else { &[] }, move |request| {
-            let request_line = request.method_and_path.as_str();
-            mock.replies.get(request_line).cloned().unwrap_or_else(|| {
-                let empty = [NODES, ALL_SETS, ALL_PODS, CONTROLLERS, ALL_DEPLOYMENTS, BUDGETS, CLAIMS, POOLS]
+        ApiServer::serving(
+            if self.has_karpenter { KARPENTER } else { &[] },
+            move |request| {
+                let request_line = request.method_and_path.as_str();
+                mock.replies.get(request_line).cloned().unwrap_or_else(|| {
+                    let empty = [
+                        NODES,
+                        ALL_SETS,
+                        ALL_PODS,
+                        CONTROLLERS,
+                        ALL_DEPLOYMENTS,
+                        BUDGETS,
+                        CLAIMS,
+                        POOLS,
+                    ]
                     .contains(&request_line)
                     .then(Vec::new);
-                match mock.objects.get(request_line).cloned().or(empty) {
-                    Some(objects) => page(&objects, request),
-                    None => Reply::Status(404, "there is no such thing"),
-                }
-            })
-        })
+                    match mock.objects.get(request_line).cloned().or(empty) {
+                        Some(objects) => page(&objects, request),
+                        None => Reply::Status(404, "there is no such thing"),
+                    }
+                })
+            },
+        )
         .await
     }
 
     async fn explain_with_config(&self, settings: &str, node: &str) -> (Value, String) {
         let api = self.api().await;
         let now = Clock::wall();
-        let fetched = fetch::cluster(&api.client, &testing::config(settings), "belay-system", now).await.unwrap();
+        let fetched = fetch::cluster(&api.client, &testing::config(settings), "belay-system", now)
+            .await
+            .unwrap();
         assert!(
-            api.take_requests().iter().all(|request| request.method_and_path.starts_with("GET ")),
+            api.take_requests()
+                .iter()
+                .all(|request| request.method_and_path.starts_with("GET ")),
             "explain must send only GET requests"
         );
         let report = node::explain(&fetched, node, now).expect("the node exists");
@@ -148,7 +169,8 @@ impl MockCluster {
     }
 
     async fn explain(&self, node: &str) -> (Value, String) {
-        self.explain_with_config("deletionCost: {enabled: true}", node).await
+        self.explain_with_config("deletionCost: {enabled: true}", node)
+            .await
     }
 }
 
@@ -157,11 +179,20 @@ fn page(objects: &[Value], request: &RecordedRequest) -> Reply {
     if !request.query.contains_key("limit") {
         return list(objects);
     }
-    let from = request.query.get("continue").map_or(0, |token| token.parse().expect("a numeric token"));
+    let from = request
+        .query
+        .get("continue")
+        .map_or(0, |token| token.parse().expect("a numeric token"));
     let to = objects.len().min(from + 2);
-    let next = if to < objects.len() { to.to_string() } else { String::new() };
-    Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1", "continue": next},
-        "items": objects[from..to]}))
+    let next = if to < objects.len() {
+        to.to_string()
+    } else {
+        String::new()
+    };
+    Reply::Json(
+        json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1", "continue": next},
+        "items": objects[from..to]}),
+    )
 }
 
 #[tokio::test]
@@ -176,20 +207,40 @@ async fn list_is_unpaged_after_expired_token() {
         {
             return Reply::Status(410, "The provided continue parameter is too old");
         }
-        served.objects.get(asked.method_and_path.as_str()).map_or_else(|| list(&[]), |objects| page(objects, asked))
+        served
+            .objects
+            .get(asked.method_and_path.as_str())
+            .map_or_else(|| list(&[]), |objects| page(objects, asked))
     })
     .await;
     let config = testing::config("deletionCost: {enabled: true}");
-    let fetched = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.unwrap();
-    assert_eq!((fetched.cluster.pods_of("uid-of-web").len(), fetched.cluster.pods_of("uid-of-api").len()), (4, 3));
+    let fetched = fetch::cluster(&api.client, &config, "belay-system", Clock::wall())
+        .await
+        .unwrap();
+    assert_eq!(
+        (
+            fetched.cluster.pods_of("uid-of-web").len(),
+            fetched.cluster.pods_of("uid-of-api").len()
+        ),
+        (4, 3)
+    );
     let asked = api.take_requests();
     assert_eq!(
-        asked.iter().filter(|asked| asked.query.get("limit").is_none_or(|limit| limit != "500")).count(),
+        asked
+            .iter()
+            .filter(|asked| asked.query.get("limit").is_none_or(|limit| limit != "500"))
+            .count(),
         1,
         "{asked:?}"
     );
-    let pods: Vec<_> = asked.iter().filter(|asked| asked.method_and_path == ALL_PODS).collect();
-    let tokens: Vec<_> = pods.iter().map(|asked| asked.query.get("continue").map_or("", String::as_str)).collect();
+    let pods: Vec<_> = asked
+        .iter()
+        .filter(|asked| asked.method_and_path == ALL_PODS)
+        .collect();
+    let tokens: Vec<_> = pods
+        .iter()
+        .map(|asked| asked.query.get("continue").map_or("", String::as_str))
+        .collect();
     assert_eq!(tokens, ["", "2", ""]);
 }
 
@@ -199,15 +250,27 @@ async fn ranked_node_shows_position_neighbors_and_removals() {
         .with(ALL_PODS, "web-4", &belay_cost("-5"))
         .with(ALL_PODS, "web-1", &belay_cost("-900"))
         .with(ALL_PODS, "api-2", &annotated(COST, "100"))
-        .with(ALL_PODS, "web-3", &json!({"metadata": {"deletionTimestamp": ago(1)}}));
+        .with(
+            ALL_PODS,
+            "web-3",
+            &json!({"metadata": {"deletionTimestamp": ago(1)}}),
+        );
     let (json, text) = mock.explain("n2").await;
     let rank = json["rank"].clone();
-    let ranks = [&rank["before"]["rank"], &rank["rank"], &rank["after"]["rank"]];
+    let ranks = [
+        &rank["before"]["rank"],
+        &rank["rank"],
+        &rank["after"]["rank"],
+    ];
     let [before, node_rank, after] = ranks.map(|rank| rank.as_i64().unwrap());
-    assert!(before < node_rank && node_rank < after && after < 0, "{rank}");
+    assert!(
+        before < node_rank && node_rank < after && after < 0,
+        "{rank}"
+    );
     assert_eq!((before, after), (-900, -5), "existing ranks are kept");
     let removal = |pod: &str, node: &str, cost: i64, owner: &str, interchangeable: bool| json!({"pod": pod, "node": node, "cost": cost, "owner": owner, "interchangeable": interchangeable});
-    let about_to_be = |removal: Value, value: i64| merged(removal, &json!({"aboutToBe": value.to_string()}));
+    let about_to_be =
+        |removal: Value, value: i64| merged(removal, &json!({"aboutToBe": value.to_string()}));
     let expected = json!({
         "name": "n2", "enabled": true, "pool": "default", "group": "Normal",
         "because": "the node is not being removed, has not drifted, and nothing blocks its removal",
@@ -232,7 +295,8 @@ async fn ranked_node_shows_position_neighbors_and_removals() {
         "Node n2 in pool default".to_owned(),
         String::new(),
         "Group: Normal".to_owned(),
-        "  the node is not being removed, has not drifted, and nothing blocks its removal".to_owned(),
+        "  the node is not being removed, has not drifted, and nothing blocks its removal"
+            .to_owned(),
         "  2 of its pods would have to move to other nodes".to_owned(),
         String::new(),
         format!("Rank: {node_rank}, position 2 of 3 to be emptied"),
@@ -266,13 +330,24 @@ async fn first_and_last_nodes_have_one_neighbor() {
     let mock = MockCluster::new();
     let (first, text) = mock.explain("n1").await;
     assert_eq!(
-        (&first["rank"]["place"], first["rank"].get("before"), &first["rank"]["after"]["name"]),
+        (
+            &first["rank"]["place"],
+            first["rank"].get("before"),
+            &first["rank"]["after"]["name"]
+        ),
         (&json!(1), None, &json!("n2"))
     );
-    assert!(!text.contains("previous node:") && text.contains("next node: n2"), "{text}");
+    assert!(
+        !text.contains("previous node:") && text.contains("next node: n2"),
+        "{text}"
+    );
     let (last, _) = mock.explain("n3").await;
     assert_eq!(
-        (&last["rank"]["place"], &last["rank"]["before"]["name"], last["rank"].get("after")),
+        (
+            &last["rank"]["place"],
+            &last["rank"]["before"]["name"],
+            last["rank"].get("after")
+        ),
         (&json!(3), &json!("n2"), None)
     );
 }
@@ -295,7 +370,10 @@ async fn protected_node_shows_reason() {
             "the node has the annotation karpenter.sh/do-not-disrupt",
         ),
         (
-            node(&annotated("cluster-autoscaler.kubernetes.io/scale-down-disabled", "true")),
+            node(&annotated(
+                "cluster-autoscaler.kubernetes.io/scale-down-disabled",
+                "true",
+            )),
             costs_enabled,
             "the node has the annotation cluster-autoscaler.kubernetes.io/scale-down-disabled",
         ),
@@ -304,7 +382,11 @@ async fn protected_node_shows_reason() {
             costs_enabled,
             "control plane",
         ),
-        (MockCluster::new().on_karpenter().and(POOLS, never), costs_enabled, "consolidateAfter: Never"),
+        (
+            MockCluster::new().on_karpenter().and(POOLS, never),
+            costs_enabled,
+            "consolidateAfter: Never",
+        ),
         (
             MockCluster::new(),
             "deletionCost: {enabled: true, nodePools: [other]}",
@@ -321,11 +403,18 @@ async fn protected_node_shows_reason() {
             "pod ci/api-1 blocks node removal: annotation karpenter.sh/do-not-disrupt",
         ),
         (
-            pod(&annotated("cluster-autoscaler.kubernetes.io/safe-to-evict", "false")),
+            pod(&annotated(
+                "cluster-autoscaler.kubernetes.io/safe-to-evict",
+                "false",
+            )),
             costs_enabled,
             "safe-to-evict: \"false\"",
         ),
-        (pod(&json!({"metadata": {"ownerReferences": null}})), costs_enabled, "no controller would recreate the pod"),
+        (
+            pod(&json!({"metadata": {"ownerReferences": null}})),
+            costs_enabled,
+            "no controller would recreate the pod",
+        ),
         (
             MockCluster::new().and(BUDGETS, budget(0)),
             costs_enabled,
@@ -340,11 +429,25 @@ async fn protected_node_shows_reason() {
             "{expected}"
         );
         let because = json["because"].as_str().unwrap();
-        assert!(because.contains(expected), "{expected:?} is not in {because:?}");
-        assert!(text.contains("Group: Protected") && text.contains(because) && text.contains("Rank: none"), "{text}");
-        assert!(!text.contains("would have to move to other nodes"), "{text}");
+        assert!(
+            because.contains(expected),
+            "{expected:?} is not in {because:?}"
+        );
+        assert!(
+            text.contains("Group: Protected")
+                && text.contains(because)
+                && text.contains("Rank: none"),
+            "{text}"
+        );
+        assert!(
+            !text.contains("would have to move to other nodes"),
+            "{text}"
+        );
     }
-    let (json, _) = MockCluster::new().and(BUDGETS, budget(1)).explain("n2").await;
+    let (json, _) = MockCluster::new()
+        .and(BUDGETS, budget(1))
+        .explain("n2")
+        .await;
     assert_eq!(json["group"], "Normal", "the budget allows the eviction");
 }
 
@@ -353,46 +456,87 @@ async fn draining_or_drifted_node_shows_reason() {
     let claim = |merge: &Value| {
         let claim = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim", "metadata": {"name": "c3"},
             "status": {"nodeName": "n3"}});
-        MockCluster::new().on_karpenter().and(CLAIMS, merged(claim, merge))
+        MockCluster::new()
+            .on_karpenter()
+            .and(CLAIMS, merged(claim, merge))
     };
     let node = |merge: &Value| MockCluster::new().with(NODES, "n3", merge);
     let deleted = json!({"metadata": {"deletionTimestamp": ago(1)}});
     let drifted = json!({"status": {"conditions": [{"type": "Drifted", "status": "True"}]}});
     let table = [
-        (node(&json!({"spec": {"unschedulable": true}})), "Draining", "the node is being removed: cordoned"),
+        (
+            node(&json!({"spec": {"unschedulable": true}})),
+            "Draining",
+            "the node is being removed: cordoned",
+        ),
         (
             node(&json!({"spec": {"taints": [{"key": "karpenter.sh/disrupted"}]}})),
             "Draining",
             "the node is being removed: Karpenter",
         ),
-        (node(&deleted), "Draining", "the Node or its NodeClaim is being deleted"),
-        (claim(&deleted), "Draining", "the Node or its NodeClaim is being deleted"),
-        (claim(&drifted), "Drifted", "the node's NodeClaim has the Drifted condition"),
+        (
+            node(&deleted),
+            "Draining",
+            "the Node or its NodeClaim is being deleted",
+        ),
+        (
+            claim(&deleted),
+            "Draining",
+            "the Node or its NodeClaim is being deleted",
+        ),
+        (
+            claim(&drifted),
+            "Drifted",
+            "the node's NodeClaim has the Drifted condition",
+        ),
         (claim(&json!({})), "Normal", "nothing blocks its removal"),
     ];
     for (mock, group, expected) in table {
         let (json, _) = mock.explain("n3").await;
         assert_eq!(json["group"], group, "{expected}");
-        assert!(json["because"].as_str().unwrap().contains(expected), "{expected:?} is not in {}", json["because"]);
-        assert_eq!(json["rank"]["place"], if group == "Normal" { 3 } else { 1 }, "{expected}");
+        assert!(
+            json["because"].as_str().unwrap().contains(expected),
+            "{expected:?} is not in {}",
+            json["because"]
+        );
+        assert_eq!(
+            json["rank"]["place"],
+            if group == "Normal" { 3 } else { 1 },
+            "{expected}"
+        );
         assert_eq!(json.get("unread"), None);
     }
 }
 
 #[tokio::test]
 async fn node_beyond_max_nodes_shows_reason() {
-    let (json, text) = MockCluster::new().explain_with_config("deletionCost: {enabled: true, maxNodes: 1}", "n2").await;
-    assert_eq!((&json["group"], &json["pods"], json.get("rank")), (&json!("Normal"), &json!(3), None));
-    let expected = "it has no rank because only the first 1 nodes are ranked (deletionCost.maxNodes)";
-    assert!(json["because"].as_str().unwrap().ends_with(expected), "{json}");
+    let (json, text) = MockCluster::new()
+        .explain_with_config("deletionCost: {enabled: true, maxNodes: 1}", "n2")
+        .await;
+    assert_eq!(
+        (&json["group"], &json["pods"], json.get("rank")),
+        (&json!("Normal"), &json!(3), None)
+    );
+    let expected =
+        "it has no rank because only the first 1 nodes are ranked (deletionCost.maxNodes)";
+    assert!(
+        json["because"].as_str().unwrap().ends_with(expected),
+        "{json}"
+    );
     assert!(text.contains("Rank: none"), "{text}");
 }
 
 #[tokio::test]
 async fn workload_without_costs_shows_reason() {
     let finished = json!({"status": {"phase": "Succeeded"}});
-    let single_api_pod = MockCluster::new().with(ALL_PODS, "api-2", &finished).with(ALL_PODS, "api-3", &finished);
-    let api = |replicas: i32| single_api_pod.clone().with(ALL_SETS, "api", &json!({"spec": {"replicas": replicas}}));
+    let single_api_pod = MockCluster::new()
+        .with(ALL_PODS, "api-2", &finished)
+        .with(ALL_PODS, "api-3", &finished);
+    let api = |replicas: i32| {
+        single_api_pod
+            .clone()
+            .with(ALL_SETS, "api", &json!({"spec": {"replicas": replicas}}))
+    };
     let table = [
         (api(1), Some("the workload has at most one pod")),
         (api(0), Some("the workload has at most one pod")),
@@ -400,20 +544,39 @@ async fn workload_without_costs_shows_reason() {
             MockCluster::new().with(ALL_PODS, "api-3", &annotated(COST, "-1")),
             Some("another client set a negative deletion cost on pod api-3"),
         ),
-        (MockCluster::new().with(ALL_PODS, "api-3", &annotated(COST, "1")), None),
+        (
+            MockCluster::new().with(ALL_PODS, "api-3", &annotated(COST, "1")),
+            None,
+        ),
     ];
     for (mock, words) in table {
         let (json, text) = mock.explain("n2").await;
         let (api, web) = (&json["workloads"][0], &json["workloads"][1]);
-        assert_eq!((&api["replicaSet"], &web["replicaSet"]), (&json!("api"), &json!("web")));
+        assert_eq!(
+            (&api["replicaSet"], &web["replicaSet"]),
+            (&json!("api"), &json!("web"))
+        );
         assert_eq!(web.get("withheld"), None, "{words:?}");
         match words {
             None => assert_eq!(api.get("withheld"), None),
             Some(words) => {
-                assert!(api["withheld"].as_str().unwrap().contains(words), "{words:?} is not in {api}");
-                let line = format!("Belay sets no deletion costs: {}", api["withheld"].as_str().unwrap());
+                assert!(
+                    api["withheld"].as_str().unwrap().contains(words),
+                    "{words:?} is not in {api}"
+                );
+                let line = format!(
+                    "Belay sets no deletion costs: {}",
+                    api["withheld"].as_str().unwrap()
+                );
                 assert!(text.contains(&line), "{text}");
-                assert!(api["next"].as_array().unwrap().iter().all(|next| next["aboutToBe"].is_null()), "{api}");
+                assert!(
+                    api["next"]
+                        .as_array()
+                        .unwrap()
+                        .iter()
+                        .all(|next| next["aboutToBe"].is_null()),
+                    "{api}"
+                );
             }
         }
     }
@@ -422,29 +585,48 @@ async fn workload_without_costs_shows_reason() {
 #[tokio::test]
 async fn conflict_with_another_controller_is_reported() {
     let pause_message = "paused because another controller sets deletion costs on these pods";
-    let overwritten_cost = json!({"metadata": {"annotations": {COST: "7", MANAGED: json!({COST: "-9"}).to_string()}}});
-    for (names, pauses_node) in [(["web-2", "web-3", "api-1"], true), (["api-1", "api-2", "api-3"], false)] {
+    let overwritten_cost =
+        json!({"metadata": {"annotations": {COST: "7", MANAGED: json!({COST: "-9"}).to_string()}}});
+    for (names, pauses_node) in [
+        (["web-2", "web-3", "api-1"], true),
+        (["api-1", "api-2", "api-3"], false),
+    ] {
         let mock = MockCluster::new();
         let (api, now) = (mock.api().await, Clock::wall());
         let config = testing::config("deletionCost: {enabled: true}");
-        let mut fetched = fetch::cluster(&api.client, &config, "belay-system", now).await.unwrap();
+        let mut fetched = fetch::cluster(&api.client, &config, "belay-system", now)
+            .await
+            .unwrap();
         for (seconds, name) in [0, 60, 120].into_iter().zip(names) {
-            let pod = mock.objects[ALL_PODS].iter().find(|pod| pod["metadata"]["name"] == name).unwrap();
+            let pod = mock.objects[ALL_PODS]
+                .iter()
+                .find(|pod| pod["metadata"]["name"] == name)
+                .unwrap();
             let pod = serde_json::from_value(merged(pod.clone(), &overwritten_cost)).unwrap();
             let now = now + SignedDuration::from_secs(seconds);
-            fetched.cluster.put_pod(project::cost::pod(&pod, &CostExclusions::default(), now), now);
+            fetched.cluster.put_pod(
+                project::cost::pod(&pod, &CostExclusions::default(), now),
+                now,
+            );
         }
         let now = now + SignedDuration::from_secs(121);
         fetched.cluster.reconcile(now);
         let report = node::explain(&fetched, "n2", now).unwrap();
         let (json, text) = render(&report);
         assert_eq!(
-            (json["group"] == "Protected", json["because"] == pause_message),
+            (
+                json["group"] == "Protected",
+                json["because"] == pause_message
+            ),
             (pauses_node, pauses_node),
             "{json}"
         );
         let (api, web) = (&json["workloads"][0], &json["workloads"][1]);
-        assert_eq!((api["withheld"] == pause_message, web.get("withheld")), (!pauses_node, None), "{json}");
+        assert_eq!(
+            (api["withheld"] == pause_message, web.get("withheld")),
+            (!pauses_node, None),
+            "{json}"
+        );
         assert!(text.contains(pause_message), "{text}");
     }
 }
@@ -460,16 +642,37 @@ async fn pending_removals_constraints_and_ties_are_reported() {
     }
     // The `web` pods on `n1` tie in the scale-down order.
     let finished = json!({"status": {"phase": "Succeeded"}});
-    mock = mock.with(ALL_SETS, "api", &json!({"spec": {"replicas": 1}})).with(ALL_PODS, "api-1", &belay_cost("-7"));
-    mock = mock.with(ALL_PODS, "api-2", &finished).with(ALL_PODS, "api-3", &finished);
+    mock = mock
+        .with(ALL_SETS, "api", &json!({"spec": {"replicas": 1}}))
+        .with(ALL_PODS, "api-1", &belay_cost("-7"));
+    mock = mock
+        .with(ALL_PODS, "api-2", &finished)
+        .with(ALL_PODS, "api-3", &finished);
     let (json, text) = mock.explain("n2").await;
     let (api, web) = (&json["workloads"][0], &json["workloads"][1]);
-    assert_eq!((&api["next"][0]["pod"], &api["next"][0]["aboutToBe"]), (&json!("api-1"), &json!("(removed)")));
-    assert_eq!(web["spreadOver"], json!(["topology.kubernetes.io/zone (maxSkew 2)"]));
-    assert!(text.contains("kept balanced across topology.kubernetes.io/zone (maxSkew 2)"), "{text}");
+    assert_eq!(
+        (&api["next"][0]["pod"], &api["next"][0]["aboutToBe"]),
+        (&json!("api-1"), &json!("(removed)"))
+    );
+    assert_eq!(
+        web["spreadOver"],
+        json!(["topology.kubernetes.io/zone (maxSkew 2)"])
+    );
+    assert!(
+        text.contains("kept balanced across topology.kubernetes.io/zone (maxSkew 2)"),
+        "{text}"
+    );
     let next = web["next"].as_array().unwrap();
-    assert_eq!(next.len(), 5, "only the first five of nine removals are listed");
-    assert!(next.iter().all(|next| next["node"] == "n1" && next["interchangeable"] == true), "{web}");
+    assert_eq!(
+        next.len(),
+        5,
+        "only the first five of nine removals are listed"
+    );
+    assert!(
+        next.iter()
+            .all(|next| next["node"] == "n1" && next["interchangeable"] == true),
+        "{web}"
+    );
     assert!(text.contains("tied with the next pod"), "{text}");
 }
 
@@ -483,28 +686,68 @@ async fn only_applied_spread_constraints_are_reported() {
     let costs_enabled = "deletionCost: {enabled: true}";
     let zones = "deletionCost: {enabled: true, spreadZones: true}";
     let table: [(&str, Vec<Value>, Option<&str>); 5] = [
-        (costs_enabled, vec![constraint("kubernetes.io/hostname", "ScheduleAnyway")], None),
-        (costs_enabled, vec![constraint("example.com/rack", "DoNotSchedule")], None),
-        (costs_enabled, vec![constraint(zone, "ScheduleAnyway")], Some("topology.kubernetes.io/zone (maxSkew 1)")),
+        (
+            costs_enabled,
+            vec![constraint("kubernetes.io/hostname", "ScheduleAnyway")],
+            None,
+        ),
+        (
+            costs_enabled,
+            vec![constraint("example.com/rack", "DoNotSchedule")],
+            None,
+        ),
+        (
+            costs_enabled,
+            vec![constraint(zone, "ScheduleAnyway")],
+            Some("topology.kubernetes.io/zone (maxSkew 1)"),
+        ),
         (costs_enabled, vec![], None),
-        (zones, vec![], Some("topology.kubernetes.io/zone (maxSkew 1, from deletionCost.spreadZones)")),
+        (
+            zones,
+            vec![],
+            Some("topology.kubernetes.io/zone (maxSkew 1, from deletionCost.spreadZones)"),
+        ),
     ];
     for (settings, constraints, expected) in table {
-        let spec = json!({"spec": {"template": {"spec": {"topologySpreadConstraints": constraints}}}});
-        let (json, text) = MockCluster::new().with(ALL_SETS, "web", &spec).explain_with_config(settings, "n1").await;
+        let spec =
+            json!({"spec": {"template": {"spec": {"topologySpreadConstraints": constraints}}}});
+        let (json, text) = MockCluster::new()
+            .with(ALL_SETS, "web", &spec)
+            .explain_with_config(settings, "n1")
+            .await;
         let spread_over = json["workloads"][0]["spreadOver"].as_array().unwrap();
-        assert_eq!(spread_over.iter().map(|one| one.as_str().unwrap()).collect::<Vec<_>>(), Vec::from_iter(expected));
-        assert_eq!(text.contains("kept balanced across"), expected.is_some(), "{text}");
+        assert_eq!(
+            spread_over
+                .iter()
+                .map(|one| one.as_str().unwrap())
+                .collect::<Vec<_>>(),
+            Vec::from_iter(expected)
+        );
+        assert_eq!(
+            text.contains("kept balanced across"),
+            expected.is_some(),
+            "{text}"
+        );
     }
 }
 
 #[tokio::test]
 async fn excluded_pods_and_busy_rule_costs_are_not_ranked() {
     let (json, text) = MockCluster::new()
-        .explain_with_config("deletionCost: {enabled: true}\nevictionHold: {excludedNamespaces: [ci]}", "n2")
+        .explain_with_config(
+            "deletionCost: {enabled: true}\nevictionHold: {excludedNamespaces: [ci]}",
+            "n2",
+        )
         .await;
-    assert_eq!((&json["workloads"], &json["pods"]), (&json!([]), &json!(3)), "excluded pods are still counted");
-    assert!(text.contains("Workloads on this node: no ranked ReplicaSets"), "{text}");
+    assert_eq!(
+        (&json["workloads"], &json["pods"]),
+        (&json!([]), &json!(3)),
+        "excluded pods are still counted"
+    );
+    assert!(
+        text.contains("Workloads on this node: no ranked ReplicaSets"),
+        "{text}"
+    );
     let rules = "
 deletionCost: {enabled: true}
 busyHints:
@@ -515,37 +758,62 @@ busyHints:
       states: [{state: Busy, when: 'true'}]
       hints: {deletionCost: true}
 ";
-    let (json, _) = MockCluster::new().with(ALL_PODS, "api-1", &belay_cost("7")).explain_with_config(rules, "n2").await;
+    let (json, _) = MockCluster::new()
+        .with(ALL_PODS, "api-1", &belay_cost("7"))
+        .explain_with_config(rules, "n2")
+        .await;
     let next = json["workloads"][0]["next"].as_array().unwrap();
-    assert!(next.iter().all(|next| next["owner"] == "Other" && next["aboutToBe"].is_null()), "{next:?}");
+    assert!(
+        next.iter()
+            .all(|next| next["owner"] == "Other" && next["aboutToBe"].is_null()),
+        "{next:?}"
+    );
 }
 
 #[tokio::test]
 async fn disabled_costs_are_previewed() {
     let (json, text) = MockCluster::new().explain_with_config("", "n2").await;
-    assert_eq!((&json["enabled"], &json["rank"]["place"]), (&json!(false), &json!(2)));
-    let expected = "Deletion costs are disabled (deletionCost.enabled). This shows what Belay would set.";
+    assert_eq!(
+        (&json["enabled"], &json["rank"]["place"]),
+        (&json!(false), &json!(2))
+    );
+    let expected =
+        "Deletion costs are disabled (deletionCost.enabled). This shows what Belay would set.";
     assert!(text.contains(expected), "{text}");
 }
 
 #[tokio::test]
 async fn node_report_lists_read_errors() {
     let denied = || Reply::Status(403, "User \"dev\" cannot");
-    let mock = MockCluster::new().on_karpenter().refusing(BUDGETS, denied()).refusing(CLAIMS, denied());
+    let mock = MockCluster::new()
+        .on_karpenter()
+        .refusing(BUDGETS, denied())
+        .refusing(CLAIMS, denied());
     let (json, text) = mock.refusing(POOLS, denied()).explain("n2").await;
-    let expected =
-        ["PodDisruptionBudgets", "NodeClaims", "NodePools"].map(|what| format!("{what}: User \"dev\" cannot"));
+    let expected = ["PodDisruptionBudgets", "NodeClaims", "NodePools"]
+        .map(|what| format!("{what}: User \"dev\" cannot"));
     assert_eq!(json["unread"], json!(expected));
-    assert_eq!(json["rank"]["place"], 2, "the node is ranked despite the read errors");
+    assert_eq!(
+        json["rank"]["place"], 2,
+        "the node is ranked despite the read errors"
+    );
     for unread in expected {
         assert!(text.contains(&format!("Not read: {unread}")), "{text}");
     }
     // These kinds are required.
-    for (what, kind_plural) in [(NODES, "nodes"), (ALL_SETS, "ReplicaSets"), (ALL_PODS, "pods")] {
+    for (what, kind_plural) in [
+        (NODES, "nodes"),
+        (ALL_SETS, "ReplicaSets"),
+        (ALL_PODS, "pods"),
+    ] {
         let api = MockCluster::new().refusing(what, denied()).api().await;
         let config = testing::config("");
-        let error = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.map(|_| ()).unwrap_err();
-        let prefix = format!("cannot read {kind_plural}: User \"dev\" cannot; request this permission");
+        let error = fetch::cluster(&api.client, &config, "belay-system", Clock::wall())
+            .await
+            .map(|_| ())
+            .unwrap_err();
+        let prefix =
+            format!("cannot read {kind_plural}: User \"dev\" cannot; request this permission");
         assert!(format!("{error:#}").starts_with(&prefix), "{error:#}");
     }
 }
@@ -554,7 +822,13 @@ async fn node_report_lists_read_errors() {
 async fn missing_node_has_no_report() {
     let api = MockCluster::new().api().await;
     let now = Clock::wall();
-    let fetched = fetch::cluster(&api.client, &testing::config(""), "belay-system", now).await.unwrap();
-    assert!(fetched.unread.is_empty(), "a cluster without Karpenter has no read errors: {:?}", fetched.unread);
+    let fetched = fetch::cluster(&api.client, &testing::config(""), "belay-system", now)
+        .await
+        .unwrap();
+    assert!(
+        fetched.unread.is_empty(),
+        "a cluster without Karpenter has no read errors: {:?}",
+        fetched.unread
+    );
     assert!(node::explain(&fetched, "n4", now).is_none());
 }

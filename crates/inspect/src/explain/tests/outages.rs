@@ -19,43 +19,101 @@ async fn outage_overrides_the_protected_condition() {
     let forbidden = |request| (request, Reply::Status(403, "forbidden"));
     let scaled_to_zero = (
         "GET /apis/apps/v1/namespaces/belay-system/deployments/belay-controller",
-        Reply::Json(json!({"metadata": {"namespace": "belay-system", "name": "belay-controller", "uid": "c"},
-            "spec": {"replicas": 0, "selector": {}, "template": {}}})),
+        Reply::Json(
+            json!({"metadata": {"namespace": "belay-system", "name": "belay-controller", "uid": "c"},
+            "spec": {"replicas": 0, "selector": {}, "template": {}}}),
+        ),
     );
-    let (_, Reply::Json(mut policies)) = policy("Scale") else { panic!("the response is not JSON") };
+    let (_, Reply::Json(mut policies)) = policy("Scale") else {
+        panic!("the response is not JSON")
+    };
     policies["items"][0]["status"] = json!({"conditions": [{"type": "Protected", "status": "False",
         "reason": "WebhookNotReached", "message": "no replica answered", "lastTransitionTime": ago(1)}]});
     let stored = || (POLICIES, Reply::Json(policies.clone()));
     let table = [
         (vec![], "Protected", true, ""),
-        (vec![forbidden(LEASE), forbidden(WEBHOOKS)], "Protected", true, "Not read: the Lease"),
-        (vec![absent(WEBHOOKS)], "WebhookNotReached", false, "was not found"),
-        (vec![webhooks("other", "Ignore")], "WebhookNotReached", false, "is missing from"),
-        (vec![stored()], "WebhookNotReached", false, "no replica answered"),
-        (vec![stored(), webhooks(EVICTION_ENTRY, "Fail")], "WebhookNotReached", true, "no replica answered"),
-        (vec![scaled_to_zero], "NoController", false, "scaled to zero"),
+        (
+            vec![forbidden(LEASE), forbidden(WEBHOOKS)],
+            "Protected",
+            true,
+            "Not read: the Lease",
+        ),
+        (
+            vec![absent(WEBHOOKS)],
+            "WebhookNotReached",
+            false,
+            "was not found",
+        ),
+        (
+            vec![webhooks("other", "Ignore")],
+            "WebhookNotReached",
+            false,
+            "is missing from",
+        ),
+        (
+            vec![stored()],
+            "WebhookNotReached",
+            false,
+            "no replica answered",
+        ),
+        (
+            vec![stored(), webhooks(EVICTION_ENTRY, "Fail")],
+            "WebhookNotReached",
+            true,
+            "no replica answered",
+        ),
+        (
+            vec![scaled_to_zero],
+            "NoController",
+            false,
+            "scaled to zero",
+        ),
         (vec![absent(LEASE)], "NoController", true, "out of date"),
         (vec![lease("", ago(0))], "NoController", true, "out of date"),
-        (vec![lease("controller-0", ago(61)), stored()], "NoController", true, "out of date"),
+        (
+            vec![lease("controller-0", ago(61)), stored()],
+            "NoController",
+            true,
+            "out of date",
+        ),
     ];
     for (responses, reason, held, expected) in table {
         let api = cluster(&[three_pods(), vec![policy("Scale")], responses].concat()).await;
         let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci", "web").await;
-        let (json, text) = render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
+        let (json, text) =
+            render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
         assert_eq!(json["conditions"][2]["reason"], reason, "{text}");
         assert_eq!(json["pods"][0]["eviction"]["held"], held, "{text}");
-        assert_eq!(text.contains("Protected by"), reason == "Protected", "{text}");
+        assert_eq!(
+            text.contains("Protected by"),
+            reason == "Protected",
+            "{text}"
+        );
         assert!(text.contains(expected), "{expected}: {text}");
     }
 }
 
 #[tokio::test]
 async fn pod_report_shows_outages() {
-    let responses = [runner_pod(), runner(true), (WEBHOOKS, Reply::Status(404, "not found")), lease("", ago(0))];
-    let config = Config { leader_election: config().leader_election, ..config_with_rules() };
+    let responses = [
+        runner_pod(),
+        runner(true),
+        (WEBHOOKS, Reply::Status(404, "not found")),
+        lease("", ago(0)),
+    ];
+    let config = Config {
+        leader_election: config().leader_election,
+        ..config_with_rules()
+    };
     let (_, text) = explained(&cluster(&responses).await, &config).await;
-    assert!(text.contains("Eviction now: allowed (WebhookNotReached)"), "{text}");
-    assert!(text.contains("Warning: Belay's controller is not running") && !text.contains("Waits"), "{text}");
+    assert!(
+        text.contains("Eviction now: allowed (WebhookNotReached)"),
+        "{text}"
+    );
+    assert!(
+        text.contains("Warning: Belay's controller is not running") && !text.contains("Waits"),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -67,24 +125,40 @@ async fn renewed_lease_is_held_even_if_the_local_clock_is_fast() {
     })
     .await;
     let (index, mut unread) = (Index::new(Vec::new()), Vec::new());
-    let health = Health::read(&api.client, &config(), "belay-system", (&index, "ci"), &mut unread).await;
+    let health = Health::read(
+        &api.client,
+        &config(),
+        "belay-system",
+        (&index, "ci"),
+        &mut unread,
+    )
+    .await;
     assert_eq!((health.outages().next(), unread), (None, Vec::new()));
 }
 
 #[tokio::test]
 async fn protected_is_true_only_if_the_policy_confirms_the_dry_runs() {
     let table = [
-        ("False", "DryRunRejected", 1, "False", "Not protected, although"),
+        (
+            "False",
+            "DryRunRejected",
+            1,
+            "False",
+            "Not protected, although",
+        ),
         ("Unknown", "NotChecked", 1, "Unknown", "Opted in by"),
         ("True", "Protected", 0, "Unknown", "does not confirm"),
     ];
     for (status, reason, generation, expected_status, expected) in table {
-        let (_, Reply::Json(mut policies)) = policy("Scale") else { panic!("the response is not JSON") };
+        let (_, Reply::Json(mut policies)) = policy("Scale") else {
+            panic!("the response is not JSON")
+        };
         policies["items"][0]["status"] = json!({"conditions": [{"type": "Protected", "status": status, "reason": reason,
             "message": "web: denied", "observedGeneration": generation, "lastTransitionTime": ago(1)}]});
         let api = cluster(&[three_pods(), vec![(POLICIES, Reply::Json(policies))]].concat()).await;
         let fetched = fetch::workload(&api.client, &config(), "belay-system", "ci", "web").await;
-        let (json, text) = render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
+        let (json, text) =
+            render(&workload::explain(&fetched, "ci", "web", Clock::wall()).unwrap());
         assert_eq!(json["conditions"][2]["status"], expected_status, "{text}");
         assert!(text.contains(expected), "{expected}: {text}");
     }

@@ -18,7 +18,11 @@ fn owned_by(api_version: &str, kind: &str, changes: &Value) -> Value {
 }
 
 fn with_priority(kind: &str) -> Value {
-    owned_by("apps/v1", kind, &json!({"spec": {"priorityClassName": "high", "priority": 10}}))
+    owned_by(
+        "apps/v1",
+        kind,
+        &json!({"spec": {"priorityClassName": "high", "priority": 10}}),
+    )
 }
 
 fn class(name: &str) -> Value {
@@ -35,17 +39,38 @@ async fn from_dump(objects: &[Value]) -> Value {
     let file = directory.write("dump.json", &json!(objects).to_string());
     let cluster = Cluster::read_with_related(&[file.into()], &<_>::default()).unwrap();
     let installation = Installation::find(&cluster, None, "belay-system").unwrap();
-    json!(Explainer::from_dump(cluster, installation).unwrap().pod("ci", "w").await.unwrap())
+    json!(
+        Explainer::from_dump(cluster, installation)
+            .unwrap()
+            .pod("ci", "w")
+            .await
+            .unwrap()
+    )
 }
 
 #[tokio::test]
 async fn cluster_and_dump_agree_on_whether_the_pod_returns() {
-    let task = owned_by("argoproj.io/v1alpha1", "Workflow", &json!({"spec": {"restartPolicy": "Never"}}));
-    let detached = owned_by("apps/v1", "Deployment", &json!({"metadata": {"labels": {"belay.dev/detached": "true"}}}));
-    let finished = owned_by("batch/v1", "Job", &json!({"status": {"phase": "Succeeded"}}));
+    let task = owned_by(
+        "argoproj.io/v1alpha1",
+        "Workflow",
+        &json!({"spec": {"restartPolicy": "Never"}}),
+    );
+    let detached = owned_by(
+        "apps/v1",
+        "Deployment",
+        &json!({"metadata": {"labels": {"belay.dev/detached": "true"}}}),
+    );
+    let finished = owned_by(
+        "batch/v1",
+        "Job",
+        &json!({"status": {"phase": "Succeeded"}}),
+    );
     let privileged = owned_by("apps/v1", "ReplicaSet", &json!({"spec": {"hostPID": true}}));
-    let revised =
-        owned_by("apps/v1", "StatefulSet", &json!({"metadata": {"labels": {"controller-revision-hash": "1"}}}));
+    let revised = owned_by(
+        "apps/v1",
+        "StatefulSet",
+        &json!({"metadata": {"labels": {"controller-revision-hash": "1"}}}),
+    );
     let baseline = json!({"apiVersion": "v1", "kind": "Namespace",
         "metadata": {"name": "ci", "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}});
     let updating = json!({"apiVersion": "apps/v1", "kind": "StatefulSet",
@@ -53,23 +78,55 @@ async fn cluster_and_dump_agree_on_whether_the_pod_returns() {
         "spec": {"template": {"spec": {"containers": [{"name": "main", "resources": {"requests": {"cpu": "1"}}}]}}},
         "status": {"currentRevision": "1", "updateRevision": "2"}});
     let table = [
-        (with_priority("ReplicaSet"), Some((CLASS, class("high"))), "Recreated", true, "immediately"),
+        (
+            with_priority("ReplicaSet"),
+            Some((CLASS, class("high"))),
+            "Recreated",
+            true,
+            "immediately",
+        ),
         (with_priority("ReplicaSet"), None, "Rejected", false, "high"),
-        (privileged, Some((NAMESPACE, baseline)), "Rejected", false, "Pod Security"),
-        (revised, Some((STATEFUL_SET, updating)), "Updated", true, "requests more"),
+        (
+            privileged,
+            Some((NAMESPACE, baseline)),
+            "Rejected",
+            false,
+            "Pod Security",
+        ),
+        (
+            revised,
+            Some((STATEFUL_SET, updating)),
+            "Updated",
+            true,
+            "requests more",
+        ),
         (task, None, "NotRecreated", false, "task"),
         (detached, None, "AlreadyReplaced", false, "detached"),
         (finished, None, "NotRecreated", false, "finished"),
     ];
     for (pod, related, reason, elsewhere, expected) in table {
-        let responses = Vec::from_iter(related.clone().map(|(request, object)| (request, Reply::Json(object))));
+        let responses = Vec::from_iter(
+            related
+                .clone()
+                .map(|(request, object)| (request, Reply::Json(object))),
+        );
         let report = live(&pod, &responses).await;
         let recreation = &report["recreation"];
-        assert_eq!((&recreation["reason"], &recreation["elsewhere"]), (&json!(reason), &json!(elsewhere)), "{pod}");
-        assert!(recreation["message"].as_str().unwrap().contains(expected), "{recreation}");
+        assert_eq!(
+            (&recreation["reason"], &recreation["elsewhere"]),
+            (&json!(reason), &json!(elsewhere)),
+            "{pod}"
+        );
+        assert!(
+            recreation["message"].as_str().unwrap().contains(expected),
+            "{recreation}"
+        );
         assert_eq!(report.get("unread"), None);
         // Another class shows that the dump includes the kind.
-        let objects: Vec<Value> = [pod, class("other")].into_iter().chain(related.map(|(_, object)| object)).collect();
+        let objects: Vec<Value> = [pod, class("other")]
+            .into_iter()
+            .chain(related.map(|(_, object)| object))
+            .collect();
         assert_eq!(&from_dump(&objects).await["recreation"], recreation);
     }
 }
@@ -83,7 +140,10 @@ async fn denied_read_makes_the_replacement_unknown() {
         (NAMESPACE, "namespace ci"),
         (STATEFUL_SET, "StatefulSet db"),
     ] {
-        let responses = [(CLASS, Reply::Json(class("high"))), (request, Reply::Status(403, "forbidden"))];
+        let responses = [
+            (CLASS, Reply::Json(class("high"))),
+            (request, Reply::Status(403, "forbidden")),
+        ];
         let report = live(&with_priority("StatefulSet"), &responses).await;
         assert_eq!(report["recreation"]["reason"], "Unknown", "{what}");
         assert_eq!(report["unread"], json!([format!("{what}: forbidden")]));
@@ -95,5 +155,8 @@ async fn dump_without_classes_does_not_show_that_one_was_deleted() {
     let report = from_dump(&[with_priority("ReplicaSet")]).await;
     assert_eq!(report["recreation"]["reason"], "Unknown");
     let unread = report["unread"].to_string();
-    assert!(unread.contains("PriorityClass") && unread.contains("ResourceQuota"), "{unread}");
+    assert!(
+        unread.contains("PriorityClass") && unread.contains("ResourceQuota"),
+        "{unread}"
+    );
 }

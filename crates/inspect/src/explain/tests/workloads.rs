@@ -39,14 +39,30 @@ pub(super) fn policy(handover: &str) -> (&'static str, Reply) {
 
 async fn explained(responses: &[(&'static str, Reply)]) -> Option<(Value, String)> {
     let api = cluster(responses).await;
-    let fetched = fetch::workload(&api.client, &config_with_rules(), "belay-system", "ci", "web").await;
+    let fetched = fetch::workload(
+        &api.client,
+        &config_with_rules(),
+        "belay-system",
+        "ci",
+        "web",
+    )
+    .await;
     let report = workload::explain(&fetched, "ci", "web", Clock::wall())?;
     Some(render(&report))
 }
 
 pub(super) fn three_pods() -> Vec<(&'static str, Reply)> {
-    let pods = [("web-1", "node-1"), ("web-2", "node-2"), ("web-3", "node-2")].map(|(name, node)| pod_on(name, node));
-    vec![(DEPLOYMENTS, list(&[deployment(3)])), (SETS, list(&[set()])), (PODS, list(&pods))]
+    let pods = [
+        ("web-1", "node-1"),
+        ("web-2", "node-2"),
+        ("web-3", "node-2"),
+    ]
+    .map(|(name, node)| pod_on(name, node));
+    vec![
+        (DEPLOYMENTS, list(&[deployment(3)])),
+        (SETS, list(&[set()])),
+        (PODS, list(&pods)),
+    ]
 }
 
 #[tokio::test]
@@ -56,19 +72,38 @@ async fn scale_workload_shows_policy_autoscaler_and_evictions() {
             "maxReplicas": 9}});
     let cordoned = json!({"metadata": {"name": "node-1"}, "spec": {"unschedulable": true}});
     let mut responses = three_pods();
-    responses.extend([policy("Scale"), (AUTOSCALERS, list(&[autoscaler])), (NODES, list(&[cordoned]))]);
+    responses.extend([
+        policy("Scale"),
+        (AUTOSCALERS, list(&[autoscaler])),
+        (NODES, list(&[cordoned])),
+    ]);
     let (json, text) = explained(&responses).await.unwrap();
     assert_eq!(json["replicas"], 3);
-    let protection = json!({"by": "HandoverPolicy web", "handover": "Scale", "readinessDeadlineSeconds": 600});
+    let protection =
+        json!({"by": "HandoverPolicy web", "handover": "Scale", "readinessDeadlineSeconds": 600});
     assert_eq!(json["protection"], protection);
-    assert_eq!(json["autoscaler"], "HorizontalPodAutoscaler web-hpa (minimum 2, maximum 9)");
-    let conditions: Vec<_> = json["conditions"].as_array().unwrap().iter().map(|one| one["reason"].clone()).collect();
+    assert_eq!(
+        json["autoscaler"],
+        "HorizontalPodAutoscaler web-hpa (minimum 2, maximum 9)"
+    );
+    let conditions: Vec<_> = json["conditions"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| one["reason"].clone())
+        .collect();
     assert_eq!(conditions, ["Supported", "SurgingStrategy", "Protected"]);
-    let held: Vec<_> = json["pods"].as_array().unwrap().iter().map(|pod| pod["eviction"]["held"].clone()).collect();
+    let held: Vec<_> = json["pods"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|pod| pod["eviction"]["held"].clone())
+        .collect();
     assert_eq!(held, [true, true, true], "{text}");
-    for expected in
-        ["web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)", "held ("]
-    {
+    for expected in [
+        "web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)",
+        "held (",
+    ] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
 }
@@ -77,12 +112,21 @@ async fn scale_workload_shows_policy_autoscaler_and_evictions() {
 async fn unprotected_workload_shows_reason_and_remedy() {
     let mut responses = three_pods();
     let (_, text) = explained(&responses).await.unwrap();
-    assert!(text.contains("Not protected") && text.contains("allowed (NotProtected)"), "{text}");
+    assert!(
+        text.contains("Not protected") && text.contains("allowed (NotProtected)"),
+        "{text}"
+    );
     responses.push(policy("Restart"));
     let (json, text) = explained(&responses).await.unwrap();
     assert_eq!(json["conditions"][2]["reason"], "MoreThanOneReplica");
-    assert!(text.contains("handover: Auto or Scale") && text.contains("allowed (MoreThanOneReplica)"), "{text}");
-    assert!(explained(&[]).await.is_none(), "there is no such Deployment");
+    assert!(
+        text.contains("handover: Auto or Scale") && text.contains("allowed (MoreThanOneReplica)"),
+        "{text}"
+    );
+    assert!(
+        explained(&[]).await.is_none(),
+        "there is no such Deployment"
+    );
 }
 
 #[tokio::test]
@@ -90,29 +134,53 @@ async fn budget_blocks_only_pods_that_are_not_handed_over() {
     let mut responses = three_pods();
     responses.push(exhausted_budget());
     let (_, text) = explained(&responses).await.unwrap();
-    assert!(text.contains("blocked (PodDisruptionBudget db allows 0 disruptions)"), "{text}");
+    assert!(
+        text.contains("blocked (PodDisruptionBudget db allows 0 disruptions)"),
+        "{text}"
+    );
     responses.push(policy("Scale"));
     let (_, text) = explained(&responses).await.unwrap();
-    assert!(text.contains("held (") && !text.contains("blocked ("), "{text}");
+    assert!(
+        text.contains("held (") && !text.contains("blocked ("),
+        "{text}"
+    );
 }
 
 #[tokio::test]
 async fn missing_hook_and_probe_are_caveats_of_a_protected_workload() {
     let mut bare = deployment(3);
-    bare["spec"]["template"] = json!({"spec": {"containers": [{"name": "web", "ports": [{"containerPort": 80}]}]}});
+    bare["spec"]["template"] =
+        json!({"spec": {"containers": [{"name": "web", "ports": [{"containerPort": 80}]}]}});
     let mut responses = three_pods();
-    responses.extend([(DEPLOYMENTS, list(&[bare])), policy("Scale"), (POD, Reply::Json(pod_on("web-1", "node-1")))]);
+    responses.extend([
+        (DEPLOYMENTS, list(&[bare])),
+        policy("Scale"),
+        (POD, Reply::Json(pod_on("web-1", "node-1"))),
+    ]);
     let (workload, _) = explained(&responses).await.unwrap();
     let (pod, _) = super::explained(&cluster(&responses).await, &testing::config("")).await;
     let protected = &workload["conditions"][2];
     assert_eq!(protected["status"], "True");
-    for text in [&protected["message"], &workload["warnings"], &pod["warnings"]].map(Value::to_string) {
-        assert!(text.contains("preStop") && text.contains("readiness") && !text.contains("abandonAfter"), "{text}");
+    for text in [
+        &protected["message"],
+        &workload["warnings"],
+        &pod["warnings"],
+    ]
+    .map(Value::to_string)
+    {
+        assert!(
+            text.contains("preStop")
+                && text.contains("readiness")
+                && !text.contains("abandonAfter"),
+            "{text}"
+        );
     }
 }
 
 #[tokio::test]
 async fn auto_shows_the_selected_mode() {
-    let (_, text) = explained(&[three_pods(), vec![policy("Auto")]].concat()).await.unwrap();
+    let (_, text) = explained(&[three_pods(), vec![policy("Auto")]].concat())
+        .await
+        .unwrap();
     assert!(text.contains("handover Detach (Auto)"), "{text}");
 }

@@ -14,7 +14,11 @@ fn services_that_share_a_label_are_indexed_by_another() {
     let dir = TempDir::new();
     let text = json!(objects).to_string();
     let source = Source::from(dir.write("cluster.json", text.as_str()));
-    let services = Services::new(&Cluster::read_with_related(&[source], &Progress::default()).unwrap().related);
+    let services = Services::new(
+        &Cluster::read_with_related(&[source], &Progress::default())
+            .unwrap()
+            .related,
+    );
     assert!(services.0.values().all(|list| list.len() == 1));
     for (name, expected) in [("a", 1), ("c", 1), ("d", 0)] {
         let pod: Meta = serde_json::from_value(meta(name)).unwrap();

@@ -6,7 +6,12 @@ use super::{cluster, facts_of, object, owned, pod, warns};
 fn statefulsets_preset_applies_to_files() {
     let objects = [
         owned(pod("web-0"), "apps/v1", "StatefulSet", "web"),
-        object("apps/v1", "StatefulSet", "web", &json!({"minReadySeconds": 60})),
+        object(
+            "apps/v1",
+            "StatefulSet",
+            "web",
+            &json!({"minReadySeconds": 60}),
+        ),
     ];
     let table = [
         (true, "", "", Some(1800)),
@@ -21,7 +26,14 @@ fn statefulsets_preset_applies_to_files() {
              presetOverrides:\n    statefulsets: {{{overrides}}}\n{other}"
         );
         let facts = facts_of(cluster(&objects), Some(&config));
-        assert_eq!(facts.pods[0].member_hold.as_ref().map(|hold| hold.limit_seconds), limit, "{config}");
+        assert_eq!(
+            facts.pods[0]
+                .member_hold
+                .as_ref()
+                .map(|hold| hold.limit_seconds),
+            limit,
+            "{config}"
+        );
         assert_eq!(facts.workloads[0].min_ready_seconds, 60);
         assert!(!warns(&facts, "Busy rules"), "{config}");
     }

@@ -22,8 +22,11 @@ const REPORTED: [&str; 5] = [
 ];
 
 /// What versions 0.2.0 and 0.3.0 report for the snapshot of 0.2.0, which has no StatefulSet templates.
-const REPORTED_WITHOUT_TEMPLATES: [&str; 3] =
-    ["NoPreStop Rollout/shop/cart", "NoReplicaLeft StatefulSet/shop/db", "WebhookLosesBackends Deployment/shop/api"];
+const REPORTED_WITHOUT_TEMPLATES: [&str; 3] = [
+    "NoPreStop Rollout/shop/cart",
+    "NoReplicaLeft StatefulSet/shop/db",
+    "WebhookLosesBackends Deployment/shop/api",
+];
 
 /// Only the sidecar of `api` has a hook, which both versions accepted.
 const CORRECTIONS: [&str; 1] = ["NoPreStop Deployment/shop/api"];
@@ -32,33 +35,80 @@ fn findings(text: &str) -> Vec<String> {
     let cluster = read(text);
     let installation = Installation::find(&cluster, None, "belay-system").unwrap();
     let ForecastInput { input, facts } =
-        ForecastInput::from_cluster(cluster, installation, Some(EvictionClient::default()), None).unwrap();
-    assert!(facts.warnings.iter().all(|one| one.reason != WarningReason::UnreadableObject), "{:?}", facts.warnings);
-    let query = Query::Drain(Drain { nodes: NodeSelection::All, ..Drain::default() });
-    let forecast = belay_forecast::forecast(input.builder, input.now, input.options, facts, &query).unwrap();
-    forecast.findings.iter().map(|finding| format!("{:?} {}", finding.reason, finding.workload)).collect()
+        ForecastInput::from_cluster(cluster, installation, Some(EvictionClient::default()), None)
+            .unwrap();
+    assert!(
+        facts
+            .warnings
+            .iter()
+            .all(|one| one.reason != WarningReason::UnreadableObject),
+        "{:?}",
+        facts.warnings
+    );
+    let query = Query::Drain(Drain {
+        nodes: NodeSelection::All,
+        ..Drain::default()
+    });
+    let forecast =
+        belay_forecast::forecast(input.builder, input.now, input.options, facts, &query).unwrap();
+    forecast
+        .findings
+        .iter()
+        .map(|finding| format!("{:?} {}", finding.reason, finding.workload))
+        .collect()
 }
 
 #[test]
 fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
     let table = [
-        ("dump", include_str!("releases/dump.json"), &REPORTED[..], true),
-        ("0.2.0", include_str!("releases/0.2.0.json"), &REPORTED_WITHOUT_TEMPLATES, true),
-        ("0.3.0", include_str!("releases/0.3.0.json"), &REPORTED, true),
-        ("0.3.0, anonymized", include_str!("releases/0.3.0-anonymized.json"), &REPORTED, false),
-        ("0.4.0", include_str!("releases/0.4.0.json"), &REPORTED, true),
+        (
+            "dump",
+            include_str!("releases/dump.json"),
+            &REPORTED[..],
+            true,
+        ),
+        (
+            "0.2.0",
+            include_str!("releases/0.2.0.json"),
+            &REPORTED_WITHOUT_TEMPLATES,
+            true,
+        ),
+        (
+            "0.3.0",
+            include_str!("releases/0.3.0.json"),
+            &REPORTED,
+            true,
+        ),
+        (
+            "0.3.0, anonymized",
+            include_str!("releases/0.3.0-anonymized.json"),
+            &REPORTED,
+            false,
+        ),
+        (
+            "0.4.0",
+            include_str!("releases/0.4.0.json"),
+            &REPORTED,
+            true,
+        ),
     ];
     for (name, text, reported, has_names) in table {
         let comparable = |findings: Vec<&str>| {
             let parts = if has_names { usize::MAX } else { 1 };
-            let mut findings: Vec<String> =
-                findings.iter().map(|finding| finding.split('/').take(parts).collect::<Vec<_>>().join("/")).collect();
+            let mut findings: Vec<String> = findings
+                .iter()
+                .map(|finding| finding.split('/').take(parts).collect::<Vec<_>>().join("/"))
+                .collect();
             findings.sort_unstable();
             findings
         };
         let actual = findings(text);
         let expected = reported.iter().copied().chain(CORRECTIONS).collect();
-        assert_eq!(comparable(actual.iter().map(String::as_str).collect()), comparable(expected), "{name}");
+        assert_eq!(
+            comparable(actual.iter().map(String::as_str).collect()),
+            comparable(expected),
+            "{name}"
+        );
     }
 }
 
@@ -66,14 +116,32 @@ fn snapshots_of_releases_give_the_same_findings_apart_from_corrections() {
 #[test]
 fn snapshots_of_releases_give_the_same_plan_apart_from_corrections() {
     let table = [
-        (include_str!("releases/0.2.0.json"), Ok(vec!["node-a".to_owned()])),
-        (include_str!("releases/0.3.0.json"), Err(Reason::TemplateChanged)),
+        (
+            include_str!("releases/0.2.0.json"),
+            Ok(vec!["node-a".to_owned()]),
+        ),
+        (
+            include_str!("releases/0.3.0.json"),
+            Err(Reason::TemplateChanged),
+        ),
     ];
     for (text, expected) in table {
         let input = Input::with_builder(Builder::for_evictions(), read(text), &mut |_| {}).unwrap();
         let cluster = input.builder.finish(input.now, input.options);
         let plan = belay_planner::plan(&cluster, &PlanOptions::default(), &mut || true);
-        let excluded = || plan.excluded.iter().find(|one| one.node == "node-a").unwrap().reason;
-        assert_eq!(plan.command.as_ref().map(|command| command.nodes.clone()).ok_or_else(excluded), expected);
+        let excluded = || {
+            plan.excluded
+                .iter()
+                .find(|one| one.node == "node-a")
+                .unwrap()
+                .reason
+        };
+        assert_eq!(
+            plan.command
+                .as_ref()
+                .map(|command| command.nodes.clone())
+                .ok_or_else(excluded),
+            expected
+        );
     }
 }

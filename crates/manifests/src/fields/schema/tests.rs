@@ -49,16 +49,25 @@ fn the_file_has_the_fields_of_k8s_openapi() {
     }
     let saved: Value = serde_json::from_str(&std::fs::read_to_string(file).unwrap()).unwrap();
     let expected: Value = serde_json::from_str(&expected).unwrap();
-    assert!(saved == expected, "{file} is outdated; run the test once with UPDATE_GOLDEN=1");
+    assert!(
+        saved == expected,
+        "{file} is outdated; run the test once with UPDATE_GOLDEN=1"
+    );
 }
 
 fn generate<T: JsonSchema + Resource>(generator: &mut SchemaGenerator) -> (String, Value) {
-    (format!("{} {}", T::API_VERSION, T::KIND), generator.subschema_for::<T>().to_value())
+    (
+        format!("{} {}", T::API_VERSION, T::KIND),
+        generator.subschema_for::<T>().to_value(),
+    )
 }
 
 /// Formats the members of a JSON object, one per line.
 fn lines(schemas: impl IntoIterator<Item = (String, Value)>) -> String {
-    let lines: Vec<_> = schemas.into_iter().map(|(name, schema)| format!("{name:?}:{}", structure(&schema))).collect();
+    let lines: Vec<_> = schemas
+        .into_iter()
+        .map(|(name, schema)| format!("{name:?}:{}", structure(&schema)))
+        .collect();
     lines.join(",\n")
 }
 
@@ -69,11 +78,17 @@ fn structure(schema: &Value) -> Value {
     }
     let mut kept = Map::new();
     if let Some(properties) = schema["properties"].as_object() {
-        let fields = properties.iter().map(|(name, field)| (name.clone(), structure(field)));
+        let fields = properties
+            .iter()
+            .map(|(name, field)| (name.clone(), structure(field)));
         kept.insert("properties".into(), fields.collect::<Map<_, _>>().into());
     }
     for key in ["items", "additionalProperties"] {
-        kept.extend(schema.get(key).map(|inner| (key.to_owned(), structure(inner))));
+        kept.extend(
+            schema
+                .get(key)
+                .map(|inner| (key.to_owned(), structure(inner))),
+        );
     }
     kept.into()
 }

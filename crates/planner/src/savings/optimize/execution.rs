@@ -63,25 +63,43 @@ pub(crate) fn first_step(
     Some((removal, claims))
 }
 
-fn translate(cluster: &Cluster, options: &PlanOptions, candidates: &[Candidate], closed_pools: &[&str]) -> Translation {
+fn translate(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    candidates: &[Candidate],
+    closed_pools: &[&str],
+) -> Translation {
     let mut translation = Translation::new(cluster, options, candidates);
-    let query = BudgetQuery { cluster, options, reason: UNDERUTILIZED, horizon: Horizon::Now };
+    let query = BudgetQuery {
+        cluster,
+        options,
+        reason: UNDERUTILIZED,
+        horizon: Horizon::Now,
+    };
     translation.add_budgets(query, candidates, MAX_NODES);
     let problem = &mut translation.problem;
     let quota = problem.quotas.len();
     problem.quotas.push(MAX_NODES as i64);
     for candidate in candidates {
-        problem.nodes[candidate.node.index()].quota_changes.push((quota, -1));
+        problem.nodes[candidate.node.index()]
+            .quota_changes
+            .push((quota, -1));
     }
     let mut simulator = Simulator::new(cluster);
     simulator.set_limits(PlacementLimits::from(options));
     let destinations = simulator.destinations();
-    for node in cluster.nodes.ids().filter(|node| !destinations.contains(*node)) {
+    for node in cluster
+        .nodes
+        .ids()
+        .filter(|node| !destinations.contains(*node))
+    {
         problem.nodes[node.index()].free.fill(0);
     }
     // The families remain, so that pods do not fall back to a pool with a lower weight.
     for (family, offers) in problem.families.iter_mut().zip(&translation.offers) {
-        if offers.first().is_some_and(|offer| closed_pools.contains(&cluster.pool_name(offer.template(cluster).pool))) {
+        if offers.first().is_some_and(|offer| {
+            closed_pools.contains(&cluster.pool_name(offer.template(cluster).pool))
+        }) {
             family.offers.clear();
         }
     }
@@ -90,9 +108,13 @@ fn translate(cluster: &Cluster, options: &PlanOptions, candidates: &[Candidate],
 
 /// Returns the needs of each new node of the first step.
 fn node_claims(context: &PlanContext<'_>, removal: &Removal) -> Option<Vec<NodeClaimNeeds>> {
-    let surcharge = ALTERNATIVES_SHARE * removal.savings(context.cluster)? / removal.new_nodes.len().max(1) as f64;
+    let surcharge = ALTERNATIVES_SHARE * removal.savings(context.cluster)?
+        / removal.new_nodes.len().max(1) as f64;
     let claim = |(number, node): (usize, &NewNode)| {
-        let arrivals = removal.moves.iter().filter(|(_, to)| matches!(to, To::NewNode(other) if *other == number));
+        let arrivals = removal
+            .moves
+            .iter()
+            .filter(|(_, to)| matches!(to, To::NewNode(other) if *other == number));
         let pods: Vec<PodId> = arrivals.map(|(pod, _)| *pod).collect();
         needs::for_node(context, node, &pods, node.replacement.price + surcharge)
     };

@@ -35,10 +35,13 @@ pub(super) struct Needs {
 /// Returns whether a problem with these resources can express what a pod needs.
 pub(super) fn is_supported(cluster: &Cluster, pod: &Pod, resources: &[Resource]) -> bool {
     Filter::ALL.into_iter().all(|filter| match filter {
-        Filter::Resources => cluster.shape(pod).requests.iter().all(|(resource, _)| resources.contains(resource)),
-        Filter::VolumeAffinity => {
-            volumes_of(cluster, pod).is_none_or(|volumes| volumes.problem.is_none() && !volumes.is_contested)
-        }
+        Filter::Resources => cluster
+            .shape(pod)
+            .requests
+            .iter()
+            .all(|(resource, _)| resources.contains(resource)),
+        Filter::VolumeAffinity => volumes_of(cluster, pod)
+            .is_none_or(|volumes| volumes.problem.is_none() && !volumes.is_contested),
         Filter::Devices => pod.devices.is_none() && pod.reserved_claims.is_empty(),
         // The topology groups depend on the level, and `groups::are_supported` checks them.
         Filter::Unschedulable
@@ -81,7 +84,12 @@ pub(super) fn existing_nodes(cluster: &Cluster, pod: &Pod, level: &Level) -> Nod
 /// Returns a pod's requests for these resources, followed by the number of its attached volumes.
 pub(super) fn requests(cluster: &Cluster, pod: &Pod, resources: &[Resource]) -> Vec<i64> {
     let requests = &cluster.shape(pod).requests;
-    let request = |resource: &Resource| requests.iter().find(|one| one.0 == *resource).map_or(0, |one| one.1);
+    let request = |resource: &Resource| {
+        requests
+            .iter()
+            .find(|one| one.0 == *resource)
+            .map_or(0, |one| one.1)
+    };
     let attached = volumes_of(cluster, pod).map_or(0, |volumes| volumes.attached.len() as i64);
     resources.iter().map(request).chain([attached]).collect()
 }
@@ -92,7 +100,12 @@ pub(super) fn exclusives(shape: &Shape) -> Vec<Exclusive> {
     for filter in Filter::ALL {
         match filter {
             Filter::HostPorts => {
-                exclusives.extend(shape.ports.iter().map(|port| Exclusive::Port(port.port, port.protocol)));
+                exclusives.extend(
+                    shape
+                        .ports
+                        .iter()
+                        .map(|port| Exclusive::Port(port.port, port.protocol)),
+                );
             }
             Filter::Unschedulable
             | Filter::Taints
@@ -110,7 +123,8 @@ pub(super) fn exclusives(shape: &Shape) -> Vec<Exclusive> {
 }
 
 fn volumes_of<'a>(cluster: &'a Cluster, pod: &Pod) -> Option<&'a PodVolumes> {
-    pod.volumes.map(|index| &cluster.volumes.by_pod[index as usize])
+    pod.volumes
+        .map(|index| &cluster.volumes.by_pod[index as usize])
 }
 
 impl Needs {
@@ -128,7 +142,9 @@ impl Needs {
             tolerations: shape.tolerations.clone(),
             tolerates_prefer_no_schedule: level.tolerates_prefer_no_schedule,
             ports: shape.ports.clone(),
-            volumes: volumes_of(cluster, pod).map(|volumes| volumes.terms.clone()).unwrap_or_default(),
+            volumes: volumes_of(cluster, pod)
+                .map(|volumes| volumes.terms.clone())
+                .unwrap_or_default(),
             pool,
         }
     }
@@ -137,18 +153,31 @@ impl Needs {
     pub(super) fn accepted_by(&self, cluster: &Cluster, nodes: &[Launchable]) -> Vec<bool> {
         let names = &cluster.names;
         let volumes: Vec<Vec<Requirements>> = (self.volumes.iter())
-            .map(|terms| terms.iter().map(|term| cluster.offers.requirements(names, term)).collect())
+            .map(|terms| {
+                terms
+                    .iter()
+                    .map(|term| cluster.offers.requirements(names, term))
+                    .collect()
+            })
             .collect();
         let weight = |node: &Launchable| {
             let template = node.template(cluster);
-            let matches = |required: &Requirements| node.labels.is_compatible(names, required, |_| false);
+            let matches =
+                |required: &Requirements| node.labels.is_compatible(names, required, |_| false);
             let accepts = |filter| match filter {
-                Filter::Taints => {
-                    tolerates_all(names, &template.taints, &self.tolerations, self.tolerates_prefer_no_schedule)
-                }
+                Filter::Taints => tolerates_all(
+                    names,
+                    &template.taints,
+                    &self.tolerations,
+                    self.tolerates_prefer_no_schedule,
+                ),
                 Filter::NodeAffinity => matches(&self.requirements),
                 Filter::HostPorts => !self.ports.iter().any(|port| {
-                    let mut used = node.overhead(cluster).neighbors.iter().flat_map(|daemon| &daemon.ports);
+                    let mut used = node
+                        .overhead(cluster)
+                        .neighbors
+                        .iter()
+                        .flat_map(|daemon| &daemon.ports);
                     used.any(|other| port.conflicts_with(other))
                 }),
                 Filter::VolumeAffinity => volumes.iter().all(|terms| terms.iter().any(matches)),
@@ -161,12 +190,20 @@ impl Needs {
                 | Filter::PodAntiAffinity
                 | Filter::Devices => true,
             };
-            let is_accepted =
-                self.pool.is_none_or(|pool| pool == template.pool) && Filter::ALL.into_iter().all(accepts);
-            is_accepted.then(|| cluster.pools[template.pool].object.as_ref().map_or(0, |pool| pool.spec.weight))
+            let is_accepted = self.pool.is_none_or(|pool| pool == template.pool)
+                && Filter::ALL.into_iter().all(accepts);
+            is_accepted.then(|| {
+                cluster.pools[template.pool]
+                    .object
+                    .as_ref()
+                    .map_or(0, |pool| pool.spec.weight)
+            })
         };
         let weights: Vec<Option<i32>> = nodes.iter().map(weight).collect();
         let highest = weights.iter().copied().flatten().max();
-        weights.into_iter().map(|weight| weight.is_some() && weight == highest).collect()
+        weights
+            .into_iter()
+            .map(|weight| weight.is_some() && weight == highest)
+            .collect()
     }
 }

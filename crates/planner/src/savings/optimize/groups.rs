@@ -44,14 +44,22 @@ impl Groups {
     /// Returns the groups that a shape obeys, and registers them.
     pub(super) fn obeyed(&mut self, cluster: &Cluster, shape: u32, level: &Level) -> Vec<usize> {
         let topology = &cluster.topology;
-        for index in level.groups.iter().map(|group| topology.groups[*group].domains) {
+        for index in level
+            .groups
+            .iter()
+            .map(|group| topology.groups[*group].domains)
+        {
             let domains = &topology.domains[index as usize];
             if !domains.is_host {
                 // Like Karpenter, count the domains in which only a new node could be.
                 let allowed = level.strict.get_or_exists(domains.key);
                 let values = domains.values.iter();
-                let values = values.filter(|one| !one.nodes.is_empty() || allowed.allows(&cluster.names, one.value));
-                self.domains.entry(index).or_insert_with(|| values.map(|domain| domain.value).collect());
+                let values = values.filter(|one| {
+                    !one.nodes.is_empty() || allowed.allows(&cluster.names, one.value)
+                });
+                self.domains
+                    .entry(index)
+                    .or_insert_with(|| values.map(|domain| domain.value).collect());
             }
         }
         let register = |source: Source| {
@@ -61,7 +69,12 @@ impl Groups {
             })
         };
         sorted(
-            level.groups.iter().map(|group| Source::Topology(*group)).chain(exclusives(cluster, shape)).map(register),
+            level
+                .groups
+                .iter()
+                .map(|group| Source::Topology(*group))
+                .chain(exclusives(cluster, shape))
+                .map(register),
         )
     }
 
@@ -69,28 +82,49 @@ impl Groups {
     pub(super) fn counting(&self, cluster: &Cluster, shape: u32) -> Vec<usize> {
         let rules = &cluster.topology.rules[shape as usize];
         let sources = rules.counting().map(Source::Topology);
-        sorted(sources.chain(exclusives(cluster, shape)).filter_map(|source| self.indexes.get(&source).copied()))
+        sorted(
+            sources
+                .chain(exclusives(cluster, shape))
+                .filter_map(|source| self.indexes.get(&source).copied()),
+        )
     }
 
     /// Returns a new node's domain in each topology.
-    pub(super) fn domains_of(&self, cluster: &Cluster, labels: &Requirements) -> Vec<Option<usize>> {
+    pub(super) fn domains_of(
+        &self,
+        cluster: &Cluster,
+        labels: &Requirements,
+    ) -> Vec<Option<usize>> {
         let domain = |(index, values): (&u32, &Vec<Name>)| {
-            let label = labels.get(cluster.topology.domains[*index as usize].key).filter(|one| one.is_listed())?;
+            let label = labels
+                .get(cluster.topology.domains[*index as usize].key)
+                .filter(|one| one.is_listed())?;
             values.binary_search(label.values().first()?).ok()
         };
         self.domains.iter().map(domain).collect()
     }
 
     /// Returns the topologies. `families` has the result of [`Self::domains_of`] for each family.
-    pub(super) fn topologies(&self, cluster: &Cluster, families: &[&[Option<usize>]]) -> Vec<Topology> {
+    pub(super) fn topologies(
+        &self,
+        cluster: &Cluster,
+        families: &[&[Option<usize>]],
+    ) -> Vec<Topology> {
         let topology = |(position, (index, values)): (usize, (&u32, &Vec<Name>))| {
             let domains = &cluster.topology.domains[*index as usize];
-            let nodes = domains
-                .node_values
-                .iter_enumerated()
-                .map(|(node, value)| values.binary_search(value).ok().filter(|_| domains.counted.contains(node)));
-            let domains = nodes.chain(families.iter().map(|family| family[position])).collect();
-            Topology { domain_count: values.len(), domains }
+            let nodes = domains.node_values.iter_enumerated().map(|(node, value)| {
+                values
+                    .binary_search(value)
+                    .ok()
+                    .filter(|_| domains.counted.contains(node))
+            });
+            let domains = nodes
+                .chain(families.iter().map(|family| family[position]))
+                .collect();
+            Topology {
+                domain_count: values.len(),
+                domains,
+            }
         };
         self.domains.iter().enumerate().map(topology).collect()
     }
@@ -98,16 +132,24 @@ impl Groups {
     pub(super) fn groups(&self, cluster: &Cluster) -> Vec<Group> {
         let group = |source: &Source| {
             let Source::Topology(index) = *source else {
-                return Group { topology: None, rule: Rule::Exclusive, counts: Vec::new() };
+                return Group {
+                    topology: None,
+                    rule: Rule::Exclusive,
+                    counts: Vec::new(),
+                };
             };
             let group = &cluster.topology.groups[index];
             let rule = match group.kind {
                 GroupKind::Spread { max_skew, .. } => Rule::MaxSkew(max_skew),
                 _ => Rule::Exclusive,
             };
-            let values = self.domains.get(&group.domains).map_or(&[][..], Vec::as_slice);
+            let values = self
+                .domains
+                .get(&group.domains)
+                .map_or(&[][..], Vec::as_slice);
             let counts = cluster.topology.counts[index].iter();
-            let counts = counts.filter_map(|(value, count)| Some((values.binary_search(&value).ok()?, count)));
+            let counts = counts
+                .filter_map(|(value, count)| Some((values.binary_search(&value).ok()?, count)));
             Group {
                 topology: self.domains.keys().position(|one| *one == group.domains),
                 rule,
@@ -116,7 +158,11 @@ impl Groups {
         };
         let mut groups: Vec<Group> = self.sources.iter().map(group).collect();
         for (id, node) in cluster.nodes.iter_enumerated() {
-            for index in node.pods.iter().flat_map(|pod| self.counting(cluster, cluster.pods[*pod].shape)) {
+            for index in node
+                .pods
+                .iter()
+                .flat_map(|pod| self.counting(cluster, cluster.pods[*pod].shape))
+            {
                 let group = &mut groups[index];
                 match group.counts.last_mut() {
                     _ if group.topology.is_some() => {}
@@ -130,7 +176,9 @@ impl Groups {
 }
 
 fn exclusives(cluster: &Cluster, shape: u32) -> impl Iterator<Item = Source> {
-    filters::exclusives(&cluster.shapes[shape as usize]).into_iter().map(Source::Exclusive)
+    filters::exclusives(&cluster.shapes[shape as usize])
+        .into_iter()
+        .map(Source::Exclusive)
 }
 
 fn sorted(groups: impl Iterator<Item = usize>) -> Vec<usize> {

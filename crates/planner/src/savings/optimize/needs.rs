@@ -24,7 +24,12 @@ pub(super) fn for_node(
 ) -> Option<NodeClaimNeeds> {
     let (cluster, planned_type) = (context.cluster, *planned.overheads.first()?);
     let mut node = NewNode::unlimited(cluster, planned.replacement.template, host_name(0));
-    for (key, value) in planned.replacement.requirements.iter().filter(|(key, _)| is_pinned(cluster, *key)) {
+    for (key, value) in planned
+        .replacement
+        .requirements
+        .iter()
+        .filter(|(key, _)| is_pinned(cluster, *key))
+    {
         node.requirements.add(&cluster.names, key, value);
     }
     for pod in pods {
@@ -32,13 +37,22 @@ pub(super) fn for_node(
     }
     // Another instance type could have a lower limit for attached volumes.
     let has_volumes = pods.iter().any(|pod| cluster.pods[*pod].volumes.is_some());
-    let others = node.types.iter().copied().filter(|other| !has_volumes && other.0 != planned_type.0);
-    let alternatives = others.filter(|other| is_alternative(cluster, &node, planned_type, *other, max_price));
+    let others = node
+        .types
+        .iter()
+        .copied()
+        .filter(|other| !has_volumes && other.0 != planned_type.0);
+    let alternatives =
+        others.filter(|other| is_alternative(cluster, &node, planned_type, *other, max_price));
     let mut types: Vec<u32> = alternatives.map(|(id, _)| id).collect();
     sort_by_price(cluster, &node.requirements, &mut types);
     types.insert(0, planned_type.0);
     types.truncate(MAX_TYPES);
-    let replacement = Replacement { requirements: node.requirements.clone(), types, ..planned.replacement.clone() };
+    let replacement = Replacement {
+        requirements: node.requirements.clone(),
+        types,
+        ..planned.replacement.clone()
+    };
     Some(node_claim::needs(context, &node, &replacement))
 }
 
@@ -47,12 +61,23 @@ pub(super) fn for_node(
 fn is_pinned(cluster: &Cluster, key: Name) -> bool {
     [ZONE, CAPACITY_TYPE].contains(&cluster.text(key))
         || !cluster.offers.well_known.contains(&key)
-        || cluster.topology.domains.iter().any(|domains| domains.key == key)
+        || cluster
+            .topology
+            .domains
+            .iter()
+            .any(|domains| domains.key == key)
 }
 
 /// Adds a pod with the first of its required node affinity terms that the planned type matches.
-fn with_pod(cluster: &Cluster, node: &NewNode, pod: &Pod, planned_type: (u32, u32)) -> Option<NewNode> {
-    let volumes = pod.volumes.map_or(&[][..], |index| cluster.volumes.by_pod[index as usize].terms.as_slice());
+fn with_pod(
+    cluster: &Cluster,
+    node: &NewNode,
+    pod: &Pod,
+    planned_type: (u32, u32),
+) -> Option<NewNode> {
+    let volumes = pod.volumes.map_or(&[][..], |index| {
+        cluster.volumes.by_pod[index as usize].terms.as_slice()
+    });
     levels(cluster, pod.shape, true).iter().find_map(|level| {
         let wanted = PodRequirements {
             shape: pod.shape,
@@ -61,21 +86,37 @@ fn with_pod(cluster: &Cluster, node: &NewNode, pod: &Pod, planned_type: (u32, u3
             volumes,
         };
         // The labels on which topology rules depend are already pinned.
-        let next = wanted.add_to(cluster, node, |labels: &Requirements| Some(labels.clone())).ok()?;
+        let next = wanted
+            .add_to(cluster, node, |labels: &Requirements| Some(labels.clone()))
+            .ok()?;
         next.types.contains(&planned_type).then_some(next)
     })
 }
 
 /// Returns whether a type has at least the planned type's free resources, and uses no more of the pool's limits.
-fn is_alternative(cluster: &Cluster, node: &NewNode, planned: (u32, u32), other: (u32, u32), max_price: f64) -> bool {
-    let (types, template) = (&cluster.offers.types, &cluster.offers.templates[node.template as usize]);
+fn is_alternative(
+    cluster: &Cluster,
+    node: &NewNode,
+    planned: (u32, u32),
+    other: (u32, u32),
+    max_price: f64,
+) -> bool {
+    let (types, template) = (
+        &cluster.offers.types,
+        &cluster.offers.templates[node.template as usize],
+    );
     let free = |(id, overhead): (u32, u32), resource: usize| {
         let daemons = template.overheads[overhead as usize].requests[resource];
         types[id as usize].allocatable[resource].saturating_sub(daemons)
     };
     let (planned_type, other_type) = (&types[planned.0 as usize], &types[other.0 as usize]);
-    let mut limited = template.limits.iter().map(|(resource, _)| usize::from(resource.0));
-    let mut prices = other_type.offers_for(cluster, &node.requirements).map(|offer| offer.price);
+    let mut limited = template
+        .limits
+        .iter()
+        .map(|(resource, _)| usize::from(resource.0));
+    let mut prices = other_type
+        .offers_for(cluster, &node.requirements)
+        .map(|offer| offer.price);
     (0..cluster.resources.len()).all(|resource| free(other, resource) >= free(planned, resource))
         && limited.all(|resource| other_type.capacity[resource] <= planned_type.capacity[resource])
         && prices.all(|price| price.is_some_and(|price| price <= max_price))

@@ -25,20 +25,39 @@ impl Launchable {
         let names = &cluster.names;
         let mut all = Vec::new();
         // A node with one instance type does not satisfy `minValues`.
-        let is_usable = |template: &Template| template.requirements.iter().all(|(_, one)| one.min_values.is_none());
-        for (index, template) in cluster.offers.templates.iter().enumerate().filter(|(_, one)| is_usable(one)) {
+        let is_usable = |template: &Template| {
+            template
+                .requirements
+                .iter()
+                .all(|(_, one)| one.min_values.is_none())
+        };
+        for (index, template) in cluster
+            .offers
+            .templates
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| is_usable(one))
+        {
             for entry in &template.types {
                 let instance_type = &cluster.offers.types[entry.0 as usize];
                 let mut of_type = template.requirements.clone();
                 of_type.add_all(names, &instance_type.requirements);
                 // A reservation has a limited number of instances.
-                for offer in
-                    instance_type.offers_for(cluster, &of_type).filter(|one| !is_sold_as(cluster, one, "reserved"))
+                for offer in instance_type
+                    .offers_for(cluster, &of_type)
+                    .filter(|one| !is_sold_as(cluster, one, "reserved"))
                 {
-                    let Some(price) = offer.price.filter(|price| *price > 0.0) else { continue };
+                    let Some(price) = offer.price.filter(|price| *price > 0.0) else {
+                        continue;
+                    };
                     let mut labels = of_type.clone();
                     labels.add_all(names, &offer.requirements);
-                    let launchable = |labels| Self { template: index as u32, instance_type: *entry, labels, price };
+                    let launchable = |labels| Self {
+                        template: index as u32,
+                        instance_type: *entry,
+                        labels,
+                        price,
+                    };
                     all.extend(in_each_zone(cluster, &labels).into_iter().map(launchable));
                 }
             }
@@ -57,7 +76,12 @@ impl Launchable {
 
     pub(super) fn replacement(&self) -> Replacement {
         let (requirements, types) = (self.labels.clone(), vec![self.instance_type.0]);
-        Replacement { template: self.template, requirements, types, price: self.price }
+        Replacement {
+            template: self.template,
+            requirements,
+            types,
+            price: self.price,
+        }
     }
 }
 
@@ -69,31 +93,61 @@ fn in_each_zone(cluster: &Cluster, requirements: &Requirements) -> Vec<Requireme
         labels
     };
     let mut labels = Requirements::default();
-    for (key, requirement) in requirements.iter().filter(|(key, one)| one.is_listed() && Some(*key) != zone_key) {
-        if let Some(value) = requirement.values().iter().min_by_key(|value| names.text(**value)) {
+    for (key, requirement) in requirements
+        .iter()
+        .filter(|(key, one)| one.is_listed() && Some(*key) != zone_key)
+    {
+        if let Some(value) = requirement
+            .values()
+            .iter()
+            .min_by_key(|value| names.text(**value))
+        {
             labels = with(labels, key, *value);
         }
     }
-    match zone_key.and_then(|key| Some((key, requirements.get(key).filter(|one| one.is_listed())?))) {
-        Some((key, zones)) => zones.values().iter().map(|zone| with(labels.clone(), key, *zone)).collect(),
+    match zone_key.and_then(|key| Some((key, requirements.get(key).filter(|one| one.is_listed())?)))
+    {
+        Some((key, zones)) => zones
+            .values()
+            .iter()
+            .map(|zone| with(labels.clone(), key, *zone))
+            .collect(),
         None => vec![labels],
     }
 }
 
 fn is_sold_as(cluster: &Cluster, offer: &Offer, capacity_type: &str) -> bool {
-    let requirement = cluster.offers.capacity_type.and_then(|key| offer.requirements.get(key));
-    requirement.is_some_and(|one| one.values().iter().any(|value| cluster.text(*value) == capacity_type))
+    let requirement = cluster
+        .offers
+        .capacity_type
+        .and_then(|key| offer.requirements.get(key));
+    requirement.is_some_and(|one| {
+        one.values()
+            .iter()
+            .any(|value| cluster.text(*value) == capacity_type)
+    })
 }
 
 /// Returns whether Karpenter's rules for spot nodes allow a node's pods to move to any new node.
 pub(super) fn may_be_replaced(cluster: &Cluster, node: NodeId) -> bool {
     let node = &cluster.nodes[node];
-    let is_cheaper_spot = |offer: &Offer| is_sold_as(cluster, offer, "spot") && offer.price < node.price;
+    let is_cheaper_spot =
+        |offer: &Offer| is_sold_as(cluster, offer, "spot") && offer.price < node.price;
     let cheaper_types = || {
-        let templates = cluster.offers.templates.iter().filter(|template| Some(template.pool) == node.pool);
-        let types = templates.flat_map(|template| &template.types).map(|(id, _)| &cluster.offers.types[*id as usize]);
-        types.filter(|one| one.offers.iter().any(is_cheaper_spot)).take(MIN_SPOT_TYPES).count()
+        let templates = cluster
+            .offers
+            .templates
+            .iter()
+            .filter(|template| Some(template.pool) == node.pool);
+        let types = templates
+            .flat_map(|template| &template.types)
+            .map(|(id, _)| &cluster.offers.types[*id as usize]);
+        types
+            .filter(|one| one.offers.iter().any(is_cheaper_spot))
+            .take(MIN_SPOT_TYPES)
+            .count()
     };
-    node.capacity_type.is_none_or(|name| cluster.text(name) != "spot")
+    node.capacity_type
+        .is_none_or(|name| cluster.text(name) != "spot")
         || (cluster.options.spot_to_spot && cheaper_types() == MIN_SPOT_TYPES)
 }

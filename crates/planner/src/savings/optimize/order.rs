@@ -36,27 +36,50 @@ struct Progress<'a> {
 }
 
 /// Returns the orders to try: one that regroups the nodes, and one that keeps each step together.
-pub(super) fn best_first(cluster: &Cluster, translation: &Translation, steps: &[Step]) -> Vec<Order> {
+pub(super) fn best_first(
+    cluster: &Cluster,
+    translation: &Translation,
+    steps: &[Step],
+) -> Vec<Order> {
     if steps.len() < 2 {
         return Vec::new();
     }
     let (start, parts) = (Progress::new(cluster, translation, steps), split_all(steps));
-    let whole = steps.iter().map(|step| split(step, 0).into_iter().fold(Part::default(), Part::join)).collect();
-    [parts, whole].iter().filter_map(|parts| start.clone().schedule(parts.iter().collect())).collect()
+    let whole = steps
+        .iter()
+        .map(|step| split(step, 0).into_iter().fold(Part::default(), Part::join))
+        .collect();
+    [parts, whole]
+        .iter()
+        .filter_map(|parts| start.clone().schedule(parts.iter().collect()))
+        .collect()
 }
 
 /// Returns orders of one step each, the best first. Execute mode plans again after each step, so a topology rule that
 /// prevents a later step of an order does not matter.
-pub(super) fn first_steps(cluster: &Cluster, translation: &Translation, steps: &[Step]) -> Vec<Order> {
+pub(super) fn first_steps(
+    cluster: &Cluster,
+    translation: &Translation,
+    steps: &[Step],
+) -> Vec<Order> {
     if steps.len() < 2 {
         return Vec::new();
     }
     let (start, mut parts) = (Progress::new(cluster, translation, steps), split_all(steps));
     parts.sort_by_cached_key(|part| start.rank(part));
-    let alternatives =
-        (0..MAX_ALTERNATIVES).map(|skipped| start.clone().add_step(&mut parts.iter().skip(skipped).collect()));
-    let firsts = best_first(cluster, translation, steps).into_iter().filter_map(|order| order.into_iter().next());
-    firsts.chain(alternatives).filter(|moves| !moves.is_empty()).map(|moves| vec![moves]).collect()
+    let alternatives = (0..MAX_ALTERNATIVES).map(|skipped| {
+        start
+            .clone()
+            .add_step(&mut parts.iter().skip(skipped).collect())
+    });
+    let firsts = best_first(cluster, translation, steps)
+        .into_iter()
+        .filter_map(|order| order.into_iter().next());
+    firsts
+        .chain(alternatives)
+        .filter(|moves| !moves.is_empty())
+        .map(|moves| vec![moves])
+        .collect()
 }
 
 fn split_all(steps: &[Step]) -> Vec<Part> {
@@ -76,8 +99,16 @@ fn split(step: &Step, first_new: usize) -> Vec<Part> {
             Destination::NewNode(number) => Some(number),
             Destination::Node(_) => None,
         });
-        let part = Part { nodes: vec![moves[0].from], new_nodes: new_nodes.collect(), moves: moves.to_vec() };
-        let is_linked = |other: &mut Part| part.new_nodes.range(first_new..).any(|node| other.new_nodes.contains(node));
+        let part = Part {
+            nodes: vec![moves[0].from],
+            new_nodes: new_nodes.collect(),
+            moves: moves.to_vec(),
+        };
+        let is_linked = |other: &mut Part| {
+            part.new_nodes
+                .range(first_new..)
+                .any(|node| other.new_nodes.contains(node))
+        };
         let linked = parts.extract_if(.., is_linked).reduce(Part::join);
         parts.push(linked.unwrap_or_default().join(part));
     }
@@ -95,10 +126,18 @@ impl Part {
 
 impl<'a> Progress<'a> {
     fn new(cluster: &Cluster, translation: &'a Translation, steps: &[Step]) -> Self {
-        let offers =
-            steps.iter().flat_map(|step| &step.launched).map(|(family, offer)| &translation.offers[*family][*offer]);
-        let unlaunched = offers.map(|offer| Some((offer.price, offer.template(cluster).pool))).collect();
-        Self { translation, unlaunched, growth: vec![0; translation.limits.len()] }
+        let offers = steps
+            .iter()
+            .flat_map(|step| &step.launched)
+            .map(|(family, offer)| &translation.offers[*family][*offer]);
+        let unlaunched = offers
+            .map(|offer| Some((offer.price, offer.template(cluster).pool)))
+            .collect();
+        Self {
+            translation,
+            unlaunched,
+            growth: vec![0; translation.limits.len()],
+        }
     }
 
     /// Returns a sort key that is lowest for the highest savings per moved pod.
@@ -115,7 +154,9 @@ impl<'a> Progress<'a> {
             let mut moves = next.add_step(&mut rest);
             // A percentage shrinks with the pool, so a large part may not be able to wait.
             if !next.clone().has_room_for(&rest) {
-                let largest = (0..parts.len()).rev().max_by_key(|index| parts[*index].nodes.len())?;
+                let largest = (0..parts.len())
+                    .rev()
+                    .max_by_key(|index| parts[*index].nodes.len())?;
                 parts[..=largest].rotate_right(1);
                 (next, rest) = (self, parts);
                 moves = next.add_step(&mut rest);
@@ -145,7 +186,11 @@ impl<'a> Progress<'a> {
 
     /// Returns whether the budgets allow each part if the largest come first.
     fn has_room_for(mut self, parts: &[&Part]) -> bool {
-        let mut large: Vec<&Part> = parts.iter().copied().filter(|part| part.nodes.len() > 1).collect();
+        let mut large: Vec<&Part> = parts
+            .iter()
+            .copied()
+            .filter(|part| part.nodes.len() > 1)
+            .collect();
         large.sort_by_key(|part| std::cmp::Reverse(part.nodes.len()));
         large.into_iter().all(|part| {
             let fits = self.charge(&mut self.allowances(), part);
@@ -155,13 +200,22 @@ impl<'a> Progress<'a> {
     }
 
     fn allowances(&self) -> Vec<u32> {
-        self.translation.limits.iter().zip(&self.growth).map(|(limit, growth)| limit.after_growth(*growth)).collect()
+        self.translation
+            .limits
+            .iter()
+            .zip(&self.growth)
+            .map(|(limit, growth)| limit.after_growth(*growth))
+            .collect()
     }
 
     /// Subtracts a part from the allowances. Returns false and changes nothing if they are too small.
     fn charge(&self, left: &mut [u32], part: &Part) -> bool {
         let mut needed: BTreeMap<usize, u32> = BTreeMap::new();
-        for budget in part.nodes.iter().flat_map(|node| &self.translation.problem.nodes[*node].budgets) {
+        for budget in part
+            .nodes
+            .iter()
+            .flat_map(|node| &self.translation.problem.nodes[*node].budgets)
+        {
             *needed.entry(*budget).or_default() += 1;
         }
         let fits = needed.iter().all(|(budget, count)| *count <= left[*budget]);
@@ -174,18 +228,42 @@ impl<'a> Progress<'a> {
     }
 
     fn savings(&self, part: &Part) -> f64 {
-        let launched = part.new_nodes.iter().filter_map(|node| self.unlaunched[*node]).map(|(price, _)| price);
-        part.nodes.iter().map(|node| self.translation.problem.nodes[*node].price).sum::<f64>() - launched.sum::<f64>()
+        let launched = part
+            .new_nodes
+            .iter()
+            .filter_map(|node| self.unlaunched[*node])
+            .map(|(price, _)| price);
+        part.nodes
+            .iter()
+            .map(|node| self.translation.problem.nodes[*node].price)
+            .sum::<f64>()
+            - launched.sum::<f64>()
     }
 
     /// Removes and launches the part's nodes, and returns the savings.
     fn apply(&mut self, part: &Part) -> f64 {
-        let (savings, Translation { problem, limits, .. }) = (self.savings(part), self.translation);
-        for budget in part.nodes.iter().flat_map(|node| &problem.nodes[*node].budgets) {
+        let (
+            savings,
+            Translation {
+                problem, limits, ..
+            },
+        ) = (self.savings(part), self.translation);
+        for budget in part
+            .nodes
+            .iter()
+            .flat_map(|node| &problem.nodes[*node].budgets)
+        {
             self.growth[*budget] -= 1;
         }
-        for (_, pool) in part.new_nodes.iter().filter_map(|node| self.unlaunched[*node].take()) {
-            limits.iter().zip(&mut self.growth).for_each(|(limit, growth)| *growth += i32::from(limit.covers(pool)));
+        for (_, pool) in part
+            .new_nodes
+            .iter()
+            .filter_map(|node| self.unlaunched[*node].take())
+        {
+            limits
+                .iter()
+                .zip(&mut self.growth)
+                .for_each(|(limit, growth)| *growth += i32::from(limit.covers(pool)));
         }
         savings
     }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
 use belay_core::labels::ZONE;
-use belay_packing::{Budget, Class, Family, Group, MAX_RESOURCES, Node, Offer, Problem, Rule, Step};
+use belay_packing::{
+    Budget, Class, Family, Group, MAX_RESOURCES, Node, Offer, Problem, Rule, Step,
+};
 use belay_plan_types::{Destinations, Isolation, PlanOptions};
 use belay_simulate::ids::{Id, NodeId, PodId, PoolId};
 use belay_simulate::model::requirement::Requirement;
@@ -61,62 +63,115 @@ struct Translator<'a> {
 impl Translation {
     /// Creates the problem in which only the candidates are removable. It has no budgets and no minimum sizes.
     pub(super) fn new(cluster: &Cluster, options: &PlanOptions, candidates: &[Candidate]) -> Self {
-        let movable =
-            |node: NodeId| cluster.nodes[node].pods.iter().copied().filter(|pod| cluster.pods[*pod].is_movable);
-        let mut translator = Translator::new(cluster, options, candidates.iter().flat_map(|one| movable(one.node)));
+        let movable = |node: NodeId| {
+            cluster.nodes[node]
+                .pods
+                .iter()
+                .copied()
+                .filter(|pod| cluster.pods[*pod].is_movable)
+        };
+        let mut translator = Translator::new(
+            cluster,
+            options,
+            candidates.iter().flat_map(|one| movable(one.node)),
+        );
         let (replay, free_attachments) = (Replay::new(cluster, &[]), free_attachments(cluster));
         let node = |id: NodeId| {
-            let free = translator.resources.iter().map(|resource| replay.free(id, *resource));
+            let free = translator
+                .resources
+                .iter()
+                .map(|resource| replay.free(id, *resource));
             let free = free.chain([free_attachments[id.index()]]).collect();
-            Node { price: cluster.nodes[id].price.unwrap_or_default(), free, ..Node::default() }
+            Node {
+                price: cluster.nodes[id].price.unwrap_or_default(),
+                free,
+                ..Node::default()
+            }
         };
-        let mut problem = Problem { nodes: cluster.nodes.ids().map(node).collect(), ..Problem::default() };
+        let mut problem = Problem {
+            nodes: cluster.nodes.ids().map(node).collect(),
+            ..Problem::default()
+        };
         problem.move_cost = super::move_cost(cluster);
         let mut pods = vec![Vec::new(); cluster.nodes.len()];
-        for candidate in candidates.iter().filter(|one| one.price.is_some() && !replay.awaited.contains(one.node)) {
+        for candidate in candidates
+            .iter()
+            .filter(|one| one.price.is_some() && !replay.awaited.contains(one.node))
+        {
             let origin = translator.origin(candidate);
-            if let Some(classes) = movable(candidate.node).map(|pod| translator.class(pod, origin)).collect() {
+            if let Some(classes) = movable(candidate.node)
+                .map(|pod| translator.class(pod, origin))
+                .collect()
+            {
                 let node = &mut problem.nodes[candidate.node.index()];
                 (node.pods, node.is_removable) = (classes, true);
                 pods[candidate.node.index()] = movable(candidate.node).collect();
             }
         }
-        let mut translation = Self { problem, pods, offers: Vec::new(), limits: Vec::new() };
+        let mut translation = Self {
+            problem,
+            pods,
+            offers: Vec::new(),
+            limits: Vec::new(),
+        };
         translator.finish(&mut translation);
         translation.add_pool_limits(cluster, options);
         translation
     }
 
     /// Adds the minimum sizes, and the disruption budgets of as many steps as it takes to remove `max_nodes` nodes.
-    pub(super) fn add_budgets(&mut self, query: BudgetQuery<'_>, candidates: &[Candidate], max_nodes: usize) {
+    pub(super) fn add_budgets(
+        &mut self,
+        query: BudgetQuery<'_>,
+        candidates: &[Candidate],
+        max_nodes: usize,
+    ) {
         let cluster = query.cluster;
-        let (budgets, problem) = (Budgets::without(query, &cluster.selection.none()), &mut self.problem);
+        let (budgets, problem) = (
+            Budgets::without(query, &cluster.selection.none()),
+            &mut self.problem,
+        );
         let mut members = vec![Vec::new(); budgets.limits().len()];
-        for (candidate, limits) in candidates.iter().zip(budgets.limit_indices(cluster, candidates)) {
-            limits.iter().for_each(|limit| members[*limit].push(candidate.node.index()));
+        for (candidate, limits) in candidates
+            .iter()
+            .zip(budgets.limit_indices(cluster, candidates))
+        {
+            limits
+                .iter()
+                .for_each(|limit| members[*limit].push(candidate.node.index()));
         }
         for (limit, members) in budgets.limits().iter().zip(members) {
             let is_min_size = limit.min_size(cluster).is_some();
             for node in &members {
                 let node = &mut problem.nodes[*node];
-                node.quota_changes.extend(is_min_size.then_some((problem.quotas.len(), -1)));
-                node.budgets.extend((!is_min_size).then_some(problem.budgets.len()));
+                node.quota_changes
+                    .extend(is_min_size.then_some((problem.quotas.len(), -1)));
+                node.budgets
+                    .extend((!is_min_size).then_some(problem.budgets.len()));
             }
             if is_min_size {
                 problem.quotas.push(limit.left.into());
             } else {
                 self.limits.push(limit.clone());
-                problem.budgets.push(Budget { per_step: limit.per_step(members.len().min(max_nodes) as u32) });
+                problem.budgets.push(Budget {
+                    per_step: limit.per_step(members.len().min(max_nodes) as u32),
+                });
             }
         }
     }
 
     /// Requires that these pods do not all end on one node.
     pub(super) fn keep_apart(&mut self, pods: &[(PodId, NodeId)]) {
-        let (problem, mut counts, mut classes) = (&mut self.problem, BTreeMap::new(), HashMap::new());
+        let (problem, mut counts, mut classes) =
+            (&mut self.problem, BTreeMap::new(), HashMap::new());
         for (pod, node) in pods {
             *counts.entry(node.index()).or_default() += 1;
-            let Some(position) = self.pods[node.index()].iter().position(|other| other == pod) else { continue };
+            let Some(position) = self.pods[node.index()]
+                .iter()
+                .position(|other| other == pod)
+            else {
+                continue;
+            };
             let class = &mut problem.nodes[node.index()].pods[position];
             *class = *classes.entry(*class).or_insert_with(|| {
                 let mut copy = problem.classes[*class].clone();
@@ -127,28 +182,47 @@ impl Translation {
             });
         }
         let rule = Rule::MaxSkew(pods.len() as i32 - 1);
-        problem.groups.push(Group { topology: None, rule, counts: counts.into_iter().collect() });
+        problem.groups.push(Group {
+            topology: None,
+            rule,
+            counts: counts.into_iter().collect(),
+        });
     }
 
     fn add_pool_limits(&mut self, cluster: &Cluster, options: &PlanOptions) {
         for (index, template) in cluster.offers.templates.iter().enumerate() {
-            let limits = template.limits.iter().map(|(resource, left)| (Some(*resource), *left));
+            let limits = template
+                .limits
+                .iter()
+                .map(|(resource, left)| (Some(*resource), *left));
             for (resource, left) in limits.chain(template.nodes_left.map(|left| (None, left))) {
                 let quota = self.problem.quotas.len();
-                let amount = |capacity: &[i64]| resource.map_or(1, |resource| capacity[usize::from(resource.0)]);
+                let amount = |capacity: &[i64]| {
+                    resource.map_or(1, |resource| capacity[usize::from(resource.0)])
+                };
                 // A pool above its limits can still lose nodes.
-                self.problem.quotas.push(if options.is_executed { left.max(0) } else { left });
-                for node in cluster
-                    .nodes
-                    .ids()
-                    .filter(|node| !options.is_executed && cluster.nodes[*node].pool == Some(template.pool))
-                {
-                    self.problem.nodes[node.index()].quota_changes.push((quota, amount(cluster.capacity_of(node))));
+                self.problem.quotas.push(if options.is_executed {
+                    left.max(0)
+                } else {
+                    left
+                });
+                for node in cluster.nodes.ids().filter(|node| {
+                    !options.is_executed && cluster.nodes[*node].pool == Some(template.pool)
+                }) {
+                    self.problem.nodes[node.index()]
+                        .quota_changes
+                        .push((quota, amount(cluster.capacity_of(node))));
                 }
-                let offers = self.problem.families.iter_mut().flat_map(|family| &mut family.offers);
+                let offers = self
+                    .problem
+                    .families
+                    .iter_mut()
+                    .flat_map(|family| &mut family.offers);
                 for (offer, source) in offers.zip(self.offers.iter().flatten()) {
                     let capacity = &cluster.offers.types[source.instance_type.0 as usize].capacity;
-                    offer.quota_changes.extend((source.template as usize == index).then(|| (quota, -amount(capacity))));
+                    offer.quota_changes.extend(
+                        (source.template as usize == index).then(|| (quota, -amount(capacity))),
+                    );
                 }
             }
         }
@@ -156,14 +230,24 @@ impl Translation {
 
     /// Returns the hourly savings of the steps.
     pub(super) fn savings(&self, steps: &[Step]) -> f64 {
-        let removed = steps.iter().flat_map(|step| &step.removed).map(|node| self.problem.nodes[*node].price);
+        let removed = steps
+            .iter()
+            .flat_map(|step| &step.removed)
+            .map(|node| self.problem.nodes[*node].price);
         let launched = steps.iter().flat_map(|step| &step.launched);
-        removed.sum::<f64>() - launched.map(|(family, offer)| self.offers[*family][*offer].price).sum::<f64>()
+        removed.sum::<f64>()
+            - launched
+                .map(|(family, offer)| self.offers[*family][*offer].price)
+                .sum::<f64>()
     }
 }
 
 impl<'a> Translator<'a> {
-    fn new(cluster: &'a Cluster, options: &'a PlanOptions, pods: impl Iterator<Item = PodId>) -> Self {
+    fn new(
+        cluster: &'a Cluster,
+        options: &'a PlanOptions,
+        pods: impl Iterator<Item = PodId>,
+    ) -> Self {
         let mut users: BTreeMap<Resource, usize> = BTreeMap::new();
         for (resource, _) in pods.flat_map(|pod| &cluster.shape(&cluster.pods[pod]).requests) {
             *users.entry(*resource).or_default() += 1;
@@ -172,16 +256,30 @@ impl<'a> Translator<'a> {
         resources.sort_by_key(|resource| std::cmp::Reverse(users[resource]));
         resources.truncate(MAX_RESOURCES - 1);
         let nodes = &cluster.nodes;
-        let usable = NodeSet::from_fn(nodes.len(), |node| nodes[node].is_initialized && !nodes[node].is_deleting);
+        let usable = NodeSet::from_fn(nodes.len(), |node| {
+            nodes[node].is_initialized && !nodes[node].is_deleting
+        });
         let (known, classes, sites, needs, groups) = Default::default();
-        Self { cluster, options, resources, usable, known, classes, sites, needs, groups }
+        Self {
+            cluster,
+            options,
+            resources,
+            usable,
+            known,
+            classes,
+            sites,
+            needs,
+            groups,
+        }
     }
 
     fn origin(&self, candidate: &Candidate) -> Origin {
         let (cluster, options) = (self.cluster, self.options);
         Origin {
             pool: candidate.pool,
-            zone: cluster.nodes[candidate.node].zone.filter(|_| options.isolation == Isolation::NodePoolAzStrict),
+            zone: cluster.nodes[candidate.node]
+                .zone
+                .filter(|_| options.isolation == Isolation::NodePoolAzStrict),
             may_launch: cluster.pools[candidate.pool].kind == PoolKind::NodePool
                 && !options.only_deletes
                 && may_be_replaced(cluster, candidate.node),
@@ -224,7 +322,8 @@ impl<'a> Translator<'a> {
                 requirements.add(&cluster.names, key, &Requirement::one_of(vec![zone]));
             }
             let pool = (keeps_pool || options.isolation != Isolation::None).then_some(origin.pool);
-            self.needs.intern(Needs::new(cluster, pod, &level, requirements, pool))
+            self.needs
+                .intern(Needs::new(cluster, pod, &level, requirements, pool))
         });
         Some(Class {
             requests: filters::requests(cluster, pod, &self.resources),
@@ -241,50 +340,104 @@ impl<'a> Translator<'a> {
             PoolKind::NodePool => levels(cluster, shape, true),
             PoolKind::NodeGroup => vec![required_level(cluster, shape)],
         };
-        levels.into_iter().find(|level| level.open.iter().next().is_some() && groups::are_supported(cluster, level))
+        levels.into_iter().find(|level| {
+            level.open.iter().next().is_some() && groups::are_supported(cluster, level)
+        })
     }
 
     /// Adds the classes, families, sites and groups.
     fn finish(self, translation: &mut Translation) {
         let (cluster, problem) = (self.cluster, &mut translation.problem);
-        let launchable = if self.needs.items.is_empty() { Vec::new() } else { Launchable::all(cluster) };
-        let accepted: Vec<Vec<bool>> =
-            self.needs.items.iter().map(|one| one.accepted_by(cluster, &launchable)).collect();
-        let max_attached = cluster.volumes.limits.values().min().map_or(MANY_VOLUMES, |limit| i64::from(*limit));
+        let launchable = if self.needs.items.is_empty() {
+            Vec::new()
+        } else {
+            Launchable::all(cluster)
+        };
+        let accepted: Vec<Vec<bool>> = self
+            .needs
+            .items
+            .iter()
+            .map(|one| one.accepted_by(cluster, &launchable))
+            .collect();
+        let max_attached = cluster
+            .volumes
+            .limits
+            .values()
+            .min()
+            .map_or(MANY_VOLUMES, |limit| i64::from(*limit));
         let mut families = Interner::default();
-        for (index, node) in
-            launchable.into_iter().enumerate().filter(|(index, _)| accepted.iter().any(|by| by[*index]))
+        for (index, node) in launchable
+            .into_iter()
+            .enumerate()
+            .filter(|(index, _)| accepted.iter().any(|by| by[*index]))
         {
             let accepts: Vec<bool> = accepted.iter().map(|by| by[index]).collect();
-            let family = families.intern((node.template, accepts, self.groups.domains_of(cluster, &node.labels)));
-            problem.families.resize_with(families.items.len(), Family::default);
-            translation.offers.resize_with(families.items.len(), Vec::new);
+            let family = families.intern((
+                node.template,
+                accepts,
+                self.groups.domains_of(cluster, &node.labels),
+            ));
+            problem
+                .families
+                .resize_with(families.items.len(), Family::default);
+            translation
+                .offers
+                .resize_with(families.items.len(), Vec::new);
             let allocatable = &cluster.offers.types[node.instance_type.0 as usize].allocatable;
-            let free = |index: usize| allocatable[index].saturating_sub(node.overhead(cluster).requests[index]);
-            let free: Vec<i64> =
-                self.resources.iter().map(|one| free(usize::from(one.0))).chain([max_attached]).collect();
+            let free = |index: usize| {
+                allocatable[index].saturating_sub(node.overhead(cluster).requests[index])
+            };
+            let free: Vec<i64> = self
+                .resources
+                .iter()
+                .map(|one| free(usize::from(one.0)))
+                .chain([max_attached])
+                .collect();
             // Earlier offers are not more expensive.
             let offers = &mut problem.families[family].offers;
-            let is_as_large = |other: &Offer| other.free.iter().zip(&free).all(|(other, own)| other >= own);
+            let is_as_large = |other: &Offer| {
+                other
+                    .free
+                    .iter()
+                    .zip(&free)
+                    .all(|(other, own)| other >= own)
+            };
             if node.overhead(cluster).fits_into(allocatable) && !offers.iter().any(is_as_large) {
-                offers.push(Offer { price: node.price, free, quota_changes: Vec::new() });
+                offers.push(Offer {
+                    price: node.price,
+                    free,
+                    quota_changes: Vec::new(),
+                });
                 translation.offers[family].push(node);
             }
         }
         for (mut words, needs) in self.sites.items {
             words.resize((cluster.nodes.len() + families.items.len()).div_ceil(64), 0);
             for (site, (_, accepts, _)) in (cluster.nodes.len()..).zip(&families.items) {
-                words[site / 64] |= u64::from(needs.is_some_and(|needs| accepts[needs])) << (site % 64);
+                words[site / 64] |=
+                    u64::from(needs.is_some_and(|needs| accepts[needs])) << (site % 64);
             }
             problem.site_sets.push(words);
         }
         let mut classes = Interner::default();
-        let merge =
-            |(shape, class)| classes.intern(Class { counted_in: self.groups.counting(cluster, shape), ..class });
+        let merge = |(shape, class)| {
+            classes.intern(Class {
+                counted_in: self.groups.counting(cluster, shape),
+                ..class
+            })
+        };
         let merged: Vec<usize> = self.classes.into_iter().map(merge).collect();
-        problem.nodes.iter_mut().flat_map(|node| &mut node.pods).for_each(|class| *class = merged[*class]);
+        problem
+            .nodes
+            .iter_mut()
+            .flat_map(|node| &mut node.pods)
+            .for_each(|class| *class = merged[*class]);
         problem.classes = classes.items;
-        let domains: Vec<_> = families.items.iter().map(|(_, _, domains)| domains.as_slice()).collect();
+        let domains: Vec<_> = families
+            .items
+            .iter()
+            .map(|(_, _, domains)| domains.as_slice())
+            .collect();
         problem.topologies = self.groups.topologies(cluster, &domains);
         problem.groups = self.groups.groups(cluster);
     }
@@ -308,7 +461,10 @@ struct Interner<T> {
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Self { items: Vec::new(), indexes: HashMap::new() }
+        Self {
+            items: Vec::new(),
+            indexes: HashMap::new(),
+        }
     }
 }
 

@@ -41,19 +41,43 @@ pub(super) fn validate(
     steps: &[Step],
     orders: &[Order],
 ) -> Optimized {
-    let offers: Vec<(usize, usize)> = steps.iter().flat_map(|step| &step.launched).copied().collect();
+    let offers: Vec<(usize, usize)> = steps
+        .iter()
+        .flat_map(|step| &step.launched)
+        .copied()
+        .collect();
     let (numbers, quotas) = (vec![None; offers.len()], translation.problem.quotas.clone());
-    let validator = Validator { cluster, translation, min_savings, offers, numbers, quotas };
+    let validator = Validator {
+        cluster,
+        translation,
+        min_savings,
+        offers,
+        numbers,
+        quotas,
+    };
     let new_nodes = validator.new_nodes(steps);
-    let Some(changes) = earlier.preview(cluster, &new_nodes) else { return Optimized::default() };
+    let Some(changes) = earlier.preview(cluster, &new_nodes) else {
+        return Optimized::default();
+    };
     let extended = (!new_nodes.is_empty()).then(|| projection.preview(cluster, &changes));
     let model = extended.as_ref().unwrap_or(cluster);
     // IDs differ between the two models, but interned names do not.
-    let nodes: HashMap<&str, NodeId> = model.nodes.ids().map(|id| (model.node_name(id), id)).collect();
-    let pods: HashMap<(Name, Name), PodId> =
-        model.pods.iter_enumerated().map(|(id, pod)| ((pod.namespace, pod.name), id)).collect();
+    let nodes: HashMap<&str, NodeId> = model
+        .nodes
+        .ids()
+        .map(|id| (model.node_name(id), id))
+        .collect();
+    let pods: HashMap<(Name, Name), PodId> = model
+        .pods
+        .iter_enumerated()
+        .map(|(id, pod)| ((pod.namespace, pod.name), id))
+        .collect();
     let node = |index: usize| nodes[cluster.node_name(NodeId::from_index(index))];
-    let added: Vec<NodeId> = changes.launched.iter().map(|launch| nodes[&*launch.name]).collect();
+    let added: Vec<NodeId> = changes
+        .launched
+        .iter()
+        .map(|launch| nodes[&*launch.name])
+        .collect();
     let pod = |one: &Move| {
         let pod = &cluster.pods[translation.pods[one.from][one.pod]];
         pods[&(pod.namespace, pod.name)]
@@ -63,26 +87,39 @@ pub(super) fn validate(
         Destination::NewNode(number) => added[number],
     };
     let replay_all = |order: &Order| {
-        let (mut validator, mut replay, mut optimized) =
-            (validator.clone(), Replay::new(model, &added), Optimized::default());
+        let (mut validator, mut replay, mut optimized) = (
+            validator.clone(),
+            Replay::new(model, &added),
+            Optimized::default(),
+        );
         for mut moves in order.iter().cloned() {
             for _ in 0..MAX_ATTEMPTS {
                 let (removed, launched) = validator.changed_nodes(&moves);
-                let Some(quotas) = validator.quotas_after(&removed, &launched) else { break };
+                let Some(quotas) = validator.quotas_after(&removed, &launched) else {
+                    break;
+                };
                 let removed_ids: Vec<NodeId> = removed.iter().map(|index| node(*index)).collect();
                 let added_ids: Vec<NodeId> = launched.iter().map(|number| added[*number]).collect();
                 match replay.execute(
                     &removed_ids,
                     &added_ids,
-                    moves.iter().map(|one| (pod(one), destination(one))).collect(),
+                    moves
+                        .iter()
+                        .map(|one| (pod(one), destination(one)))
+                        .collect(),
                 ) {
                     Ok(()) => {
                         validator.quotas = quotas;
-                        optimized.steps.push(vec![validator.accept(&moves, &new_nodes)]);
+                        optimized
+                            .steps
+                            .push(vec![validator.accept(&moves, &new_nodes)]);
                         break;
                     }
                     Err(failed) => {
-                        let blocked: BTreeSet<NodeId> = failed.iter().filter_map(|pod| model.pods[*pod].node).collect();
+                        let blocked: BTreeSet<NodeId> = failed
+                            .iter()
+                            .filter_map(|pod| model.pods[*pod].node)
+                            .collect();
                         moves.retain(|one| !blocked.contains(&node(one.from)));
                         optimized.is_partial = true;
                     }
@@ -92,7 +129,10 @@ pub(super) fn validate(
         optimized.is_partial |= optimized.steps.len() < order.len();
         optimized
     };
-    let reordered = orders.iter().map(replay_all).find(|optimized| !optimized.is_partial);
+    let reordered = orders
+        .iter()
+        .map(replay_all)
+        .find(|optimized| !optimized.is_partial);
     reordered.unwrap_or_else(|| replay_all(&steps.iter().map(|step| step.moves.clone()).collect()))
 }
 
@@ -102,14 +142,20 @@ impl Validator<'_> {
         let mut origins = vec![(false, 0); self.offers.len()];
         for one in steps.iter().flat_map(|step| &step.moves) {
             if let Destination::NewNode(number) = one.to {
-                let has_volumes = self.cluster.pods[self.translation.pods[one.from][one.pod]].volumes.is_some();
+                let has_volumes = self.cluster.pods[self.translation.pods[one.from][one.pod]]
+                    .volumes
+                    .is_some();
                 origins[number] = origins[number].max((has_volumes, one.from));
             }
         }
         let new_node = |((family, offer), (_, origin)): (&(usize, usize), (bool, usize))| {
             let offer = &self.translation.offers[*family][*offer];
             let replaces = vec![NodeId::from_index(origin)];
-            NewNode { replacement: offer.replacement(), overheads: vec![offer.instance_type], replaces }
+            NewNode {
+                replacement: offer.replacement(),
+                overheads: vec![offer.instance_type],
+                replaces,
+            }
         };
         self.offers.iter().zip(origins).map(new_node).collect()
     }
@@ -120,11 +166,18 @@ impl Validator<'_> {
             Destination::NewNode(number) if self.numbers[number].is_none() => Some(number),
             _ => None,
         });
-        (moves.iter().map(|one| one.from).collect(), launched.collect())
+        (
+            moves.iter().map(|one| one.from).collect(),
+            launched.collect(),
+        )
     }
 
     /// Returns the quotas after a step, or `None` if the step saves too little or launches a node beyond a limit.
-    fn quotas_after(&self, removed: &BTreeSet<usize>, launched: &BTreeSet<usize>) -> Option<Vec<i64>> {
+    fn quotas_after(
+        &self,
+        removed: &BTreeSet<usize>,
+        launched: &BTreeSet<usize>,
+    ) -> Option<Vec<i64>> {
         let problem = &self.translation.problem;
         let nodes = || removed.iter().map(|index| &problem.nodes[*index]);
         let offers = || {
@@ -150,7 +203,8 @@ impl Validator<'_> {
         }
         let price: f64 = nodes().map(|node| node.price).sum();
         let savings = price - offers().map(|offer| offer.price).sum::<f64>();
-        (self.min_savings.is_met(savings, price) && used().all(|(quota, _)| quotas[*quota] >= 0)).then_some(quotas)
+        (self.min_savings.is_met(savings, price) && used().all(|(quota, _)| quotas[*quota] >= 0))
+            .then_some(quotas)
     }
 
     fn accept(&mut self, moves: &[Move], new_nodes: &[NewNode]) -> Removal {
@@ -164,8 +218,14 @@ impl Validator<'_> {
         };
         Removal {
             nodes: removed.into_iter().map(NodeId::from_index).collect(),
-            moves: moves.iter().map(|one| (self.translation.pods[one.from][one.pod], to(one))).collect(),
-            new_nodes: launched.into_iter().map(|number| new_nodes[number].clone()).collect(),
+            moves: moves
+                .iter()
+                .map(|one| (self.translation.pods[one.from][one.pod], to(one)))
+                .collect(),
+            new_nodes: launched
+                .into_iter()
+                .map(|number| new_nodes[number].clone())
+                .collect(),
         }
     }
 }

@@ -48,21 +48,32 @@ pub(in crate::savings) fn repair(
         return Vec::new();
     }
     let (topology, positions) = (&cluster.topology, steps.positions());
-    let is_fixed =
-        |group: &GroupId| !(topology.groups[*group].kind.is_anti_affinity() && topology.domains_of(*group).is_host);
-    let without_devices = cluster.pods.ids().filter(|pod| cluster.pods[*pod].devices.is_none());
+    let is_fixed = |group: &GroupId| {
+        !(topology.groups[*group].kind.is_anti_affinity() && topology.domains_of(*group).is_host)
+    };
+    let without_devices = cluster
+        .pods
+        .ids()
+        .filter(|pod| cluster.pods[*pod].devices.is_none());
     let mut repair = Repair {
         cluster,
         options,
         replay: Replay::new(cluster, &[]),
         replicas,
-        move_steps: without_devices.filter_map(|pod| Some((pod, *positions.get(&*cluster.pod_name(pod))?))).collect(),
+        move_steps: without_devices
+            .filter_map(|pod| Some((pod, *positions.get(&*cluster.pod_name(pod))?)))
+            .collect(),
         launch_steps: cluster
             .nodes
             .ids()
             .filter_map(|node| Some((node, *positions.get(cluster.node_name(node))?)))
             .collect(),
-        fixed_groups: topology.rules.iter().flat_map(Rules::required).filter(is_fixed).collect(),
+        fixed_groups: topology
+            .rules
+            .iter()
+            .flat_map(Rules::required)
+            .filter(is_fixed)
+            .collect(),
         changes: Vec::new(),
     };
     for workload in collapsed.iter().take_while(|_| has_time()) {
@@ -85,15 +96,24 @@ impl Repair<'_> {
     /// Sends a pod to any other node, if necessary in exchange for a pod of that node.
     fn separate(&mut self, pod: PodId, from: NodeId) -> bool {
         let cluster = self.cluster;
-        let mut nodes: Vec<NodeId> = cluster.nodes.ids().filter(|node| self.has_room(*node, pod, None)).collect();
+        let mut nodes: Vec<NodeId> = cluster
+            .nodes
+            .ids()
+            .filter(|node| self.has_room(*node, pod, None))
+            .collect();
         nodes.sort_by_key(|node| cluster.nodes[*node].zone == cluster.nodes[from].zone);
         if nodes.into_iter().any(|node| self.try_moves(&[(pod, node)])) {
             return true;
         }
         // Pods are sorted by size, so the nearest ones are the most likely to fit in exchange.
         let larger = self.move_steps.range(..pod).rev().take(MAX_PARTNERS / 2);
-        let partners: Vec<PodId> =
-            self.move_steps.range(pod..).take(MAX_PARTNERS / 2).chain(larger).map(|(pod, _)| *pod).collect();
+        let partners: Vec<PodId> = self
+            .move_steps
+            .range(pod..)
+            .take(MAX_PARTNERS / 2)
+            .chain(larger)
+            .map(|(pod, _)| *pod)
+            .collect();
         partners.into_iter().any(|partner| {
             cluster.pods[partner].node.is_some_and(|to| {
                 self.has_room(to, pod, Some(partner))
@@ -112,19 +132,26 @@ impl Repair<'_> {
                 .find(|(other, _)| *other == resource)
                 .map_or(0, |(_, amount)| *amount)
         };
-        requests(arriving)
-            .iter()
-            .all(|(resource, amount)| amount - freed(*resource) <= self.replay.free(node, *resource))
+        requests(arriving).iter().all(|(resource, amount)| {
+            amount - freed(*resource) <= self.replay.free(node, *resource)
+        })
     }
 
     fn try_moves(&mut self, moves: &[(PodId, NodeId)]) -> bool {
-        if !moves.iter().all(|(pod, node)| self.may_move(*pod, *node)) || !self.replay.exchange(moves) {
+        if !moves.iter().all(|(pod, node)| self.may_move(*pod, *node))
+            || !self.replay.exchange(moves)
+        {
             return false;
         }
         for (pod, node) in moves {
             self.move_steps.remove(pod);
-            let replicas = workload(&self.cluster.pods[*pod]).and_then(|key| self.replicas.0.get_mut(&key));
-            replicas.into_iter().flatten().filter(|(other, _)| other == pod).for_each(|entry| entry.1 = *node);
+            let replicas =
+                workload(&self.cluster.pods[*pod]).and_then(|key| self.replicas.0.get_mut(&key));
+            replicas
+                .into_iter()
+                .flatten()
+                .filter(|(other, _)| other == pod)
+                .for_each(|entry| entry.1 = *node);
         }
         self.changes.extend(moves);
         true
@@ -133,24 +160,34 @@ impl Repair<'_> {
     /// Checks the conditions that the scheduler's filters do not.
     fn may_move(&self, id: PodId, to: NodeId) -> bool {
         let (cluster, pod) = (self.cluster, &self.cluster.pods[id]);
-        let Some(from) = pod.node.filter(|from| *from != to) else { return false };
-        let (origin, destination, rules) = (&cluster.nodes[from], &cluster.nodes[to], cluster.topology.rules_of(pod));
-        let is_restricted =
-            self.options.destinations == Destinations::NodePool || self.options.isolation != Isolation::None;
+        let Some(from) = pod.node.filter(|from| *from != to) else {
+            return false;
+        };
+        let (origin, destination, rules) = (
+            &cluster.nodes[from],
+            &cluster.nodes[to],
+            cluster.topology.rules_of(pod),
+        );
+        let is_restricted = self.options.destinations == Destinations::NodePool
+            || self.options.isolation != Isolation::None;
         let is_same_domain = |group: GroupId| {
             let domains = cluster.topology.domains_of(group);
             domains.node_values[from] == domains.node_values[to]
                 && domains.counted.contains(from) == domains.counted.contains(to)
         };
-        let replicas = workload(pod).and_then(|key| self.replicas.0.get(&key)).filter(|pods| pods.len() > 1);
+        let replicas = workload(pod)
+            .and_then(|key| self.replicas.0.get(&key))
+            .filter(|pods| pods.len() > 1);
         destination.is_initialized
             && self.launch_steps.get(&to) <= self.move_steps.get(&id)
-            && (!is_restricted || (origin.pool, origin.zone) == (destination.pool, destination.zone))
+            && (!is_restricted
+                || (origin.pool, origin.zone) == (destination.pool, destination.zone))
             && rules
                 .counting()
                 .chain(rules.required())
                 .filter(|group| self.fixed_groups.contains(group))
                 .all(is_same_domain)
-            && replicas.is_none_or(|pods| pods.iter().any(|(other, node)| *other != id && *node != to))
+            && replicas
+                .is_none_or(|pods| pods.iter().any(|(other, node)| *other != id && *node != to))
     }
 }

@@ -4,37 +4,74 @@ use super::*;
 
 #[test]
 fn steps_are_sorted_by_savings_per_moved_pod() {
-    let mut scene = pool(&json!({"budgets": [{"nodes": "1"}]}), 1, "1")
-        .change("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    for (node, price, pods) in [("a", "0.9", 9), ("b", "0.3", 1), ("c", "0.2", 4), ("d", "0.4", 2)] {
-        scene = scene.node(node, "a", &json!({"metadata": {"labels": {"eks-node-viewer/instance-price": price}}}));
-        scene = (0..pods).fold(scene, |scene, pod| scene.pod(&format!("{node}-{pod}"), node, "10m", &json!({})));
+    let mut scene = pool(&json!({"budgets": [{"nodes": "1"}]}), 1, "1").change(
+        "n1",
+        &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}),
+    );
+    for (node, price, pods) in [
+        ("a", "0.9", 9),
+        ("b", "0.3", 1),
+        ("c", "0.2", 4),
+        ("d", "0.4", 2),
+    ] {
+        scene = scene.node(
+            node,
+            "a",
+            &json!({"metadata": {"labels": {"eks-node-viewer/instance-price": price}}}),
+        );
+        scene = (0..pods).fold(scene, |scene, pod| {
+            scene.pod(&format!("{node}-{pod}"), node, "10m", &json!({}))
+        });
     }
     let steps = run(&scene).target.steps;
-    assert_eq!(steps.iter().map(|step| step.nodes.join(",")).collect::<Vec<_>>(), ["b", "d", "a", "c"]);
+    assert_eq!(
+        steps
+            .iter()
+            .map(|step| step.nodes.join(","))
+            .collect::<Vec<_>>(),
+        ["b", "d", "a", "c"]
+    );
 }
 
 #[test]
 fn first_step_does_not_pay_for_the_nodes_of_later_steps() {
-    let mut scene =
-        pool(&json!({"budgets": [{"nodes": "20%"}]}), 0, "1").offer("m4", 4, 0.1, &["a"]).offer("c4", 4, 0.08, &["a"]);
+    let mut scene = pool(&json!({"budgets": [{"nodes": "20%"}]}), 0, "1")
+        .offer("m4", 4, 0.1, &["a"])
+        .offer("c4", 4, 0.08, &["a"]);
     let mut millicores = BTreeMap::new();
     for number in 0..120_usize {
         let node = format!("n{number}");
         scene = (0..5).fold(scene.node(&node, "a", &json!({})), |scene, pod| {
             let cpu = 200 + (number * 5 + pod) * 37 % 400;
             *millicores.entry(node.clone()).or_insert(0) += cpu;
-            scene.pod(&format!("web-{number}-{pod}"), &node, &format!("{cpu}m"), &json!({}))
+            scene.pod(
+                &format!("web-{number}-{pod}"),
+                &node,
+                &format!("{cpu}m"),
+                &json!({}),
+            )
         });
     }
     let target = run(&scene).target;
-    let needed = target.steps[0].nodes.iter().map(|node| millicores[node]).sum::<usize>().div_ceil(4000);
+    let needed = target.steps[0]
+        .nodes
+        .iter()
+        .map(|node| millicores[node])
+        .sum::<usize>()
+        .div_ceil(4000);
     let launched = target.steps[0].new_nodes.len();
     // `needed` assumes that pods fill their nodes exactly.
-    assert!(launched <= needed + 1, "the first step launches {launched} nodes, but needs {needed}");
+    assert!(
+        launched <= needed + 1,
+        "the first step launches {launched} nodes, but needs {needed}"
+    );
     let mut nodes: usize = 120;
     for step in &target.steps {
-        assert!(step.nodes.len() <= nodes.div_ceil(5), "{} of {nodes} nodes", step.nodes.len());
+        assert!(
+            step.nodes.len() <= nodes.div_ceil(5),
+            "{} of {nodes} nodes",
+            step.nodes.len()
+        );
         nodes = nodes + step.new_nodes.len() - step.nodes.len();
     }
 }
@@ -43,10 +80,29 @@ fn first_step_does_not_pay_for_the_nodes_of_later_steps() {
 fn few_nodes_are_simulated_after_the_deadline() {
     let scene = (0..LATE_VERDICTS + 7).fold(Scene::default(), |scene, number| {
         let node = format!("n{number}");
-        scene.group_node(&node, "g", &json!({})).pod(&format!("web-{number}"), &node, "1", &json!({}))
+        scene.group_node(&node, "g", &json!({})).pod(
+            &format!("web-{number}"),
+            &node,
+            "1",
+            &json!({}),
+        )
     });
-    let savings = savings(scene.builder(), now(), &scene.options, &PlanOptions::default(), &mut || false);
+    let savings = savings(
+        scene.builder(),
+        now(),
+        &scene.options,
+        &PlanOptions::default(),
+        &mut || false,
+    );
     let verdicts = savings.nodes.iter().flat_map(|node| &node.autoscaler);
-    assert_eq!(verdicts.filter(|verdict| verdict.reason == Some("NotSearched")).count(), 7);
-    assert_contains(warning(&savings, WarningReason::SearchTimedOut), "timed out");
+    assert_eq!(
+        verdicts
+            .filter(|verdict| verdict.reason == Some("NotSearched"))
+            .count(),
+        7
+    );
+    assert_contains(
+        warning(&savings, WarningReason::SearchTimedOut),
+        "timed out",
+    );
 }

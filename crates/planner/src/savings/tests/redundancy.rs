@@ -11,7 +11,8 @@ fn cluster(nodes: &[&[(&str, &str)]]) -> Scene {
         for (name, cpu) in *pods {
             let pod = format!("{name}-{node}");
             let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": pod, "controller": true});
-            let metadata = json!({"labels": {"pod-template-hash": node}, "ownerReferences": [owner]});
+            let metadata =
+                json!({"labels": {"pod-template-hash": node}, "ownerReferences": [owner]});
             scene = scene.pod(&pod, &node, cpu, &json!({"metadata": metadata}));
         }
     }
@@ -34,16 +35,44 @@ fn workload_remains_on_two_nodes_if_that_costs_the_same() {
     let small = [("a", "900m"), ("b", "900m"), ("c", "900m"), ("d", "900m")];
     let unready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
     let cases: [(_, _, _, &[&str]); 5] = [
-        ("one node", cluster(&[&[web], &[web], &[web]]), 1, &["shop/web"]),
-        ("not redundant now", cluster(&[&[web], &[web]]).change("web-n0", &unready), 1, &[]),
-        ("another destination", cluster(&[&[web, ("a", "1")], &[("b", "1"), ("c", "1")], &[web]]), 2, &[]),
-        ("another node is removed", cluster(&[&[web], &[web], &small]), 2, &[]),
-        ("no room", cluster(&[&[web], &[web], &[("db", "3500m")]]), 2, &["shop/web"]),
+        (
+            "one node",
+            cluster(&[&[web], &[web], &[web]]),
+            1,
+            &["shop/web"],
+        ),
+        (
+            "not redundant now",
+            cluster(&[&[web], &[web]]).change("web-n0", &unready),
+            1,
+            &[],
+        ),
+        (
+            "another destination",
+            cluster(&[&[web, ("a", "1")], &[("b", "1"), ("c", "1")], &[web]]),
+            2,
+            &[],
+        ),
+        (
+            "another node is removed",
+            cluster(&[&[web], &[web], &small]),
+            2,
+            &[],
+        ),
+        (
+            "no room",
+            cluster(&[&[web], &[web], &[("db", "3500m")]]),
+            2,
+            &["shop/web"],
+        ),
     ];
     for (name, scene, nodes, expected) in cases {
         let savings = run(&scene);
         assert_eq!(
-            (savings.target.nodes.after, &*named(&savings, WarningReason::ReducedRedundancy)),
+            (
+                savings.target.nodes.after,
+                &*named(&savings, WarningReason::ReducedRedundancy)
+            ),
             (nodes, expected),
             "{name}"
         );
@@ -55,7 +84,13 @@ fn full_nodes_of_a_large_cluster_swap_pods() {
     let names: Vec<String> = (0..120).map(|node| format!("app{}", node / 2)).collect();
     let pods: Vec<(&str, &str)> = names.iter().map(|name| (&**name, "200m")).collect();
     let savings = run(&cluster(&pods.chunks(1).collect::<Vec<_>>()));
-    assert_eq!((savings.target.nodes.after, named(&savings, WarningReason::ReducedRedundancy)), (6, Vec::new()));
+    assert_eq!(
+        (
+            savings.target.nodes.after,
+            named(&savings, WarningReason::ReducedRedundancy)
+        ),
+        (6, Vec::new())
+    );
     let mut arrivals: BTreeMap<&str, usize> = BTreeMap::new();
     for one in savings.target.steps.iter().flat_map(|step| &step.moves) {
         *arrivals.entry(&one.to).or_default() += 1;
@@ -67,23 +102,49 @@ fn full_nodes_of_a_large_cluster_swap_pods() {
 fn every_workload_is_named() {
     let names: Vec<String> = (0..30).map(|number| format!("app{number}")).collect();
     let pods: Vec<(&str, &str)> = names.iter().map(|name| (&**name, "10m")).collect();
-    assert_eq!(named(&run(&cluster(&[&pods, &pods])), WarningReason::ReducedRedundancy).len(), 30);
+    assert_eq!(
+        named(
+            &run(&cluster(&[&pods, &pods])),
+            WarningReason::ReducedRedundancy
+        )
+        .len(),
+        30
+    );
 }
 
 #[test]
 fn workload_that_ends_in_one_zone_is_named() {
-    let scene = cluster(&[&[("web", "1"), ("a", "2")], &[("web", "1"), ("b", "2")], &[("web", "1")]]);
-    let scene = scene.change("n2", &json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "b"}}}));
-    assert_eq!(named(&run(&scene), WarningReason::LostRedundancy), ["shop/web"]);
+    let scene = cluster(&[
+        &[("web", "1"), ("a", "2")],
+        &[("web", "1"), ("b", "2")],
+        &[("web", "1")],
+    ]);
+    let scene = scene.change(
+        "n2",
+        &json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "b"}}}),
+    );
+    assert_eq!(
+        named(&run(&scene), WarningReason::LostRedundancy),
+        ["shop/web"]
+    );
 }
 
 #[test]
 fn schedulable_control_plane_is_not_a_single_point_of_failure() {
     let role = "node-role.kubernetes.io/control-plane";
-    for (taints, is_single) in [(json!([]), false), (json!([{"key": role, "effect": "NoSchedule"}]), true)] {
+    for (taints, is_single) in [
+        (json!([]), false),
+        (json!([{"key": role, "effect": "NoSchedule"}]), true),
+    ] {
         let server = json!({"metadata": {"labels": {role: ""}}, "spec": {"taints": taints}});
-        let warnings = run(&cluster(&[&[("a", "1")], &[]]).group_node("server", "", &server)).warnings;
-        assert_eq!(warnings.iter().any(|warning| warning.message.contains("single worker")), is_single);
+        let warnings =
+            run(&cluster(&[&[("a", "1")], &[]]).group_node("server", "", &server)).warnings;
+        assert_eq!(
+            warnings
+                .iter()
+                .any(|warning| warning.message.contains("single worker")),
+            is_single
+        );
     }
 }
 
@@ -97,12 +158,17 @@ fn stateful_set_that_loses_its_quorum_with_one_node_is_named() {
         ("StatefulSet", 5, 1, &["shop/db"]),
     ];
     for (kind, ready, pending, expected) in table {
-        let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "controller": true});
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "controller": true});
         let member = json!({"metadata": {"ownerReferences": [owner]}});
         let scene = (0..ready).fold(cluster(&vec![&[][..]; ready]), |scene, number| {
             scene.pod(&format!("db-{number}"), &format!("n{number}"), "2", &member)
         });
         let savings = run(&scene.pending("member", pending, "2", &member));
-        assert_eq!(named(&savings, WarningReason::LostRedundancy), expected, "{kind} {ready} {pending}");
+        assert_eq!(
+            named(&savings, WarningReason::LostRedundancy),
+            expected,
+            "{kind} {ready} {pending}"
+        );
     }
 }

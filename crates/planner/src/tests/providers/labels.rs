@@ -14,10 +14,14 @@ fn terms(key: &str, operator: &str, value: &str) -> Value {
 
 /// Labels the node, and gives its pod a node affinity for the same key.
 fn selecting(key: &str, on_node: &str, operator: &str, value: &str) -> Scene {
-    let affinity = json!({"requiredDuringSchedulingIgnoredDuringExecution": terms(key, operator, value)});
+    let affinity =
+        json!({"requiredDuringSchedulingIgnoredDuringExecution": terms(key, operator, value)});
     too_large()
         .change("n1", &labelled(&json!({key: on_node})))
-        .change("web-1", &json!({"spec": {"affinity": {"nodeAffinity": affinity}}}))
+        .change(
+            "web-1",
+            &json!({"spec": {"affinity": {"nodeAffinity": affinity}}}),
+        )
 }
 
 #[test]
@@ -31,7 +35,10 @@ fn node_claim_has_every_required_label_that_the_provider_does_not_set() {
         ("beta.kubernetes.io/os", false),
     ];
     for (key, is_labeled) in table {
-        let scene = too_large().change("a", &requiring(&json!([{"key": key, "operator": "In", "values": ["x"]}])));
+        let scene = too_large().change(
+            "a",
+            &requiring(&json!([{"key": key, "operator": "In", "values": ["x"]}])),
+        );
         let claim = claim_for(&scene, "n1").unwrap();
         assert_eq!(claim.labels.contains_key(key), is_labeled, "{key}");
         assert_eq!(required(&claim, key).as_deref(), Some("x"), "{key}");
@@ -53,7 +60,12 @@ fn replacement_has_the_provider_labels_of_the_pool_nodes() {
         (COMPUTE_TYPE, "auto", None, "a b"),
         ("kubernetes.azure.com/os-sku", "Ubuntu", None, "a b"),
         ("kubernetes.azure.com/mode", "user", Some("user"), "a b"),
-        ("kubernetes.azure.com/scalesetpriority", "regular", None, "a b"),
+        (
+            "kubernetes.azure.com/scalesetpriority",
+            "regular",
+            None,
+            "a b",
+        ),
         ("topology.k8s.aws/zone-id", "euw1-az1", None, "a"),
     ];
     for (key, value, requirement, zones) in table {
@@ -61,7 +73,11 @@ fn replacement_has_the_provider_labels_of_the_pool_nodes() {
         assert_eq!(required(&claim, key).as_deref(), requirement, "{key}");
         assert_eq!(required(&claim, ZONE).as_deref(), Some(zones), "{key}");
         assert_eq!(claim.labels.get(key), None, "{key}");
-        assert_eq!(claim_for(&selecting(key, value, "In", "other"), "n1"), None, "{key}");
+        assert_eq!(
+            claim_for(&selecting(key, value, "In", "other"), "n1"),
+            None,
+            "{key}"
+        );
     }
 }
 
@@ -78,5 +94,8 @@ fn azure_disk_without_a_zone_attaches_to_a_replacement_in_zone_0() {
             "spec": {"volumeName": "disk"}, "status": {"phase": "Bound"}}))
         .with(json!({"kind": "PersistentVolume", "metadata": {"name": "disk"},
             "spec": {"nodeAffinity": {"required": terms(key, "In", "")}}}));
-    assert_eq!(required(&claim_for(&scene, "n1").unwrap(), ZONE).as_deref(), Some("0"));
+    assert_eq!(
+        required(&claim_for(&scene, "n1").unwrap(), ZONE).as_deref(),
+        Some("0")
+    );
 }

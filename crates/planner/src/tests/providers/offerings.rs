@@ -13,7 +13,12 @@ use crate::{pools_without_replacements, refused_pools};
 fn reported(cores: u64, prices: &[(&str, f64)]) -> Value {
     let offerings: serde_json::Map<String, Value> = prices
         .iter()
-        .map(|(capacity_type, price)| ((*capacity_type).to_owned(), json!({"price": price, "available": true})))
+        .map(|(capacity_type, price)| {
+            (
+                (*capacity_type).to_owned(),
+                json!({"price": price, "available": true}),
+            )
+        })
         .collect();
     json!({"cpuCores": cores, "memoryBytes": cores << 32, "offerings": {"a": offerings}})
 }
@@ -25,7 +30,9 @@ fn m5_xlarge(capacity_type: &str, requirements: &Value, types: &Value) -> Scene 
         "status": {"capacity": {"memory": "15155Mi", "pods": "58"},
             "allocatable": {"cpu": "3920m", "memory": "14162Mi", "pods": "58"}},
     });
-    let mut scene = Scene::default().pool("a", &requiring(requirements)).node("n1", "a", &node);
+    let mut scene = Scene::default()
+        .pool("a", &requiring(requirements))
+        .node("n1", "a", &node);
     scene.metrics = serde_json::from_value(json!({"instanceTypes": types})).unwrap();
     scene
 }
@@ -37,21 +44,42 @@ fn replacement_requires_a_reservation_or_is_priced_without_it() {
         "m5.xlarge": reported(4, &[("on-demand", 0.1), ("reserved", 1e-7)]),
         "m5.4xlarge": reported(16, &[("on-demand", 0.4), ("spot", 0.2), ("reserved", 4e-7)]),
     });
-    let listing = |values: &[&str]| json!([{"key": CAPACITY_TYPE, "operator": "In", "values": values}]);
+    let listing =
+        |values: &[&str]| json!([{"key": CAPACITY_TYPE, "operator": "In", "values": values}]);
     let table = [
         // The node's capacity type, the pool's requirements, the pod's CPU, and the claim's capacity types.
-        ("on-demand", listing(&["reserved", "on-demand"]), "3", Some("reserved")),
-        ("on-demand", listing(&["reserved", "spot", "on-demand"]), "3", Some("reserved")),
+        (
+            "on-demand",
+            listing(&["reserved", "on-demand"]),
+            "3",
+            Some("reserved"),
+        ),
+        (
+            "on-demand",
+            listing(&["reserved", "spot", "on-demand"]),
+            "3",
+            Some("reserved"),
+        ),
         ("on-demand", listing(&["on-demand"]), "1", Some("on-demand")),
-        ("on-demand", json!([{"key": CAPACITY_TYPE, "operator": "NotIn", "values": ["spot"]}]), "1", Some("on-demand")),
+        (
+            "on-demand",
+            json!([{"key": CAPACITY_TYPE, "operator": "NotIn", "values": ["spot"]}]),
+            "1",
+            Some("on-demand"),
+        ),
         ("on-demand", json!([]), "3", None),
         ("reserved", listing(&["reserved", "on-demand"]), "3", None),
         ("reserved", listing(&["reserved"]), "1", None),
     ];
     for (capacity_type, requirements, cpu, expected) in table {
-        let scene = m5_xlarge(capacity_type, &requirements, &types).pod("web-1", "n1", cpu, &json!({}));
+        let scene =
+            m5_xlarge(capacity_type, &requirements, &types).pod("web-1", "n1", cpu, &json!({}));
         let actual = claim_for(&scene, "n1").and_then(|claim| required(&claim, CAPACITY_TYPE));
-        assert_eq!(actual.as_deref(), expected, "{capacity_type} {requirements} {cpu}");
+        assert_eq!(
+            actual.as_deref(),
+            expected,
+            "{capacity_type} {requirements} {cpu}"
+        );
     }
 }
 
@@ -62,11 +90,22 @@ fn spot_replacement_keeps_as_many_types_as_min_values_requires() {
         types[format!("m5.size{number}")] = reported(2, &[("spot", 0.01)]);
     }
     for (min_values, expected) in [(1, 15), (20, 20), (25, 25)] {
-        let requirements = json!([{"key": INSTANCE_TYPE, "operator": "Exists", "minValues": min_values}]);
-        let mut scene = m5_xlarge("spot", &requirements, &types).pod("web-1", "n1", "1", &json!({}));
+        let requirements =
+            json!([{"key": INSTANCE_TYPE, "operator": "Exists", "minValues": min_values}]);
+        let mut scene =
+            m5_xlarge("spot", &requirements, &types).pod("web-1", "n1", "1", &json!({}));
         scene.options.spot_to_spot = true;
-        let replacement = scene.plan(&PlanOptions::default()).command.unwrap().replacement.unwrap();
-        assert_eq!(replacement.instance_types.len(), expected, "minValues: {min_values}");
+        let replacement = scene
+            .plan(&PlanOptions::default())
+            .command
+            .unwrap()
+            .replacement
+            .unwrap();
+        assert_eq!(
+            replacement.instance_types.len(),
+            expected,
+            "minValues: {min_values}"
+        );
     }
 }
 
@@ -74,17 +113,42 @@ fn spot_replacement_keeps_as_many_types_as_min_values_requires() {
 fn too_few_known_families_are_reported_and_block_only_replacements() {
     let cause = "NodePool a requires 5 values of karpenter.k8s.aws/instance-family (minValues), but the instance \
                  types that Belay knows have only 1";
-    let requirements = json!([{"key": "karpenter.k8s.aws/instance-family", "operator": "Exists", "minValues": 5}]);
+    let requirements =
+        json!([{"key": "karpenter.k8s.aws/instance-family", "operator": "Exists", "minValues": 5}]);
     let types = json!({"m5.xlarge": reported(4, &[("on-demand", 0.1)])});
     let scene = m5_xlarge("on-demand", &requirements, &types).pod("web-1", "n1", "1", &json!({}));
     let plan = scene.plan(&PlanOptions::default());
-    assert!(plan.lanes[0].obstacles[0].message.contains(cause), "{:?}", plan.lanes[0].obstacles);
-    assert!(plan.diagnosis.iter().any(|sentence| sentence.starts_with(cause)), "{:?}", plan.diagnosis);
+    assert!(
+        plan.lanes[0].obstacles[0].message.contains(cause),
+        "{:?}",
+        plan.lanes[0].obstacles
+    );
+    assert!(
+        plan.diagnosis
+            .iter()
+            .any(|sentence| sentence.starts_with(cause)),
+        "{:?}",
+        plan.diagnosis
+    );
     let scene = scene.node("n2", "a", &labelled(&json!({INSTANCE_TYPE: "m5.xlarge"})));
-    assert_eq!(scene.plan(&PlanOptions::default()).command.unwrap().decision, "Delete");
-    let (cluster, pools) = (scene.change("a", &execute_budgets()).cluster(), ["a".to_owned()]);
+    assert_eq!(
+        scene
+            .plan(&PlanOptions::default())
+            .command
+            .unwrap()
+            .decision,
+        "Delete"
+    );
+    let (cluster, pools) = (
+        scene.change("a", &execute_budgets()).cluster(),
+        ["a".to_owned()],
+    );
     assert!(refused_pools(&cluster, &pools).is_empty());
-    assert!(pools_without_replacements(&cluster, &pools)[0].message.starts_with(cause));
+    assert!(
+        pools_without_replacements(&cluster, &pools)[0]
+            .message
+            .starts_with(cause)
+    );
     assert!(pools_without_replacements(&three_nodes().cluster(), &pools).is_empty());
 }
 
@@ -98,12 +162,16 @@ fn estimated_type_has_the_pod_limit_and_reserved_memory_of_aws() {
         ("m5.4xlarge", 16, 1, "58200Mi", false),
     ];
     for (name, cores, pods, memory, fits) in table {
-        let types =
-            json!({"m5.xlarge": reported(4, &[("on-demand", 0.1)]), name: reported(cores, &[("on-demand", 0.05)])});
+        let types = json!({"m5.xlarge": reported(4, &[("on-demand", 0.1)]), name: reported(cores, &[("on-demand", 0.05)])});
         let pod = json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"memory": memory}}}]}});
-        let scene = (0..pods).fold(m5_xlarge("on-demand", &json!([]), &types), |scene, number| {
-            scene.pod(&format!("web-{number}"), "n1", "0", &pod)
-        });
-        assert_eq!(claim_for(&scene, "n1").is_some(), fits, "{pods} pods of {memory} on {name}");
+        let scene = (0..pods).fold(
+            m5_xlarge("on-demand", &json!([]), &types),
+            |scene, number| scene.pod(&format!("web-{number}"), "n1", "0", &pod),
+        );
+        assert_eq!(
+            claim_for(&scene, "n1").is_some(),
+            fits,
+            "{pods} pods of {memory} on {name}"
+        );
     }
 }

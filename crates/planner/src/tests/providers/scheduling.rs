@@ -11,8 +11,13 @@ use crate::tests::do_not_disrupt;
 
 /// Creates two 4-core nodes. Only `n1` can be removed, and its 2-core pod fits on `n2`.
 fn pair() -> Scene {
-    let scene = Scene::default().pool("a", &json!({})).node("n1", "a", &json!({})).node("n2", "a", &do_not_disrupt());
-    scene.pod("web-1", "n1", "2", &json!({})).pod("db-1", "n2", "1", &json!({}))
+    let scene = Scene::default()
+        .pool("a", &json!({}))
+        .node("n1", "a", &json!({}))
+        .node("n2", "a", &do_not_disrupt());
+    scene
+        .pod("web-1", "n1", "2", &json!({}))
+        .pod("db-1", "n2", "1", &json!({}))
 }
 
 fn planned(scene: &Scene) -> Plan {
@@ -21,12 +26,20 @@ fn planned(scene: &Scene) -> Plan {
 
 #[test]
 fn nominated_pod_blocks_its_node_and_uses_capacity_there() {
-    let table = [("n1", "1", false), ("n2", "1", true), ("n2", "2", false), ("gone", "2", true)];
+    let table = [
+        ("n1", "1", false),
+        ("n2", "1", true),
+        ("n2", "2", false),
+        ("gone", "2", true),
+    ];
     for (node, cpu, is_removed) in table {
         let pod = json!({"status": {"phase": "Pending", "nominatedNodeName": node}});
         let plan = planned(&pair().pod("new-1", "", cpu, &pod));
         assert_eq!(nodes(&plan) == ["n1"], is_removed, "{cpu} cores on {node}");
-        let nominated = plan.excluded.iter().find(|one| one.reason == Reason::Nominated);
+        let nominated = plan
+            .excluded
+            .iter()
+            .find(|one| one.reason == Reason::Nominated);
         assert_eq!(nominated.map_or("gone", |one| one.node.as_str()), node);
     }
 }
@@ -40,10 +53,14 @@ fn with_volume(scene: Scene, name: &str) -> Scene {
     let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": name}}]);
     scene
         .pod(name, "n1", "100m", &json!({"spec": {"volumes": volumes}}))
-        .with(json!({"kind": "PersistentVolumeClaim", "metadata": {"name": name, "namespace": "shop"},
-            "spec": {"volumeName": name}, "status": {"phase": "Bound"}}))
-        .with(json!({"kind": "PersistentVolume", "metadata": {"name": name},
-            "spec": {"csi": {"driver": "ebs.csi.aws.com", "volumeHandle": name}}}))
+        .with(
+            json!({"kind": "PersistentVolumeClaim", "metadata": {"name": name, "namespace": "shop"},
+            "spec": {"volumeName": name}, "status": {"phase": "Bound"}}),
+        )
+        .with(
+            json!({"kind": "PersistentVolume", "metadata": {"name": name},
+            "spec": {"csi": {"driver": "ebs.csi.aws.com", "volumeHandle": name}}}),
+        )
 }
 
 #[test]
@@ -56,9 +73,12 @@ fn replacement_has_the_attachment_limit_of_its_type_or_pool() {
         (1, Some(2), Some("m2")),
     ];
     for (own_limit, type_limit, expected) in table {
-        let mut scene = with_volume(with_volume(too_large(), "db-1"), "db-2").with(csi_node("n1", own_limit));
+        let mut scene =
+            with_volume(with_volume(too_large(), "db-1"), "db-2").with(csi_node("n1", own_limit));
         if let Some(limit) = type_limit {
-            scene = scene.node("n2", "a", &labelled(&json!({INSTANCE_TYPE: "m2"}))).with(csi_node("n2", limit));
+            scene = scene
+                .node("n2", "a", &labelled(&json!({INSTANCE_TYPE: "m2"})))
+                .with(csi_node("n2", limit));
             scene = scene.pod("full-1", "n2", "4", &json!({}));
         }
         let actual = claim_for(&scene, "n1").and_then(|claim| required(&claim, INSTANCE_TYPE));
@@ -68,11 +88,13 @@ fn replacement_has_the_attachment_limit_of_its_type_or_pool() {
 
 #[test]
 fn pod_moves_only_to_a_node_that_declares_its_features() {
-    let restarts =
-        json!({"initContainers": [{"name": "init", "restartPolicyRules": [{"action": "RestartAllContainers"}]}]});
+    let restarts = json!({"initContainers": [{"name": "init", "restartPolicyRules": [{"action": "RestartAllContainers"}]}]});
     let features = [
         (restarts, "RestartAllContainersOnContainerExits"),
-        (json!({"hostNetwork": true, "hostUsers": false}), "UserNamespacesHostNetworkSupport"),
+        (
+            json!({"hostNetwork": true, "hostUsers": false}),
+            "UserNamespacesHostNetworkSupport",
+        ),
     ];
     for (spec, feature) in features {
         let declaring = json!({"status": {"declaredFeatures": [feature]}});
@@ -81,8 +103,16 @@ fn pod_moves_only_to_a_node_that_declares_its_features() {
         let scene = scene.change("n1", &declaring);
         let plan = planned(&scene);
         assert!(plan.command.is_none(), "{feature}");
-        assert!(plan.lanes[0].obstacles[0].message.contains(feature), "{:?}", plan.lanes[0].obstacles);
-        assert_eq!(nodes(&planned(&scene.change("n2", &declaring))), ["n1"], "{feature}");
+        assert!(
+            plan.lanes[0].obstacles[0].message.contains(feature),
+            "{:?}",
+            plan.lanes[0].obstacles
+        );
+        assert_eq!(
+            nodes(&planned(&scene.change("n2", &declaring))),
+            ["n1"],
+            "{feature}"
+        );
     }
 }
 
@@ -103,6 +133,10 @@ fn pod_level_resize_uses_the_highest_request() {
                 "conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}]},
         });
         let plan = planned(&pair().change("db-1", &resizing));
-        assert_eq!(nodes(&plan) == ["n1"], fits, "{desired} {allocated} {actual} {reason}");
+        assert_eq!(
+            nodes(&plan) == ["n1"],
+            fits,
+            "{desired} {allocated} {actual} {reason}"
+        );
     }
 }

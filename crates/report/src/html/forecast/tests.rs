@@ -33,7 +33,12 @@ fn page_shows_the_verdict_the_fixes_and_every_pod() {
 #[test]
 fn policy_allows_the_style_sheet() {
     let page = forecast_page(&with_dependents("")).unwrap();
-    let (style, _) = page.split_once("<style>").unwrap().1.split_once("</style>").unwrap();
+    let (style, _) = page
+        .split_once("<style>")
+        .unwrap()
+        .1
+        .split_once("</style>")
+        .unwrap();
     assert!(page.contains(&format!("style-src 'sha256-{}'", sha256(style))));
     assert!(!page.contains(" style="));
 }
@@ -50,15 +55,38 @@ fn all_untrusted_text_is_escaped() {
 #[test]
 fn pod_bar_shows_the_wait_and_the_replacement() {
     let table = [
-        (PodOutcome::Moved, Some(0), Some(10), vec![("progress", 0, 100)]),
-        (PodOutcome::Waits, Some(20), Some(50), vec![("waiting", 0, 200), ("progress", 200, 300)]),
-        (PodOutcome::HandedOver, Some(20), Some(10), vec![("waiting", 0, 200)]),
-        (PodOutcome::Pending, Some(100), None, vec![("waiting", 0, 1000), ("problem", 996, 4)]),
+        (
+            PodOutcome::Moved,
+            Some(0),
+            Some(10),
+            vec![("progress", 0, 100)],
+        ),
+        (
+            PodOutcome::Waits,
+            Some(20),
+            Some(50),
+            vec![("waiting", 0, 200), ("progress", 200, 300)],
+        ),
+        (
+            PodOutcome::HandedOver,
+            Some(20),
+            Some(10),
+            vec![("waiting", 0, 200)],
+        ),
+        (
+            PodOutcome::Pending,
+            Some(100),
+            None,
+            vec![("waiting", 0, 1000), ("problem", 996, 4)],
+        ),
         (PodOutcome::Blocked, None, None, vec![("problem", 0, 1000)]),
     ];
     for (outcome, evicted, ready, expected) in table {
         let spans = timeline::pod_spans(&pod("web", outcome, evicted, ready), 100);
-        let spans: Vec<_> = spans.iter().map(|span| (span.class, span.left, span.width)).collect();
+        let spans: Vec<_> = spans
+            .iter()
+            .map(|span| (span.class, span.left, span.width))
+            .collect();
         assert_eq!(spans, expected, "{outcome:?}");
     }
 }
@@ -66,9 +94,16 @@ fn pod_bar_shows_the_wait_and_the_replacement() {
 #[test]
 fn pod_limit_prefers_nodes_with_a_problem() {
     let forecast = blocked("");
-    for (max_pods, expected) in [(0, [(0, 1), (0, 1)]), (1, [(0, 1), (1, 0)]), (2, [(1, 0), (1, 0)])] {
+    for (max_pods, expected) in [
+        (0, [(0, 1), (0, 1)]),
+        (1, [(0, 1), (1, 0)]),
+        (2, [(1, 0), (1, 0)]),
+    ] {
         let rows = timeline::rows(&forecast.nodes, max_pods);
-        let counts: Vec<_> = rows.iter().map(|row| (row.pods.len(), row.omitted)).collect();
+        let counts: Vec<_> = rows
+            .iter()
+            .map(|row| (row.pods.len(), row.omitted))
+            .collect();
         assert_eq!(counts, expected, "{max_pods}");
     }
 }

@@ -24,7 +24,14 @@ impl Span {
     fn new(class: &'static str, start: u64, end: Option<u64>, range: u64) -> Self {
         let position = |seconds: u64| (seconds.saturating_mul(WIDTH) / range.max(1)).min(WIDTH);
         let left = position(start).min(WIDTH - MIN_WIDTH);
-        Self { class, left, width: end.map_or(WIDTH, position).saturating_sub(left).max(MIN_WIDTH) }
+        Self {
+            class,
+            left,
+            width: end
+                .map_or(WIDTH, position)
+                .saturating_sub(left)
+                .max(MIN_WIDTH),
+        }
     }
 }
 
@@ -53,11 +60,16 @@ pub(super) struct PodRow<'a> {
 
 /// Returns the latest time at which a drain or scenario starts or ends.
 pub(super) fn total_seconds(nodes: &[NodeForecast]) -> u64 {
-    nodes.iter().map(|node| end_seconds(node).unwrap_or(node.start_seconds)).max().unwrap_or(0)
+    nodes
+        .iter()
+        .map(|node| end_seconds(node).unwrap_or(node.start_seconds))
+        .max()
+        .unwrap_or(0)
 }
 
 fn end_seconds(node: &NodeForecast) -> Option<u64> {
-    node.estimated_seconds.map(|seconds| node.start_seconds.saturating_add(seconds))
+    node.estimated_seconds
+        .map(|seconds| node.start_seconds.saturating_add(seconds))
 }
 
 fn has_problem(node: &NodeForecast) -> bool {
@@ -67,11 +79,19 @@ fn has_problem(node: &NodeForecast) -> bool {
 /// Returns one row per node, with at most `max_pods` pods in total. The pods of nodes with a problem take precedence.
 pub(super) fn rows(nodes: &[NodeForecast], max_pods: usize) -> Vec<NodeRow<'_>> {
     let total = total_seconds(nodes);
-    let problem_pods: usize = nodes.iter().filter(|node| has_problem(node)).map(|node| node.pods.len()).sum();
+    let problem_pods: usize = nodes
+        .iter()
+        .filter(|node| has_problem(node))
+        .map(|node| node.pods.len())
+        .sum();
     let (mut for_problems, mut for_others) = (max_pods, max_pods.saturating_sub(problem_pods));
     let mut rows = Vec::with_capacity(nodes.len());
     for node in nodes {
-        let remaining = if has_problem(node) { &mut for_problems } else { &mut for_others };
+        let remaining = if has_problem(node) {
+            &mut for_problems
+        } else {
+            &mut for_others
+        };
         let listed = node.pods.len().min(*remaining);
         *remaining -= listed;
         rows.push(node_row(node, total, listed));
@@ -80,16 +100,32 @@ pub(super) fn rows(nodes: &[NodeForecast], max_pods: usize) -> Vec<NodeRow<'_>> 
 }
 
 fn node_row(node: &NodeForecast, total: u64, listed: usize) -> NodeRow<'_> {
-    let times = node.pods.iter().flat_map(|pod| [pod.evicted_seconds, pod.ready_seconds]).flatten();
+    let times = node
+        .pods
+        .iter()
+        .flat_map(|pod| [pod.evicted_seconds, pod.ready_seconds])
+        .flatten();
     let range = times.chain(node.estimated_seconds).max().unwrap_or(0);
-    let time = node.estimated_seconds.map(|seconds| format!(", {}", duration(seconds))).unwrap_or_default();
-    let class = if has_problem(node) { "problem" } else { "progress" };
+    let time = node
+        .estimated_seconds
+        .map(|seconds| format!(", {}", duration(seconds)))
+        .unwrap_or_default();
+    let class = if has_problem(node) {
+        "problem"
+    } else {
+        "progress"
+    };
     NodeRow {
         name: &node.name,
         label: format!("{:?}{time}", node.result),
         span: Span::new(class, node.start_seconds, end_seconds(node), total),
         time_range: duration(range),
-        pods: node.pods.iter().take(listed).map(|pod| pod_row(pod, range)).collect(),
+        pods: node
+            .pods
+            .iter()
+            .take(listed)
+            .map(|pod| pod_row(pod, range))
+            .collect(),
         omitted: node.pods.len() - listed,
     }
 }
@@ -108,7 +144,9 @@ fn pod_row(pod: &PodForecast, range: u64) -> PodRow<'_> {
 
 /// Returns the time until the eviction, and the time from then until the replacement is ready.
 pub(super) fn pod_spans(pod: &PodForecast, range: u64) -> Vec<Span> {
-    let Some(evicted) = pod.evicted_seconds else { return vec![Span::new("problem", 0, None, range)] };
+    let Some(evicted) = pod.evicted_seconds else {
+        return vec![Span::new("problem", 0, None, range)];
+    };
     let waiting = (evicted > 0).then(|| Span::new("waiting", 0, Some(evicted), range));
     let replacing = match pod.ready_seconds {
         // After a handover, the replacement is already ready.

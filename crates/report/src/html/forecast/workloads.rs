@@ -29,17 +29,36 @@ pub(super) struct Row<'a> {
 }
 
 /// Groups the selected open findings. The namespace with the most harmful one comes first.
-pub(super) fn by_namespace(forecast: &Forecast, is_selected: impl Fn(Severity) -> bool) -> Vec<Namespace<'_>> {
-    let findings = forecast.open_findings().filter(|finding| is_selected(finding.severity));
-    let namespaces = grouped(findings, |finding| finding.workload.namespace()).into_iter().map(|(name, findings)| {
-        let findings = grouped(findings, |finding| &finding.workload).into_iter().flat_map(|(_, findings)| findings);
-        Namespace { name: name.unwrap_or("Cluster"), rows: findings.map(|finding| row(forecast, finding)).collect() }
-    });
+pub(super) fn by_namespace(
+    forecast: &Forecast,
+    is_selected: impl Fn(Severity) -> bool,
+) -> Vec<Namespace<'_>> {
+    let findings = forecast
+        .open_findings()
+        .filter(|finding| is_selected(finding.severity));
+    let namespaces = grouped(findings, |finding| finding.workload.namespace())
+        .into_iter()
+        .map(|(name, findings)| {
+            let findings = grouped(findings, |finding| &finding.workload)
+                .into_iter()
+                .flat_map(|(_, findings)| findings);
+            Namespace {
+                name: name.unwrap_or("Cluster"),
+                rows: findings.map(|finding| row(forecast, finding)).collect(),
+            }
+        });
     namespaces.collect()
 }
 
 fn row<'a>(forecast: &Forecast, finding: &'a Finding) -> Row<'a> {
-    let Finding { workload, reason, nodes, zones, source, .. } = finding;
+    let Finding {
+        workload,
+        reason,
+        nodes,
+        zones,
+        source,
+        ..
+    } = finding;
     let name = |other: &'a WorkloadId| {
         other
             .path()
@@ -53,18 +72,28 @@ fn row<'a>(forecast: &Forecast, finding: &'a Finding) -> Row<'a> {
         Severity::DataLoss => "Data loss",
         Severity::Warning => "Side effect",
     };
-    let (label, names) = if zones.is_empty() { ("Nodes", nodes) } else { ("Zones", zones) };
+    let (label, names) = if zones.is_empty() {
+        ("Nodes", nodes)
+    } else {
+        ("Zones", zones)
+    };
     let places = [
-        source.as_ref().map(|source| format!("Manifest: {}:{}", source.file, source.line)),
-        (!names.is_empty() && !forecast.input.is_assumed).then(|| format!("{label}: {}", abbreviated_list(names))),
+        source
+            .as_ref()
+            .map(|source| format!("Manifest: {}:{}", source.file, source.line)),
+        (!names.is_empty() && !forecast.input.is_assumed)
+            .then(|| format!("{label}: {}", abbreviated_list(names))),
     ];
     let mut dependents = finding.dependents.iter().map(name);
     Row {
         finding,
-        anchor: format!("{reason:?}-{workload}")
-            .replace(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter), "_"),
+        anchor: format!("{reason:?}-{workload}").replace(
+            |letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter),
+            "_",
+        ),
         name: name(workload),
-        effect: extent(finding).map_or_else(|| effect.to_owned(), |extent| format!("{effect}: {extent}")),
+        effect: extent(finding)
+            .map_or_else(|| effect.to_owned(), |extent| format!("{effect}: {extent}")),
         places: places.into_iter().flatten().collect(),
         dependents: dependents.by_ref().take(MAX_VISIBLE).collect(),
         more_dependents: dependents.collect(),
@@ -81,13 +110,39 @@ pub(super) fn figures(forecast: &Forecast) -> Vec<(usize, &'static str)> {
             .collect::<HashSet<_>>()
             .len()
     };
-    let dependents: HashSet<_> = forecast.open_findings().flat_map(|finding| &finding.dependents).collect();
+    let dependents: HashSet<_> = forecast
+        .open_findings()
+        .flat_map(|finding| &finding.dependents)
+        .collect();
     let figures = [
-        (with(Severity::Blocked), "workload blocks a drain", "workloads block a drain"),
-        (with(Severity::Downtime), "workload has downtime", "workloads have downtime"),
-        (with(Severity::DataLoss), "workload loses data or work", "workloads lose data or work"),
-        (dependents.len(), "probable dependent", "probable dependents"),
-        (forecast.open_findings().filter(|finding| finding.fix_verified).count(), "verified fix", "verified fixes"),
+        (
+            with(Severity::Blocked),
+            "workload blocks a drain",
+            "workloads block a drain",
+        ),
+        (
+            with(Severity::Downtime),
+            "workload has downtime",
+            "workloads have downtime",
+        ),
+        (
+            with(Severity::DataLoss),
+            "workload loses data or work",
+            "workloads lose data or work",
+        ),
+        (
+            dependents.len(),
+            "probable dependent",
+            "probable dependents",
+        ),
+        (
+            forecast
+                .open_findings()
+                .filter(|finding| finding.fix_verified)
+                .count(),
+            "verified fix",
+            "verified fixes",
+        ),
     ];
     figures
         .into_iter()

@@ -9,8 +9,10 @@ use super::{Admission, insert_missing, rejection};
 use belay_plan_types::ReasonDetail;
 
 /// Built-in PriorityClasses (`pkg/apis/scheduling/v1/helpers.go`).
-const SYSTEM_PRIORITIES: [(&str, i32); 2] =
-    [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
+const SYSTEM_PRIORITIES: [(&str, i32); 2] = [
+    ("system-node-critical", 2_000_001_000),
+    ("system-cluster-critical", 2_000_000_000),
+];
 
 impl Admission {
     /// Applies the RuntimeClass's overhead and scheduling constraints.
@@ -19,12 +21,17 @@ impl Admission {
             return;
         }
         self.needed.insert(Kind::RuntimeClass);
-        let Some(class) = self.runtime_classes.get(&spec.runtime_class_name) else { return };
+        let Some(class) = self.runtime_classes.get(&spec.runtime_class_name) else {
+            return;
+        };
         insert_missing(&mut spec.overhead, &class.overhead.pod_fixed);
         for (key, value) in &class.scheduling.node_selector {
-            spec.node_selector.entry(key.clone()).or_insert_with(|| value.clone());
+            spec.node_selector
+                .entry(key.clone())
+                .or_insert_with(|| value.clone());
         }
-        spec.tolerations.extend(class.scheduling.tolerations.iter().cloned());
+        spec.tolerations
+            .extend(class.scheduling.tolerations.iter().cloned());
     }
 
     /// Resolves the pod's PriorityClass, priority and preemption policy.
@@ -35,7 +42,9 @@ impl Admission {
         }
         let class = self.priority_class(&spec.priority_class_name);
         if spec.priority == 0 {
-            spec.priority = system_priority.or(class.map(|class| class.value)).unwrap_or_default();
+            spec.priority = system_priority
+                .or(class.map(|class| class.value))
+                .unwrap_or_default();
         }
         if let Some(class) = class {
             spec.priority_class_name.clone_from(&class.metadata.name);
@@ -46,15 +55,30 @@ impl Admission {
     /// Returns the class with this name, or the default class for an empty name. Of several defaults, the lowest wins.
     fn priority_class(&self, name: &str) -> Option<&PriorityClass> {
         match name {
-            "" => self.priority_classes.values().filter(|class| class.global_default).min_by_key(|class| class.value),
+            "" => self
+                .priority_classes
+                .values()
+                .filter(|class| class.global_default)
+                .min_by_key(|class| class.value),
             _ => self.priority_classes.get(name),
         }
     }
 
     /// Checks a pod's classes, given its spec before admission.
-    pub(super) fn class_rejection(&mut self, read_kinds: &BTreeSet<Kind>, spec: &PodSpec) -> Option<ReasonDetail> {
-        let priority = self.priority_problem(read_kinds, spec).map(|message| rejection(Reason::PriorityClass, message));
-        priority.or_else(|| Some(rejection(Reason::RuntimeClass, self.runtime_problem(read_kinds, spec)?)))
+    pub(super) fn class_rejection(
+        &mut self,
+        read_kinds: &BTreeSet<Kind>,
+        spec: &PodSpec,
+    ) -> Option<ReasonDetail> {
+        let priority = self
+            .priority_problem(read_kinds, spec)
+            .map(|message| rejection(Reason::PriorityClass, message));
+        priority.or_else(|| {
+            Some(rejection(
+                Reason::RuntimeClass,
+                self.runtime_problem(read_kinds, spec)?,
+            ))
+        })
     }
 
     fn priority_problem(&mut self, read_kinds: &BTreeSet<Kind>, spec: &PodSpec) -> Option<String> {
@@ -77,7 +101,10 @@ impl Admission {
             None => return None,
         };
         (spec.priority != 0 && spec.priority != value).then(|| {
-            format!("spec.priority is {}, but admission computes {value}; set only priorityClassName", spec.priority)
+            format!(
+                "spec.priority is {}, but admission computes {value}; set only priorityClassName",
+                spec.priority
+            )
         })
     }
 
@@ -91,7 +118,9 @@ impl Admission {
             return self.missing(read_kinds, Kind::RuntimeClass, name);
         };
         if !spec.overhead.is_empty() && spec.overhead != class.overhead.pod_fixed {
-            return Some(format!("spec.overhead differs from the overhead of RuntimeClass {name}; remove the field"));
+            return Some(format!(
+                "spec.overhead differs from the overhead of RuntimeClass {name}; remove the field"
+            ));
         }
         class.scheduling.node_selector.iter().find_map(|(key, required)| {
             let value = spec.node_selector.get(key).filter(|value| *value != required)?;
@@ -102,7 +131,10 @@ impl Admission {
     /// Returns the message for a class that does not exist. If its kind was not read, only records the class.
     fn missing(&mut self, read_kinds: &BTreeSet<Kind>, kind: Kind, name: &str) -> Option<String> {
         if read_kinds.contains(&kind) {
-            return Some(format!("{} {name} does not exist; create it, or remove it from the pod", kind.name()));
+            return Some(format!(
+                "{} {name} does not exist; create it, or remove it from the pod",
+                kind.name()
+            ));
         }
         self.unverified.insert((kind, name.to_owned()));
         None
@@ -110,5 +142,8 @@ impl Admission {
 }
 
 fn system_priority(class: &str) -> Option<i32> {
-    SYSTEM_PRIORITIES.iter().find(|(name, _)| *name == class).map(|(_, value)| *value)
+    SYSTEM_PRIORITIES
+        .iter()
+        .find(|(name, _)| *name == class)
+        .map(|(_, value)| *value)
 }

@@ -15,15 +15,28 @@ impl Builder {
     /// for a quota in a manifest, it is computed from the input. Warns if the input only gives a lower bound.
     ///
     /// Call this before adding or removing pods.
-    pub(in crate::builder) fn current_quotas(&self, namespaces: &BTreeSet<&str>) -> (Quotas, Vec<Warning>) {
-        let relevant = || self.admission.quotas.iter().filter(|(namespace, _)| namespaces.contains(namespace.as_str()));
-        let incomplete = relevant().filter(|(_, quotas)| quotas.values().any(|quota| !uncounted(quota).is_empty()));
+    pub(in crate::builder) fn current_quotas(
+        &self,
+        namespaces: &BTreeSet<&str>,
+    ) -> (Quotas, Vec<Warning>) {
+        let relevant = || {
+            self.admission
+                .quotas
+                .iter()
+                .filter(|(namespace, _)| namespaces.contains(namespace.as_str()))
+        };
+        let incomplete = relevant()
+            .filter(|(_, quotas)| quotas.values().any(|quota| !uncounted(quota).is_empty()));
         let totals = self.existing_usage(incomplete.map(|(namespace, _)| namespace.as_str()));
         let (mut all, mut warnings) = (Quotas::default(), Vec::new());
         for (namespace, quotas) in relevant() {
             let mut quotas: Vec<ResourceQuota> = quotas.values().cloned().collect();
             if let Some(total) = totals.get(namespace.as_str()) {
-                warnings.extend(quotas.iter_mut().filter_map(|quota| complete_status(quota, total)));
+                warnings.extend(
+                    quotas
+                        .iter_mut()
+                        .filter_map(|quota| complete_status(quota, total)),
+                );
             }
             all.by_namespace.insert(namespace.clone(), quotas);
         }
@@ -32,23 +45,54 @@ impl Builder {
 
     /// Sums the usage of the existing objects in each namespace. The builder does not store limits, so each limit is
     /// taken to equal its request.
-    fn existing_usage<'a>(&self, namespaces: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, Resources> {
-        let mut totals: BTreeMap<&str, Resources> = namespaces.map(|name| (name, Resources::new())).collect();
+    fn existing_usage<'a>(
+        &self,
+        namespaces: impl Iterator<Item = &'a str>,
+    ) -> BTreeMap<&'a str, Resources> {
+        let mut totals: BTreeMap<&str, Resources> =
+            namespaces.map(|name| (name, Resources::new())).collect();
         for pod in self.pods.iter().filter(|pod| !pod.is_gone) {
-            let Some(total) = totals.get_mut(self.names.text(pod.namespace)) else { continue };
-            let requests = self.shapes[pod.shape as usize].requests.iter().map(|(resource, amount)| {
-                (self.names.text(self.resources[resource.0 as usize]).to_owned(), Quantity::from_milli(*amount))
-            });
+            let Some(total) = totals.get_mut(self.names.text(pod.namespace)) else {
+                continue;
+            };
+            let requests =
+                self.shapes[pod.shape as usize]
+                    .requests
+                    .iter()
+                    .map(|(resource, amount)| {
+                        (
+                            self.names
+                                .text(self.resources[resource.0 as usize])
+                                .to_owned(),
+                            Quantity::from_milli(*amount),
+                        )
+                    });
             let requests: Resources = requests.collect();
             add(total, &pod_amounts(&requests, &requests));
         }
-        let volume_claims = self.storage.claims.values().map(|claim| (Kind::PersistentVolumeClaim, &claim.metadata));
-        let device_claims = self.devices.claims.values().map(|claim| (Kind::ResourceClaim, &claim.metadata));
+        let volume_claims = self
+            .storage
+            .claims
+            .values()
+            .map(|claim| (Kind::PersistentVolumeClaim, &claim.metadata));
+        let device_claims = self
+            .devices
+            .claims
+            .values()
+            .map(|claim| (Kind::ResourceClaim, &claim.metadata));
         for (kind, meta) in volume_claims.chain(device_claims) {
-            let Some(total) = totals.get_mut(meta.namespace.as_str()) else { continue };
+            let Some(total) = totals.get_mut(meta.namespace.as_str()) else {
+                continue;
+            };
             let key = (kind, meta.namespace.clone(), meta.name.clone());
             if !self.admission.new_claims.contains_key(&key) {
-                add(total, &self.claim_usage(&key).map(|usage: Usage| usage.amounts).unwrap_or_default());
+                add(
+                    total,
+                    &self
+                        .claim_usage(&key)
+                        .map(|usage: Usage| usage.amounts)
+                        .unwrap_or_default(),
+                );
             }
         }
         totals
@@ -57,19 +101,34 @@ impl Builder {
 
 /// Returns the resources of a quota for which the status has no used amount.
 fn uncounted(quota: &ResourceQuota) -> Vec<String> {
-    quota.spec.hard.keys().filter(|name| !quota.status.used.contains_key(*name)).cloned().collect()
+    quota
+        .spec
+        .hard
+        .keys()
+        .filter(|name| !quota.status.used.contains_key(*name))
+        .cloned()
+        .collect()
 }
 
 /// Fills in the missing used amounts from the namespace's `total`. Returns a warning if they may be too low.
 fn complete_status(quota: &mut ResourceQuota, total: &Resources) -> Option<Warning> {
-    let is_scoped = !quota.spec.scopes.is_empty() || !quota.spec.scope_selector.match_expressions.is_empty();
+    let is_scoped =
+        !quota.spec.scopes.is_empty() || !quota.spec.scope_selector.match_expressions.is_empty();
     let mut inexact = uncounted(quota);
     for name in &inexact {
-        let used = total.get(name).copied().filter(|_| !is_scoped).unwrap_or_default();
+        let used = total
+            .get(name)
+            .copied()
+            .filter(|_| !is_scoped)
+            .unwrap_or_default();
         quota.status.used.insert(name.clone(), used);
     }
     inexact.retain(|name| {
-        if name.starts_with("limits.") { total.contains_key("pods") } else { is_scoped && total.contains_key(name) }
+        if name.starts_with("limits.") {
+            total.contains_key("pods")
+        } else {
+            is_scoped && total.contains_key(name)
+        }
     });
     (!inexact.is_empty()).then(|| {
         let name = format!("{}/{}", quota.metadata.namespace, quota.metadata.name);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use belay_objects::quantity::format_amount;
-use belay_objects::{ContainerResources, Kind, LimitRangeItem, PersistentVolumeClaim, PodSpec, Quantity, Resources};
+use belay_objects::{
+    ContainerResources, Kind, LimitRangeItem, PersistentVolumeClaim, PodSpec, Quantity, Resources,
+};
 use belay_plan_types::Reason;
 
 use super::{Admission, containers, containers_mut, insert_missing, rejection, validation};
@@ -13,14 +15,26 @@ use belay_plan_types::ReasonDetail;
 impl Admission {
     /// Returns a namespace's limits of one type, each with the name of its LimitRange.
     fn limits(&self, namespace: &str, type_: &str) -> Vec<(&str, &LimitRangeItem)> {
-        let ranges = self.limit_ranges.get(namespace).into_iter().flat_map(BTreeMap::values);
-        let items = ranges.flat_map(|range| range.spec.limits.iter().map(move |item| (&*range.metadata.name, item)));
+        let ranges = self
+            .limit_ranges
+            .get(namespace)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        let items = ranges.flat_map(|range| {
+            range
+                .spec
+                .limits
+                .iter()
+                .map(move |item| (&*range.metadata.name, item))
+        });
         items.filter(|(_, item)| item.type_ == type_).collect()
     }
 
     /// Applies the default requests and limits. For each resource, the first range wins.
     pub(super) fn apply_limit_ranges(&mut self, namespace: &str, spec: &mut PodSpec) {
-        let lacks = |name: &str| containers(spec).any(|container| !container.resources.requests.contains_key(name));
+        let lacks = |name: &str| {
+            containers(spec).any(|container| !container.resources.requests.contains_key(name))
+        };
         if lacks("cpu") || lacks("memory") {
             self.needed.insert(Kind::LimitRange);
         }
@@ -39,36 +53,69 @@ impl Admission {
     }
 
     /// Checks a pod that was valid before it received the defaults.
-    pub(super) fn limit_range_rejection(&self, namespace: &str, spec: &PodSpec) -> Option<ReasonDetail> {
+    pub(super) fn limit_range_rejection(
+        &self,
+        namespace: &str,
+        spec: &PodSpec,
+    ) -> Option<ReasonDetail> {
         let container_limits = self.limits(namespace, "Container");
         let of_container = container_limits.iter().find_map(|(range, item)| {
             containers(spec).find_map(|container| {
                 let problem = violation(item, &container.resources)?;
-                Some(format!("LimitRange {range}: container {} {problem}", container.name))
+                Some(format!(
+                    "LimitRange {range}: container {} {problem}",
+                    container.name
+                ))
             })
         });
         let of_defaults = || {
             let names: Vec<&str> = container_limits.iter().map(|(range, _)| *range).collect();
-            let problem = if names.is_empty() { None } else { validation::problem(spec) };
-            Some(format!("with the defaults of LimitRange {}, {}", names.join(" and "), problem?))
+            let problem = if names.is_empty() {
+                None
+            } else {
+                validation::problem(spec)
+            };
+            Some(format!(
+                "with the defaults of LimitRange {}, {}",
+                names.join(" and "),
+                problem?
+            ))
         };
         let of_pod = || {
-            self.limits(namespace, "Pod").into_iter().find_map(|(range, item)| {
-                Some(format!("LimitRange {range}: the pod {}", violation(item, &pod_totals(spec))?))
-            })
+            self.limits(namespace, "Pod")
+                .into_iter()
+                .find_map(|(range, item)| {
+                    Some(format!(
+                        "LimitRange {range}: the pod {}",
+                        violation(item, &pod_totals(spec))?
+                    ))
+                })
         };
-        Some(rejection(Reason::LimitRange, of_container.or_else(of_defaults).or_else(of_pod)?))
+        Some(rejection(
+            Reason::LimitRange,
+            of_container.or_else(of_defaults).or_else(of_pod)?,
+        ))
     }
 
     /// Checks a new PersistentVolumeClaim. Its request is compared with both the minimum and the maximum.
-    pub(super) fn volume_claim_rejection(&self, claim: &PersistentVolumeClaim) -> Option<ReasonDetail> {
+    pub(super) fn volume_claim_rejection(
+        &self,
+        claim: &PersistentVolumeClaim,
+    ) -> Option<ReasonDetail> {
         let (meta, requests) = (&claim.metadata, &claim.spec.resources.requests);
-        self.limits(&meta.namespace, "PersistentVolumeClaim").into_iter().find_map(|(range, item)| {
-            let problem = out_of_bounds(Bound::Minimum, &item.min, "request", requests, true)
-                .or_else(|| out_of_bounds(Bound::Maximum, &item.max, "request", requests, true))?;
-            let message = format!("LimitRange {range}: PersistentVolumeClaim {} {problem}", meta.name);
-            Some(rejection(Reason::LimitRange, message))
-        })
+        self.limits(&meta.namespace, "PersistentVolumeClaim")
+            .into_iter()
+            .find_map(|(range, item)| {
+                let problem = out_of_bounds(Bound::Minimum, &item.min, "request", requests, true)
+                    .or_else(|| {
+                    out_of_bounds(Bound::Maximum, &item.max, "request", requests, true)
+                })?;
+                let message = format!(
+                    "LimitRange {range}: PersistentVolumeClaim {} {problem}",
+                    meta.name
+                );
+                Some(rejection(Reason::LimitRange, message))
+            })
     }
 }
 
@@ -85,7 +132,11 @@ fn violation(item: &LimitRangeItem, resources: &ContainerResources) -> Option<St
         .or_else(|| out_of_bounds(Bound::Minimum, &item.min, "limit", limits, false))
         .or_else(|| out_of_bounds(Bound::Maximum, &item.max, "request", requests, false))
         .or_else(|| out_of_bounds(Bound::Maximum, &item.max, "limit", limits, true))
-        .or_else(|| item.max_limit_request_ratio.iter().find_map(|(name, ratio)| above_ratio(name, *ratio, resources)))
+        .or_else(|| {
+            item.max_limit_request_ratio
+                .iter()
+                .find_map(|(name, ratio)| above_ratio(name, *ratio, resources))
+        })
 }
 
 /// Compares the requests or the limits, as named by `field`, with `bounds`.
@@ -99,14 +150,23 @@ fn out_of_bounds(
     bounds.iter().find_map(|(name, allowed)| {
         let amount = amounts.get(name);
         let (word, is_violated) = match bound {
-            Bound::Minimum => ("minimum", amount.map_or(is_required, |amount| amount < allowed)),
-            Bound::Maximum => ("maximum", amount.map_or(is_required, |amount| amount > allowed)),
+            Bound::Minimum => (
+                "minimum",
+                amount.map_or(is_required, |amount| amount < allowed),
+            ),
+            Bound::Maximum => (
+                "maximum",
+                amount.map_or(is_required, |amount| amount > allowed),
+            ),
         };
         is_violated.then(|| {
             let allowed = format_amount(name, *allowed);
             match amount {
                 Some(amount) => {
-                    format!("has a {field} of {} {name}, but the {word} is {allowed}", format_amount(name, *amount))
+                    format!(
+                        "has a {field} of {} {name}, but the {word} is {allowed}",
+                        format_amount(name, *amount)
+                    )
                 }
                 None => format!("has no {name} {field}, which the {word} of {allowed} requires"),
             }
@@ -115,10 +175,12 @@ fn out_of_bounds(
 }
 
 fn above_ratio(name: &str, ratio: Quantity, resources: &ContainerResources) -> Option<String> {
-    let [request, limit] =
-        [&resources.requests, &resources.limits].map(|amounts| amounts.get(name).copied().unwrap_or_default());
+    let [request, limit] = [&resources.requests, &resources.limits]
+        .map(|amounts| amounts.get(name).copied().unwrap_or_default());
     if request == Quantity::ZERO || limit == Quantity::ZERO {
-        return Some(format!("needs both a request and a limit for {name}, because maxLimitRequestRatio is set"));
+        return Some(format!(
+            "needs both a request and a limit for {name}, because maxLimitRequestRatio is set"
+        ));
     }
     (i128::from(limit.milli()) * 1000 > i128::from(request.milli()) * i128::from(ratio.milli())).then(|| {
         let [request, limit] = [request, limit].map(|amount| format_amount(name, amount));

@@ -43,13 +43,17 @@ pub(crate) struct Quotas {
 impl Quotas {
     /// Counts a pod and its claims against their quotas. If any of them is rejected, nothing is counted.
     pub(crate) fn create(&mut self, creation: &Creation) -> Result<(), ReasonDetail> {
-        let Creation { namespace, usages, .. } = creation;
+        let Creation {
+            namespace, usages, ..
+        } = creation;
         if let Some(why) = &creation.rejection {
             return Err(why.clone());
         }
         let key = |usage: &Usage| (namespace.clone(), usage.subject.clone());
-        let new: Vec<&Usage> =
-            usages.iter().filter(|usage| !usage.is_shared || !self.counted.contains(&key(usage))).collect();
+        let new: Vec<&Usage> = usages
+            .iter()
+            .filter(|usage| !usage.is_shared || !self.counted.contains(&key(usage)))
+            .collect();
         for (index, usage) in new.iter().enumerate() {
             let mut quotas = self.by_namespace.get(namespace).into_iter().flatten();
             if let Some(message) = quotas.find_map(|quota| violation(quota, usage)) {
@@ -60,7 +64,8 @@ impl Quotas {
             }
             self.count(namespace, usage, 1);
         }
-        self.counted.extend(new.into_iter().filter(|usage| usage.is_shared).map(key));
+        self.counted
+            .extend(new.into_iter().filter(|usage| usage.is_shared).map(key));
         Ok(())
     }
 
@@ -70,9 +75,13 @@ impl Quotas {
 
     /// Copies a namespace's quotas from `source`, unless they were copied before.
     pub(crate) fn load(&mut self, source: &Self, namespace: &str) {
-        if let Some(quotas) = source.by_namespace.get(namespace).filter(|_| !self.by_namespace.contains_key(namespace))
+        if let Some(quotas) = source
+            .by_namespace
+            .get(namespace)
+            .filter(|_| !self.by_namespace.contains_key(namespace))
         {
-            self.by_namespace.insert(namespace.to_owned(), quotas.clone());
+            self.by_namespace
+                .insert(namespace.to_owned(), quotas.clone());
         }
     }
 
@@ -88,7 +97,10 @@ impl Quotas {
         let quotas = self.by_namespace.get_mut(namespace).into_iter().flatten();
         for quota in quotas.filter(|quota| usage.is_in_scope(&quota.spec)) {
             for (name, used) in &mut quota.status.used {
-                let change = usage.amounts.get(name).map_or(0, |amount| amount.milli().saturating_mul(times));
+                let change = usage
+                    .amounts
+                    .get(name)
+                    .map_or(0, |amount| amount.milli().saturating_mul(times));
                 *used = (*used + Quantity::from_milli(change)).max(Quantity::ZERO);
             }
         }
@@ -109,20 +121,37 @@ fn violation(quota: &ResourceQuota, usage: &Usage) -> Option<String> {
         return None;
     }
     let (quota_name, hard) = (&quota.metadata.name, &quota.spec.hard);
-    let omitted = usage.unspecified.iter().filter(|(name, _)| hard.contains_key(*name));
-    let omitted: Vec<String> = omitted.map(|(name, container)| format!("{name} for container {container}")).collect();
+    let omitted = usage
+        .unspecified
+        .iter()
+        .filter(|(name, _)| hard.contains_key(*name));
+    let omitted: Vec<String> = omitted
+        .map(|(name, container)| format!("{name} for container {container}"))
+        .collect();
     if !omitted.is_empty() {
-        return Some(format!("ResourceQuota {quota_name}: the pod must specify {}", omitted.join(", ")));
+        return Some(format!(
+            "ResourceQuota {quota_name}: the pod must specify {}",
+            omitted.join(", ")
+        ));
     }
     let exceeded = hard.iter().filter_map(|(name, limit)| {
-        let needed = usage.amounts.get(name).copied().filter(|needed| *needed > Quantity::ZERO)?;
+        let needed = usage
+            .amounts
+            .get(name)
+            .copied()
+            .filter(|needed| *needed > Quantity::ZERO)?;
         let used = quota.status.used.get(name).copied().unwrap_or_default();
         (used + needed > *limit).then(|| {
-            let [needed, used, limit] = [needed, used, *limit].map(|amount| format_amount(name, amount));
+            let [needed, used, limit] =
+                [needed, used, *limit].map(|amount| format_amount(name, amount));
             format!("{name}={needed} with {used} of {limit} already used")
         })
     });
     let exceeded = exceeded.collect::<Vec<_>>().join(", and ");
-    (!exceeded.is_empty())
-        .then(|| format!("ResourceQuota {quota_name} is exceeded: {} needs {exceeded}", usage.subject))
+    (!exceeded.is_empty()).then(|| {
+        format!(
+            "ResourceQuota {quota_name} is exceeded: {} needs {exceeded}",
+            usage.subject
+        )
+    })
 }

@@ -8,7 +8,9 @@ mod tests;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use belay_objects::{Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, Workload};
+use belay_objects::{
+    Affinity, Container, Fingerprint, Kind, Meta, Pod, PodSpec, SecurityLevel, Workload,
+};
 use belay_plan_types::{Reason, ReasonDetail, Warning};
 
 use super::quota::{Creation, Quotas};
@@ -40,8 +42,20 @@ struct Template {
 
 impl PartialEq for Template {
     fn eq(&self, other: &Self) -> bool {
-        let Self { namespace, spec, is_task, violation, update } = self;
-        (namespace, is_task, violation, update) == (&other.namespace, &other.is_task, &other.violation, &other.update)
+        let Self {
+            namespace,
+            spec,
+            is_task,
+            violation,
+            update,
+        } = self;
+        (namespace, is_task, violation, update)
+            == (
+                &other.namespace,
+                &other.is_task,
+                &other.violation,
+                &other.update,
+            )
             && Fingerprint::of(spec) == Fingerprint::of(&other.spec)
     }
 }
@@ -58,17 +72,26 @@ impl Templates {
             namespace: pod.metadata.namespace.clone(),
             spec: reduced(&pod.spec),
             is_task: pod.is_task(),
-            violation: update.as_ref().map_or_else(|| pod.spec.security_violation(), |newer| newer.violation),
+            violation: update
+                .as_ref()
+                .map_or_else(|| pod.spec.security_violation(), |newer| newer.violation),
             update,
         };
-        let owner = pod.metadata.owner_references.first().map(|owner| &owner.name);
+        let owner = pod
+            .metadata
+            .owner_references
+            .first()
+            .map(|owner| &owner.name);
         let latest = owner.and_then(|owner| self.by_owner.get(owner)).copied();
-        latest.filter(|index| self.entries[*index as usize] == template).unwrap_or_else(|| {
-            let index = self.entries.len() as u32;
-            self.by_owner.extend(owner.map(|owner| (owner.clone(), index)));
-            self.entries.push(template);
-            index
-        })
+        latest
+            .filter(|index| self.entries[*index as usize] == template)
+            .unwrap_or_else(|| {
+                let index = self.entries.len() as u32;
+                self.by_owner
+                    .extend(owner.map(|owner| (owner.clone(), index)));
+                self.entries.push(template);
+                index
+            })
     }
 }
 
@@ -89,7 +112,11 @@ fn reduced(spec: &PodSpec) -> PodSpec {
         runtime_class_name: spec.runtime_class_name.clone(),
         resource_claims: spec.resource_claims.clone(),
         active_deadline_seconds: spec.active_deadline_seconds,
-        affinity: if has_cross_namespace_affinity(spec) { spec.affinity.clone() } else { Affinity::default() },
+        affinity: if has_cross_namespace_affinity(spec) {
+            spec.affinity.clone()
+        } else {
+            Affinity::default()
+        },
         ..PodSpec::default()
     }
 }
@@ -115,7 +142,11 @@ impl Replacement {
     pub(crate) fn rejection(&self, ReasonDetail { reason, message }: ReasonDetail) -> Rejection {
         // A pod's resources can be the defaults of an earlier LimitRange, and a template lacks the changes of webhooks.
         let is_certain = reason != Reason::LimitRange && self.update.is_none();
-        Rejection { reason: RejectedBy::Plugin(reason), message, is_certain }
+        Rejection {
+            reason: RejectedBy::Plugin(reason),
+            message,
+            is_certain,
+        }
     }
 
     /// Returns why the replacement is rejected once the existing pod is gone.
@@ -123,7 +154,10 @@ impl Replacement {
         let mut quotas = Quotas::default();
         quotas.load(current, self.new.namespace());
         quotas.release(&self.existing, 1);
-        quotas.create(&self.new).err().map(|detail| self.rejection(detail))
+        quotas
+            .create(&self.new)
+            .err()
+            .map(|detail| self.rejection(detail))
     }
 }
 
@@ -139,8 +173,14 @@ pub(crate) struct Replacements {
 impl Builder {
     /// Creates a builder that also retains what the admission of replacement pods reads.
     pub fn for_evictions() -> Self {
-        let admission = Admission { templates: Some(Arc::default()), ..Admission::default() };
-        Self { admission, ..Self::default() }
+        let admission = Admission {
+            templates: Some(Arc::default()),
+            ..Admission::default()
+        };
+        Self {
+            admission,
+            ..Self::default()
+        }
     }
 
     /// Adds a StatefulSet. Its template applies to the pods that are added afterwards.
@@ -154,7 +194,8 @@ impl Builder {
     pub fn set_replacement_spec(&mut self, pod: &Pod, spec: &PodSpec) {
         let index = self.pod_index(&pod.metadata.namespace, &pod.metadata.name);
         if let Some((index, templates)) = index.zip(self.admission.templates.as_mut()) {
-            let template = Arc::make_mut(templates).add_with(pod, Some(Box::new(NewerPod::new(pod, spec))));
+            let template =
+                Arc::make_mut(templates).add_with(pod, Some(Box::new(NewerPod::new(pod, spec))));
             Arc::make_mut(&mut self.pods[index]).template = Some(template);
         }
     }
@@ -162,8 +203,14 @@ impl Builder {
     /// Reviews the replacement of each pod, and frees the templates. Call this before adding or removing pods. A second
     /// call changes nothing, and returns no replacements.
     pub(crate) fn review_replacements(&mut self) -> Replacements {
-        let Some(all) = self.admission.templates.take() else { return Replacements::default() };
-        let namespaces: BTreeSet<&str> = all.entries.iter().map(|template| template.namespace.as_str()).collect();
+        let Some(all) = self.admission.templates.take() else {
+            return Replacements::default();
+        };
+        let namespaces: BTreeSet<&str> = all
+            .entries
+            .iter()
+            .map(|template| template.namespace.as_str())
+            .collect();
         let (quotas, warnings) = self.current_quotas(&namespaces);
         // A pod does not show whether objects of these kinds apply to it.
         let lacks_kind = [Kind::ResourceQuota, Kind::LimitRange, Kind::Namespace]
@@ -174,13 +221,21 @@ impl Builder {
             let replacement = self.review_replacement(template, &all.updates);
             let is_verified = self.admission.unverified.is_empty() && !lacks_kind;
             self.admission.unverified.extend(unverified);
-            let rejection = self.security_rejection(template).or_else(|| replacement.rejection_after_deletion(&quotas));
-            let has_failed = replacement.update.as_ref().is_some_and(|update| update.has_failed);
+            let rejection = self
+                .security_rejection(template)
+                .or_else(|| replacement.rejection_after_deletion(&quotas));
+            let has_failed = replacement
+                .update
+                .as_ref()
+                .is_some_and(|update| update.has_failed);
             let verdict = match (rejection, &template.update) {
                 _ if template.is_task => Recreation::NotRecreated(NotRecreated::Task),
                 (Some(rejection), _) => Recreation::Rejected(rejection),
                 (None, Some(newer)) if newer.needs_more || has_failed || is_verified => {
-                    Recreation::Updated { needs_more: newer.needs_more, has_failed }
+                    Recreation::Updated {
+                        needs_more: newer.needs_more,
+                        has_failed,
+                    }
                 }
                 (None, None) if is_verified => Recreation::Recreated,
                 (None, _) => Recreation::Unknown,
@@ -189,34 +244,72 @@ impl Builder {
         };
         let (templates, recreations): (Vec<_>, Vec<_>) = all.entries.iter().map(review).unzip();
         self.recreations = recreations.into();
-        Replacements { templates, quotas, warnings }
+        Replacements {
+            templates,
+            quotas,
+            warnings,
+        }
     }
 
     fn review_replacement(&mut self, template: &Template, updates: &Updates) -> Replacement {
-        let meta = Meta { namespace: template.namespace.clone(), ..Meta::default() };
+        let meta = Meta {
+            namespace: template.namespace.clone(),
+            ..Meta::default()
+        };
         let mut spec = template.spec.clone();
         apply_defaults(&mut spec);
         let existing = self.creation(&meta, &spec);
         let update = template.update.as_ref().map(|newer| {
             spec = reduced(&newer.pod.spec);
-            Box::new(Update { pod: newer.pod.clone(), has_failed: updates.has_failed(&newer.pod.metadata) })
+            Box::new(Update {
+                pod: newer.pod.clone(),
+                has_failed: updates.has_failed(&newer.pod.metadata),
+            })
         });
         // Admission sets the overhead. If the RuntimeClass is not in the input, assume that it has not changed.
-        if spec.runtime_class_name.is_empty() || self.admission.runtime_classes.contains_key(&spec.runtime_class_name) {
+        if spec.runtime_class_name.is_empty()
+            || self
+                .admission
+                .runtime_classes
+                .contains_key(&spec.runtime_class_name)
+        {
             spec.overhead.clear();
         }
         // The API server has already validated the same fields of the existing pod or of the StatefulSet.
-        Replacement { existing, new: self.review_validated_pod(&meta, &mut spec, None), update }
+        Replacement {
+            existing,
+            new: self.review_validated_pod(&meta, &mut spec, None),
+            update,
+        }
     }
 
     /// The result is never certain, because the API server's configuration can exempt the pod.
-    fn security_rejection(&self, Template { namespace, violation, .. }: &Template) -> Option<Rejection> {
+    fn security_rejection(
+        &self,
+        Template {
+            namespace,
+            violation,
+            ..
+        }: &Template,
+    ) -> Option<Rejection> {
         // Only the restricted level rejects a pod for a missing field.
-        let (level, cause) = violation
-            .filter(|(level, _)| !self.admission.lacks_security_contexts || *level == SecurityLevel::Baseline)?;
-        let enforced = self.admission.security_levels.get(namespace).filter(|enforced| **enforced >= level)?.as_str();
-        let message = format!("namespace {namespace} enforces the Pod Security level {enforced}, and the pod {cause}");
-        Some(Rejection { reason: RejectedBy::PodSecurity, message, is_certain: false })
+        let (level, cause) = violation.filter(|(level, _)| {
+            !self.admission.lacks_security_contexts || *level == SecurityLevel::Baseline
+        })?;
+        let enforced = self
+            .admission
+            .security_levels
+            .get(namespace)
+            .filter(|enforced| **enforced >= level)?
+            .as_str();
+        let message = format!(
+            "namespace {namespace} enforces the Pod Security level {enforced}, and the pod {cause}"
+        );
+        Some(Rejection {
+            reason: RejectedBy::PodSecurity,
+            message,
+            is_certain: false,
+        })
     }
 }
 

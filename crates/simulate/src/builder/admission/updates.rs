@@ -4,7 +4,9 @@ use std::collections::HashMap;
 
 use belay_core::eviction::Controller;
 use belay_core::labels::REVISION_HASH;
-use belay_objects::{Container, Meta, PendingUpdate, Pod, PodSpec, PodStatus, SecurityLevel, Workload};
+use belay_objects::{
+    Container, Meta, PendingUpdate, Pod, PodSpec, PodStatus, SecurityLevel, Workload,
+};
 
 use super::{apply_defaults, containers};
 
@@ -39,13 +41,33 @@ impl NewerPod {
     pub(super) fn new(old: &Pod, spec: &PodSpec) -> Self {
         // No real pod has a colon in its name.
         let name = format!("{}:updated", old.metadata.name);
-        let claims = old.spec.volumes.iter().filter(|volume| volume.persistent_volume_claim.is_some());
+        let claims = old
+            .spec
+            .volumes
+            .iter()
+            .filter(|volume| volume.persistent_volume_claim.is_some());
         let pod = Pod {
-            metadata: Meta { name, uid: String::new(), deletion_timestamp: None, ..old.metadata.clone() },
-            spec: PodSpec { volumes: claims.cloned().collect(), node_name: String::new(), ..spec.clone() },
-            status: PodStatus { phase: "Pending".to_owned(), ..PodStatus::default() },
+            metadata: Meta {
+                name,
+                uid: String::new(),
+                deletion_timestamp: None,
+                ..old.metadata.clone()
+            },
+            spec: PodSpec {
+                volumes: claims.cloned().collect(),
+                node_name: String::new(),
+                ..spec.clone()
+            },
+            status: PodStatus {
+                phase: "Pending".to_owned(),
+                ..PodStatus::default()
+            },
         };
-        Self { pod, needs_more: !needs_no_more(&old.spec, spec), violation: spec.security_violation() }
+        Self {
+            pod,
+            needs_more: !needs_no_more(&old.spec, spec),
+            violation: spec.security_violation(),
+        }
     }
 }
 
@@ -55,10 +77,25 @@ pub(super) struct Updates(HashMap<SetName, Latest>);
 
 impl Updates {
     pub(super) fn add_set(&mut self, set: &Workload) {
-        let Some(PendingUpdate { revision, partition, spec }) = set.pending_update() else { return };
-        let mut latest = Latest { revision: revision.to_owned(), spec: spec.clone(), partition, has_ready_pod: None };
+        let Some(PendingUpdate {
+            revision,
+            partition,
+            spec,
+        }) = set.pending_update()
+        else {
+            return;
+        };
+        let mut latest = Latest {
+            revision: revision.to_owned(),
+            spec: spec.clone(),
+            partition,
+            has_ready_pod: None,
+        };
         apply_defaults(&mut latest.spec);
-        self.0.insert((set.metadata.namespace.clone(), set.metadata.name.clone()), latest);
+        self.0.insert(
+            (set.metadata.namespace.clone(), set.metadata.name.clone()),
+            latest,
+        );
     }
 
     /// Returns the pod that would replace this one, if that is from a newer template.
@@ -72,7 +109,12 @@ impl Updates {
             latest.has_ready_pod = latest.has_ready_pod.max(Some(pod.status.is_ready()));
             return None;
         }
-        let ordinal = pod.metadata.name.rsplit('-').next().and_then(|number| number.parse().ok());
+        let ordinal = pod
+            .metadata
+            .name
+            .rsplit('-')
+            .next()
+            .and_then(|number| number.parse().ok());
         if ordinal.is_some_and(|ordinal: u64| ordinal < latest.partition) {
             return None;
         }
@@ -81,32 +123,53 @@ impl Updates {
 
     /// Returns whether the pod's StatefulSet has pods from its latest template, and none of them is ready.
     pub(super) fn has_failed(&self, pod: &Meta) -> bool {
-        set_name(pod).and_then(|set| self.0.get(&set)).is_some_and(|latest| latest.has_ready_pod == Some(false))
+        set_name(pod)
+            .and_then(|set| self.0.get(&set))
+            .is_some_and(|latest| latest.has_ready_pod == Some(false))
     }
 }
 
 fn set_name(pod: &Meta) -> Option<SetName> {
     let owner = pod.owner_references.iter().find(|owner| owner.controller)?;
-    (pod.pod_controller() == Controller::StatefulSet).then(|| (pod.namespace.clone(), owner.name.clone()))
+    (pod.pod_controller() == Controller::StatefulSet)
+        .then(|| (pod.namespace.clone(), owner.name.clone()))
 }
 
 /// Returns whether `new` is known to fit wherever `old` fits. Containers are compared by name, because a webhook that
 /// added a sidecar to the old pod also adds it to the new one.
 fn needs_no_more(old: &PodSpec, new: &PodSpec) -> bool {
     let is_covered = |new: &Container| {
-        containers(old).find(|old| old.name == new.name).is_some_and(|old| {
-            let mut requests = new.resources.requests.iter();
-            requests.all(|(name, amount)| old.resources.requests.get(name).is_some_and(|had| amount <= had))
-                && new.ports.iter().all(|port| port.host_port == 0 || old.ports.contains(port))
-        })
+        containers(old)
+            .find(|old| old.name == new.name)
+            .is_some_and(|old| {
+                let mut requests = new.resources.requests.iter();
+                requests.all(|(name, amount)| {
+                    old.resources
+                        .requests
+                        .get(name)
+                        .is_some_and(|had| amount <= had)
+                }) && new
+                    .ports
+                    .iter()
+                    .all(|port| port.host_port == 0 || old.ports.contains(port))
+            })
     };
-    let mut own_tolerations = old.tolerations.iter().filter(|one| !one.key.starts_with(NODE_CONDITION_TAINTS));
-    let mut claims = new.volumes.iter().filter(|one| one.persistent_volume_claim.is_some() || one.ephemeral.is_some());
+    let mut own_tolerations = old
+        .tolerations
+        .iter()
+        .filter(|one| !one.key.starts_with(NODE_CONDITION_TAINTS));
+    let mut claims = new
+        .volumes
+        .iter()
+        .filter(|one| one.persistent_volume_claim.is_some() || one.ephemeral.is_some());
     containers(new).all(is_covered)
         && claims.all(|one| old.volumes.contains(one))
         && new.other_scheduler() == old.other_scheduler()
         && own_tolerations.all(|one| new.tolerations.contains(one))
-        && new.node_selector.iter().all(|(key, value)| old.node_selector.get(key) == Some(value))
+        && new
+            .node_selector
+            .iter()
+            .all(|(key, value)| old.node_selector.get(key) == Some(value))
         && new.resources == old.resources
         && new.affinity == old.affinity
         && new.topology_spread_constraints == old.topology_spread_constraints

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use belay_objects::{
-    DeviceClass, Kind, PersistentVolumeClaim, PodSpec, Quantity, ResourceClaimSpec, ResourceQuotaSpec, Resources,
+    DeviceClass, Kind, PersistentVolumeClaim, PodSpec, Quantity, ResourceClaimSpec,
+    ResourceQuotaSpec, Resources,
 };
 
 use super::containers;
@@ -40,10 +41,19 @@ impl Usage {
     pub(super) fn of_pod(spec: &PodSpec) -> Self {
         let totals = requests::pod_totals(spec);
         let mut amounts = totals.requests.iter().chain(&totals.limits);
-        let is_best_effort = !amounts.any(|(name, amount)| matches!(&**name, "cpu" | "memory") && amount.milli() > 0);
+        let is_best_effort = !amounts
+            .any(|(name, amount)| matches!(&**name, "cpu" | "memory") && amount.milli() > 0);
         let mut scopes = vec![
-            if is_best_effort { "BestEffort" } else { "NotBestEffort" },
-            if spec.active_deadline_seconds.is_some() { "Terminating" } else { "NotTerminating" },
+            if is_best_effort {
+                "BestEffort"
+            } else {
+                "NotBestEffort"
+            },
+            if spec.active_deadline_seconds.is_some() {
+                "Terminating"
+            } else {
+                "NotTerminating"
+            },
         ];
         scopes.extend(has_cross_namespace_affinity(spec).then_some("CrossNamespacePodAffinity"));
         Self {
@@ -58,19 +68,35 @@ impl Usage {
 
     /// Returns the usage of a PersistentVolumeClaim. `class` is its StorageClass, or is empty.
     pub(super) fn of_volume_claim(claim: &PersistentVolumeClaim, class: &str) -> Self {
-        let size = claim.spec.resources.requests.get("storage").copied().unwrap_or_default();
+        let size = claim
+            .spec
+            .resources
+            .requests
+            .get("storage")
+            .copied()
+            .unwrap_or_default();
         let mut amounts = Resources::from([("count/persistentvolumeclaims".to_owned(), ONE)]);
         for (name, amount) in [("persistentvolumeclaims", ONE), ("requests.storage", size)] {
             amounts.insert(name.to_owned(), amount);
             if !class.is_empty() {
-                amounts.insert(format!("{class}.storageclass.storage.k8s.io/{name}"), amount);
+                amounts.insert(
+                    format!("{class}.storageclass.storage.k8s.io/{name}"),
+                    amount,
+                );
             }
         }
         Self {
-            subject: format!("{} {}", Kind::PersistentVolumeClaim.name(), claim.metadata.name),
+            subject: format!(
+                "{} {}",
+                Kind::PersistentVolumeClaim.name(),
+                claim.metadata.name
+            ),
             is_shared: true,
             amounts,
-            class: Some(("VolumeAttributesClass", claim.spec.volume_attributes_class_name.clone())),
+            class: Some((
+                "VolumeAttributesClass",
+                claim.spec.volume_attributes_class_name.clone(),
+            )),
             ..Self::default()
         }
     }
@@ -82,26 +108,47 @@ impl Usage {
         classes: &BTreeMap<String, DeviceClass>,
     ) -> Self {
         let devices = |class: &str, mode: &str, count: i64| {
-            let count = Quantity::from_units(if mode == "All" { ALL_DEVICES } else { count.max(1) });
-            let extended = classes.get(class).map(|class| &class.spec.extended_resource_name);
-            let extended = extended.filter(|name| !name.is_empty()).map(|name| format!("requests.{name}"));
+            let count = Quantity::from_units(if mode == "All" {
+                ALL_DEVICES
+            } else {
+                count.max(1)
+            });
+            let extended = classes
+                .get(class)
+                .map(|class| &class.spec.extended_resource_name);
+            let extended = extended
+                .filter(|name| !name.is_empty())
+                .map(|name| format!("requests.{name}"));
             let names = [
                 format!("{class}.deviceclass.resource.k8s.io/devices"),
                 format!("requests.{DEVICE_CLASS_PREFIX}{class}"),
             ];
-            names.into_iter().chain(extended).map(|name| (name, count)).collect::<Resources>()
+            names
+                .into_iter()
+                .chain(extended)
+                .map(|name| (name, count))
+                .collect::<Resources>()
         };
-        let mut amounts = Resources::from([("count/resourceclaims.resource.k8s.io".to_owned(), ONE)]);
+        let mut amounts =
+            Resources::from([("count/resourceclaims.resource.k8s.io".to_owned(), ONE)]);
         for request in &spec.devices.requests {
             let exact = request.exactly.as_ref();
-            let mut largest =
-                exact.map(|one| devices(&one.device_class_name, &one.allocation_mode, one.count)).unwrap_or_default();
+            let mut largest = exact
+                .map(|one| devices(&one.device_class_name, &one.allocation_mode, one.count))
+                .unwrap_or_default();
             for one in &request.first_available {
-                raise_to(&mut largest, &devices(&one.device_class_name, &one.allocation_mode, one.count));
+                raise_to(
+                    &mut largest,
+                    &devices(&one.device_class_name, &one.allocation_mode, one.count),
+                );
             }
             add(&mut amounts, &largest);
         }
-        Self { subject, amounts, ..Self::default() }
+        Self {
+            subject,
+            amounts,
+            ..Self::default()
+        }
     }
 
     /// Returns whether the object matches all scopes of a quota.
@@ -116,7 +163,10 @@ impl Usage {
             _ => self.scopes.contains(&scope),
         };
         let mut selectors = quota.scope_selector.match_expressions.iter();
-        quota.scopes.iter().all(|scope| matches(scope, "Exists", &[]))
+        quota
+            .scopes
+            .iter()
+            .all(|scope| matches(scope, "Exists", &[]))
             && selectors.all(|one| matches(&one.scope_name, &one.operator, &one.values))
     }
 }
@@ -144,11 +194,22 @@ fn unspecified(spec: &PodSpec) -> Vec<(&'static str, String)> {
     if !spec.resources.requests.is_empty() || !spec.resources.limits.is_empty() {
         return Vec::new();
     }
-    let required = ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
+    let required = [
+        "cpu",
+        "memory",
+        "requests.cpu",
+        "requests.memory",
+        "limits.cpu",
+        "limits.memory",
+    ];
     let omissions = required.into_iter().filter_map(|key| {
         let (field, name) = key.split_once('.').unwrap_or(("requests", key));
         let container = containers(spec).find(|container| {
-            let amounts = if field == "limits" { &container.resources.limits } else { &container.resources.requests };
+            let amounts = if field == "limits" {
+                &container.resources.limits
+            } else {
+                &container.resources.requests
+            };
             !amounts.contains_key(name)
         })?;
         Some((key, container.name.clone()))
@@ -157,8 +218,18 @@ fn unspecified(spec: &PodSpec) -> Vec<(&'static str, String)> {
 }
 
 pub(super) fn has_cross_namespace_affinity(spec: &PodSpec) -> bool {
-    let mut terms = [&spec.affinity.pod_affinity, &spec.affinity.pod_anti_affinity].into_iter().flat_map(|affinity| {
-        affinity.required.iter().chain(affinity.preferred.iter().map(|preferred| &preferred.pod_affinity_term))
+    let mut terms = [
+        &spec.affinity.pod_affinity,
+        &spec.affinity.pod_anti_affinity,
+    ]
+    .into_iter()
+    .flat_map(|affinity| {
+        affinity.required.iter().chain(
+            affinity
+                .preferred
+                .iter()
+                .map(|preferred| &preferred.pod_affinity_term),
+        )
     });
     terms.any(|term| !term.namespaces.is_empty() || term.namespace_selector.is_some())
 }

@@ -16,7 +16,8 @@ pub(super) fn problem(spec: &PodSpec) -> Option<String> {
         Some(format!("container {}: {problem}", container.name))
     });
     in_container.or_else(|| {
-        let problem = resources_problem(&spec.resources, is_pod_level).or_else(|| below_containers(spec))?;
+        let problem =
+            resources_problem(&spec.resources, is_pod_level).or_else(|| below_containers(spec))?;
         Some(format!("spec.resources: {problem}"))
     })
 }
@@ -25,20 +26,30 @@ fn is_container_resource(name: &str) -> bool {
     is_pod_level(name) || name == "ephemeral-storage" || name.contains('/')
 }
 
-fn resources_problem(resources: &ContainerResources, is_supported: fn(&str) -> bool) -> Option<String> {
+fn resources_problem(
+    resources: &ContainerResources,
+    is_supported: fn(&str) -> bool,
+) -> Option<String> {
     let ContainerResources { requests, limits } = resources;
     for (field, amounts) in [("request", requests), ("limit", limits)] {
         for (name, amount) in amounts {
             if !is_supported(name) {
-                return Some(format!("{name} is not a supported resource name; check its spelling and its domain"));
+                return Some(format!(
+                    "{name} is not a supported resource name; check its spelling and its domain"
+                ));
             }
             if let Some(problem) = amount_problem(name, *amount) {
-                return Some(format!("the {name} {field} of {} {problem}", format_amount(name, *amount)));
+                return Some(format!(
+                    "the {name} {field} of {} {problem}",
+                    format_amount(name, *amount)
+                ));
             }
         }
     }
     let names = || requests.keys().chain(limits.keys());
-    if names().any(|name| name.starts_with(HUGE_PAGES)) && !names().any(|name| name == "cpu" || name == "memory") {
+    if names().any(|name| name.starts_with(HUGE_PAGES))
+        && !names().any(|name| name == "cpu" || name == "memory")
+    {
         return Some("huge pages require a request or limit for cpu or memory".to_owned());
     }
     requests.iter().find_map(|(name, request)| {
@@ -48,15 +59,22 @@ fn resources_problem(resources: &ContainerResources, is_supported: fn(&str) -> b
             Some(limit) if must_equal_limit && limit != request => {
                 format!("must equal the limit of {}", format_amount(name, *limit))
             }
-            Some(limit) if limit < request => format!("exceeds the limit of {}", format_amount(name, *limit)),
+            Some(limit) if limit < request => {
+                format!("exceeds the limit of {}", format_amount(name, *limit))
+            }
             _ => return None,
         };
-        Some(format!("the {name} request of {} {problem}", format_amount(name, *request)))
+        Some(format!(
+            "the {name} request of {} {problem}",
+            format_amount(name, *request)
+        ))
     })
 }
 
 fn amount_problem(name: &str, amount: Quantity) -> Option<&'static str> {
-    let page_size = name.strip_prefix(HUGE_PAGES).and_then(|size| Quantity::parse(size).ok());
+    let page_size = name
+        .strip_prefix(HUGE_PAGES)
+        .and_then(|size| Quantity::parse(size).ok());
     if amount < Quantity::ZERO {
         Some("is negative")
     } else if is_extended(name) && amount.milli() % 1000 != 0 {
@@ -87,9 +105,18 @@ fn below_containers(spec: &PodSpec) -> Option<String> {
     by_requests.or_else(|| {
         limits.iter().find_map(|(name, limit)| {
             let mut all = spec.containers.iter();
-            let larger = all.find(|container| container.resources.limits.get(name).is_some_and(|own| own > limit))?;
+            let larger = all.find(|container| {
+                container
+                    .resources
+                    .limits
+                    .get(name)
+                    .is_some_and(|own| own > limit)
+            })?;
             let limit = format_amount(name, *limit);
-            Some(format!("the {name} limit of {limit} is below the limit of container {}", larger.name))
+            Some(format!(
+                "the {name} limit of {limit} is below the limit of container {}",
+                larger.name
+            ))
         })
     })
 }

@@ -54,16 +54,25 @@ impl<'a> Origins<'a> {
         let mut by_pod = HashMap::new();
         for (index, workload) in workloads.iter().enumerate() {
             for (name, real_name) in &workload.pods {
-                by_pod.insert((workload.namespace.as_str(), name.as_str()), (index, real_name.as_deref()));
+                by_pod.insert(
+                    (workload.namespace.as_str(), name.as_str()),
+                    (index, real_name.as_deref()),
+                );
             }
         }
         Self { workloads, by_pod }
     }
 
     pub(super) fn of_pod(&self, meta: &Meta) -> Target {
-        let origin = self.by_pod.get(&(meta.namespace.as_str(), meta.name.as_str())).copied();
+        let origin = self
+            .by_pod
+            .get(&(meta.namespace.as_str(), meta.name.as_str()))
+            .copied();
         let name = origin.and_then(|(_, name)| name).map(str::to_owned);
-        Target { name, ..self.of_workload(origin.map(|(index, _)| index)) }
+        Target {
+            name,
+            ..self.of_workload(origin.map(|(index, _)| index))
+        }
     }
 
     pub(super) fn of_daemon_set(&self, meta: &Meta) -> Target {
@@ -74,17 +83,31 @@ impl<'a> Origins<'a> {
     }
 
     fn of_workload(&self, workload: Option<usize>) -> Target {
-        let unknown_because = workload.and_then(|index| self.workloads[index].unknown_because.clone());
-        Target { workload, unknown_because, ..Target::default() }
+        let unknown_because =
+            workload.and_then(|index| self.workloads[index].unknown_because.clone());
+        Target {
+            workload,
+            unknown_because,
+            ..Target::default()
+        }
     }
 }
 
 /// Returns the warning for an object that admission requires, and whose kind was not read.
 pub(super) fn unverified_warning(kind: Kind, name: &str) -> Warning {
     let (condition, resource) = match kind {
-        Kind::Namespace => ("lacks the label that allows admin access to devices", "namespaces"),
-        Kind::RuntimeClass => ("does not exist, and its overhead and node selector are unknown", "runtimeclasses"),
-        _ => ("does not exist, and its priority is unknown", "priorityclasses"),
+        Kind::Namespace => (
+            "lacks the label that allows admin access to devices",
+            "namespaces",
+        ),
+        Kind::RuntimeClass => (
+            "does not exist, and its overhead and node selector are unknown",
+            "runtimeclasses",
+        ),
+        _ => (
+            "does not exist, and its priority is unknown",
+            "priorityclasses",
+        ),
     };
     let object = format!("{} {name}", kind.name());
     let message = format!(

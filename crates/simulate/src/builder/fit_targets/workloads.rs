@@ -55,22 +55,48 @@ impl From<&QueriedWorkload> for WorkloadRequests {
 
 impl Builder {
     /// Sets a workload's requests and claims from one of its pods after admission.
-    pub(super) fn describe_workload(&self, workload: &mut WorkloadRequests, meta: &Meta, spec: &PodSpec) {
+    pub(super) fn describe_workload(
+        &self,
+        workload: &mut WorkloadRequests,
+        meta: &Meta,
+        spec: &PodSpec,
+    ) {
         let amounts = requests::for_spec(spec);
-        workload.requests = amounts.iter().map(|(name, amount)| (name.clone(), format_amount(name, *amount))).collect();
+        workload.requests = amounts
+            .iter()
+            .map(|(name, amount)| (name.clone(), format_amount(name, *amount)))
+            .collect();
         let devices = spec.resource_claims.iter().map(|claim| {
-            let requests = self.device_claim_spec(&meta.namespace, claim).map(|spec| &spec.devices.requests);
+            let requests = self
+                .device_claim_spec(&meta.namespace, claim)
+                .map(|spec| &spec.devices.requests);
             let request = requests.map(|requests| match requests.as_slice() {
                 [] => "no devices".to_owned(),
-                all => all.iter().map(describe_devices).collect::<Vec<_>>().join(" and "),
+                all => all
+                    .iter()
+                    .map(describe_devices)
+                    .collect::<Vec<_>>()
+                    .join(" and "),
             });
-            WorkloadClaim { kind: Kind::ResourceClaim.name().to_owned(), name: claim.name.clone(), request }
+            WorkloadClaim {
+                kind: Kind::ResourceClaim.name().to_owned(),
+                name: claim.name.clone(),
+                request,
+            }
         });
         let volumes = spec.volumes.iter().filter_map(|volume| {
-            let claim = self.storage.claims.get(&format!("{}/{}", meta.namespace, volume.claim_name(meta)?));
+            let claim = self.storage.claims.get(&format!(
+                "{}/{}",
+                meta.namespace,
+                volume.claim_name(meta)?
+            ));
             let request = claim.and_then(|claim| self.describe_storage(claim));
             let kind = Kind::PersistentVolumeClaim.name().to_owned();
-            Some(WorkloadClaim { kind, name: volume.name.clone(), request })
+            Some(WorkloadClaim {
+                kind,
+                name: volume.name.clone(),
+                request,
+            })
         });
         workload.claims = devices.chain(volumes).collect();
     }
@@ -85,12 +111,21 @@ impl Builder {
 }
 
 fn describe_devices(request: &DeviceRequest) -> String {
-    let exact = request.exactly.iter().map(|one| (&one.device_class_name, &one.allocation_mode, one.count));
-    let others = request.first_available.iter().map(|one| (&one.device_class_name, &one.allocation_mode, one.count));
-    let alternatives = exact.chain(others).map(|(class, mode, count)| match (mode.as_str(), count) {
-        ("All", _) => format!("all devices of class {class}"),
-        (_, ..=1) => format!("1 device of class {class}"),
-        _ => format!("{count} devices of class {class}"),
-    });
+    let exact = request
+        .exactly
+        .iter()
+        .map(|one| (&one.device_class_name, &one.allocation_mode, one.count));
+    let others = request
+        .first_available
+        .iter()
+        .map(|one| (&one.device_class_name, &one.allocation_mode, one.count));
+    let alternatives =
+        exact
+            .chain(others)
+            .map(|(class, mode, count)| match (mode.as_str(), count) {
+                ("All", _) => format!("all devices of class {class}"),
+                (_, ..=1) => format!("1 device of class {class}"),
+                _ => format!("{count} devices of class {class}"),
+            });
     alternatives.collect::<Vec<_>>().join(" or ")
 }

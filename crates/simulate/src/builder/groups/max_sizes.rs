@@ -35,12 +35,25 @@ impl Cluster {
         for (member, scope, max) in scopes {
             let (node, sizes) = (&self.nodes[member.id], &mut self.offers.max_sizes);
             let index = *indexes.entry(scope).or_insert_with(|| {
-                let zone = member.group.and_then(|index| groups[index].zone()).map(str::to_owned);
-                sizes.push(MaxSize { nodes: 0, max, zone, group: member.group });
+                let zone = member
+                    .group
+                    .and_then(|index| groups[index].zone())
+                    .map(str::to_owned);
+                sizes.push(MaxSize {
+                    nodes: 0,
+                    max,
+                    zone,
+                    group: member.group,
+                });
                 sizes.len() - 1
             });
             sizes[index].nodes += usize::from(!node.is_deleting);
-            zones_by_pool.entry(member.pool).or_default().entry(index).or_default().insert(node.zone);
+            zones_by_pool
+                .entry(member.pool)
+                .or_default()
+                .entry(index)
+                .or_default()
+                .insert(node.zone);
         }
         for template in std::mem::take(&mut self.offers.templates) {
             let Some(zones_by_size) = zones_by_pool.get(&template.pool) else {
@@ -48,7 +61,10 @@ impl Cluster {
                 continue;
             };
             for (index, zones) in zones_by_size {
-                let mut limited = Template { max_size: Some(*index), ..template.clone() };
+                let mut limited = Template {
+                    max_size: Some(*index),
+                    ..template.clone()
+                };
                 if zones_by_size.len() > 1 {
                     self.restrict_to_zones(&mut limited, zones);
                 }
@@ -63,12 +79,26 @@ impl Cluster {
         groups: &[AutoscalerGroup],
         members: &'a [Member<'b>],
     ) -> Vec<(&'a Member<'b>, Scope, Option<usize>)> {
-        let listed = |member: &Member<'_>| member.group.and_then(|index| Some((index, groups[index].max_size?)));
-        let listed_pools: BTreeSet<PoolId> = members.iter().filter_map(|one| listed(one).map(|_| one.pool)).collect();
+        let listed = |member: &Member<'_>| {
+            member
+                .group
+                .and_then(|index| Some((index, groups[index].max_size?)))
+        };
+        let listed_pools: BTreeSet<PoolId> = members
+            .iter()
+            .filter_map(|one| listed(one).map(|_| one.pool))
+            .collect();
         let mut by_pool: BTreeMap<PoolId, Option<usize>> = BTreeMap::new();
-        for member in members.iter().filter(|member| !listed_pools.contains(&member.pool)) {
+        for member in members
+            .iter()
+            .filter(|member| !listed_pools.contains(&member.pool))
+        {
             let annotated = |key| member.meta.annotation(key)?.parse::<usize>().ok();
-            let membership = self.autoscaler.nodes.get(&member.id).map(|node| node.membership);
+            let membership = self
+                .autoscaler
+                .nodes
+                .get(&member.id)
+                .map(|node| node.membership);
             if let Some(max) = Annotations::GROUP_MAX_SIZE.into_iter().find_map(annotated) {
                 by_pool.insert(member.pool, Some(max));
             } else if membership == Some(Membership::NotListed) {
@@ -77,17 +107,26 @@ impl Cluster {
         }
         let scopes = members.iter().filter_map(|member| match listed(member) {
             Some((index, max)) => Some((member, Scope::Group(index), Some(max))),
-            None => Some((member, Scope::Pool(member.pool), *by_pool.get(&member.pool)?)),
+            None => Some((
+                member,
+                Scope::Pool(member.pool),
+                *by_pool.get(&member.pool)?,
+            )),
         });
         scopes.collect()
     }
 
     fn restrict_to_zones(&self, template: &mut Template, zones: &BTreeSet<Option<Name>>) {
         let zones: Option<Vec<Name>> = zones.iter().copied().collect();
-        let Some((key, zones)) = self.names.find(ZONE).zip(zones) else { return };
+        let Some((key, zones)) = self.names.find(ZONE).zip(zones) else {
+            return;
+        };
         let zones = Requirement::one_of(zones);
         template.types.retain(|(index, _)| {
-            self.offers.types[*index as usize].requirements.get_or_exists(key).intersects(&self.names, &zones)
+            self.offers.types[*index as usize]
+                .requirements
+                .get_or_exists(key)
+                .intersects(&self.names, &zones)
         });
         template.requirements.add(&self.names, key, &zones);
     }

@@ -25,18 +25,34 @@ const DEFAULT_PODS: i64 = 110;
 const EVICTION_THRESHOLD: f64 = 100.0;
 
 /// The reserved share of each range of cores (`kubeReservedResources` in aws/karpenter-provider-aws).
-const CPU_TIERS: [(f64, f64); 4] = [(1.0, 0.06), (1.0, 0.01), (2.0, 0.005), (f64::INFINITY, 0.0025)];
+const CPU_TIERS: [(f64, f64); 4] = [
+    (1.0, 0.06),
+    (1.0, 0.01),
+    (2.0, 0.005),
+    (f64::INFINITY, 0.0025),
+];
 
 /// The reserved share of each range of MiB on GKE, and on AKS before 1.29.
-const MEMORY_TIERS: [(f64, f64); 5] =
-    [(4096.0, 0.25), (4096.0, 0.2), (8192.0, 0.1), (114_688.0, 0.06), (f64::INFINITY, 0.02)];
+const MEMORY_TIERS: [(f64, f64); 5] = [
+    (4096.0, 0.25),
+    (4096.0, 0.2),
+    (8192.0, 0.1),
+    (114_688.0, 0.06),
+    (f64::INFINITY, 0.02),
+];
 
 /// Cores and MiB of memory.
 type Amounts = [f64; 2];
 
 fn amounts(resources: &Resources) -> Option<Amounts> {
-    let amounts = [resources.get("cpu")?.milli() as f64 / 1000.0, resources.get("memory")?.units() as f64 / MEBIBYTE];
-    amounts.iter().all(|amount| *amount > 0.0).then_some(amounts)
+    let amounts = [
+        resources.get("cpu")?.milli() as f64 / 1000.0,
+        resources.get("memory")?.units() as f64 / MEBIBYTE,
+    ];
+    amounts
+        .iter()
+        .all(|amount| *amount > 0.0)
+        .then_some(amounts)
 }
 
 /// An instance type that has a node.
@@ -62,29 +78,50 @@ pub(super) struct Estimator {
 
 impl Estimator {
     /// Creates an estimator from the types of existing nodes. `advertised` returns a type's size if a source has it.
-    pub(super) fn new(live: &[InstanceType], advertised: impl Fn(&str) -> Option<Resources>) -> Self {
+    pub(super) fn new(
+        live: &[InstanceType],
+        advertised: impl Fn(&str) -> Option<Resources>,
+    ) -> Self {
         let reference = |live: &InstanceType| {
             let allocatable = live.allocatable.as_ref()?;
             let (capacity, usable) = (amounts(&live.capacity)?, amounts(allocatable)?);
-            let advertised = advertised(&live.name).or_else(|| Size::from_name(&live.name).map(Size::resources));
+            let advertised =
+                advertised(&live.name).or_else(|| Size::from_name(&live.name).map(Size::resources));
             // A node with another number of cores is not of the type that its label suggests.
-            let advertised = advertised.as_ref().and_then(amounts).filter(|size| (size[0] - capacity[0]).abs() < 1.0);
+            let advertised = advertised
+                .as_ref()
+                .and_then(amounts)
+                .filter(|size| (size[0] - capacity[0]).abs() < 1.0);
             let advertised = advertised.unwrap_or(capacity);
-            let pods = allocatable.get("pods").map_or(DEFAULT_PODS, |pods| pods.units());
+            let pods = allocatable
+                .get("pods")
+                .map_or(DEFAULT_PODS, |pods| pods.units());
             let default = default_loss(&live.name, advertised, pods);
             let loss = [0, 1].map(|index| (advertised[index] - usable[index]).max(0.0));
             let excess = [0, 1].map(|index| (loss[index] - default[index]).max(0.0));
             let disk = allocatable.get("ephemeral-storage").copied();
-            Some(Reference { advertised, loss, excess, pods, network_pods: network_pods(&live.name), disk })
+            Some(Reference {
+                advertised,
+                loss,
+                excess,
+                pods,
+                network_pods: network_pods(&live.name),
+                disk,
+            })
         };
         let is_like_kwok = |live: &InstanceType| {
             KWOK_OVERHEAD.iter().all(|(resource, reserved)| {
                 let allocatable = live.allocatable.as_ref().and_then(|all| all.get(*resource));
                 let both = live.capacity.get(*resource).zip(allocatable);
-                both.is_none_or(|(capacity, allocatable)| (*capacity - *allocatable).milli() <= *reserved)
+                both.is_none_or(|(capacity, allocatable)| {
+                    (*capacity - *allocatable).milli() <= *reserved
+                })
             })
         };
-        Self { references: live.iter().filter_map(reference).collect(), is_kwok: live.iter().all(is_like_kwok) }
+        Self {
+            references: live.iter().filter_map(reference).collect(),
+            is_kwok: live.iter().all(is_like_kwok),
+        }
     }
 
     /// Returns whether no node reserves more than a node of Karpenter's kwok provider.
@@ -94,18 +131,26 @@ impl Estimator {
 
     /// Sets the type's allocatable resources, and completes its capacity with a pod limit and a disk.
     pub(super) fn estimate(&self, instance_type: &mut InstanceType) {
-        let Some(advertised) = amounts(&instance_type.capacity) else { return set_like_kwok(instance_type) };
+        let Some(advertised) = amounts(&instance_type.capacity) else {
+            return set_like_kwok(instance_type);
+        };
         let name = &instance_type.name;
-        let ratio = |reference: &Reference, index: usize| advertised[index] / reference.advertised[index];
+        let ratio =
+            |reference: &Reference, index: usize| advertised[index] / reference.advertised[index];
         let nearest = self.references.iter().min_by(|one, other| {
             let distance = |reference| ratio(reference, 1).ln().abs();
-            distance(one).total_cmp(&distance(other)).then(other.loss[1].total_cmp(&one.loss[1]))
+            distance(one)
+                .total_cmp(&distance(other))
+                .then(other.loss[1].total_cmp(&one.loss[1]))
         });
         let pods = match nearest {
             Some(reference) => reference.pod_limit(network_pods(name), ratio(reference, 1)),
             None => network_pods(name).unwrap_or(DEFAULT_PODS),
         };
-        let pods = instance_type.capacity.get("pods").map_or(pods, |configured| pods.min(configured.units()));
+        let pods = instance_type
+            .capacity
+            .get("pods")
+            .map_or(pods, |configured| pods.min(configured.units()));
         let mut loss = default_loss(name, advertised, pods);
         if let Some(reference) = nearest {
             for (index, loss) in loss.iter_mut().enumerate() {
@@ -117,15 +162,28 @@ impl Estimator {
                 }
             }
             if let Some(disk) = reference.disk {
-                let disk = Quantity::from_units((disk.units() as f64 * ratio(reference, 1).min(1.0)) as i64);
-                instance_type.capacity.entry("ephemeral-storage".to_owned()).or_insert(disk);
+                let disk = Quantity::from_units(
+                    (disk.units() as f64 * ratio(reference, 1).min(1.0)) as i64,
+                );
+                instance_type
+                    .capacity
+                    .entry("ephemeral-storage".to_owned())
+                    .or_insert(disk);
             }
         }
-        instance_type.capacity.insert("pods".to_owned(), Quantity::from_units(pods));
+        instance_type
+            .capacity
+            .insert("pods".to_owned(), Quantity::from_units(pods));
         let [cores, mebibytes] = [0, 1].map(|index| (advertised[index] - loss[index]).max(0.0));
         let mut allocatable = instance_type.capacity.clone();
-        allocatable.insert("cpu".to_owned(), Quantity::from_milli((cores * 1000.0).round() as i64));
-        allocatable.insert("memory".to_owned(), Quantity::from_units((mebibytes.floor() * MEBIBYTE) as i64));
+        allocatable.insert(
+            "cpu".to_owned(),
+            Quantity::from_milli((cores * 1000.0).round() as i64),
+        );
+        allocatable.insert(
+            "memory".to_owned(),
+            Quantity::from_units((mebibytes.floor() * MEBIBYTE) as i64),
+        );
         instance_type.allocatable = Some(allocatable);
     }
 }
@@ -134,7 +192,9 @@ impl Reference {
     /// Returns the pod limit of a type that is `ratio` times as large, and whose network interfaces allow `network_pods`.
     fn pod_limit(&self, network_pods: Option<i64>, ratio: f64) -> i64 {
         // The limit is the same for all types, except with the VPC CNI of AWS when it does not use prefix delegation.
-        let Some(own_limit) = self.network_pods.filter(|limit| self.pods <= *limit) else { return self.pods };
+        let Some(own_limit) = self.network_pods.filter(|limit| self.pods <= *limit) else {
+            return self.pods;
+        };
         match network_pods {
             Some(limit) if self.pods == own_limit => limit,
             Some(limit) if self.pods >= DEFAULT_PODS => limit.min(self.pods),
@@ -155,10 +215,21 @@ fn network_pods(name: &str) -> Option<i64> {
 fn default_loss(name: &str, [cores, mebibytes]: Amounts, pods: i64) -> Amounts {
     // AWS reserves 11 MiB for each pod, plus 255 MiB.
     let is_aws = list::TYPES.contains_key(name);
-    let reserved = if is_aws { 11.0 * pods as f64 + 255.0 } else { tiered(mebibytes, &MEMORY_TIERS) };
-    let unusable = if is_aws && sizes::architecture(name) == Some("arm64") { GRAVITON_RESERVED } else { 0.0 };
+    let reserved = if is_aws {
+        11.0 * pods as f64 + 255.0
+    } else {
+        tiered(mebibytes, &MEMORY_TIERS)
+    };
+    let unusable = if is_aws && sizes::architecture(name) == Some("arm64") {
+        GRAVITON_RESERVED
+    } else {
+        0.0
+    };
     let hidden = unusable + (mebibytes - unusable) * HIDDEN_MEMORY;
-    [tiered(cores, &CPU_TIERS), hidden + reserved + EVICTION_THRESHOLD]
+    [
+        tiered(cores, &CPU_TIERS),
+        hidden + reserved + EVICTION_THRESHOLD,
+    ]
 }
 
 fn tiered(mut amount: f64, tiers: &[(f64, f64)]) -> f64 {
@@ -173,7 +244,10 @@ fn tiered(mut amount: f64, tiers: &[(f64, f64)]) -> f64 {
 
 /// Sets the type's allocatable resources as Karpenter's kwok provider computes them.
 pub(super) fn set_like_kwok(instance_type: &mut InstanceType) {
-    instance_type.capacity.entry("pods".to_owned()).or_insert(Quantity::from_units(DEFAULT_PODS));
+    instance_type
+        .capacity
+        .entry("pods".to_owned())
+        .or_insert(Quantity::from_units(DEFAULT_PODS));
     let mut allocatable = instance_type.capacity.clone();
     for (resource, reserved) in KWOK_OVERHEAD {
         if let Some(amount) = allocatable.get_mut(resource) {

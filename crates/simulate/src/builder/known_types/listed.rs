@@ -11,7 +11,9 @@ use crate::builder::source::NodeSource;
 use crate::model::prices::{ON_DEMAND, list};
 
 /// The common families: `c`, `m` or `r` followed by one of these. None has local disks or accelerators.
-const SERIES: [&str; 10] = ["5", "5a", "6a", "6g", "6i", "7a", "7g", "7i", "7i-flex", "8g"];
+const SERIES: [&str; 10] = [
+    "5", "5a", "6a", "6g", "6i", "7a", "7g", "7i", "7i-flex", "8g",
+];
 
 const BURSTABLE: [&str; 3] = ["t3", "t3a", "t4g"];
 
@@ -21,7 +23,11 @@ const MAX_CPUS: u32 = 64;
 /// Prices the types of existing nodes, and adds the common AWS types if the cluster has AWS nodes.
 ///
 /// Returns the types that are offered at a list price.
-pub(super) fn offer(types: &mut Vec<InstanceType>, sources: &[NodeSource], pools: &[&NodePool]) -> BTreeSet<String> {
+pub(super) fn offer(
+    types: &mut Vec<InstanceType>,
+    sources: &[NodeSource],
+    pools: &[&NodePool],
+) -> BTreeSet<String> {
     if !types.iter().any(|one| list::TYPES.contains_key(&*one.name)) {
         offer_at_estimates(types, sources);
         return BTreeSet::new();
@@ -31,14 +37,22 @@ pub(super) fn offer(types: &mut Vec<InstanceType>, sources: &[NodeSource], pools
     let markup = markup(sources);
     let mut listed = BTreeSet::new();
     for instance_type in types {
-        let Some(entry) = list::TYPES.get(&*instance_type.name) else { continue };
-        instance_type.offerings.retain(|offering| offering.price.is_some());
+        let Some(entry) = list::TYPES.get(&*instance_type.name) else {
+            continue;
+        };
+        instance_type
+            .offerings
+            .retain(|offering| offering.price.is_some());
         if instance_type.offerings.is_empty() {
             listed.insert(instance_type.name.clone());
         }
         // Spot is also offered at the on-demand price, so that an assumed discount never counts as savings.
         let price = Some(round(entry.price * markup));
-        instance_type.offerings.push(Offering { requirements: Vec::new(), price, is_available: true });
+        instance_type.offerings.push(Offering {
+            requirements: Vec::new(),
+            price,
+            is_available: true,
+        });
     }
     listed
 }
@@ -61,33 +75,52 @@ fn common_types(live: &[InstanceType], pools: &[&NodePool]) -> Vec<InstanceType>
     let common = list::TYPES.keys().filter_map(|name| {
         let (family, _) = name.split_once('.')?;
         let is_common = BURSTABLE.contains(&family)
-            || family.strip_prefix(['c', 'm', 'r']).is_some_and(|series| SERIES.contains(&series));
+            || family
+                .strip_prefix(['c', 'm', 'r'])
+                .is_some_and(|series| SERIES.contains(&series));
         let size = Size::from_name(name).filter(|size| is_common && size.cpus <= MAX_CPUS)?;
         let architecture = sizes::architecture(name).filter(|one| architectures.contains(one))?;
-        let labels = [(INSTANCE_TYPE, *name), (ARCHITECTURE, architecture), (OS, "linux")];
-        live.iter().all(|one| one.name != *name).then(|| InstanceType {
-            name: (*name).to_owned(),
-            requirements: labels.into_iter().map(|(key, value)| Requirement::one_of(key, [value])).collect(),
-            capacity: size.resources(),
-            ..InstanceType::default()
-        })
+        let labels = [
+            (INSTANCE_TYPE, *name),
+            (ARCHITECTURE, architecture),
+            (OS, "linux"),
+        ];
+        live.iter()
+            .all(|one| one.name != *name)
+            .then(|| InstanceType {
+                name: (*name).to_owned(),
+                requirements: labels
+                    .into_iter()
+                    .map(|(key, value)| Requirement::one_of(key, [value]))
+                    .collect(),
+                capacity: size.resources(),
+                ..InstanceType::default()
+            })
     });
     common.collect()
 }
 
 /// Prices the existing offerings like their nodes. Does nothing if a node has a real price, which is not comparable.
 fn offer_at_estimates(types: &mut [InstanceType], sources: &[NodeSource]) {
-    if sources.iter().any(|source| label_price(&source.node.metadata).is_some()) {
+    if sources
+        .iter()
+        .any(|source| label_price(&source.node.metadata).is_some())
+    {
         return;
     }
     // With the highest estimate, a node is never replaced by its own type.
     let mut highest: BTreeMap<Option<&str>, f64> = BTreeMap::new();
     for source in sources {
-        let price = highest.entry(PriceKey::new(source).instance_type).or_default();
+        let price = highest
+            .entry(PriceKey::new(source).instance_type)
+            .or_default();
         *price = price.max(estimate(source));
     }
     for instance_type in types {
         let price = highest.get(&Some(&*instance_type.name)).copied();
-        instance_type.offerings.iter_mut().for_each(|offering| offering.price = price);
+        instance_type
+            .offerings
+            .iter_mut()
+            .for_each(|offering| offering.price = price);
     }
 }

@@ -27,11 +27,19 @@ impl ReportedResources {
         let mut reported = Self::default();
         for one in configured {
             reported.add(&one.name, one.capacity.contains_key("pods"), &one.capacity);
-            one.allocatable.iter().for_each(|allocatable| reported.add(&one.name, false, allocatable));
+            one.allocatable
+                .iter()
+                .for_each(|allocatable| reported.add(&one.name, false, allocatable));
         }
         for source in sources {
-            let Some(name) = source.node.metadata.label(INSTANCE_TYPE) else { continue };
-            for resources in source.claim.iter().flat_map(|claim| [&claim.status.capacity, &claim.status.allocatable]) {
+            let Some(name) = source.node.metadata.label(INSTANCE_TYPE) else {
+                continue;
+            };
+            for resources in source
+                .claim
+                .iter()
+                .flat_map(|claim| [&claim.status.capacity, &claim.status.allocatable])
+            {
                 reported.add(name, !resources.is_empty(), resources);
             }
             if source.is_initialized(false) {
@@ -42,8 +50,13 @@ impl ReportedResources {
     }
 
     fn add(&mut self, name: &str, is_complete: bool, resources: &Resources) {
-        let optional = resources.iter().filter(|(resource, amount)| is_optional(resource) && amount.milli() > 0);
-        self.by_type.entry(name.to_owned()).or_default().extend(optional.map(|(key, amount)| (key.clone(), *amount)));
+        let optional = resources
+            .iter()
+            .filter(|(resource, amount)| is_optional(resource) && amount.milli() > 0);
+        self.by_type
+            .entry(name.to_owned())
+            .or_default()
+            .extend(optional.map(|(key, amount)| (key.clone(), *amount)));
         self.complete.extend(is_complete.then(|| name.to_owned()));
     }
 
@@ -52,7 +65,9 @@ impl ReportedResources {
     pub(super) fn apply(&self, instance_type: &mut InstanceType) {
         let name = &instance_type.name;
         let (reported, is_complete) = (self.by_type.get(name), self.complete.contains(name));
-        let Some(allocatable) = &mut instance_type.allocatable else { return };
+        let Some(allocatable) = &mut instance_type.allocatable else {
+            return;
+        };
         allocatable.retain(|resource, _| {
             !is_optional(resource)
                 || reported.is_some_and(|reported| reported.contains_key(resource))

@@ -28,30 +28,58 @@ impl Additions {
     /// Returns the devices that at least half of the `started` siblings have, and the device labels that all have.
     ///
     /// If no sibling has started, returns the devices that any of the `starting` siblings already has.
-    pub(super) fn from_siblings(published: &PublishedDevices<'_>, started: &[&Node], starting: &[&Node]) -> Self {
-        let (siblings, quorum) = if started.is_empty() { (starting, 1) } else { (started, started.len().div_ceil(2)) };
+    pub(super) fn from_siblings(
+        published: &PublishedDevices<'_>,
+        started: &[&Node],
+        starting: &[&Node],
+    ) -> Self {
+        let (siblings, quorum) = if started.is_empty() {
+            (starting, 1)
+        } else {
+            (started, started.len().div_ceil(2))
+        };
         let mut siblings = siblings.to_vec();
         siblings.sort_by_key(|node| Reverse(node.metadata.creation_timestamp));
         // The value on the newest sibling, and the number of siblings.
         let mut resources: BTreeMap<&str, (Quantity, usize)> = BTreeMap::new();
         let mut drivers: BTreeMap<&str, (&str, usize)> = BTreeMap::new();
         for node in siblings {
-            for (name, allocatable) in node.status.allocatable.iter().filter(|(name, _)| name.contains('/')) {
+            for (name, allocatable) in node
+                .status
+                .allocatable
+                .iter()
+                .filter(|(name, _)| name.contains('/'))
+            {
                 // The capacity includes unhealthy devices.
-                let amount = node.status.capacity.get(name).map_or(*allocatable, |total| (*total).max(*allocatable));
+                let amount = node
+                    .status
+                    .capacity
+                    .get(name)
+                    .map_or(*allocatable, |total| (*total).max(*allocatable));
                 if amount.milli() > 0 {
                     resources.entry(name).or_insert((amount, 0)).1 += 1;
                 }
             }
             for driver in published.drivers_on(&node.metadata.name) {
-                drivers.entry(driver).or_insert((node.metadata.name.as_str(), 0)).1 += 1;
+                drivers
+                    .entry(driver)
+                    .or_insert((node.metadata.name.as_str(), 0))
+                    .1 += 1;
             }
         }
-        let resources = resources.into_iter().filter(|(_, (_, count))| *count >= quorum);
-        let drivers = drivers.into_iter().filter(|(_, (_, count))| *count >= quorum);
+        let resources = resources
+            .into_iter()
+            .filter(|(_, (_, count))| *count >= quorum);
+        let drivers = drivers
+            .into_iter()
+            .filter(|(_, (_, count))| *count >= quorum);
         let mut additions = Self {
-            resources: resources.map(|(name, (amount, _))| (name.to_owned(), amount)).collect(),
-            slices: drivers.map(|(driver, (node, _))| (driver.to_owned(), copy(published, node, driver))).collect(),
+            resources: resources
+                .map(|(name, (amount, _))| (name.to_owned(), amount))
+                .collect(),
+            slices: drivers
+                .map(|(driver, (node, _))| (driver.to_owned(), copy(published, node, driver)))
+                .collect(),
             labels: BTreeMap::new(),
         };
         additions.labels = additions.common_device_labels(started);
@@ -59,21 +87,40 @@ impl Additions {
     }
 
     fn common_device_labels(&self, started: &[&Node]) -> BTreeMap<String, String> {
-        let Some((first, others)) = started.split_first() else { return BTreeMap::new() };
+        let Some((first, others)) = started.split_first() else {
+            return BTreeMap::new();
+        };
         let common = first.metadata.labels.iter().filter(|(key, value)| {
-            self.is_device_label(key) && others.iter().all(|other| other.metadata.label(key) == Some(value.as_str()))
+            self.is_device_label(key)
+                && others
+                    .iter()
+                    .all(|other| other.metadata.label(key) == Some(value.as_str()))
         });
-        common.map(|(key, value)| (key.clone(), value.clone())).collect()
+        common
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
     }
 
     /// Returns whether a label describes hardware: `nvidia.com/gpu.product` for the resource `nvidia.com/gpu` or the
     /// driver `gpu.nvidia.com`, for example.
     fn is_device_label(&self, key: &str) -> bool {
-        let Some((domain, _)) = key.split_once('/') else { return false };
-        let is_in_domain = |driver: &str| driver.split_once('.').is_some_and(|(_, parent)| parent == domain);
+        let Some((domain, _)) = key.split_once('/') else {
+            return false;
+        };
+        let is_in_domain = |driver: &str| {
+            driver
+                .split_once('.')
+                .is_some_and(|(_, parent)| parent == domain)
+        };
         domain == FEATURE_LABELS
-            || self.resources.keys().any(|name| name.split('/').next() == Some(domain))
-            || self.slices.keys().any(|driver| driver == domain || is_in_domain(driver))
+            || self
+                .resources
+                .keys()
+                .any(|name| name.split('/').next() == Some(domain))
+            || self
+                .slices
+                .keys()
+                .any(|driver| driver == domain || is_in_domain(driver))
     }
 }
 

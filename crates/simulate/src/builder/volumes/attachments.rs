@@ -34,20 +34,35 @@ pub(super) fn driver_of_volume(volume: &PersistentVolume) -> Option<&str> {
 
 /// Returns the CSI driver that serves the volumes that a class provisions.
 pub(super) fn driver_of_class(class: &StorageClass) -> &str {
-    DRIVERS.iter().find(|(old, _)| *old == class.provisioner).map_or(&*class.provisioner, |(_, new)| new)
+    DRIVERS
+        .iter()
+        .find(|(old, _)| *old == class.provisioner)
+        .map_or(&*class.provisioner, |(_, new)| new)
 }
 
 impl VolumeResolver<'_> {
     /// Records a volume attachment. With `preventPodSchedulingIfMissing`, only nodes that run the CSI driver qualify.
     pub(super) fn attach(&mut self, volume: &str, driver: &str, pod: &mut PodVolumes) {
         let (storage, driver_name) = (self.storage, self.names.intern(driver));
-        if storage.csi_drivers.get(driver).is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
-            let with_driver = self.volumes.required_drivers.entry(driver_name).or_insert_with(|| {
-                NodeSet::from_fn(self.nodes.len(), |node| {
-                    let node = storage.csi_nodes.get(self.names.text(self.nodes[node].name));
-                    node.is_some_and(|node| node.spec.drivers.iter().any(|other| other.name == driver))
-                })
-            });
+        if storage
+            .csi_drivers
+            .get(driver)
+            .is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing)
+        {
+            let with_driver = self
+                .volumes
+                .required_drivers
+                .entry(driver_name)
+                .or_insert_with(|| {
+                    NodeSet::from_fn(self.nodes.len(), |node| {
+                        let node = storage
+                            .csi_nodes
+                            .get(self.names.text(self.nodes[node].name));
+                        node.is_some_and(|node| {
+                            node.spec.drivers.iter().any(|other| other.name == driver)
+                        })
+                    })
+                });
             pod.reachable_from.intersect_with(with_driver);
         }
         pod.attached.push((driver_name, self.names.intern(volume)));
@@ -59,13 +74,25 @@ impl VolumeResolver<'_> {
         for (node_id, node) in self.nodes.iter_enumerated() {
             let csi = self.storage.csi_nodes.get(names.text(node.name));
             for driver in csi.iter().flat_map(|node| &node.spec.drivers) {
-                volumes.registered_drivers.extend(names.find(&driver.name).map(|name| (node_id, name)));
-                if let Some(count) = driver.allocatable.as_ref().and_then(|allocatable| allocatable.count) {
+                volumes
+                    .registered_drivers
+                    .extend(names.find(&driver.name).map(|name| (node_id, name)));
+                if let Some(count) = driver
+                    .allocatable
+                    .as_ref()
+                    .and_then(|allocatable| allocatable.count)
+                {
                     let driver = names.intern(&driver.name);
                     volumes.limits.insert((node_id, driver), count);
-                    let sets = [node.instance_type.map(SimilarNodes::InstanceType), node.pool.map(SimilarNodes::Pool)];
+                    let sets = [
+                        node.instance_type.map(SimilarNodes::InstanceType),
+                        node.pool.map(SimilarNodes::Pool),
+                    ];
                     for nodes in sets.into_iter().flatten().chain([SimilarNodes::All]) {
-                        let lowest = volumes.lowest_limits.entry((nodes, driver)).or_insert(count);
+                        let lowest = volumes
+                            .lowest_limits
+                            .entry((nodes, driver))
+                            .or_insert(count);
                         *lowest = count.min(*lowest);
                     }
                 }
@@ -78,14 +105,22 @@ impl VolumeResolver<'_> {
             }
         };
         for pod in pods {
-            let Some((node, index)) = pod.node.zip(pod.volumes) else { continue };
+            let Some((node, index)) = pod.node.zip(pod.volumes) else {
+                continue;
+            };
             for (driver, volume) in &volumes.by_pod[index as usize].attached {
                 record_attachment(node, *driver, *volume);
             }
         }
-        let by_name: HashMap<Name, NodeId> = self.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
+        let by_name: HashMap<Name, NodeId> = self
+            .nodes
+            .iter_enumerated()
+            .map(|(id, node)| (node.name, id))
+            .collect();
         for attachment in &self.storage.attachments {
-            let node = names.find(&attachment.spec.node_name).and_then(|name| by_name.get(&name));
+            let node = names
+                .find(&attachment.spec.node_name)
+                .and_then(|name| by_name.get(&name));
             if let Some(node) = node {
                 let volume = names.intern(&attachment.spec.source.persistent_volume_name);
                 record_attachment(*node, names.intern(&attachment.spec.attacher), volume);
@@ -93,7 +128,11 @@ impl VolumeResolver<'_> {
         }
         volumes.overfull = NodeSet::none(self.nodes.len());
         for ((node, driver), attached) in &volumes.on_nodes {
-            if volumes.limits.get(&(*node, *driver)).is_some_and(|limit| attached.len() as i32 > *limit) {
+            if volumes
+                .limits
+                .get(&(*node, *driver))
+                .is_some_and(|limit| attached.len() as i32 > *limit)
+            {
                 volumes.overfull.insert(*node);
             }
         }

@@ -29,21 +29,41 @@ pub(super) struct ControllerBindings<'a> {
 }
 
 impl<'a> ControllerBindings<'a> {
-    pub(super) fn predict(storage: &'a Storage, read_kinds: &BTreeSet<Kind>, names: &mut Names) -> Self {
-        let mut unbound: Vec<&'a PersistentVolumeClaim> =
-            storage.claims.values().filter(|claim| !storage.is_bound(claim)).collect();
+    pub(super) fn predict(
+        storage: &'a Storage,
+        read_kinds: &BTreeSet<Kind>,
+        names: &mut Names,
+    ) -> Self {
+        let mut unbound: Vec<&'a PersistentVolumeClaim> = storage
+            .claims
+            .values()
+            .filter(|claim| !storage.is_bound(claim))
+            .collect();
         if unbound.is_empty() {
             return Self::default();
         }
-        unbound.sort_by_cached_key(|claim| (claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX), key(claim)));
-        let bound = storage.claims.values().filter(|claim| storage.is_bound(claim));
+        unbound.sort_by_cached_key(|claim| {
+            (
+                claim.metadata.creation_timestamp.unwrap_or(Timestamp::MAX),
+                key(claim),
+            )
+        });
+        let bound = storage
+            .claims
+            .values()
+            .filter(|claim| storage.is_bound(claim));
         let mut taken: HashSet<&str> = bound.map(|claim| &*claim.spec.volume_name).collect();
         let reserved = reserved_volumes(storage, &taken);
         let (mut outcomes, mut searching) = (HashMap::new(), Vec::new());
         for claim in unbound {
             let outcome = if claim.spec.volume_name.is_empty() {
                 let volumes = reserved.get(&(&*claim.metadata.namespace, &*claim.metadata.name));
-                volumes.into_iter().flatten().copied().find(|volume| suits_reserved(storage, volume, claim)).map(Ok)
+                volumes
+                    .into_iter()
+                    .flatten()
+                    .copied()
+                    .find(|volume| suits_reserved(storage, volume, claim))
+                    .map(Ok)
             } else {
                 Some(bind_by_name(storage, read_kinds, claim, &taken))
             };
@@ -55,8 +75,14 @@ impl<'a> ControllerBindings<'a> {
                 None => searching.push(claim),
             }
         }
-        let others = storage.volumes.values().filter(|volume| !taken.contains(&*volume.metadata.name));
-        let mut bindings = Self { outcomes, available: AvailableVolumes::new(others) };
+        let others = storage
+            .volumes
+            .values()
+            .filter(|volume| !taken.contains(&*volume.metadata.name));
+        let mut bindings = Self {
+            outcomes,
+            available: AvailableVolumes::new(others),
+        };
         bindings.bind_immediate(storage, read_kinds, names, &searching);
         bindings
     }
@@ -78,16 +104,24 @@ impl<'a> ControllerBindings<'a> {
             }
             let (criteria, size) = (Criteria::new(claim, class_name), requested_size(claim));
             let candidates = self.available.candidates(names, criteria, size);
-            let outcome = match (candidates.and_then(|found| remaining.take_best(&self.available, found)), class) {
+            let outcome = match (
+                candidates.and_then(|found| remaining.take_best(&self.available, found)),
+                class,
+            ) {
                 (Some(volume), _) => Ok(self.available.all[volume as usize]),
                 (None, Some(class)) if class.can_provision() => continue,
                 (None, _) => {
                     let no_provisioner = match class {
                         Some(_) => format!("StorageClass {class_name} has no provisioner"),
-                        None if class_name.is_empty() => "the claim has no StorageClass to provision one".to_owned(),
+                        None if class_name.is_empty() => {
+                            "the claim has no StorageClass to provision one".to_owned()
+                        }
                         None => missing_message(read_kinds, Kind::StorageClass, class_name),
                     };
-                    Err(format!("{}, and {no_provisioner}", self.available.shortage(names, criteria, size)))
+                    Err(format!(
+                        "{}, and {no_provisioner}",
+                        self.available.shortage(names, criteria, size)
+                    ))
                 }
             };
             self.outcomes.insert(key(claim), outcome);
@@ -105,15 +139,31 @@ struct RemainingVolumes {
 
 impl RemainingVolumes {
     /// Takes the smallest candidate among those with the fewest access modes (`index.go`, `findByClaim`).
-    fn take_best(&mut self, available: &AvailableVolumes<'_>, candidates: Candidates) -> Option<u32> {
-        let with_modes = |volume: &u32| (available.all[*volume as usize].spec.access_modes.len(), *volume);
-        let members = (self.by_group.entry(candidates.group))
-            .or_insert_with(|| available.groups[candidates.group as usize].iter().map(with_modes).collect());
+    fn take_best(
+        &mut self,
+        available: &AvailableVolumes<'_>,
+        candidates: Candidates,
+    ) -> Option<u32> {
+        let with_modes = |volume: &u32| {
+            (
+                available.all[*volume as usize].spec.access_modes.len(),
+                *volume,
+            )
+        };
+        let members = (self.by_group.entry(candidates.group)).or_insert_with(|| {
+            available.groups[candidates.group as usize]
+                .iter()
+                .map(with_modes)
+                .collect()
+        });
         let mut from = (0, candidates.first);
         loop {
             let (modes, volume) = *members.range(from..).next()?;
             from = (modes, candidates.first);
-            if volume >= candidates.first && members.remove(&(modes, volume)) && self.taken.insert(volume) {
+            if volume >= candidates.first
+                && members.remove(&(modes, volume))
+                && self.taken.insert(volume)
+            {
                 return Some(volume);
             }
         }
@@ -125,22 +175,38 @@ fn reserved_volumes<'a>(
     storage: &'a Storage,
     taken: &HashSet<&str>,
 ) -> HashMap<(&'a str, &'a str), Vec<&'a PersistentVolume>> {
-    let mut volumes: Vec<&PersistentVolume> =
-        storage.volumes.values().filter(|volume| !taken.contains(&*volume.metadata.name)).collect();
+    let mut volumes: Vec<&PersistentVolume> = storage
+        .volumes
+        .values()
+        .filter(|volume| !taken.contains(&*volume.metadata.name))
+        .collect();
     volumes.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
     let mut reserved: HashMap<_, Vec<_>> = HashMap::new();
     for volume in volumes {
         if let Some(claim) = &volume.spec.claim_ref {
-            reserved.entry((&*claim.namespace, &*claim.name)).or_default().push(volume);
+            reserved
+                .entry((&*claim.namespace, &*claim.name))
+                .or_default()
+                .push(volume);
         }
     }
     reserved
 }
 
 /// Returns whether a volume is reserved for the claim and suits it. The class and the selector do not matter.
-fn suits_reserved(storage: &Storage, volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> bool {
-    volume.spec.claim_ref.as_ref().is_some_and(|reference| refers_to(storage, reference, claim))
-        && Criteria::new(claim, matching::class_of(volume)).mismatch(volume, requested_size(claim)).is_none()
+fn suits_reserved(
+    storage: &Storage,
+    volume: &PersistentVolume,
+    claim: &PersistentVolumeClaim,
+) -> bool {
+    volume
+        .spec
+        .claim_ref
+        .as_ref()
+        .is_some_and(|reference| refers_to(storage, reference, claim))
+        && Criteria::new(claim, matching::class_of(volume))
+            .mismatch(volume, requested_size(claim))
+            .is_none()
 }
 
 /// Returns whether a `claimRef` refers to this claim, and not to a deleted claim with the same name.
@@ -159,19 +225,32 @@ fn bind_by_name<'a>(
     taken: &HashSet<&str>,
 ) -> Outcome<'a> {
     let name = claim.spec.volume_name.as_str();
-    let volume = storage.volumes.get(name).ok_or_else(|| missing_message(read_kinds, Kind::PersistentVolume, name))?;
+    let volume = storage
+        .volumes
+        .get(name)
+        .ok_or_else(|| missing_message(read_kinds, Kind::PersistentVolume, name))?;
     let obstacle = match &volume.spec.claim_ref {
         Some(reference) if refers_to(storage, reference, claim) => None,
-        Some(ClaimRef { namespace, name: owner, .. }) => {
-            let is_same_name = (namespace, owner) == (&claim.metadata.namespace, &claim.metadata.name);
+        Some(ClaimRef {
+            namespace,
+            name: owner,
+            ..
+        }) => {
+            let is_same_name =
+                (namespace, owner) == (&claim.metadata.namespace, &claim.metadata.name);
             Some(if is_same_name {
-                "still refers to a deleted claim with the same name; remove its spec.claimRef.uid".to_owned()
+                "still refers to a deleted claim with the same name; remove its spec.claimRef.uid"
+                    .to_owned()
             } else {
                 format!("belongs to PersistentVolumeClaim {namespace}/{owner}")
             })
         }
         None if taken.contains(name) => Some("is taken by another claim".to_owned()),
-        None => Criteria::new(claim, storage.class_of(claim)).mismatch(volume, requested_size(claim)),
+        None => {
+            Criteria::new(claim, storage.class_of(claim)).mismatch(volume, requested_size(claim))
+        }
     };
-    obstacle.map_or(Ok(volume), |obstacle| Err(format!("PersistentVolume {name} {obstacle}")))
+    obstacle.map_or(Ok(volume), |obstacle| {
+        Err(format!("PersistentVolume {name} {obstacle}"))
+    })
 }

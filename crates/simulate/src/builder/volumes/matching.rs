@@ -39,14 +39,32 @@ impl<'a> Criteria<'a> {
         let differs = |field: &str, actual: &str, wanted: &str| {
             (actual != wanted).then(|| format!("has {field} {actual:?} instead of {wanted:?}"))
         };
-        let lacking_mode = self.access_modes.iter().find(|mode| !spec.access_modes.contains(mode));
+        let lacking_mode = self
+            .access_modes
+            .iter()
+            .find(|mode| !spec.access_modes.contains(mode));
         let is_deleting = volume.metadata.deletion_timestamp.is_some();
         (is_deleting.then(|| "is being deleted".to_owned()))
             .or_else(|| differs("storageClassName", class_of(volume), self.class))
-            .or_else(|| differs("volumeMode", volume_mode(&spec.volume_mode), self.volume_mode))
-            .or_else(|| differs("volumeAttributesClassName", &spec.volume_attributes_class_name, self.attributes_class))
+            .or_else(|| {
+                differs(
+                    "volumeMode",
+                    volume_mode(&spec.volume_mode),
+                    self.volume_mode,
+                )
+            })
+            .or_else(|| {
+                differs(
+                    "volumeAttributesClassName",
+                    &spec.volume_attributes_class_name,
+                    self.attributes_class,
+                )
+            })
             .or_else(|| lacking_mode.map(|mode| format!("lacks access mode {mode}")))
-            .or_else(|| (capacity(volume) < size).then(|| format!("has only {}", format_size(capacity(volume)))))
+            .or_else(|| {
+                (capacity(volume) < size)
+                    .then(|| format!("has only {}", format_size(capacity(volume))))
+            })
     }
 }
 
@@ -67,15 +85,26 @@ impl<'a> AvailableVolumes<'a> {
     pub(super) fn new(volumes: impl Iterator<Item = &'a PersistentVolume>) -> Self {
         // The controller makes a new volume `Available` as soon as it sees it.
         let is_available = |volume: &&PersistentVolume| {
-            volume.spec.claim_ref.is_none() && matches!(&*volume.status.phase, "" | "Pending" | "Available")
+            volume.spec.claim_ref.is_none()
+                && matches!(&*volume.status.phase, "" | "Pending" | "Available")
         };
         let mut all: Vec<&'a PersistentVolume> = volumes.filter(is_available).collect();
-        all.sort_by(|one, other| (capacity(one), &one.metadata.name).cmp(&(capacity(other), &other.metadata.name)));
+        all.sort_by(|one, other| {
+            (capacity(one), &one.metadata.name).cmp(&(capacity(other), &other.metadata.name))
+        });
         let mut available = Self::default();
         for (index, volume) in (0..).zip(all.iter().copied()) {
-            available.by_class.entry(class_of(volume)).or_default().push(index);
+            available
+                .by_class
+                .entry(class_of(volume))
+                .or_default()
+                .push(index);
             for (key, value) in &volume.metadata.labels {
-                available.by_label.entry((key.as_str(), value.as_str())).or_default().push(index);
+                available
+                    .by_label
+                    .entry((key.as_str(), value.as_str()))
+                    .or_default()
+                    .push(index);
             }
         }
         Self { all, ..available }
@@ -91,24 +120,42 @@ impl<'a> AvailableVolumes<'a> {
         let group = self.group(names, criteria);
         let members = &self.groups[group as usize];
         let position = members.partition_point(|index| capacity(self.all[*index as usize]) < size);
-        Some(Candidates { group, first: *members.get(position)? })
+        Some(Candidates {
+            group,
+            first: *members.get(position)?,
+        })
     }
 
     /// Explains why a claim got no volume.
-    pub(super) fn shortage(&mut self, names: &mut Names, criteria: Criteria<'a>, size: Quantity) -> String {
+    pub(super) fn shortage(
+        &mut self,
+        names: &mut Names,
+        criteria: Criteria<'a>,
+        size: Quantity,
+    ) -> String {
         let group = self.group(names, criteria);
         let largest_match = self.groups[group as usize].last();
-        let Some(closest) = largest_match.or_else(|| self.by_class.get(criteria.class)?.last()) else {
-            let class = if criteria.class.is_empty() { "without a class" } else { "of that class" };
+        let Some(closest) = largest_match.or_else(|| self.by_class.get(criteria.class)?.last())
+        else {
+            let class = if criteria.class.is_empty() {
+                "without a class"
+            } else {
+                "of that class"
+            };
             return format!("no PersistentVolume {class} is available");
         };
         let closest = self.all[*closest as usize];
         let mismatch = match criteria.mismatch(closest, size) {
             Some(mismatch) => mismatch,
-            None if largest_match.is_some() => return "other claims take all matching PersistentVolumes".to_owned(),
+            None if largest_match.is_some() => {
+                return "other claims take all matching PersistentVolumes".to_owned();
+            }
             None => "lacks the labels in the claim's selector".to_owned(),
         };
-        format!("no available PersistentVolume matches ({} {mismatch})", closest.metadata.name)
+        format!(
+            "no available PersistentVolume matches ({} {mismatch})",
+            closest.metadata.name
+        )
     }
 
     fn group(&mut self, names: &mut Names, criteria: Criteria<'a>) -> u32 {
@@ -116,12 +163,20 @@ impl<'a> AvailableVolumes<'a> {
             return *group;
         }
         // If each claim selects its own volume by label, scanning the class for each claim would take quadratic time.
-        let by_label = criteria.selector.into_iter().flat_map(|selector| &selector.match_labels);
-        let by_label = by_label.map(|(key, value)| self.by_label.get(&(key.as_str(), value.as_str())));
+        let by_label = criteria
+            .selector
+            .into_iter()
+            .flat_map(|selector| &selector.match_labels);
+        let by_label =
+            by_label.map(|(key, value)| self.by_label.get(&(key.as_str(), value.as_str())));
         let lists = by_label.chain([self.by_class.get(criteria.class)]);
-        let shortest = lists.map(|list| list.map_or(&[][..], Vec::as_slice)).min_by_key(|list| list.len());
+        let shortest = lists
+            .map(|list| list.map_or(&[][..], Vec::as_slice))
+            .min_by_key(|list| list.len());
         let mut members = shortest.unwrap_or_default().to_vec();
-        let selector = criteria.selector.map(|selector| LabelSelector::from_object(names, selector));
+        let selector = criteria
+            .selector
+            .map(|selector| LabelSelector::from_object(names, selector));
         members.retain(|index| {
             let volume = self.all[*index as usize];
             criteria.mismatch(volume, Quantity::ZERO).is_none()
@@ -139,15 +194,29 @@ impl<'a> AvailableVolumes<'a> {
 
 /// Returns the size that a claim requests.
 pub(super) fn requested_size(claim: &PersistentVolumeClaim) -> Quantity {
-    claim.spec.resources.requests.get("storage").copied().unwrap_or_default()
+    claim
+        .spec
+        .resources
+        .requests
+        .get("storage")
+        .copied()
+        .unwrap_or_default()
 }
 
 fn capacity(volume: &PersistentVolume) -> Quantity {
-    volume.spec.capacity.get("storage").copied().unwrap_or_default()
+    volume
+        .spec
+        .capacity
+        .get("storage")
+        .copied()
+        .unwrap_or_default()
 }
 
 pub(super) fn class_of(volume: &PersistentVolume) -> &str {
-    volume.metadata.annotation(BETA_STORAGE_CLASS).unwrap_or(&volume.spec.storage_class_name)
+    volume
+        .metadata
+        .annotation(BETA_STORAGE_CLASS)
+        .unwrap_or(&volume.spec.storage_class_name)
 }
 
 fn volume_mode(mode: &str) -> &str {

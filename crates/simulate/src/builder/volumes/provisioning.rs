@@ -18,23 +18,51 @@ impl Storage {
         read_kinds: &BTreeSet<Kind>,
         overdue: Timestamp,
     ) -> HashMap<&str, String> {
-        let on_nodes = self.csi_nodes.values().flat_map(|node| &node.spec.drivers).map(|driver| &driver.name);
-        let installed: HashSet<&str> = on_nodes.chain(self.csi_drivers.keys()).map(String::as_str).collect();
+        let on_nodes = self
+            .csi_nodes
+            .values()
+            .flat_map(|node| &node.spec.drivers)
+            .map(|driver| &driver.name);
+        let installed: HashSet<&str> = on_nodes
+            .chain(self.csi_drivers.keys())
+            .map(String::as_str)
+            .collect();
         // A driver does not have to create a CSIDriver, but the kubelet always lists it in the CSINode.
         let knows_drivers = read_kinds.contains(&Kind::CsiNode) && !self.csi_nodes.is_empty();
-        let available = self.volumes.values().filter(|volume| matches!(&*volume.status.phase, "" | "Available"));
-        let with_volumes: HashSet<&str> = available.map(|volume| &*volume.spec.storage_class_name).collect();
+        let available = self
+            .volumes
+            .values()
+            .filter(|volume| matches!(&*volume.status.phase, "" | "Available"));
+        let with_volumes: HashSet<&str> = available
+            .map(|volume| &*volume.spec.storage_class_name)
+            .collect();
         let describe = |key: &str, claim: &PersistentVolumeClaim| {
             let name = self.class_of(claim);
-            let class = self.classes.get(name).filter(|class| class.can_provision())?;
+            let class = self
+                .classes
+                .get(name)
+                .filter(|class| class.can_provision())?;
             let has_node = claim.metadata.annotation(SELECTED_NODE).is_some();
-            let is_requested = (has_node || !class.waits_for_first_consumer()) && !self.is_new(claim);
-            let since = claim.metadata.creation_timestamp.filter(|time| is_requested && *time < overdue).map(utc);
+            let is_requested =
+                (has_node || !class.waits_for_first_consumer()) && !self.is_new(claim);
+            let since = claim
+                .metadata
+                .creation_timestamp
+                .filter(|time| is_requested && *time < overdue)
+                .map(utc);
             let driver = driver_of_class(class);
             // Other external provisioners, such as rancher.io/local-path, are not listed anywhere.
-            let is_csi = driver.split(['.', '-']).any(|part| part == "csi") && !driver.contains('/');
-            if knows_drivers && is_csi && !installed.contains(driver) && (has_node || !with_volumes.contains(name)) {
-                let state = since.map_or_else(|| "needs".to_owned(), |time| format!("has waited since {time} for"));
+            let is_csi =
+                driver.split(['.', '-']).any(|part| part == "csi") && !driver.contains('/');
+            if knows_drivers
+                && is_csi
+                && !installed.contains(driver)
+                && (has_node || !with_volumes.contains(name))
+            {
+                let state = since.map_or_else(
+                    || "needs".to_owned(),
+                    |time| format!("has waited since {time} for"),
+                );
                 return Some(format!(
                     "PersistentVolumeClaim {key} {state} provisioner {driver}, which no CSIDriver or CSINode lists. \
                      Install that driver, or recreate the claim with a StorageClass other than {name}."
@@ -46,7 +74,12 @@ impl Storage {
                 since?
             ))
         };
-        let unbound = self.claims.iter().filter(|(_, claim)| claim.spec.volume_name.is_empty());
-        unbound.filter_map(|(key, claim)| Some((&**key, describe(key, claim)?))).collect()
+        let unbound = self
+            .claims
+            .iter()
+            .filter(|(_, claim)| claim.spec.volume_name.is_empty());
+        unbound
+            .filter_map(|(key, claim)| Some((&**key, describe(key, claim)?)))
+            .collect()
     }
 }

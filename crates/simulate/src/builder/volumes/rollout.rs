@@ -2,8 +2,8 @@
 
 use belay_core::labels::{HOSTNAME, ZONE};
 use belay_objects::{
-    ClaimRef, CsiVolume, Expression, Meta, NodeSelector, NodeTerm, Object, OpaqueVolumeSource, PersistentVolume,
-    PersistentVolumeClaim, Pod,
+    ClaimRef, CsiVolume, Expression, Meta, NodeSelector, NodeTerm, Object, OpaqueVolumeSource,
+    PersistentVolume, PersistentVolumeClaim, Pod,
 };
 
 use super::attachments::driver_of_class;
@@ -16,7 +16,12 @@ impl Builder {
         let mut objects = Vec::new();
         for name in volume_claim_names(&pod.metadata, &pod.spec) {
             let key = format!("{}/{name}", pod.metadata.namespace);
-            let Some(mut claim) = self.storage.claims.get(&key).filter(|claim| !self.storage.is_bound(claim)).cloned()
+            let Some(mut claim) = self
+                .storage
+                .claims
+                .get(&key)
+                .filter(|claim| !self.storage.is_bound(claim))
+                .cloned()
             else {
                 continue;
             };
@@ -38,9 +43,15 @@ impl Builder {
     fn new_volume(&self, claim: &PersistentVolumeClaim, node: &str) -> PersistentVolume {
         let (class, meta) = (self.storage.class_of(claim), &claim.metadata);
         let name = format!("new-{}.{}", meta.name, meta.namespace);
-        let siblings = self.storage.volumes.values().filter(|volume| volume.spec.storage_class_name == class);
+        let siblings = self
+            .storage
+            .volumes
+            .values()
+            .filter(|volume| volume.spec.storage_class_name == class);
         let sibling = siblings.min_by_key(|volume| &volume.metadata.name);
-        let mut spec = sibling.map(|volume| volume.spec.clone()).unwrap_or_default();
+        let mut spec = sibling
+            .map(|volume| volume.spec.clone())
+            .unwrap_or_default();
         let driver = self.storage.classes.get(class).map_or("", driver_of_class);
         let keys: Vec<String> = if let Some(sibling) = sibling {
             let term = spec
@@ -49,7 +60,10 @@ impl Builder {
                 .take()
                 .and_then(|required| required.node_selector_terms.into_iter().next())
                 .unwrap_or_default();
-            let implied = [sibling.metadata.zone().map(|_| ZONE), term.match_fields.first().map(|_| HOSTNAME)];
+            let implied = [
+                sibling.metadata.zone().map(|_| ZONE),
+                term.match_fields.first().map(|_| HOSTNAME),
+            ];
             term.match_expressions
                 .into_iter()
                 .map(|one| one.key)
@@ -59,21 +73,49 @@ impl Builder {
             spec.local = Some(OpaqueVolumeSource {});
             vec![HOSTNAME.to_owned()]
         } else {
-            spec.csi = Some(CsiVolume { driver: driver.to_owned(), volume_handle: name.clone() });
-            let is_shared = claim.spec.access_modes.iter().any(|mode| mode.ends_with("Many"));
-            if is_shared { Vec::new() } else { vec![ZONE.to_owned()] }
+            spec.csi = Some(CsiVolume {
+                driver: driver.to_owned(),
+                volume_handle: name.clone(),
+            });
+            let is_shared = claim
+                .spec
+                .access_modes
+                .iter()
+                .any(|mode| mode.ends_with("Many"));
+            if is_shared {
+                Vec::new()
+            } else {
+                vec![ZONE.to_owned()]
+            }
         };
         let on_node = |key: String| {
             let values = vec![self.nodes.get(node)?.metadata.label(&key)?.to_owned()];
-            Some(Expression { key, operator: "In".to_owned(), values })
+            Some(Expression {
+                key,
+                operator: "In".to_owned(),
+                values,
+            })
         };
-        let term =
-            NodeTerm { match_expressions: keys.into_iter().filter_map(on_node).collect(), ..NodeTerm::default() };
-        spec.node_affinity.required =
-            (term != NodeTerm::default()).then(|| NodeSelector { node_selector_terms: vec![term] });
+        let term = NodeTerm {
+            match_expressions: keys.into_iter().filter_map(on_node).collect(),
+            ..NodeTerm::default()
+        };
+        spec.node_affinity.required = (term != NodeTerm::default()).then(|| NodeSelector {
+            node_selector_terms: vec![term],
+        });
         class.clone_into(&mut spec.storage_class_name);
-        spec.claim_ref =
-            Some(ClaimRef { namespace: meta.namespace.clone(), name: meta.name.clone(), uid: meta.uid.clone() });
-        PersistentVolume { metadata: Meta { name, ..Meta::default() }, spec, ..PersistentVolume::default() }
+        spec.claim_ref = Some(ClaimRef {
+            namespace: meta.namespace.clone(),
+            name: meta.name.clone(),
+            uid: meta.uid.clone(),
+        });
+        PersistentVolume {
+            metadata: Meta {
+                name,
+                ..Meta::default()
+            },
+            spec,
+            ..PersistentVolume::default()
+        }
     }
 }

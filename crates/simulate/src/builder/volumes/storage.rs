@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_core::annotations::{BETA_STORAGE_CLASS, BIND_COMPLETED, IS_DEFAULT_CLASS};
 use belay_objects::{
-    CsiDriver, CsiNode, CsiStorageCapacity, Object, PersistentVolume, PersistentVolumeClaim, StorageClass,
-    VolumeAttachment,
+    CsiDriver, CsiNode, CsiStorageCapacity, Object, PersistentVolume, PersistentVolumeClaim,
+    StorageClass, VolumeAttachment,
 };
 use jiff::Timestamp;
 
@@ -58,7 +58,11 @@ impl Storage {
     /// Returns the name of a claim's StorageClass, which is empty if it has none. A new claim that omits the class gets
     /// the newest default class (`plugin/pkg/admission/storage/storageclass/setdefault`).
     pub(in crate::builder) fn class_of<'a>(&'a self, claim: &'a PersistentVolumeClaim) -> &'a str {
-        match claim.metadata.annotation(BETA_STORAGE_CLASS).or(claim.spec.storage_class_name.as_deref()) {
+        match claim
+            .metadata
+            .annotation(BETA_STORAGE_CLASS)
+            .or(claim.spec.storage_class_name.as_deref())
+        {
             Some(class) => class,
             None if self.is_new(claim) => self.default_class().unwrap_or_default(),
             None => "",
@@ -68,7 +72,12 @@ impl Storage {
     fn default_class(&self) -> Option<&str> {
         let classes = self.classes.values().map(|class| &class.metadata);
         let defaults = classes.filter(|meta| meta.annotation(IS_DEFAULT_CLASS) == Some("true"));
-        let by_age = defaults.map(|meta| (Reverse(meta.creation_timestamp.unwrap_or(Timestamp::MAX)), &*meta.name));
+        let by_age = defaults.map(|meta| {
+            (
+                Reverse(meta.creation_timestamp.unwrap_or(Timestamp::MAX)),
+                &*meta.name,
+            )
+        });
         by_age.min().map(|(_, name)| name)
     }
 }

@@ -11,8 +11,8 @@ use super::VolumeResolver;
 use super::matching::Criteria;
 use crate::ids::{IdVec, NodeId};
 use crate::model::volumes::{
-    Candidates, Capacity, ClaimRequest, PodVolumes, Provisioner, StaticVolume, Terms, UnboundClaim, any_new_node,
-    intersect_terms,
+    Candidates, Capacity, ClaimRequest, PodVolumes, Provisioner, StaticVolume, Terms, UnboundClaim,
+    any_new_node, intersect_terms,
 };
 use crate::names::Name;
 use crate::node_set::NodeSet;
@@ -39,7 +39,8 @@ impl<'a> VolumeResolver<'a> {
         pod.is_contested |= unbound.candidates.is_some() || unbound.pins_pods;
         if unbound.selected_node.is_some() {
             let is_selected = |node: NodeId| self.nodes[node].name == unbound.selected_node;
-            pod.reachable_from.intersect_with(&NodeSet::from_fn(self.nodes.len(), is_selected));
+            pod.reachable_from
+                .intersect_with(&NodeSet::from_fn(self.nodes.len(), is_selected));
             pod.terms.push(Terms::new());
         }
         match (&unbound.provisioner, unbound.candidates) {
@@ -63,19 +64,36 @@ impl<'a> VolumeResolver<'a> {
         class: &'a StorageClass,
         is_shared: bool,
     ) -> UnboundClaim {
-        let (criteria, waits) = (Criteria::new(claim, &class.metadata.name), class.waits_for_first_consumer());
-        let selected_node = claim.metadata.annotation(SELECTED_NODE).filter(|_| waits).unwrap_or_default();
+        let (criteria, waits) = (
+            Criteria::new(claim, &class.metadata.name),
+            class.waits_for_first_consumer(),
+        );
+        let selected_node = claim
+            .metadata
+            .annotation(SELECTED_NODE)
+            .filter(|_| waits)
+            .unwrap_or_default();
         let candidates = if waits && selected_node.is_empty() {
-            self.controller.available.candidates(self.names, criteria, request.size)
+            self.controller
+                .available
+                .candidates(self.names, criteria, request.size)
         } else {
             None
         };
         let provisioner = if class.can_provision() {
             Ok(self.provisioner(class, request))
         } else {
-            Err(self.controller.available.shortage(self.names, criteria, request.size).into())
+            Err(self
+                .controller
+                .available
+                .shortage(self.names, criteria, request.size)
+                .into())
         };
-        let is_for_many_nodes = claim.spec.access_modes.iter().any(|mode| mode.ends_with("Many"));
+        let is_for_many_nodes = claim
+            .spec
+            .access_modes
+            .iter()
+            .any(|mode| mode.ends_with("Many"));
         UnboundClaim {
             request,
             candidates,
@@ -91,12 +109,20 @@ impl<'a> VolumeResolver<'a> {
             return Arc::clone(known);
         }
         let allowed = self.locations.of_class(self.names, class);
-        let capacities = if request.size > Quantity::ZERO { self.capacities(class, request.class) } else { None };
+        let capacities = if request.size > Quantity::ZERO {
+            self.capacities(class, request.class)
+        } else {
+            None
+        };
         let location = &self.locations.all[allowed as usize];
         let (mut nodes, mut terms) = (location.nodes.clone(), location.terms.clone());
         if let Some(capacities) = &capacities {
-            let (mut nodes_with_space, mut terms_with_space) = (NodeSet::none(self.nodes.len()), Terms::new());
-            for capacity in capacities.iter().filter(|capacity| capacity.limit >= request.size) {
+            let (mut nodes_with_space, mut terms_with_space) =
+                (NodeSet::none(self.nodes.len()), Terms::new());
+            for capacity in capacities
+                .iter()
+                .filter(|capacity| capacity.limit >= request.size)
+            {
                 let location = &self.locations.all[capacity.location as usize];
                 nodes_with_space.union_with(&location.nodes);
                 if !location.is_node_local {
@@ -106,15 +132,24 @@ impl<'a> VolumeResolver<'a> {
             nodes.intersect_with(&nodes_with_space);
             terms = intersect_terms(&terms, &terms_with_space);
         }
-        let provisioner = Arc::new(Provisioner { allowed, capacities, nodes, terms });
-        self.provisioners.insert((request.class, request.size), Arc::clone(&provisioner));
+        let provisioner = Arc::new(Provisioner {
+            allowed,
+            capacities,
+            nodes,
+            terms,
+        });
+        self.provisioners
+            .insert((request.class, request.size), Arc::clone(&provisioner));
         provisioner
     }
 
     /// Returns a class's free storage, if kube-scheduler checks it and the input shows it (`hasEnoughCapacity`).
     fn capacities(&mut self, class: &StorageClass, class_name: Name) -> Option<Arc<[Capacity]>> {
         let storage = self.storage;
-        let is_tracked = storage.csi_drivers.get(&class.provisioner).is_some_and(|driver| driver.spec.storage_capacity);
+        let is_tracked = storage
+            .csi_drivers
+            .get(&class.provisioner)
+            .is_some_and(|driver| driver.spec.storage_capacity);
         if !is_tracked || !class.waits_for_first_consumer() {
             return None;
         }
@@ -122,28 +157,44 @@ impl<'a> VolumeResolver<'a> {
             return Some(Arc::clone(known));
         }
         // A driver reports the capacity of a class only after the class is created.
-        let is_reported =
-            self.read_kinds.contains(&Kind::CsiStorageCapacity) && !storage.new_classes.contains(&class.metadata.name);
-        let objects = || storage.capacities.values().filter(|object| object.storage_class_name == class.metadata.name);
+        let is_reported = self.read_kinds.contains(&Kind::CsiStorageCapacity)
+            && !storage.new_classes.contains(&class.metadata.name);
+        let objects = || {
+            storage
+                .capacities
+                .values()
+                .filter(|object| object.storage_class_name == class.metadata.name)
+        };
         if !is_reported && objects().next().is_none() {
             self.volumes.unknown_capacity.insert(class_name);
             return None;
         }
         let capacities = objects().filter_map(|object| {
             let limit = object.maximum_volume_size.or(object.capacity)?;
-            let location = self.locations.of_selector(self.names, object.node_topology.as_ref()?);
-            Some(Capacity { location, limit, total: object.capacity })
+            let location = self
+                .locations
+                .of_selector(self.names, object.node_topology.as_ref()?);
+            Some(Capacity {
+                location,
+                limit,
+                total: object.capacity,
+            })
         });
         let capacities: Arc<[Capacity]> = capacities.collect();
-        self.capacities_by_class.insert(class_name, Arc::clone(&capacities));
+        self.capacities_by_class
+            .insert(class_name, Arc::clone(&capacities));
         Some(capacities)
     }
 
     /// Adds the candidates of all unbound claims to the model, and indexes them by node.
     pub(super) fn add_static_volumes(&mut self) {
         let available = &self.controller.available;
-        let groups: BTreeSet<u32> =
-            self.volumes.unbound.iter().filter_map(|claim| Some(claim.candidates?.group)).collect();
+        let groups: BTreeSet<u32> = self
+            .volumes
+            .unbound
+            .iter()
+            .filter_map(|claim| Some(claim.candidates?.group))
+            .collect();
         let mut groups_by_volume: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
         for group in groups {
             for volume in &available.groups[group as usize] {
@@ -152,20 +203,34 @@ impl<'a> VolumeResolver<'a> {
         }
         // The model omits the volumes that no claim matches, which shifts the indexes but preserves their order.
         let retained: Vec<u32> = groups_by_volume.keys().copied().collect();
-        for Candidates { first, .. } in self.volumes.unbound.iter_mut().filter_map(|claim| claim.candidates.as_mut()) {
+        for Candidates { first, .. } in self
+            .volumes
+            .unbound
+            .iter_mut()
+            .filter_map(|claim| claim.candidates.as_mut())
+        {
             *first = retained.partition_point(|volume| *volume < *first) as u32;
         }
         for (volume, groups) in groups_by_volume {
             let volume = available.all[volume as usize];
             let location = self.locations.of_static_volume(self.names, volume);
             let name = self.names.intern(&volume.metadata.name);
-            self.volumes.statics.push(StaticVolume { name, location, groups });
+            self.volumes.statics.push(StaticVolume {
+                name,
+                location,
+                groups,
+            });
         }
         self.index_static_locations();
     }
 
     fn index_static_locations(&mut self) {
-        let used: BTreeSet<u32> = self.volumes.statics.iter().map(|volume| volume.location).collect();
+        let used: BTreeSet<u32> = self
+            .volumes
+            .statics
+            .iter()
+            .map(|volume| volume.location)
+            .collect();
         let node_count = if used.is_empty() { 0 } else { self.nodes.len() };
         let mut by_node: IdVec<NodeId, Vec<u32>> = vec![Vec::new(); node_count].into();
         let (mut everywhere, mut somewhere) = (Vec::new(), Vec::new());
@@ -180,7 +245,9 @@ impl<'a> VolumeResolver<'a> {
                 somewhere.push(index);
             }
         }
-        let combinations = somewhere.into_iter().map(|index| everywhere.iter().copied().chain([index]).collect());
+        let combinations = somewhere
+            .into_iter()
+            .map(|index| everywhere.iter().copied().chain([index]).collect());
         self.volumes.locations_for_new_nodes = combinations.collect();
         self.volumes.locations_for_new_nodes.push(everywhere);
         self.volumes.locations_by_node = by_node;

@@ -7,19 +7,32 @@ use crate::drain::{Budget, BudgetCounts, BudgetIndex, PodIndex, Scale};
 
 /// Returns a budget that selects three pods.
 fn budget(spec: &Value) -> Budget {
-    let object = serde_json::from_value(json!({"metadata": {"name": "web"}, "spec": spec})).unwrap();
-    Budget { object, pods: (0..3).map(PodIndex).collect() }
+    let object =
+        serde_json::from_value(json!({"metadata": {"name": "web"}, "spec": spec})).unwrap();
+    Budget {
+        object,
+        pods: (0..3).map(PodIndex).collect(),
+    }
 }
 
 #[test]
 fn counts_follow_the_disruption_controller() {
-    let scale = |controller, replicas| Some(Scale { controller, replicas });
+    let scale = |controller, replicas| {
+        Some(Scale {
+            controller,
+            replicas,
+        })
+    };
     let one_controller = [scale(0, Some(5)); 3];
     let mixed = [scale(0, Some(2)), scale(1, Some(4)), None];
     let with_job = [scale(0, Some(2)), scale(0, Some(2)), scale(1, None)];
     let cases = [
         (json!({"maxUnavailable": 1}), one_controller, Some((5, 4))),
-        (json!({"maxUnavailable": "30%"}), one_controller, Some((5, 3))),
+        (
+            json!({"maxUnavailable": "30%"}),
+            one_controller,
+            Some((5, 3)),
+        ),
         (json!({"maxUnavailable": 9}), one_controller, Some((5, 0))),
         (json!({"minAvailable": "50%"}), one_controller, Some((5, 3))),
         (json!({"minAvailable": 2}), one_controller, Some((3, 2))),
@@ -33,7 +46,11 @@ fn counts_follow_the_disruption_controller() {
     ];
     for (spec, scales, expected) in cases {
         let counts = budget(&spec).counts(&|index: PodIndex| scales[index.0]);
-        assert_eq!(counts.map(|one| (one.expected, one.desired_healthy)), expected, "{spec}");
+        assert_eq!(
+            counts.map(|one| (one.expected, one.desired_healthy)),
+            expected,
+            "{spec}"
+        );
     }
 }
 
@@ -51,7 +68,10 @@ fn eviction_check_applies_the_unhealthy_pod_policy() {
         ("AlwaysAllow", None, 3, [false, true]),
     ];
     for (policy, status, healthy, allowed) in cases {
-        let counts = status.map(|(expected, desired_healthy)| BudgetCounts { expected, desired_healthy });
+        let counts = status.map(|(expected, desired_healthy)| BudgetCounts {
+            expected,
+            desired_healthy,
+        });
         let with_policy = budget(&json!({"unhealthyPodEvictionPolicy": policy}));
         let actual = [true, false].map(|is_ready| with_policy.allows(counts, healthy, is_ready));
         assert_eq!(actual, allowed, "{policy} {status:?} {healthy}");
@@ -68,14 +88,21 @@ fn budgets_select_only_input_pods_of_their_namespace() {
         .pod("web-1", "n1", "1", &json!({}))
         .daemon_set("agent", "0", &json!({}))
         .daemon_pod("agent", "n1", "0", &json!({}))
-        .with(object("shop", "web", &json!({"matchLabels": {"app": "web"}})))
+        .with(object(
+            "shop",
+            "web",
+            &json!({"matchLabels": {"app": "web"}}),
+        ))
         .with(object("shop", "none", &Value::Null))
         .with(object("shop", "all", &json!({})))
         .with(object("other", "all", &json!({})));
     let model = model_of(&scene);
     let sizes: Vec<usize> = model.budgets().iter().map(|one| one.pods.len()).collect();
     assert_eq!(sizes, [0, 2, 0, 1]);
-    assert_eq!(model.budgets_of(pod(&model, "web-1")), [BudgetIndex(1), BudgetIndex(3)]);
+    assert_eq!(
+        model.budgets_of(pod(&model, "web-1")),
+        [BudgetIndex(1), BudgetIndex(3)]
+    );
     assert_eq!(model.budgets_of(pod(&model, "agent-n1")), [BudgetIndex(1)]);
     assert_eq!(model.find_pod("shop", "agent"), None);
 }

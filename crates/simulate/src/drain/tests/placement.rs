@@ -23,7 +23,9 @@ fn draining(model: &Model) -> State<'_> {
 
 /// Adds `web-1` on `n1` and `web-2` on `n2`.
 fn with_replicas(scene: Scene, cpu: &str, overrides: &Value) -> Scene {
-    scene.pod("web-1", "n1", cpu, overrides).pod("web-2", "n2", cpu, overrides)
+    scene
+        .pod("web-1", "n1", cpu, overrides)
+        .pod("web-2", "n2", cpu, overrides)
 }
 
 /// Gives a pod a volume, which uses the only attachment of its node.
@@ -41,18 +43,32 @@ fn with_volume(scene: Scene, user: &str, host: &str) -> Scene {
 
 /// Returns clusters in which `web-1` and `web-2` cannot share a node, each with a part of the explanation.
 fn conflicts() -> Vec<(Scene, &'static str)> {
-    let port = spec(json!({"containers": [{"name": "main", "ports": [{"containerPort": 80, "hostPort": 80}]}]}));
+    let port = spec(
+        json!({"containers": [{"name": "main", "ports": [{"containerPort": 80, "hostPort": 80}]}]}),
+    );
     let term = json!({"topologyKey": HOSTNAME, "labelSelector": {"matchLabels": {"app": "web"}}});
-    let apart =
-        spec(json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}));
+    let apart = spec(
+        json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}),
+    );
     let volumes = with_volume(with_replicas(nodes(2), "1", &json!({})), "web-1", "n1");
-    let gpus = with_replicas(Scene::with_classes().gpu_node("n1", 1).gpu_node("n2", 1), "1", &json!({}));
+    let gpus = with_replicas(
+        Scene::with_classes().gpu_node("n1", 1).gpu_node("n2", 1),
+        "1",
+        &json!({}),
+    );
     vec![
         (with_replicas(nodes(2), "3", &json!({})), "but n2 has only"),
         (with_replicas(nodes(2), "1", &port), "host port 80"),
-        (with_replicas(nodes(2), "1", &apart), "conflicts with shop/web-2 on n2"),
+        (
+            with_replicas(nodes(2), "1", &apart),
+            "conflicts with shop/web-2 on n2",
+        ),
         (with_volume(volumes, "web-2", "n2"), "too many volumes"),
-        (gpus.holding("web-1", "n1", "gpu-0").holding("web-2", "n2", "gpu-0"), "; n1 is cordoned"),
+        (
+            gpus.holding("web-1", "n1", "gpu-0")
+                .holding("web-2", "n2", "gpu-0"),
+            "; n1 is cordoned",
+        ),
     ]
 }
 
@@ -60,13 +76,20 @@ fn conflicts() -> Vec<(Scene, &'static str)> {
 fn removal_frees_capacity_and_reset_restores_it() {
     for (scene, expected) in conflicts() {
         let model = model_of(&scene);
-        let (first, second, other_node) = (pod(&model, "web-1"), pod(&model, "web-2"), node(&model, "n2"));
+        let (first, second, other_node) = (
+            pod(&model, "web-1"),
+            pod(&model, "web-2"),
+            node(&model, "n2"),
+        );
         let mut state = State::new(&model, false);
         for _ in 0..2 {
             state.cordon(node(&model, "n1"));
             assert_eq!(place(&model, &mut state, "web-1"), "Pending", "{expected}");
             let refusal = state.explain(first);
-            assert!(refusal.is_certain && refusal.message.contains(expected), "{refusal:?}");
+            assert!(
+                refusal.is_certain && refusal.message.contains(expected),
+                "{refusal:?}"
+            );
             state.remove(second, other_node);
             assert_eq!(place(&model, &mut state, "web-1"), "n2", "{expected}");
             assert_eq!(place(&model, &mut state, "web-2"), "Pending", "{expected}");
@@ -102,8 +125,18 @@ fn surge_node_has_the_labels_and_daemon_pods_but_not_the_hostname_or_cordon() {
         .change("n1", &labeled(&json!({"tier": "web"})))
         .change("n1", &spec(json!({"unschedulable": true})))
         .daemon_pod("agent", "n1", "1", &json!({}))
-        .pod("pinned-1", "n1", "0", &spec(json!({"nodeSelector": {HOSTNAME: "n1"}})))
-        .pod("web-1", "n1", "2", &spec(json!({"nodeSelector": {"tier": "web"}})))
+        .pod(
+            "pinned-1",
+            "n1",
+            "0",
+            &spec(json!({"nodeSelector": {HOSTNAME: "n1"}})),
+        )
+        .pod(
+            "web-1",
+            "n1",
+            "2",
+            &spec(json!({"nodeSelector": {"tier": "web"}})),
+        )
         .pod("api-1", "n1", "2", &json!({}));
     let model = model_of(&scene);
     let mut state = State::new(&model, false);
@@ -126,12 +159,20 @@ fn cordoned_node_is_a_spread_domain_unless_taints_are_honored() {
     for (policy, event, is_placed) in cases {
         let constraint = json!({"maxSkew": 1, "topologyKey": HOSTNAME, "whenUnsatisfiable": "DoNotSchedule",
             "nodeTaintsPolicy": policy, "labelSelector": {"matchLabels": {"app": "web"}}});
-        let model = model_of(&with_replicas(nodes(2), "1", &spec(json!({"topologySpreadConstraints": [constraint]}))));
+        let model = model_of(&with_replicas(
+            nodes(2),
+            "1",
+            &spec(json!({"topologySpreadConstraints": [constraint]})),
+        ));
         let (evicted, mut state) = (pod(&model, "web-1"), draining(&model));
         if event == "outage" {
             state.delete_node(node(&model, "n1"));
         }
-        let placed = if event == "handover" { state.place_alongside(evicted) } else { state.place(evicted) };
+        let placed = if event == "handover" {
+            state.place_alongside(evicted)
+        } else {
+            state.place(evicted)
+        };
         assert_eq!(placed.is_some(), is_placed, "{policy} {event}");
     }
 }
@@ -139,30 +180,38 @@ fn cordoned_node_is_a_spread_domain_unless_taints_are_honored() {
 #[test]
 fn replicas_spread_over_the_least_requested_nodes() {
     let names = ["web-1", "web-2", "web-3"];
-    let busy = nodes(4).pod("db-1", "n2", "2", &json!({})).pod("cache-1", "n3", "1", &json!({}));
+    let busy = nodes(4)
+        .pod("db-1", "n2", "2", &json!({}))
+        .pod("cache-1", "n3", "1", &json!({}));
     let stateful = |name: &str| {
         json!({"metadata": {"labels": {"statefulset.kubernetes.io/pod-name": name},
             "ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "web"}]}})
     };
-    let deployment = names.iter().fold(busy.clone(), |scene, name| scene.pod(name, "n1", "100m", &json!({})));
-    let stateful_set = names.iter().fold(busy, |scene, name| scene.pod(name, "n1", "100m", &stateful(name)));
+    let deployment = names.iter().fold(busy.clone(), |scene, name| {
+        scene.pod(name, "n1", "100m", &json!({}))
+    });
+    let stateful_set = names.iter().fold(busy, |scene, name| {
+        scene.pod(name, "n1", "100m", &stateful(name))
+    });
     for scene in [deployment, stateful_set] {
         let model = model_of(&scene);
         let mut state = draining(&model);
-        assert_eq!(names.map(|name| place(&model, &mut state, name)), ["n4", "n3", "n2"]);
+        assert_eq!(
+            names.map(|name| place(&model, &mut state, name)),
+            ["n4", "n3", "n2"]
+        );
     }
 }
 
 #[test]
 fn preferred_node_wins_over_a_less_requested_node() {
     let preference = json!({"weight": 1, "preference": {"matchExpressions": [{"key": "fast", "operator": "Exists"}]}});
-    let affinity = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [preference]}});
-    let scene = nodes(3).change("n3", &labeled(&json!({"fast": "true"}))).pod("db-1", "n3", "2", &json!({})).pod(
-        "web-1",
-        "n1",
-        "1",
-        &spec(json!({"affinity": affinity})),
-    );
+    let affinity =
+        json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [preference]}});
+    let scene = nodes(3)
+        .change("n3", &labeled(&json!({"fast": "true"})))
+        .pod("db-1", "n3", "2", &json!({}))
+        .pod("web-1", "n1", "1", &spec(json!({"affinity": affinity})));
     let model = model_of(&scene);
     assert_eq!(place(&model, &mut draining(&model), "web-1"), "n3");
 }
@@ -171,8 +220,16 @@ fn preferred_node_wins_over_a_less_requested_node() {
 fn pod_that_tolerates_the_cordon_returns_only_if_nothing_else_fits() {
     for (used, expected) in [("3", "n2"), ("4", "n1")] {
         let tolerant = spec(json!({"tolerations": [{"operator": "Exists"}]}));
-        let model = model_of(&nodes(2).pod("web-1", "n1", "1", &tolerant).pod("db-1", "n2", used, &json!({})));
-        assert_eq!(["web-1", "db-1"].map(|name| model.tolerates_cordon(pod(&model, name))), [true, false]);
+        let model = model_of(&nodes(2).pod("web-1", "n1", "1", &tolerant).pod(
+            "db-1",
+            "n2",
+            used,
+            &json!({}),
+        ));
+        assert_eq!(
+            ["web-1", "db-1"].map(|name| model.tolerates_cordon(pod(&model, name))),
+            [true, false]
+        );
         assert_eq!(place(&model, &mut draining(&model), "web-1"), expected);
     }
 }
@@ -197,9 +254,16 @@ fn refusal_is_certain_only_if_no_choice_race_or_preemption_could_avoid_it() {
         let model = model_of(&scene);
         let mut state = draining(&model);
         let placed = state.place(pod(&model, "small-1")).unwrap();
-        assert_eq!((placed.node, placed.is_only_choice), (node(&model, "n2"), is_only_choice));
+        assert_eq!(
+            (placed.node, placed.is_only_choice),
+            (node(&model, "n2"), is_only_choice)
+        );
         assert_eq!(place(&model, &mut state, "large-1"), "Pending");
-        assert_eq!(state.explain(pod(&model, "large-1")).is_certain, is_certain, "{used} {cpu} {priority}");
+        assert_eq!(
+            state.explain(pod(&model, "large-1")).is_certain,
+            is_certain,
+            "{used} {cpu} {priority}"
+        );
     }
 }
 
@@ -224,7 +288,10 @@ fn scale_up_launches_nodes_and_reset_discards_them() {
 fn preemption(model: &Model, state: &mut State<'_>, name: &str) -> Option<String> {
     assert_eq!(place(model, state, name), "Pending");
     let (host, victims) = state.preemption(pod(model, name))?;
-    let victims: Vec<&str> = victims.iter().map(|one| model.cluster.text(model.cluster.pods[one.id()].name)).collect();
+    let victims: Vec<&str> = victims
+        .iter()
+        .map(|one| model.cluster.text(model.cluster.pods[one.id()].name))
+        .collect();
     Some(format!("{}: {}", state.node_name(host), victims.join(" ")))
 }
 
@@ -243,7 +310,11 @@ fn preemption_chooses_the_least_important_pods_on_an_uncordoned_node() {
             .pod("db-2", "n3", "2", &spec(json!({"priority": 5})))
             .pod("batch-1", "n3", "2", &spec(json!({"priority": 1})));
         let model = model_of(&scene);
-        assert_eq!(preemption(&model, &mut draining(&model), "web-1").as_deref(), expected, "{overrides}");
+        assert_eq!(
+            preemption(&model, &mut draining(&model), "web-1").as_deref(),
+            expected,
+            "{overrides}"
+        );
     }
 }
 
@@ -261,7 +332,10 @@ fn preemption_sees_replacements_until_reset() {
         assert_eq!(state.preemption(pod(&model, "web-1")), None);
         state.remove(batch, node(&model, "n1"));
         assert_eq!(place(&model, &mut state, "batch-1"), "n2");
-        assert_eq!(preemption(&model, &mut state, "web-1").as_deref(), Some("n2: batch-1"));
+        assert_eq!(
+            preemption(&model, &mut state, "web-1").as_deref(),
+            Some("n2: batch-1")
+        );
         state.remove(batch, node(&model, "n2"));
         assert_eq!(place(&model, &mut state, "web-1"), "n2");
         state.reset();

@@ -27,14 +27,19 @@ fn node_affinity_message_has_label_and_both_values() {
     let ssd = || fixed(&["a"]).change("a", &labeled(&json!({"disk": "ssd"})));
     let selector = |labels: Value| spec(json!({"nodeSelector": labels}));
     let terms = |terms: Value| {
-        let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
+        let required =
+            json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}});
         spec(json!({"affinity": {"nodeAffinity": required}}))
     };
     let fast = json!({"key": "disk", "operator": "In", "values": ["nvme", "SSD"]});
     let has_gpu = json!({"key": "gpu", "operator": "Exists"});
     let by_name = json!({"key": "metadata.name", "operator": "In", "values": ["b"]});
     check([
-        (ssd(), selector(json!({"disk": "SSD"})), "nodeSelector disk=SSD does not match: a has disk=ssd"),
+        (
+            ssd(),
+            selector(json!({"disk": "SSD"})),
+            "nodeSelector disk=SSD does not match: a has disk=ssd",
+        ),
         (
             ssd(),
             selector(json!({"disk": "hdd", "team": "x"})),
@@ -65,10 +70,15 @@ fn node_affinity_message_has_label_and_both_values() {
 
 #[test]
 fn resource_message_has_every_resource_that_is_short() {
-    let requests =
-        |requests: Value| spec(json!({"containers": [{"name": "main", "resources": {"requests": requests}}]}));
+    let requests = |requests: Value| {
+        spec(json!({"containers": [{"name": "main", "resources": {"requests": requests}}]}))
+    };
     let allocatable = |amounts: Value| json!({"status": {"allocatable": amounts}});
-    let one_slot = || fixed(&["a"]).change("a", &allocatable(json!({"pods": "1"}))).pod("db-1", "a", "1", &json!({}));
+    let one_slot = || {
+        fixed(&["a"])
+            .change("a", &allocatable(json!({"pods": "1"})))
+            .pod("db-1", "a", "1", &json!({}))
+    };
     let gpu = || json!({"example.com/gpu": "1"});
     check([
         (
@@ -77,16 +87,27 @@ fn resource_message_has_every_resource_that_is_short() {
             "the pod requests 8 cpu and 32768Mi memory, but a has only 4 cpu and 16384Mi memory free",
         ),
         (
-            fixed(&["a", "b"]).pod("db-1", "a", "4", &json!({})).change("b", &allocatable(json!({"memory": "1Gi"}))),
+            fixed(&["a", "b"])
+                .pod("db-1", "a", "4", &json!({}))
+                .change("b", &allocatable(json!({"memory": "1Gi"}))),
             requests(json!({"cpu": "1", "memory": "2Gi"})),
             "the pod requests 1 cpu, but a has only 0 free; the pod requests 2048Mi memory, but b has only 1024Mi free",
         ),
         (
-            fixed(&["a", "b"]).change("b", &allocatable(gpu())).pod("db-1", "b", "0", &requests(gpu())),
+            fixed(&["a", "b"]).change("b", &allocatable(gpu())).pod(
+                "db-1",
+                "b",
+                "0",
+                &requests(gpu()),
+            ),
             requests(gpu()),
             "the pod requests 1 example.com/gpu, but b has only 0 free (the most among 2 nodes)",
         ),
-        (one_slot(), json!({}), "too many pods: a runs 1 of at most 1"),
+        (
+            one_slot(),
+            json!({}),
+            "too many pods: a runs 1 of at most 1",
+        ),
         (
             one_slot(),
             requests(json!({"cpu": "4"})),
@@ -101,18 +122,28 @@ fn inter_pod_message_has_rule_and_conflicting_pod() {
     let cordon = spec(json!({"unschedulable": true}));
     // The other pod runs on the cordoned node `c`. The reason for `a` and `b` is more common, so it is listed first.
     let elsewhere = |pod: &str, zone: &str| {
-        let scene = fixed(&["a", "b", "c"]).change("c", &cordon).change("c", &labeled(&json!({ZONE: zone})));
+        let scene = fixed(&["a", "b", "c"])
+            .change("c", &cordon)
+            .change("c", &labeled(&json!({ZONE: zone})));
         scene.pod(pod, "c", "1", &json!({}))
     };
-    let port = spec(json!({"containers": [{"name": "main", "ports": [{"containerPort": 80, "hostPort": 80}]}]}));
+    let port = spec(
+        json!({"containers": [{"name": "main", "ports": [{"containerPort": 80, "hostPort": 80}]}]}),
+    );
     let apart = |app: &str, key: &str| required_affinity(app, "podAntiAffinity", key);
     let together = |app: &str, key: &str| required_affinity(app, "podAffinity", key);
     let spread = |key: &str| {
-        spec(json!({"topologySpreadConstraints": [{"topologyKey": key, "maxSkew": 1, "minDomains": 2,
-            "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]}))
+        spec(
+            json!({"topologySpreadConstraints": [{"topologyKey": key, "maxSkew": 1, "minDomains": 2,
+            "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]}),
+        )
     };
     check([
-        (with_db().change("db-1", &port), port.clone(), "host port 80/TCP is in use by shop/db-1 on a"),
+        (
+            with_db().change("db-1", &port),
+            port.clone(),
+            "host port 80/TCP is in use by shop/db-1 on a",
+        ),
         (
             with_db(),
             apart("db", HOST),
@@ -161,26 +192,40 @@ fn inter_pod_message_has_rule_and_conflicting_pod() {
 #[test]
 fn conflicting_pod_from_a_manifest_has_its_real_name() {
     let apart = required_affinity("db", "podAntiAffinity", HOST);
-    let mut pods = vec![manifest("db-1", &apart["spec"]), manifest("db-2", &apart["spec"])];
+    let mut pods = vec![
+        manifest("db-1", &apart["spec"]),
+        manifest("db-2", &apart["spec"]),
+    ];
     for pod in &mut pods {
-        pod.metadata.labels.insert("app".to_owned(), "db".to_owned());
+        pod.metadata
+            .labels
+            .insert("app".to_owned(), "db".to_owned());
     }
     let workload = QueriedWorkload {
         kind: "StatefulSet".to_owned(),
         namespace: "shop".to_owned(),
         name: "db".to_owned(),
-        pods: (0..2).map(|ordinal| (format!("db-{}", ordinal + 1), Some(format!("db-{ordinal}")))).collect(),
+        pods: (0..2)
+            .map(|ordinal| (format!("db-{}", ordinal + 1), Some(format!("db-{ordinal}"))))
+            .collect(),
         ..QueriedWorkload::default()
     };
-    let report = fixed(&["a"]).fit_query(FitQuery { workloads: vec![workload], ..manifest_query(pods) });
+    let report = fixed(&["a"]).fit_query(FitQuery {
+        workloads: vec![workload],
+        ..manifest_query(pods)
+    });
     let message = &report.pods[1].because[0].message;
-    assert!(message.ends_with("conflicts with shop/db-0 on a"), "{message}");
+    assert!(
+        message.ends_with("conflicts with shop/db-0 on a"),
+        "{message}"
+    );
 }
 
 #[test]
 fn attachment_limit_message_has_driver_and_limit() {
-    let volume =
-        |name: &str| spec(json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]}));
+    let volume = |name: &str| {
+        spec(json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]}))
+    };
     let driver = json!({"name": "disk.example.com", "allocatable": {"count": 1}});
     let mut scene = fixed(&["a"])
         .with(json!({"kind": "CSINode", "metadata": {"name": "a"}, "spec": {"drivers": [driver]}}))

@@ -13,20 +13,37 @@ use crate::testing::runner;
 type Case = (Vec<(usize, usize)>, usize, Vec<(usize, usize)>);
 
 fn cases() -> impl Strategy<Value = Case> {
-    (vec((1_usize..5, 0_usize..5), 1..5), 0_usize..2, vec((0_usize..4, 0_usize..4), 1..14))
+    (
+        vec((1_usize..5, 0_usize..5), 1..5),
+        0_usize..2,
+        vec((0_usize..4, 0_usize..4), 1..14),
+    )
 }
 
 fn scene((nodes, daemon_gpus, pods): &Case) -> Scene {
-    let claims = |count: usize| if count == 0 { json!({}) } else { own(&format!("gpus-{count}")) };
+    let claims = |count: usize| {
+        if count == 0 {
+            json!({})
+        } else {
+            own(&format!("gpus-{count}"))
+        }
+    };
     let mut scene = Scene::with_classes().daemon_set("agent", "1", &claims(*daemon_gpus));
     for count in 1..4 {
         scene = scene.claim_template(&format!("gpus-{count}"), &[request("gpu", count)]);
     }
     for (number, (count, taken)) in nodes.iter().enumerate() {
-        scene = scene.gpu_node(&format!("n{number}"), *count).taken(&format!("n{number}"), *taken.min(count));
+        scene = scene
+            .gpu_node(&format!("n{number}"), *count)
+            .taken(&format!("n{number}"), *taken.min(count));
     }
     (0..).zip(pods).fold(scene, |scene, (number, (cpu, gpus))| {
-        scene.pending(&format!("p{number:02}"), 1, &cpu.to_string(), &spec(claims(*gpus)))
+        scene.pending(
+            &format!("p{number:02}"),
+            1,
+            &cpu.to_string(),
+            &spec(claims(*gpus)),
+        )
     })
 }
 

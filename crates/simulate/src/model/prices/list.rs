@@ -19,15 +19,27 @@ pub(crate) struct ListedType {
 
 /// The listed types, by name.
 pub(crate) static TYPES: LazyLock<BTreeMap<&str, ListedType>> = LazyLock::new(|| {
-    let rows = TABLE.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
-        let mut cells = line.split(' ');
-        let (name, price) = (cells.next()?, cells.next()?.parse().ok()?);
-        Some((name, ListedType { price, max_pods: cells.next().and_then(|pods| pods.parse().ok()) }))
-    });
+    let rows = TABLE
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .filter_map(|line| {
+            let mut cells = line.split(' ');
+            let (name, price) = (cells.next()?, cells.next()?.parse().ok()?);
+            Some((
+                name,
+                ListedType {
+                    price,
+                    max_pods: cells.next().and_then(|pods| pods.parse().ok()),
+                },
+            ))
+        });
     rows.collect()
 });
 
 /// Returns the date of the prices, such as `2026-07-06`.
 pub fn date() -> &'static str {
-    TABLE.lines().find_map(|line| line.strip_prefix("# Date: ")).unwrap_or_default()
+    TABLE
+        .lines()
+        .find_map(|line| line.strip_prefix("# Date: "))
+        .unwrap_or_default()
 }

@@ -5,7 +5,8 @@
 //! Azure/karpenter-provider-azure, and "Create a Node Pool for EKS Auto Mode" in the EKS user guide.
 
 use belay_core::labels::{
-    AKS_MODE, AKS_PRIORITY, ARCHITECTURE, CAPACITY_TYPE, EKS_COMPUTE_TYPE, INSTANCE_TYPE, OS, REGION, ZONE,
+    AKS_MODE, AKS_PRIORITY, ARCHITECTURE, CAPACITY_TYPE, EKS_COMPUTE_TYPE, INSTANCE_TYPE, OS,
+    REGION, ZONE,
 };
 use belay_core::node_pool::KARPENTER;
 
@@ -53,7 +54,10 @@ const WELL_KNOWN: &[(&str, Source)] = &[
     ("kubernetes.azure.com/fips_enabled", Source::NodeClass),
     ("kubernetes.azure.com/os-sku", Source::NodeClass),
     (AKS_MODE, Source::Requirement),
-    ("kubernetes.azure.com/priority", Source::Label(CAPACITY_TYPE)),
+    (
+        "kubernetes.azure.com/priority",
+        Source::Label(CAPACITY_TYPE),
+    ),
     (AKS_PRIORITY, Source::Label(CAPACITY_TYPE)),
     ("kubernetes.azure.com/sku-*", Source::Instance),
     ("karpenter.azure.com/*", Source::Instance),
@@ -61,11 +65,21 @@ const WELL_KNOWN: &[(&str, Source)] = &[
 
 /// Returns what determines a label's value, or `None` if the NodeClaim must have the label.
 pub fn source(key: &str) -> Option<Source> {
-    let is_match = |entry: &str| entry.strip_suffix('*').map_or(entry == key, |prefix| key.starts_with(prefix));
-    WELL_KNOWN.iter().find(|(entry, _)| is_match(entry)).map(|(_, source)| *source)
+    let is_match = |entry: &str| {
+        entry
+            .strip_suffix('*')
+            .map_or(entry == key, |prefix| key.starts_with(prefix))
+    };
+    WELL_KNOWN
+        .iter()
+        .find(|(entry, _)| is_match(entry))
+        .map(|(_, source)| *source)
 }
 
 /// Returns the well-known labels that the table lists by their full key.
 pub(crate) fn labels() -> impl Iterator<Item = (&'static str, Source)> {
-    WELL_KNOWN.iter().copied().filter(|(key, _)| !key.ends_with('*'))
+    WELL_KNOWN
+        .iter()
+        .copied()
+        .filter(|(key, _)| !key.ends_with('*'))
 }

@@ -3,7 +3,12 @@ use super::*;
 fn expression(names: &mut Names, text: &str) -> Expression {
     let mut words = text.split(' ');
     let (key, operator) = (words.next().unwrap(), words.next().unwrap());
-    Expression::new(names, key, operator, &words.map(str::to_owned).collect::<Vec<_>>())
+    Expression::new(
+        names,
+        key,
+        operator,
+        &words.map(str::to_owned).collect::<Vec<_>>(),
+    )
 }
 
 #[test]
@@ -22,13 +27,31 @@ fn requirements_intersect_if_a_value_satisfies_both() {
     ];
     for (one, other, should_intersect, intersection_text) in table {
         let mut names = Names::default();
-        let [first, second] = [one, other].map(|text| Requirement::from_expression(&expression(&mut names, text)));
-        assert_eq!(first.intersects(&names, &second), should_intersect, "{one} and {other}");
-        assert_eq!(second.intersects(&names, &first), should_intersect, "{other} and {one}");
+        let [first, second] =
+            [one, other].map(|text| Requirement::from_expression(&expression(&mut names, text)));
+        assert_eq!(
+            first.intersects(&names, &second),
+            should_intersect,
+            "{one} and {other}"
+        );
+        assert_eq!(
+            second.intersects(&names, &first),
+            should_intersect,
+            "{other} and {one}"
+        );
         if !intersection_text.is_empty() {
-            let expected_intersection = Requirement::from_expression(&expression(&mut names, intersection_text));
-            assert_eq!(first.intersection(&names, &second), expected_intersection, "{one} and {other}");
-            assert_eq!(second.intersection(&names, &first), expected_intersection, "{other} and {one}");
+            let expected_intersection =
+                Requirement::from_expression(&expression(&mut names, intersection_text));
+            assert_eq!(
+                first.intersection(&names, &second),
+                expected_intersection,
+                "{one} and {other}"
+            );
+            assert_eq!(
+                second.intersection(&names, &first),
+                expected_intersection,
+                "{other} and {one}"
+            );
         }
     }
 }
@@ -48,7 +71,10 @@ fn undefined_custom_label_is_treated_as_absent() {
     for (node, pod, allowed) in table {
         let mut names = Names::default();
         let [node_requirements, pod_requirements] = [node, pod].map(|texts| {
-            let expressions: Vec<_> = texts.iter().map(|text| expression(&mut names, text)).collect();
+            let expressions: Vec<_> = texts
+                .iter()
+                .map(|text| expression(&mut names, text))
+                .collect();
             let mut requirements = Requirements::default();
             for one in &expressions {
                 requirements.add(&names, one.key, &Requirement::from_expression(one));

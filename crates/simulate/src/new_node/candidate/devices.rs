@@ -39,51 +39,88 @@ impl NewNode {
         for type_entry in self.representative_types() {
             if let (unallocated, Ok(allocations)) = self.allocate(cluster, claiming, type_entry) {
                 let overhead = self.daemon_overhead(cluster, type_entry);
-                let mut granted = self
-                    .granted_devices(type_entry.1)
-                    .cloned()
-                    .unwrap_or_else(|| GrantedDevices { usage: overhead.usage.clone(), allocations: Vec::new() });
+                let mut granted =
+                    self.granted_devices(type_entry.1)
+                        .cloned()
+                        .unwrap_or_else(|| GrantedDevices {
+                            usage: overhead.usage.clone(),
+                            allocations: Vec::new(),
+                        });
                 for (claim_index, allocation) in unallocated.places.into_iter().zip(allocations) {
                     granted.usage.take(&overhead.machine.inventory, &allocation);
-                    granted.allocations.push((claiming.pod, claim_index, Arc::new(allocation)));
+                    granted
+                        .allocations
+                        .push((claiming.pod, claim_index, Arc::new(allocation)));
                 }
                 granted_by_overhead.push((type_entry.1, Arc::new(granted)));
             }
         }
         self.devices = granted_by_overhead;
-        self.types.retain(|(_, overhead_id)| self.devices.iter().any(|(other, _)| other == overhead_id));
+        self.types
+            .retain(|(_, overhead_id)| self.devices.iter().any(|(other, _)| other == overhead_id));
         self.has_enough_types(cluster)
     }
 
     /// Returns whether any of the node's instance types can provide the pod's devices.
     pub(crate) fn has_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> bool {
-        self.representative_types().into_iter().any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
+        self.representative_types()
+            .into_iter()
+            .any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
     }
 
     /// Explains why no instance type can provide the pod's devices. Returns an error if the result is uncertain, and
     /// otherwise describes what the machine with the most devices lacks.
-    pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<String, Uncertainty> {
+    pub(crate) fn why_no_devices(
+        &self,
+        cluster: &Cluster,
+        claiming: ClaimingPod<'_>,
+    ) -> Result<String, Uncertainty> {
         let (names, devices) = (&cluster.names, &cluster.devices);
         let mut type_entries = self.representative_types();
         type_entries.sort_by_key(|kind| {
-            std::cmp::Reverse(self.daemon_overhead(cluster, *kind).machine.inventory.devices().count())
+            std::cmp::Reverse(
+                self.daemon_overhead(cluster, *kind)
+                    .machine
+                    .inventory
+                    .devices()
+                    .count(),
+            )
         });
         // If the devices of some types are known, ignore the other types, which the pool has never needed.
-        let is_known = |kind: &(u32, u32)| self.daemon_overhead(cluster, *kind).machine.origin != Origin::Unknown;
+        let is_known = |kind: &(u32, u32)| {
+            self.daemon_overhead(cluster, *kind).machine.origin != Origin::Unknown
+        };
         if type_entries.iter().any(is_known) {
             type_entries.retain(is_known);
         }
         let mut first = None;
         for type_entry in type_entries {
-            let (unallocated, Err(refusal)) = self.allocate(cluster, claiming, type_entry) else { continue };
+            let (unallocated, Err(refusal)) = self.allocate(cluster, claiming, type_entry) else {
+                continue;
+            };
             let machine = &*self.daemon_overhead(cluster, type_entry).machine;
-            if let Some(uncertainty) =
-                (UncertaintyCheck { names, devices, machine }).uncertainty(claiming.claims, &unallocated, refusal)
+            if let Some(uncertainty) = (UncertaintyCheck {
+                names,
+                devices,
+                machine,
+            })
+            .uncertainty(claiming.claims, &unallocated, refusal)
             {
                 return Err(uncertainty);
             }
-            let node_devices = (&machine.inventory, self.usage(cluster, type_entry), Machine::NODE);
-            first.get_or_insert_with(|| devices.explain(names, node_devices, (claiming.claims, &unallocated), refusal));
+            let node_devices = (
+                &machine.inventory,
+                self.usage(cluster, type_entry),
+                Machine::NODE,
+            );
+            first.get_or_insert_with(|| {
+                devices.explain(
+                    names,
+                    node_devices,
+                    (claiming.claims, &unallocated),
+                    refusal,
+                )
+            });
         }
         Ok(first.unwrap_or_else(|| {
             "too few instance types have the requested devices to satisfy the NodePool's minValues".to_owned()
@@ -98,23 +135,39 @@ impl NewNode {
         claim_index: usize,
     ) -> Option<&Allocation> {
         let mut all = self.granted_devices(overhead_id)?.allocations.iter();
-        all.find(|(one, other, _)| (*one, *other) == (pod, claim_index)).map(|(_, _, allocation)| &**allocation)
+        all.find(|(one, other, _)| (*one, *other) == (pod, claim_index))
+            .map(|(_, _, allocation)| &**allocation)
     }
 
     /// Returns the DRA drivers whose devices the node's pods use with every one of these instance types.
     pub fn dra_drivers(&self, cluster: &Cluster, types: &[u32]) -> BTreeSet<String> {
         let drivers_of = |entry: &(u32, u32)| -> BTreeSet<String> {
             let inventory = &self.daemon_overhead(cluster, *entry).machine.inventory;
-            let allocations = self.granted_devices(entry.1).into_iter().flat_map(|granted| &granted.allocations);
+            let allocations = self
+                .granted_devices(entry.1)
+                .into_iter()
+                .flat_map(|granted| &granted.allocations);
             let results = allocations.flat_map(|(_, _, allocation)| allocation.results());
-            results.map(|result| inventory.device(result.device).driver.to_owned()).collect()
+            results
+                .map(|result| inventory.device(result.device).driver.to_owned())
+                .collect()
         };
-        let by_type = self.types.iter().filter(|(type_id, _)| types.contains(type_id)).map(drivers_of);
-        by_type.reduce(|common, drivers| &common & &drivers).unwrap_or_default()
+        let by_type = self
+            .types
+            .iter()
+            .filter(|(type_id, _)| types.contains(type_id))
+            .map(drivers_of);
+        by_type
+            .reduce(|common, drivers| &common & &drivers)
+            .unwrap_or_default()
     }
 
     /// Returns the node's DaemonSet overhead if it has this instance type.
-    pub(crate) fn daemon_overhead<'a>(&self, cluster: &'a Cluster, (_, overhead_id): (u32, u32)) -> &'a DaemonOverhead {
+    pub(crate) fn daemon_overhead<'a>(
+        &self,
+        cluster: &'a Cluster,
+        (_, overhead_id): (u32, u32),
+    ) -> &'a DaemonOverhead {
         &cluster.offers.templates[self.template as usize].overheads[overhead_id as usize]
     }
 
@@ -127,12 +180,17 @@ impl NewNode {
     }
 
     fn granted_devices(&self, overhead_id: u32) -> Option<&GrantedDevices> {
-        self.devices.iter().find(|(other, _)| *other == overhead_id).map(|(_, granted)| &**granted)
+        self.devices
+            .iter()
+            .find(|(other, _)| *other == overhead_id)
+            .map(|(_, granted)| &**granted)
     }
 
     fn usage<'a>(&'a self, cluster: &'a Cluster, type_entry: (u32, u32)) -> &'a Usage {
-        self.granted_devices(type_entry.1)
-            .map_or(&self.daemon_overhead(cluster, type_entry).usage, |granted| &granted.usage)
+        self.granted_devices(type_entry.1).map_or(
+            &self.daemon_overhead(cluster, type_entry).usage,
+            |granted| &granted.usage,
+        )
     }
 
     fn allocate(
@@ -140,13 +198,23 @@ impl NewNode {
         cluster: &Cluster,
         claiming: ClaimingPod<'_>,
         type_entry: (u32, u32),
-    ) -> (Unallocated, Result<Vec<Allocation>, devices::AllocationError>) {
+    ) -> (
+        Unallocated,
+        Result<Vec<Allocation>, devices::AllocationError>,
+    ) {
         let mut unallocated = Unallocated::default();
         let allocatable = &cluster.offers.types[type_entry.0 as usize].allocatable;
         unallocated.collect(claiming.claims, claiming.states, allocatable);
-        let (inventory, usage) =
-            (&self.daemon_overhead(cluster, type_entry).machine.inventory, self.usage(cluster, type_entry));
-        let result = inventory.allocate(&cluster.devices.catalog, usage, Machine::NODE, &unallocated.specs);
+        let (inventory, usage) = (
+            &self.daemon_overhead(cluster, type_entry).machine.inventory,
+            self.usage(cluster, type_entry),
+        );
+        let result = inventory.allocate(
+            &cluster.devices.catalog,
+            usage,
+            Machine::NODE,
+            &unallocated.specs,
+        );
         (unallocated, result)
     }
 }

@@ -21,7 +21,10 @@ const MAX_COMPARED: usize = 8;
 impl<'a> Placer<'a> {
     /// Places a replacement. Also returns whether kube-scheduler would have no other choice.
     pub(crate) fn place(&mut self, pod: PodId) -> Option<(Assignment, bool)> {
-        let key = (self.cluster.pods[pod].placement_key(), self.cluster.pods[pod].priority);
+        let key = (
+            self.cluster.pods[pod].placement_key(),
+            self.cluster.pods[pod].priority,
+        );
         if self.failed.contains(&key) || self.scheduler.blocker(pod).is_some() {
             return None;
         }
@@ -31,7 +34,8 @@ impl<'a> Placer<'a> {
         let placed = if self.scheduler.cycle(pod, required).selector_fails_on(&open) {
             None
         } else {
-            self.place_on_node(pod, open).or_else(|| Some((self.place_on_new_node(pod)?, false)))
+            self.place_on_node(pod, open)
+                .or_else(|| Some((self.place_on_new_node(pod)?, false)))
         };
         match placed {
             None => {
@@ -54,7 +58,11 @@ impl<'a> Placer<'a> {
     /// Returns the uncordoned node of each pod's replacement if all are placed in this order. Changes nothing.
     pub(crate) fn try_together(&mut self, pods: &[PodId]) -> Vec<Option<NodeId>> {
         let levels = self.scheduler.state.levels();
-        let terminated: Vec<PodId> = pods.iter().copied().filter(|pod| self.set_terminating(*pod, true)).collect();
+        let terminated: Vec<PodId> = pods
+            .iter()
+            .copied()
+            .filter(|pod| self.set_terminating(*pod, true))
+            .collect();
         let mut placed = Vec::new();
         let mut nodes = Vec::new();
         for &pod in pods {
@@ -62,8 +70,10 @@ impl<'a> Placer<'a> {
             let mut open = self.feasible(pod, required, &required.groups);
             open.subtract(&self.cordoned);
             let fallback = self.best_node(pod, required, &open);
-            let node =
-                fallback.map(|node| self.preferred_node(pod, levels.with_preferences(pod), &open).unwrap_or(node));
+            let node = fallback.map(|node| {
+                self.preferred_node(pod, levels.with_preferences(pod), &open)
+                    .unwrap_or(node)
+            });
             if let Some(node) = node {
                 placed.push((pod, node, self.moved.get(&pod).copied()));
                 self.bind(pod, node, Origin::Choice);
@@ -88,7 +98,9 @@ impl<'a> Placer<'a> {
         let mut schedulable = open.clone();
         schedulable.subtract(&self.cordoned);
         let node = match self.best_node(pod, required, &schedulable) {
-            Some(fallback) => self.preferred_node(pod, levels.with_preferences(pod), &schedulable).unwrap_or(fallback),
+            Some(fallback) => self
+                .preferred_node(pod, levels.with_preferences(pod), &schedulable)
+                .unwrap_or(fallback),
             None if open == schedulable => return None,
             None => self.best_node(pod, required, &open)?,
         };
@@ -96,7 +108,15 @@ impl<'a> Placer<'a> {
         let is_only_choice = !self.has_node_with_capacity(pod, required, &open)
             && self.scheduler.new_nodes.is_empty()
             && !self.depends_on_choices(pod, required, Some(node));
-        self.bind(pod, node, if is_only_choice { Origin::OnlyChoice } else { Origin::Choice });
+        self.bind(
+            pod,
+            node,
+            if is_only_choice {
+                Origin::OnlyChoice
+            } else {
+                Origin::Choice
+            },
+        );
         Some((Assignment::Node(node), is_only_choice))
     }
 
@@ -105,7 +125,8 @@ impl<'a> Placer<'a> {
             return None;
         }
         let groups = self.groups_that_honor_cordons(pod);
-        let placement = self.excluding_cordoned(&groups, |scheduler| scheduler.place_on_new_node(pod))?;
+        let placement =
+            self.excluding_cordoned(&groups, |scheduler| scheduler.place_on_new_node(pod))?;
         // The pod can satisfy the affinity or topology spread constraints of other pods.
         self.failed.clear();
         Some(placement)
@@ -131,11 +152,19 @@ impl<'a> Placer<'a> {
         if !self.initial.tolerates_cordon(self.cluster, pod) {
             open.subtract(&self.cordoned);
         }
-        self.scheduler.cycle(pod, level).narrow_except_groups(&mut open);
+        self.scheduler
+            .cycle(pod, level)
+            .narrow_except_groups(&mut open);
         let honoring = self.groups_that_honor_cordons(pod);
         for group in groups {
-            let excluding: &[GroupId] = if honoring.contains(group) { std::slice::from_ref(group) } else { &[] };
-            self.excluding_cordoned(excluding, |scheduler| scheduler.cycle(pod, level).narrow_by(*group, &mut open));
+            let excluding: &[GroupId] = if honoring.contains(group) {
+                std::slice::from_ref(group)
+            } else {
+                &[]
+            };
+            self.excluding_cordoned(excluding, |scheduler| {
+                scheduler.cycle(pod, level).narrow_by(*group, &mut open)
+            });
         }
         open
     }
@@ -145,9 +174,15 @@ impl<'a> Placer<'a> {
     pub(super) fn groups_that_honor_cordons(&self, pod: PodId) -> Vec<GroupId> {
         let cluster = self.cluster;
         let info = &cluster.pods[pod];
-        let constraints = cluster.shape(info).spread.iter().zip(&cluster.topology.rules_of(info).spread);
+        let constraints = cluster
+            .shape(info)
+            .spread
+            .iter()
+            .zip(&cluster.topology.rules_of(info).spread);
         constraints
-            .filter(|(constraint, _)| constraint.honors_taints && !self.initial.tolerates_cordon(cluster, pod))
+            .filter(|(constraint, _)| {
+                constraint.honors_taints && !self.initial.tolerates_cordon(cluster, pod)
+            })
             .map(|(_, (group, _))| *group)
             .collect()
     }
@@ -162,7 +197,10 @@ impl<'a> Placer<'a> {
         if groups.is_empty() {
             return action(&mut self.scheduler);
         }
-        let pods = groups.iter().flat_map(|group| self.counted_on_cordoned(*group)).collect();
+        let pods = groups
+            .iter()
+            .flat_map(|group| self.counted_on_cordoned(*group))
+            .collect();
         let hidden = self.scheduler.state.hide(&self.cordoned, pods);
         let result = action(&mut self.scheduler);
         self.scheduler.state.reveal(hidden);
@@ -174,10 +212,22 @@ impl<'a> Placer<'a> {
         let topology = &self.cluster.topology;
         let domains = topology.domains_of(group);
         let mut counted = Vec::new();
-        for node in self.cordoned.iter().filter(|node| domains.counted.contains(*node)) {
+        for node in self
+            .cordoned
+            .iter()
+            .filter(|node| domains.counted.contains(*node))
+        {
             let value = domains.node_values[node];
-            for occupant in self.occupants[node].iter().filter(|occupant| !occupant.is_terminating) {
-                if value.is_some() && topology.rules_of(&self.cluster.pods[occupant.pod]).counted_in.contains(&group) {
+            for occupant in self.occupants[node]
+                .iter()
+                .filter(|occupant| !occupant.is_terminating)
+            {
+                if value.is_some()
+                    && topology
+                        .rules_of(&self.cluster.pods[occupant.pod])
+                        .counted_in
+                        .contains(&group)
+                {
                     counted.push((group, value));
                 }
             }
@@ -199,10 +249,19 @@ impl<'a> Placer<'a> {
         let cycle = self.scheduler.cycle(pod, level);
         let mut search = DeviceSearch::default();
         let mut best = (usize::MAX, cycle.first_fit(open, &mut search)?);
-        let checked = self.ranking.nodes().filter(|node| open.contains(*node)).take(MAX_CHECKED);
+        let checked = self
+            .ranking
+            .nodes()
+            .filter(|node| open.contains(*node))
+            .take(MAX_CHECKED);
         let family = self.families[pod];
-        for node in checked.filter(|node| cycle.has_capacity(*node, &mut search)).take(MAX_COMPARED) {
-            let replicas = self.occupants[node].iter().filter(|other| other.family == family && !other.is_terminating);
+        for node in checked
+            .filter(|node| cycle.has_capacity(*node, &mut search))
+            .take(MAX_COMPARED)
+        {
+            let replicas = self.occupants[node]
+                .iter()
+                .filter(|other| other.family == family && !other.is_terminating);
             match replicas.count() {
                 0 => return Some(node),
                 count if count < best.0 => best = (count, node),
@@ -213,6 +272,9 @@ impl<'a> Placer<'a> {
     }
 
     fn has_node_with_capacity(&self, pod: PodId, level: &Level, open: &NodeSet) -> bool {
-        self.scheduler.cycle(pod, level).first_fit(open, &mut DeviceSearch::default()).is_some()
+        self.scheduler
+            .cycle(pod, level)
+            .first_fit(open, &mut DeviceSearch::default())
+            .is_some()
     }
 }

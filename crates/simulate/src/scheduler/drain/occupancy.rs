@@ -47,7 +47,11 @@ pub(super) fn families(cluster: &Cluster) -> IdVec<PodId, u32> {
 }
 
 /// Returns the pods that are bound to a node in the input.
-pub(super) fn initial_occupants(cluster: &Cluster, families: &IdVec<PodId, u32>, node: NodeId) -> Vec<Occupant> {
+pub(super) fn initial_occupants(
+    cluster: &Cluster,
+    families: &IdVec<PodId, u32>,
+    node: NodeId,
+) -> Vec<Occupant> {
     let occupants = cluster.nodes[node].pods.iter().map(|&pod| Occupant {
         pod,
         family: families[pod],
@@ -62,7 +66,13 @@ impl Placer<'_> {
     /// Binds a replacement to a node that accepts it.
     pub(super) fn bind(&mut self, pod: PodId, node: NodeId, origin: Origin) {
         let grant = self.scheduler.state.bind_tracked(pod, node);
-        self.occupants[node].push(Occupant { pod, family: self.families[pod], origin, is_terminating: false, grant });
+        self.occupants[node].push(Occupant {
+            pod,
+            family: self.families[pod],
+            origin,
+            is_terminating: false,
+            grant,
+        });
         self.moved.insert(pod, node);
         self.record_change(node);
     }
@@ -75,14 +85,27 @@ impl Placer<'_> {
 
     /// Returns whether the newest pod with this ID has changed.
     pub(super) fn set_terminating(&mut self, pod: PodId, is_terminating: bool) -> bool {
-        let Some(node) = self.moved.get(&pod).copied().or(self.cluster.pods[pod].node) else { return false };
-        let Some(occupant) = self.occupants[node].iter_mut().rfind(|occupant| occupant.pod == pod) else {
+        let Some(node) = self
+            .moved
+            .get(&pod)
+            .copied()
+            .or(self.cluster.pods[pod].node)
+        else {
             return false;
         };
-        let has_changed = std::mem::replace(&mut occupant.is_terminating, is_terminating) != is_terminating;
+        let Some(occupant) = self.occupants[node]
+            .iter_mut()
+            .rfind(|occupant| occupant.pod == pod)
+        else {
+            return false;
+        };
+        let has_changed =
+            std::mem::replace(&mut occupant.is_terminating, is_terminating) != is_terminating;
         if has_changed {
             let delta = if is_terminating { -1 } else { 1 };
-            self.scheduler.state.count_if(pod, node, delta, |kind| !kind.counts_terminating());
+            self.scheduler
+                .state
+                .count_if(pod, node, delta, |kind| !kind.counts_terminating());
             self.record_change(node);
         }
         has_changed
@@ -90,13 +113,24 @@ impl Placer<'_> {
 
     /// Removes the oldest pod with this ID from a node, if there is one.
     pub(crate) fn remove(&mut self, pod: PodId, node: NodeId) {
-        let Some(position) = self.occupants[node].iter().position(|occupant| occupant.pod == pod) else { return };
+        let Some(position) = self.occupants[node]
+            .iter()
+            .position(|occupant| occupant.pod == pod)
+        else {
+            return;
+        };
         let occupant = self.occupants[node].remove(position);
-        self.scheduler.state.count_if(pod, node, -1, |kind| !occupant.is_terminating || kind.counts_terminating());
+        self.scheduler.state.count_if(pod, node, -1, |kind| {
+            !occupant.is_terminating || kind.counts_terminating()
+        });
         self.detach_volumes(pod, node);
         match occupant.origin {
             Origin::Input => self.scheduler.state.unbind_initial(pod, node),
-            Origin::OnlyChoice | Origin::Choice => self.scheduler.state.unbind_tracked(pod, node, occupant.grant),
+            Origin::OnlyChoice | Origin::Choice => {
+                self.scheduler
+                    .state
+                    .unbind_tracked(pod, node, occupant.grant)
+            }
         }
         self.record_change(node);
     }
@@ -104,7 +138,9 @@ impl Placer<'_> {
     /// Detaches the volumes of a removed pod that no other pod on the node uses.
     fn detach_volumes(&mut self, pod: PodId, node: NodeId) {
         let state = &mut self.scheduler.state;
-        let Some(volumes) = state.volumes_of(pod) else { return };
+        let Some(volumes) = state.volumes_of(pod) else {
+            return;
+        };
         for attachment in &volumes.attached {
             let is_used = self.occupants[node]
                 .iter()
@@ -120,7 +156,9 @@ impl Placer<'_> {
     pub(super) fn count_initial_pods(&mut self, surge_node: NodeId, delta: i32) {
         let cluster = self.cluster;
         for pod in &cluster.nodes[surge_node].pods {
-            self.scheduler.state.count_if(*pod, surge_node, delta, |_| true);
+            self.scheduler
+                .state
+                .count_if(*pod, surge_node, delta, |_| true);
         }
     }
 }

@@ -33,7 +33,10 @@ impl Placer<'_> {
     pub(crate) fn preemption(&mut self, pod: PodId) -> Option<Preemption> {
         let cluster = self.cluster;
         let info = &cluster.pods[pod];
-        if !info.may_preempt || info.priority <= self.lowest_priority || self.scheduler.blocker(pod).is_some() {
+        if !info.may_preempt
+            || info.priority <= self.lowest_priority
+            || self.scheduler.blocker(pod).is_some()
+        {
             return None;
         }
         let levels = self.scheduler.state.levels();
@@ -51,25 +54,41 @@ impl Placer<'_> {
         let is_allowed = |node| tolerates_cordon || !cordoned.contains(node);
         let groups = self.groups_that_honor_cordons(pod);
         let found = self.excluding_cordoned(&groups, |scheduler| {
-            scheduler.cycle(pod, required).cheapest_preemption(&index, is_allowed)
+            scheduler
+                .cycle(pod, required)
+                .cheapest_preemption(&index, is_allowed)
         });
-        self.candidates.indexes.push((index, cluster.selection.none()));
+        self.candidates
+            .indexes
+            .push((index, cluster.selection.none()));
         let (node, victims) = found?;
-        Some(Preemption { node, victims: victims.iter().map(|victim| victim.pod).collect() })
+        Some(Preemption {
+            node,
+            victims: victims.iter().map(|victim| victim.pod).collect(),
+        })
     }
 
     /// Takes the cached index, and brings it up to date.
     fn take_index(&mut self, max_priority: i32) -> Index {
         let cluster = self.cluster;
         let indexes = &mut self.candidates.indexes;
-        let position = indexes.iter().position(|(index, _)| index.max_priority == max_priority);
+        let position = indexes
+            .iter()
+            .position(|(index, _)| index.max_priority == max_priority);
         if position.is_none() && indexes.len() == MAX_INDEXES {
             indexes.remove(0);
         }
         let cached = position.map(|position| indexes.remove(position));
-        let (mut index, stale) = cached.unwrap_or_else(|| (Index::new(cluster, max_priority), cluster.selection.all()));
+        let (mut index, stale) =
+            cached.unwrap_or_else(|| (Index::new(cluster, max_priority), cluster.selection.all()));
         for node in stale.iter() {
-            index.refresh(cluster, node, self.occupants[node].iter().map(|occupant| candidate(cluster, occupant)));
+            index.refresh(
+                cluster,
+                node,
+                self.occupants[node]
+                    .iter()
+                    .map(|occupant| candidate(cluster, occupant)),
+            );
         }
         index
     }

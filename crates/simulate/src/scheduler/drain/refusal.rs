@@ -39,19 +39,31 @@ impl Placer<'_> {
         let mut schedulable = self.scheduler.state.present().clone();
         let mut cordoned = Vec::new();
         if !self.initial.tolerates_cordon(cluster, pod) {
-            cordoned.extend(self.cordoned.iter().filter(|node| schedulable.contains(*node)));
+            cordoned.extend(
+                self.cordoned
+                    .iter()
+                    .filter(|node| schedulable.contains(*node)),
+            );
             schedulable.subtract(&self.cordoned);
         }
         let groups = self.groups_that_honor_cordons(pod);
-        let mut refusals = self.excluding_cordoned(&groups, |scheduler| scheduler.refusals_among(pod, schedulable));
+        let mut refusals = self.excluding_cordoned(&groups, |scheduler| {
+            scheduler.refusals_among(pod, schedulable)
+        });
         // The nodes of other pools were never candidates, so they are not the cause.
-        refusals.sort_by_key(|because| matches!(because.reason, Reason::NodeAffinity | Reason::Taints));
-        let mut clauses: Vec<String> = refusals.into_iter().map(|because| because.message).collect();
+        refusals
+            .sort_by_key(|because| matches!(because.reason, Reason::NodeAffinity | Reason::Taints));
+        let mut clauses: Vec<String> = refusals
+            .into_iter()
+            .map(|because| because.message)
+            .collect();
         // If there is no node at all, this clause reports that.
         if !cordoned.is_empty() || clauses.is_empty() {
             let levels = self.scheduler.state.levels();
             clauses.push(
-                self.scheduler.cycle(pod, levels.required(pod)).refusal_message(Filter::Unschedulable, &cordoned),
+                self.scheduler
+                    .cycle(pod, levels.required(pod))
+                    .refusal_message(Filter::Unschedulable, &cordoned),
             );
         }
         if self.scale_up {
@@ -97,7 +109,11 @@ impl Placer<'_> {
             open.subtract(&self.cordoned);
             open.iter().next().is_some()
         };
-        if is_open(&[]) && !is_open(&required.groups) { Obstacle::Topology } else { Obstacle::Capacity }
+        if is_open(&[]) && !is_open(&required.groups) {
+            Obstacle::Topology
+        } else {
+            Obstacle::Capacity
+        }
     }
 
     /// Returns whether a pod for which [`Self::place`] just failed would also find no node in the real cluster.
@@ -105,8 +121,10 @@ impl Placer<'_> {
         let cluster = self.cluster;
         let info = &cluster.pods[pod];
         let could_preempt = info.may_preempt && self.lowest_priority < info.priority;
-        let lacks_device_kinds =
-            info.devices.is_some() && DEVICE_KINDS.iter().any(|kind| !cluster.read_kinds.contains(kind));
+        let lacks_device_kinds = info.devices.is_some()
+            && DEVICE_KINDS
+                .iter()
+                .any(|kind| !cluster.read_kinds.contains(kind));
         if could_preempt || lacks_device_kinds || info.scheduler_name.is_some() {
             return false;
         }
@@ -122,7 +140,12 @@ impl Placer<'_> {
 
     /// Returns whether the pod could be on a node other than `except` if kube-scheduler had chosen other nodes for the
     /// earlier replacements, or had placed this pod before those of other workloads. If in doubt, returns true.
-    pub(super) fn depends_on_choices(&mut self, pod: PodId, level: &Level, except: Option<NodeId>) -> bool {
+    pub(super) fn depends_on_choices(
+        &mut self,
+        pod: PodId,
+        level: &Level,
+        except: Option<NodeId>,
+    ) -> bool {
         if self.moved.is_empty() && self.chosen_pods.is_empty() {
             return false;
         }
@@ -131,32 +154,50 @@ impl Placer<'_> {
         }
         let mut groups = level.groups.clone();
         let family = Some(self.families[pod]);
-        groups.retain(|group| self.moved_groups.get(group).is_none_or(|moved| *moved == family));
+        groups.retain(|group| {
+            self.moved_groups
+                .get(group)
+                .is_none_or(|moved| *moved == family)
+        });
         let open = self.feasible(pod, level, &groups);
         let cycle = self.scheduler.cycle(pod, level);
-        open.iter().any(|node| Some(node) != except && self.fits_without_choices(&cycle, node))
+        open.iter()
+            .any(|node| Some(node) != except && self.fits_without_choices(&cycle, node))
     }
 
     /// Returns whether a pod could fit on a node without the replacements that could have been placed elsewhere or
     /// later. Those replacements are assumed to hold any host port, attachment or device that the pod lacks.
     fn fits_without_choices(&self, cycle: &Cycle<'_>, node: NodeId) -> bool {
         let Cycle { cluster, pod, .. } = *cycle;
-        let rivals = self.occupants[node].iter().filter(|other| match other.origin {
-            Origin::Input => false,
-            Origin::OnlyChoice => other.family != self.families[pod],
-            Origin::Choice => true,
-        });
+        let rivals = self.occupants[node]
+            .iter()
+            .filter(|other| match other.origin {
+                Origin::Input => false,
+                Origin::OnlyChoice => other.family != self.families[pod],
+                Origin::Choice => true,
+            });
         let chosen: Vec<PodId> = rivals.map(|other| other.pod).collect();
         if chosen.is_empty() {
             return cycle.has_capacity(node, &mut DeviceSearch::default());
         }
         let request = |other: PodId, resource: Resource| {
             let requests = &cluster.shape(&cluster.pods[other]).requests;
-            requests.iter().find(|(requested, _)| *requested == resource).map_or(0, |(_, amount)| *amount)
+            requests
+                .iter()
+                .find(|(requested, _)| *requested == resource)
+                .map_or(0, |(_, amount)| *amount)
         };
-        cluster.shape(&cluster.pods[pod]).requests.iter().all(|&(resource, amount)| {
-            let free = self.scheduler.state.free().get(node, resource);
-            amount <= chosen.iter().map(|other| request(*other, resource)).fold(free, i64::saturating_add)
-        })
+        cluster
+            .shape(&cluster.pods[pod])
+            .requests
+            .iter()
+            .all(|&(resource, amount)| {
+                let free = self.scheduler.state.free().get(node, resource);
+                amount
+                    <= chosen
+                        .iter()
+                        .map(|other| request(*other, resource))
+                        .fold(free, i64::saturating_add)
+            })
     }
 }

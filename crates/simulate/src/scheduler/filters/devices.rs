@@ -20,8 +20,14 @@ pub(in crate::scheduler) struct DeviceSearch {
 
 impl DeviceSearch {
     /// Calls `action` with what earlier searches for the same claims have learned, and saves what this search adds.
-    pub(in crate::scheduler) fn cached<T>(cycle: &Cycle<'_>, action: impl FnOnce(&mut Self) -> T) -> T {
-        let mut search = Self { lacking: cycle.state.take_lacking(cycle.info), ..Self::default() };
+    pub(in crate::scheduler) fn cached<T>(
+        cycle: &Cycle<'_>,
+        action: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let mut search = Self {
+            lacking: cycle.state.take_lacking(cycle.info),
+            ..Self::default()
+        };
         let result = action(&mut search);
         cycle.state.store_lacking(cycle.info, search.lacking);
         result
@@ -39,7 +45,12 @@ impl DeviceSearch {
     }
 
     fn finds_devices(&mut self, cycle: &Cycle<'_>, claims: &PodClaims, node: NodeId) -> bool {
-        let Some(error) = cycle.state.allocation_error(claims, node, &mut self.unallocated) else { return true };
+        let Some(error) = cycle
+            .state
+            .allocation_error(claims, node, &mut self.unallocated)
+        else {
+            return true;
+        };
         self.selector_failed |= error.is_for_all_nodes();
         if let Some(lacking) = &mut self.lacking {
             lacking.insert(node);
@@ -56,31 +67,46 @@ pub(super) fn narrow(cycle: &Cycle<'_>, open: &mut NodeSet) {
 
 #[inline]
 pub(super) fn accepts(cycle: &Cycle<'_>, node: NodeId, search: &mut DeviceSearch) -> bool {
-    cycle.claims.is_none_or(|claims| search.finds_devices(cycle, claims, node))
+    cycle
+        .claims
+        .is_none_or(|claims| search.finds_devices(cycle, claims, node))
 }
 
 /// Returns the nodes that have a device on which one of the pod's selectors fails to evaluate.
 pub(super) fn nodes_with_failing_selector(cycle: &Cycle<'_>) -> impl Iterator<Item = NodeId> {
     let cluster = cycle.cluster;
-    let failing = cycle.info.devices.map(|claims| cluster.devices.failing(claims, &cluster.selection));
+    let failing = cycle
+        .info
+        .devices
+        .map(|claims| cluster.devices.failing(claims, &cluster.selection));
     failing.into_iter().flat_map(NodeSet::iter)
 }
 
 /// Returns whether the allocation on a node reaches a device on which a selector fails.
 pub(super) fn selector_fails(cycle: &Cycle<'_>, node: NodeId) -> bool {
-    let error = cycle.claims.and_then(|claims| cycle.state.allocation_error(claims, node, &mut Unallocated::default()));
+    let error = cycle.claims.and_then(|claims| {
+        cycle
+            .state
+            .allocation_error(claims, node, &mut Unallocated::default())
+    });
     error.is_some_and(AllocationError::is_for_all_nodes)
 }
 
 /// Returns all nodes except those that cannot access the pod's claims, and the `candidates` that lack its devices.
 pub(super) fn passing(cycle: &Cycle<'_>, candidates: &NodeSet) -> NodeSet {
     let mut open = cycle.cluster.selection.all();
-    let Some(claims) = cycle.claims else { return open };
+    let Some(claims) = cycle.claims else {
+        return open;
+    };
     narrow(cycle, &mut open);
     DeviceSearch::cached(cycle, |search| search.narrow(&mut open));
     let mut unallocated = Unallocated::default();
     for node in candidates.iter() {
-        match open.contains(node).then(|| cycle.state.allocation_error(claims, node, &mut unallocated)).flatten() {
+        match open
+            .contains(node)
+            .then(|| cycle.state.allocation_error(claims, node, &mut unallocated))
+            .flatten()
+        {
             Some(error) if error.is_for_all_nodes() => open.clear(),
             Some(_) => open.remove(node),
             None => {}
@@ -106,32 +132,62 @@ pub(super) fn explain(cycle: &Cycle<'_>, node: NodeId) -> Option<String> {
     let claiming = cycle.state.claiming(cycle.pod)?;
     let claims = claiming.claims;
     if devices.unknown.contains(node) {
-        return Some("ResourceClaims are missing from the input, so the node's free devices are unknown".to_owned());
+        return Some(
+            "ResourceClaims are missing from the input, so the node's free devices are unknown"
+                .to_owned(),
+        );
     }
-    devices.allocation_conflict(names, claims, claiming.states, |reach| reach.nodes.contains(node)).or_else(|| {
-        let mut unallocated = Unallocated::default();
-        let error = cycle.state.allocation_error(claims, node, &mut unallocated)?;
-        let node_devices = (&devices.inventory, cycle.state.device_usage(), node.raw());
-        Some(devices.explain(names, node_devices, (claims, &unallocated), error))
-    })
+    devices
+        .allocation_conflict(names, claims, claiming.states, |reach| {
+            reach.nodes.contains(node)
+        })
+        .or_else(|| {
+            let mut unallocated = Unallocated::default();
+            let error = cycle
+                .state
+                .allocation_error(claims, node, &mut unallocated)?;
+            let node_devices = (&devices.inventory, cycle.state.device_usage(), node.raw());
+            Some(devices.explain(names, node_devices, (claims, &unallocated), error))
+        })
 }
 
 /// Narrows a new node so that it can access the pod's allocated claims, and allocates the other claims.
-pub(super) fn allocate_on_new_node(cycle: &Cycle<'_>, node: &mut NewNode) -> Result<(), NewNodeError> {
+pub(super) fn allocate_on_new_node(
+    cycle: &Cycle<'_>,
+    node: &mut NewNode,
+) -> Result<(), NewNodeError> {
     let cluster = cycle.cluster;
     let state = cycle.state;
-    let Some(claiming) = state.claiming(cycle.pod) else { return Ok(()) };
+    let Some(claiming) = state.claiming(cycle.pod) else {
+        return Ok(());
+    };
     // `fit` reports unpredictable devices. A plan must not rely on a replacement whose devices may be in use.
     if !state.removed().is_empty() && state.has_claims(cycle.pod) {
         let overheads = &cluster.offers.templates[node.template as usize].overheads;
-        node.types.retain(|(_, overhead_index)| !overheads[*overhead_index as usize].has_unknown_claims());
+        node.types.retain(|(_, overhead_index)| {
+            !overheads[*overhead_index as usize].has_unknown_claims()
+        });
     }
-    if state.new_node_allocation_conflict(node, cycle.pod).is_some() {
+    if state
+        .new_node_allocation_conflict(node, cycle.pod)
+        .is_some()
+    {
         return Err(NewNodeError::SharedClaim);
     }
-    let held = claiming.claims.shared().filter_map(|(_, index)| claiming.states[index].held.as_ref());
+    let held = claiming
+        .claims
+        .shared()
+        .filter_map(|(_, index)| claiming.states[index].held.as_ref());
     for reach in held.filter_map(|held| held.reach.as_ref()) {
-        *node = reach.terms.iter().find_map(|term| node.matching(cluster, term)).ok_or(NewNodeError::SharedClaim)?;
+        *node = reach
+            .terms
+            .iter()
+            .find_map(|term| node.matching(cluster, term))
+            .ok_or(NewNodeError::SharedClaim)?;
     }
-    if node.claim_devices(cluster, claiming) { Ok(()) } else { Err(NewNodeError::Devices) }
+    if node.claim_devices(cluster, claiming) {
+        Ok(())
+    } else {
+        Err(NewNodeError::Devices)
+    }
 }

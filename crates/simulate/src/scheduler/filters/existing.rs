@@ -11,7 +11,10 @@ pub(in crate::scheduler) struct SelectorFailed;
 
 impl Cycle<'_> {
     /// Returns the first node in `open` that passes all filters. Uses `open` as scratch space.
-    pub(in crate::scheduler) fn first_node(&self, open: &mut NodeSet) -> Result<Option<NodeId>, SelectorFailed> {
+    pub(in crate::scheduler) fn first_node(
+        &self,
+        open: &mut NodeSet,
+    ) -> Result<Option<NodeId>, SelectorFailed> {
         if self.info.devices.is_some() && self.selector_fails() {
             return Err(SelectorFailed);
         }
@@ -28,18 +31,33 @@ impl Cycle<'_> {
     /// Narrows `open` with all filters except the topology groups, which the caller applies with [`Self::narrow_by`].
     pub(in crate::scheduler) fn narrow_except_groups(&self, open: &mut NodeSet) {
         open.intersect_with(&self.level.open);
-        for filter in Filter::ALL.into_iter().filter(|filter| filter.scope() != Scope::Domain) {
+        for filter in Filter::ALL
+            .into_iter()
+            .filter(|filter| filter.scope() != Scope::Domain)
+        {
             filter.narrow(self, open);
         }
     }
 
     /// Returns the first node of a narrowed set that [has capacity](Self::has_capacity).
-    pub(in crate::scheduler) fn first_fit(&self, open: &NodeSet, search: &mut DeviceSearch) -> Option<NodeId> {
-        self.state.free().first_fit(open.words(), &self.shape.requests, |node| Filter::all_accept(self, node, search))
+    pub(in crate::scheduler) fn first_fit(
+        &self,
+        open: &NodeSet,
+        search: &mut DeviceSearch,
+    ) -> Option<NodeId> {
+        self.state
+            .free()
+            .first_fit(open.words(), &self.shape.requests, |node| {
+                Filter::all_accept(self, node, search)
+            })
     }
 
     /// Returns whether a node of a narrowed set passes the remaining checks.
-    pub(in crate::scheduler) fn has_capacity(&self, node: NodeId, search: &mut DeviceSearch) -> bool {
+    pub(in crate::scheduler) fn has_capacity(
+        &self,
+        node: NodeId,
+        search: &mut DeviceSearch,
+    ) -> bool {
         self.state.free().fits(node, &self.shape.requests) && Filter::all_accept(self, node, search)
     }
 
@@ -85,7 +103,10 @@ impl Cycle<'_> {
             Some(Explanation::Example(message) | Explanation::Complete(message)) => message,
             None => {
                 let nodes = describe_nodes(self.cluster, nodes, node);
-                format!("the pod fails the {} check on {nodes}", filter.reason().as_str())
+                format!(
+                    "the pod fails the {} check on {nodes}",
+                    filter.reason().as_str()
+                )
             }
         }
     }

@@ -19,7 +19,10 @@ impl Cycle<'_> {
     }
 
     /// Like [`Self::with_pod`], but reserves no attachments or devices.
-    pub(in crate::scheduler) fn with_pod_unreserved(&self, node: &NewNode) -> Result<NewNode, NewNodeError> {
+    pub(in crate::scheduler) fn with_pod_unreserved(
+        &self,
+        node: &NewNode,
+    ) -> Result<NewNode, NewNodeError> {
         if !self.level.allows_new_nodes {
             return Err(NewNodeError::NodeAffinity);
         }
@@ -50,7 +53,9 @@ impl PodRequirements<'_> {
         base.add_all(names, self.requirements);
         let mut refusal = NewNodeError::VolumeAffinity;
         for volumes in volumes::alternatives(cluster, self.volumes) {
-            if !base.is_compatible(names, &volumes, |key| cluster.offers.well_known.contains(&key)) {
+            if !base.is_compatible(names, &volumes, |key| {
+                cluster.offers.well_known.contains(&key)
+            }) {
                 continue;
             }
             let mut requirements = base.clone();
@@ -93,7 +98,9 @@ impl PodRequirements<'_> {
                 && (is_checked || instance_type.is_offered_for(cluster, &labels))
         };
         let types: Vec<(u32, u32)> = node.types.iter().filter(is_suitable).copied().collect();
-        if types.is_empty() || !satisfies_min_values(cluster, &labels, &types.iter().map(|(index, _)| *index)) {
+        if types.is_empty()
+            || !satisfies_min_values(cluster, &labels, &types.iter().map(|(index, _)| *index))
+        {
             return Err(NewNodeError::NoInstanceType);
         }
         Ok(node.with_pod(cluster, shape, labels, types, requests))
@@ -103,12 +110,20 @@ impl PodRequirements<'_> {
 /// Returns a conflict with one of the node's pods, or with a DaemonSet or static pod if each instance type has one.
 fn conflict_with_every_type(cluster: &Cluster, node: &NewNode, shape: &Shape) -> Option<Conflict> {
     first_conflict(shape, node.neighbors()).or_else(|| {
-        let mut by_type =
-            node.types.iter().map(|entry| first_conflict(shape, &node.daemon_overhead(cluster, *entry).neighbors));
-        by_type.next()?.filter(|_| by_type.all(|conflict| conflict.is_some()))
+        let mut by_type = node
+            .types
+            .iter()
+            .map(|entry| first_conflict(shape, &node.daemon_overhead(cluster, *entry).neighbors));
+        by_type
+            .next()?
+            .filter(|_| by_type.all(|conflict| conflict.is_some()))
     })
 }
 
 fn first_conflict(shape: &Shape, neighbors: &[Arc<Shape>]) -> Option<Conflict> {
-    neighbors.iter().find_map(|other| Filter::ALL.into_iter().find_map(|filter| filter.conflict(shape, other)))
+    neighbors.iter().find_map(|other| {
+        Filter::ALL
+            .into_iter()
+            .find_map(|filter| filter.conflict(shape, other))
+    })
 }

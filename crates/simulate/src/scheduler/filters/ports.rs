@@ -13,7 +13,10 @@ pub(super) fn accepts(cycle: &Cycle<'_>, node: NodeId) -> bool {
 
 pub(super) fn conflict(shape: &Shape, other: &Shape) -> Option<Conflict> {
     let on_new_node = "a DaemonSet or static pod on a new node uses the same host port";
-    shared_port(shape, other).map(|_| Conflict { filter: Filter::HostPorts, on_new_node })
+    shared_port(shape, other).map(|_| Conflict {
+        filter: Filter::HostPorts,
+        on_new_node,
+    })
 }
 
 pub(super) fn passing(cycle: &Cycle<'_>) -> NodeSet {
@@ -29,7 +32,11 @@ pub(super) fn explain(cycle: &Cycle<'_>, node: NodeId) -> Option<String> {
     let (user, port) = first_user(cycle, node)?;
     let protocol = cluster.text(port.protocol);
     let user = cluster.real_pod_name(user);
-    Some(format!("host port {}/{protocol} is in use by {user} on {}", port.port, cluster.node_name(node)))
+    Some(format!(
+        "host port {}/{protocol} is in use by {user} on {}",
+        port.port,
+        cluster.node_name(node)
+    ))
 }
 
 pub(super) fn explain_daemon(pod: &DaemonPod<'_>) -> Option<String> {
@@ -42,7 +49,12 @@ pub(super) fn explain_daemon(pod: &DaemonPod<'_>) -> Option<String> {
 fn first_user<'a>(cycle: &Cycle<'a>, node: NodeId) -> Option<(PodId, &'a HostPort)> {
     let cluster = cycle.cluster;
     let mut neighbors = cycle.state.neighbors(node);
-    neighbors.find_map(|other| Some((other, shared_port(cycle.shape, cluster.shape(&cluster.pods[other]))?)))
+    neighbors.find_map(|other| {
+        Some((
+            other,
+            shared_port(cycle.shape, cluster.shape(&cluster.pods[other]))?,
+        ))
+    })
 }
 
 /// Returns the first port of `shape` that `other` uses.

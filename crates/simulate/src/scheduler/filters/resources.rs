@@ -26,7 +26,9 @@ struct Shortage {
 
 pub(super) fn passing(cycle: &Cycle<'_>) -> NodeSet {
     let cluster = cycle.cluster;
-    let mut nodes = NodeSet::from_fn(cluster.nodes.len(), |node| cycle.state.free().fits(node, &cycle.shape.requests));
+    let mut nodes = NodeSet::from_fn(cluster.nodes.len(), |node| {
+        cycle.state.free().fits(node, &cycle.shape.requests)
+    });
     nodes.subtract(&cluster.overcommitted);
     nodes
 }
@@ -42,9 +44,18 @@ pub(super) fn total(requests: &[i64], shape: &Shape) -> Vec<i64> {
 }
 
 /// Returns whether the total requests of a new node's pods fit on an instance type.
-pub(super) fn fit_on_type(requests: &[i64], daemons: &DaemonOverhead, instance_type: &OfferedType) -> bool {
-    let mut amounts = requests.iter().zip(&daemons.requests).zip(&instance_type.allocatable);
-    amounts.all(|((requested, daemons), allocatable)| requested.saturating_add(*daemons) <= *allocatable)
+pub(super) fn fit_on_type(
+    requests: &[i64],
+    daemons: &DaemonOverhead,
+    instance_type: &OfferedType,
+) -> bool {
+    let mut amounts = requests
+        .iter()
+        .zip(&daemons.requests)
+        .zip(&instance_type.allocatable);
+    amounts.all(|((requested, daemons), allocatable)| {
+        requested.saturating_add(*daemons) <= *allocatable
+    })
 }
 
 pub(super) fn explain_daemon(pod: &DaemonPod<'_>) -> Option<String> {
@@ -71,7 +82,9 @@ pub(super) fn explain(cycle: &Cycle<'_>, nodes: &[NodeId], node: NodeId) -> Expl
 
 /// Returns the node that comes closest to having the resource that most of `nodes` lack.
 pub(super) fn example_node(cycle: &Cycle<'_>, nodes: &[NodeId]) -> Option<NodeId> {
-    shortages(cycle, nodes).first().map(|shortage| shortage.example)
+    shortages(cycle, nodes)
+        .first()
+        .map(|shortage| shortage.example)
 }
 
 /// Describes every resource that one of `nodes` lacks. Resources that the same node lacks share a clause.
@@ -83,7 +96,8 @@ fn explain_shortages(cycle: &Cycle<'_>, nodes: &[NodeId]) -> Option<String> {
             (other.resource == Resource::PODS) == (first.resource == Resource::PODS)
                 && cycle.state.free().get(first.example, other.resource) < other.requested
         };
-        let (described, others): (Vec<Shortage>, Vec<Shortage>) = remaining.into_iter().partition(is_on_example);
+        let (described, others): (Vec<Shortage>, Vec<Shortage>) =
+            remaining.into_iter().partition(is_on_example);
         clauses.push(if first.resource == Resource::PODS {
             describe_pod_limit(cycle, first)
         } else {
@@ -98,47 +112,100 @@ fn explain_shortages(cycle: &Cycle<'_>, nodes: &[NodeId]) -> Option<String> {
 fn explain_overcommitted(cycle: &Cycle<'_>, node: NodeId) -> String {
     let cluster = cycle.cluster;
     let resources = cluster.resources.iter().zip(cluster.free_of(node));
-    let names: Vec<&str> = resources.filter(|(_, free)| **free < 0).map(|(name, _)| cluster.text(*name)).collect();
-    format!("{} accepts no pods, because it is overcommitted on {}", cluster.node_name(node), names.join(" and "))
+    let names: Vec<&str> = resources
+        .filter(|(_, free)| **free < 0)
+        .map(|(name, _)| cluster.text(*name))
+        .collect();
+    format!(
+        "{} accepts no pods, because it is overcommitted on {}",
+        cluster.node_name(node),
+        names.join(" and ")
+    )
 }
 
 /// Returns the requests that some of `nodes` cannot satisfy, the most common first.
 fn shortages(cycle: &Cycle<'_>, nodes: &[NodeId]) -> Vec<Shortage> {
     let requests = cycle.shape.requests.iter();
     let shortages = requests.filter_map(|&(resource, requested)| {
-        let lacking = || nodes.iter().copied().filter(move |node| cycle.state.free().get(*node, resource) < requested);
+        let lacking = || {
+            nodes
+                .iter()
+                .copied()
+                .filter(move |node| cycle.state.free().get(*node, resource) < requested)
+        };
         let example = lacking().max_by_key(|node| {
             // A node whose GPUs are in use is a better example than a node without GPUs.
             let has_resource = cycle.cluster.allocatables[*node][usize::from(resource.0)] > 0;
-            (has_resource, cycle.state.free().get(*node, resource), Reverse(*node))
+            (
+                has_resource,
+                cycle.state.free().get(*node, resource),
+                Reverse(*node),
+            )
         })?;
-        Some(Shortage { resource, requested, node_count: lacking().count(), example })
+        Some(Shortage {
+            resource,
+            requested,
+            node_count: lacking().count(),
+            example,
+        })
     });
     let mut shortages: Vec<Shortage> = shortages.collect();
     shortages.sort_by_key(|shortage| Reverse(shortage.node_count));
     shortages
 }
 
-fn describe_pod_limit(cycle: &Cycle<'_>, Shortage { example, node_count, .. }: Shortage) -> String {
+fn describe_pod_limit(
+    cycle: &Cycle<'_>,
+    Shortage {
+        example,
+        node_count,
+        ..
+    }: Shortage,
+) -> String {
     let limit = cycle.cluster.allocatables[example][usize::from(Resource::PODS.0)];
     let used = limit.saturating_sub(cycle.state.free().get(example, Resource::PODS));
     let [used, limit] = [used, limit].map(|amount| humanize("pods", amount));
-    let others = if node_count == 1 { String::new() } else { format!(" ({node_count} nodes are at their limit)") };
-    format!("too many pods: {} runs {used} of at most {limit}{others}", cycle.cluster.node_name(example))
+    let others = if node_count == 1 {
+        String::new()
+    } else {
+        format!(" ({node_count} nodes are at their limit)")
+    };
+    format!(
+        "too many pods: {} runs {used} of at most {limit}{others}",
+        cycle.cluster.node_name(example)
+    )
 }
 
 /// Describes the shortages on the example node of `first`, which is one of them.
 fn describe_shortages(cycle: &Cycle<'_>, first: Shortage, shortages: &[Shortage]) -> String {
     let cluster = cycle.cluster;
-    let name = |shortage: &Shortage| cluster.text(cluster.resources[usize::from(shortage.resource.0)]);
-    let suffix =
-        |shortage: &Shortage| if shortages.len() == 1 { String::new() } else { format!(" {}", name(shortage)) };
+    let name =
+        |shortage: &Shortage| cluster.text(cluster.resources[usize::from(shortage.resource.0)]);
+    let suffix = |shortage: &Shortage| {
+        if shortages.len() == 1 {
+            String::new()
+        } else {
+            format!(" {}", name(shortage))
+        }
+    };
     let mut requested = Vec::new();
     let mut free = Vec::new();
     for shortage in shortages {
-        let left = cycle.state.free().get(first.example, shortage.resource).max(0);
-        requested.push(format!("{} {}", humanize(name(shortage), shortage.requested), name(shortage)));
-        free.push(format!("{}{}", humanize(name(shortage), left), suffix(shortage)));
+        let left = cycle
+            .state
+            .free()
+            .get(first.example, shortage.resource)
+            .max(0);
+        requested.push(format!(
+            "{} {}",
+            humanize(name(shortage), shortage.requested),
+            name(shortage)
+        ));
+        free.push(format!(
+            "{}{}",
+            humanize(name(shortage), left),
+            suffix(shortage)
+        ));
     }
     let others = match first.node_count {
         1 => String::new(),
@@ -146,5 +213,8 @@ fn describe_shortages(cycle: &Cycle<'_>, first: Shortage, shortages: &[Shortage]
     };
     let requested = requested.join(" and ");
     let free = free.join(" and ");
-    format!("the pod requests {requested}, but {} has only {free} free{others}", cluster.node_name(first.example))
+    format!(
+        "the pod requests {requested}, but {} has only {free} free{others}",
+        cluster.node_name(first.example)
+    )
 }

@@ -14,7 +14,10 @@ struct DomainMinimum {
 
 impl Default for DomainMinimum {
     fn default() -> Self {
-        Self { min: i32::MAX, domain_count: 0 }
+        Self {
+            min: i32::MAX,
+            domain_count: 0,
+        }
     }
 }
 
@@ -26,7 +29,11 @@ impl DomainMinimum {
 
     /// Returns the global minimum, which is zero if there are fewer domains than `minDomains`.
     fn global_minimum(&self, min_domains: Option<i32>) -> i32 {
-        if min_domains.is_some_and(|domains| self.domain_count < domains) { 0 } else { self.min }
+        if min_domains.is_some_and(|domains| self.domain_count < domains) {
+            0
+        } else {
+            self.min
+        }
     }
 }
 
@@ -42,26 +49,41 @@ pub(super) fn narrow(cycle: &Cycle<'_>, group: GroupId, max_skew: i32, open: &mu
 }
 
 /// Returns the one of `values` that has the fewest pods, which keeps the spread even, if the skew allows it.
-pub(super) fn for_new_node(cycle: &Cycle<'_>, group: GroupId, max_skew: i32, values: Vec<Name>) -> Vec<Name> {
+pub(super) fn for_new_node(
+    cycle: &Cycle<'_>,
+    group: GroupId,
+    max_skew: i32,
+    values: Vec<Name>,
+) -> Vec<Name> {
     let counts = cycle.state.counts(group);
     let max_count = cycle.max_domain_count(group, max_skew);
-    let allowed = values.into_iter().filter(|value| i64::from(counts.get(*value)) <= max_count);
-    allowed.min_by_key(|value| (counts.get(*value), cycle.cluster.text(*value))).into_iter().collect()
+    let allowed = values
+        .into_iter()
+        .filter(|value| i64::from(counts.get(*value)) <= max_count);
+    allowed
+        .min_by_key(|value| (counts.get(*value), cycle.cluster.text(*value)))
+        .into_iter()
+        .collect()
 }
 
 /// Describes the skew that the pod would cause in a domain. The caller appends the domain.
 pub(super) fn describe_skew(cycle: &Cycle<'_>, group: GroupId, value: Name) -> String {
     let count = cycle.state.counts(group).get(value);
     let minimum = min_domain_count(cycle, group);
-    let skew = count.saturating_sub(minimum).saturating_add(i32::from(cycle.counts_itself(group)));
+    let skew = count
+        .saturating_sub(minimum)
+        .saturating_add(i32::from(cycle.counts_itself(group)));
     let pods = if count == 1 { "pod runs" } else { "pods run" };
-    format!("the skew would be {skew}: the minimum per domain is {minimum}, and {count} matching {pods}")
+    format!(
+        "the skew would be {skew}: the minimum per domain is {minimum}, and {count} matching {pods}"
+    )
 }
 
 impl Cycle<'_> {
     /// Returns the highest count that a domain of a spread group can have before it receives the pod.
     pub(in crate::scheduler) fn max_domain_count(&self, group: GroupId, max_skew: i32) -> i64 {
-        i64::from(min_domain_count(self, group)) + i64::from(max_skew) - i64::from(self.counts_itself(group))
+        i64::from(min_domain_count(self, group)) + i64::from(max_skew)
+            - i64::from(self.counts_itself(group))
     }
 }
 
@@ -71,7 +93,9 @@ fn min_domain_count(cycle: &Cycle<'_>, group: GroupId) -> i32 {
     let topology = &cycle.cluster.topology;
     let state = cycle.state;
     let domains = topology.domains_of(group);
-    let GroupKind::Spread { min_domains, .. } = topology.groups[group].kind else { return 0 };
+    let GroupKind::Spread { min_domains, .. } = topology.groups[group].kind else {
+        return 0;
+    };
     // Karpenter can always launch another node, which is an empty hostname domain.
     if domains.is_host && cycle.rules.is_karpenter() {
         return 0;
@@ -80,11 +104,18 @@ fn min_domain_count(cycle: &Cycle<'_>, group: GroupId) -> i32 {
     let allowed = cycle.level.strict.get_or_exists(domains.key);
     let mut among_nodes = DomainMinimum::default();
     let mut possible = DomainMinimum::default();
-    let new_node_requirement = state.new_node().and_then(|node| node.requirements.get(domains.key));
-    let new_node_values = new_node_requirement.filter(|one| one.is_listed()).map_or(&[][..], |one| one.values());
+    let new_node_requirement = state
+        .new_node()
+        .and_then(|node| node.requirements.get(domains.key));
+    let new_node_values = new_node_requirement
+        .filter(|one| one.is_listed())
+        .map_or(&[][..], |one| one.values());
     for domain in &domains.values {
         let count = counts.get(domain.value);
-        let is_live = domain.nodes.iter().any(|node| state.present().contains(*node))
+        let is_live = domain
+            .nodes
+            .iter()
+            .any(|node| state.present().contains(*node))
             || (count > 0 && new_node_values == [domain.value]);
         if is_live && count == 0 {
             return 0;
@@ -92,10 +123,16 @@ fn min_domain_count(cycle: &Cycle<'_>, group: GroupId) -> i32 {
         if is_live {
             among_nodes.observe(count);
         }
-        if (is_live || domain.is_offered || count > 0) && allowed.allows(&cycle.cluster.names, domain.value) {
+        if (is_live || domain.is_offered || count > 0)
+            && allowed.allows(&cycle.cluster.names, domain.value)
+        {
             possible.observe(count);
         }
     }
     let min_count = among_nodes.global_minimum(min_domains);
-    if cycle.rules.is_karpenter() { min_count.min(possible.global_minimum(min_domains)) } else { min_count }
+    if cycle.rules.is_karpenter() {
+        min_count.min(possible.global_minimum(min_domains))
+    } else {
+        min_count
+    }
 }

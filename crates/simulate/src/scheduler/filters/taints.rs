@@ -18,15 +18,29 @@ pub fn tolerates_all(
     tolerates_prefer_no_schedule: bool,
 ) -> bool {
     taints.iter().all(|taint| {
-        (tolerates_prefer_no_schedule && taint.is_preference(names)) || taint.is_tolerated(names, tolerations)
+        (tolerates_prefer_no_schedule && taint.is_preference(names))
+            || taint.is_tolerated(names, tolerations)
     })
 }
 
-pub(super) fn check_new_node(cluster: &Cluster, pod: &PodRequirements<'_>, node: &NewNode) -> Result<(), NewNodeError> {
+pub(super) fn check_new_node(
+    cluster: &Cluster,
+    pod: &PodRequirements<'_>,
+    node: &NewNode,
+) -> Result<(), NewNodeError> {
     let taints = &cluster.offers.templates[node.template as usize].taints;
     let tolerations = &cluster.shapes[pod.shape as usize].tolerations;
-    let is_tolerated = tolerates_all(&cluster.names, taints, tolerations, pod.tolerates_prefer_no_schedule);
-    if is_tolerated { Ok(()) } else { Err(NewNodeError::Taints) }
+    let is_tolerated = tolerates_all(
+        &cluster.names,
+        taints,
+        tolerations,
+        pod.tolerates_prefer_no_schedule,
+    );
+    if is_tolerated {
+        Ok(())
+    } else {
+        Err(NewNodeError::Taints)
+    }
 }
 
 /// Returns the nodes that are not cordoned, or whose cordon the pod tolerates.
@@ -39,28 +53,43 @@ pub(super) fn not_cordoned(cycle: &Cycle<'_>) -> NodeSet {
 pub(super) fn passing(cycle: &Cycle<'_>) -> NodeSet {
     let cluster = cycle.cluster;
     let requires_preferences = !cycle.level.tolerates_prefer_no_schedule;
-    let mut nodes = cluster.selection.by_taints(&cluster.names, &cycle.shape.tolerations, requires_preferences);
+    let mut nodes = cluster.selection.by_taints(
+        &cluster.names,
+        &cycle.shape.tolerations,
+        requires_preferences,
+    );
     // A cordon also adds a taint. Report it only once.
-    cordoned(cycle).filter(|node| untolerated(cycle, *node).count() == 1).for_each(|node| nodes.insert(node));
+    cordoned(cycle)
+        .filter(|node| untolerated(cycle, *node).count() == 1)
+        .for_each(|node| nodes.insert(node));
     nodes
 }
 
 pub(super) fn explain_cordon(cycle: &Cycle<'_>, nodes: &[NodeId], node: NodeId) -> String {
     let verb = if nodes.len() == 1 { "is" } else { "are" };
-    format!("{} {verb} cordoned", describe_nodes(cycle.cluster, nodes, node))
+    format!(
+        "{} {verb} cordoned",
+        describe_nodes(cycle.cluster, nodes, node)
+    )
 }
 
 pub(super) fn explain(cycle: &Cycle<'_>, nodes: &[NodeId], node: NodeId) -> String {
     let cluster = cycle.cluster;
-    let taint = cluster.untolerated(&cluster.nodes[node].taints, cycle.pod).unwrap_or_default();
-    format!("the pod does not tolerate taint {taint} on {}", describe_nodes(cluster, nodes, node))
+    let taint = cluster
+        .untolerated(&cluster.nodes[node].taints, cycle.pod)
+        .unwrap_or_default();
+    format!(
+        "the pod does not tolerate taint {taint} on {}",
+        describe_nodes(cluster, nodes, node)
+    )
 }
 
 /// Returns the nodes whose cordon the pod does not tolerate.
 fn cordoned(cycle: &Cycle<'_>) -> impl Iterator<Item = NodeId> {
     let cluster = cycle.cluster;
-    let has_cordon =
-        move |node: &NodeId| untolerated(cycle, *node).any(|taint| cluster.text(taint.key) == UNSCHEDULABLE);
+    let has_cordon = move |node: &NodeId| {
+        untolerated(cycle, *node).any(|taint| cluster.text(taint.key) == UNSCHEDULABLE)
+    };
     cluster.cordoned.iter().filter(has_cordon)
 }
 

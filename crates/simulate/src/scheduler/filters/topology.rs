@@ -36,7 +36,10 @@ pub(super) fn explain(filter: Filter, cycle: &Cycle<'_>, node: NodeId) -> Option
     let rule = describe_rule(cluster, group);
     let node_name = cluster.node_name(node);
     if !domains.labeled.contains(node) {
-        return Some(format!("{rule} excludes {node_name}, which has no label {}", cluster.text(domains.key)));
+        return Some(format!(
+            "{rule} excludes {node_name}, which has no label {}",
+            cluster.text(domains.key)
+        ));
     }
     let value = domains.node_values[node];
     let domain = if domains.is_host {
@@ -46,14 +49,23 @@ pub(super) fn explain(filter: Filter, cycle: &Cycle<'_>, node: NodeId) -> Option
     };
     Some(match cluster.topology.groups[group].kind {
         GroupKind::Spread { max_skew, .. } => {
-            format!("{rule} allows maxSkew {max_skew}, but {} {domain}", spread::describe_skew(cycle, group, value))
+            format!(
+                "{rule} allows maxSkew {max_skew}, but {} {domain}",
+                spread::describe_skew(cycle, group, value)
+            )
         }
         GroupKind::Affinity => pod_affinity::explain_affinity(cycle, group, &rule, &domain),
         GroupKind::AntiAffinity { .. } => {
-            format!("{rule} conflicts with {}", pod_affinity::describe_rival(cycle, group, node, &domain))
+            format!(
+                "{rule} conflicts with {}",
+                pod_affinity::describe_rival(cycle, group, node, &domain)
+            )
         }
         GroupKind::InverseAntiAffinity => {
-            format!("the pod matches the {rule} of {}", pod_affinity::describe_rival(cycle, group, node, &domain))
+            format!(
+                "the pod matches the {rule} of {}",
+                pod_affinity::describe_rival(cycle, group, node, &domain)
+            )
         }
     })
 }
@@ -71,14 +83,19 @@ impl Cycle<'_> {
     }
 
     /// Narrows a new node's labels to satisfy all of the pod's topology groups, or returns the first group that fails.
-    pub(in crate::scheduler) fn narrow_labels(&self, node: &Requirements) -> Result<Requirements, GroupId> {
+    pub(in crate::scheduler) fn narrow_labels(
+        &self,
+        node: &Requirements,
+    ) -> Result<Requirements, GroupId> {
         let names = &self.cluster.names;
         let topology = &self.cluster.topology;
         let mut narrowed = node.clone();
         for &group in &self.level.groups {
             let key = topology.domains_of(group).key;
             // For kube-scheduler, a node without the label has no anti-affinity conflicts.
-            if topology.groups[group].kind.is_anti_affinity() && *node.get_or_exists(key) == Requirement::NOTHING {
+            if topology.groups[group].kind.is_anti_affinity()
+                && *node.get_or_exists(key) == Requirement::NOTHING
+            {
                 continue;
             }
             let values = Requirement::one_of(allowed_values(self, group, node));
@@ -96,7 +113,12 @@ impl Cycle<'_> {
 
 fn groups(filter: Filter, cycle: &Cycle<'_>) -> impl Iterator<Item = GroupId> {
     let all = &cycle.cluster.topology.groups;
-    cycle.level.groups.iter().copied().filter(move |group| Filter::for_group(all[*group].kind) == filter)
+    cycle
+        .level
+        .groups
+        .iter()
+        .copied()
+        .filter(move |group| Filter::for_group(all[*group].kind) == filter)
 }
 
 /// Returns the values of a group's topology key that a new node can have.
@@ -104,12 +126,20 @@ fn allowed_values(cycle: &Cycle<'_>, group: GroupId, node: &Requirements) -> Vec
     let cluster = cycle.cluster;
     let domains = cluster.topology.domains_of(group);
     let offered = node.get_or_exists(domains.key);
-    let is_node_name = domains.is_host || cluster.host.is_some_and(|host| node.get(host) == Some(&*offered));
+    let is_node_name = domains.is_host
+        || cluster
+            .host
+            .is_some_and(|host| node.get(host) == Some(&*offered));
     let mut values: Vec<Name> = if is_node_name {
         offered.values().to_vec()
     } else {
         let counted = cycle.state.counts(group).iter().map(|(value, _)| value);
-        domains.values.iter().map(|domain| domain.value).chain(counted).collect()
+        domains
+            .values
+            .iter()
+            .map(|domain| domain.value)
+            .chain(counted)
+            .collect()
     };
     values.sort_unstable();
     values.dedup();
@@ -130,18 +160,39 @@ fn describe_rule(cluster: &Cluster, group: GroupId) -> String {
     let (field, min_domains) = match definition.kind {
         GroupKind::Spread { min_domains, .. } => ("topologySpreadConstraint", min_domains),
         GroupKind::Affinity => ("podAffinity", None),
-        GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => ("podAntiAffinity", None),
+        GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
+            ("podAntiAffinity", None)
+        }
     };
-    let selectors = definition.selectors.iter().filter_map(|selector| selector.labels.as_ref());
-    let mut parts: Vec<String> = selectors.flat_map(|labels| &labels.0).map(|one| one.describe(names)).collect();
+    let selectors = definition
+        .selectors
+        .iter()
+        .filter_map(|selector| selector.labels.as_ref());
+    let mut parts: Vec<String> = selectors
+        .flat_map(|labels| &labels.0)
+        .map(|one| one.describe(names))
+        .collect();
     // Expressions are ordered by interned name, which depends on the order of the input.
     parts.sort_unstable();
     parts.dedup();
     if parts.is_empty() {
-        let has_selector = definition.selectors.iter().all(|selector| selector.labels.is_some());
-        parts.push(if has_selector { "all pods" } else { "no labelSelector" }.to_owned());
+        let has_selector = definition
+            .selectors
+            .iter()
+            .all(|selector| selector.labels.is_some());
+        parts.push(
+            if has_selector {
+                "all pods"
+            } else {
+                "no labelSelector"
+            }
+            .to_owned(),
+        );
     }
-    parts.push(format!("per {}", names.text(cluster.topology.domains_of(group).key)));
+    parts.push(format!(
+        "per {}",
+        names.text(cluster.topology.domains_of(group).key)
+    ));
     parts.extend(min_domains.map(|count| format!("minDomains {count}")));
     format!("{field} ({})", parts.join(", "))
 }

@@ -31,39 +31,73 @@ impl<'a> Cycle<'a> {
         for &group in &self.level.groups {
             let kind = cluster.topology.groups[group].kind;
             let key = cluster.topology.domains_of(group).key;
-            let varying = template.varying_labels.iter().find(|label| label.key == key);
+            let varying = template
+                .varying_labels
+                .iter()
+                .find(|label| label.key == key);
             let is_obstacle = if kind.is_anti_affinity() {
                 varying.is_some() && !self.state.counts(group).is_empty()
             } else {
                 varying.is_some() || !is_defined(cluster, template, key)
             };
             if is_obstacle {
-                return Some(LabelObstacle { key, reason: Filter::for_group(kind).reason(), varying });
+                return Some(LabelObstacle {
+                    key,
+                    reason: Filter::for_group(kind).reason(),
+                    varying,
+                });
             }
         }
         template.varying_labels.iter().find_map(|label| {
-            Some(LabelObstacle { key: label.key, reason: self.selector_of(label)?, varying: Some(label) })
+            Some(LabelObstacle {
+                key: label.key,
+                reason: self.selector_of(label)?,
+                varying: Some(label),
+            })
         })
     }
 
     /// Returns the pod's check that accepts some of the label's values but not all, if there is one.
     fn selector_of(&self, label: &VaryingLabel) -> Option<Reason> {
         let names = &self.cluster.names;
-        let by_affinity = self.level.requirements.get(label.key).is_some_and(|required| {
-            label.is_divided_by(|value| value.map_or(required.allows_missing(), |value| required.allows(names, value)))
-        });
+        let by_affinity = self
+            .level
+            .requirements
+            .get(label.key)
+            .is_some_and(|required| {
+                label.is_divided_by(|value| {
+                    value.map_or(required.allows_missing(), |value| {
+                        required.allows(names, value)
+                    })
+                })
+            });
         let divides = |terms: &[Box<[Expression]>]| {
-            let mut expressions = terms.iter().flatten().filter(|expression| expression.key == label.key);
-            expressions.any(|expression| label.is_divided_by(|value| expression.matches(names, value)))
+            let mut expressions = terms
+                .iter()
+                .flatten()
+                .filter(|expression| expression.key == label.key);
+            expressions
+                .any(|expression| label.is_divided_by(|value| expression.matches(names, value)))
         };
-        let by_volumes = self.volumes.is_some_and(|volumes| volumes.terms.iter().any(|terms| divides(terms)));
+        let by_volumes = self
+            .volumes
+            .is_some_and(|volumes| volumes.terms.iter().any(|terms| divides(terms)));
         let by_claims = self.state.claiming(self.pod).is_some_and(|claiming| {
-            let held = claiming.claims.shared().filter_map(|(_, index)| claiming.states[index].held.as_ref());
-            held.filter_map(|held| held.reach.as_ref()).any(|reach| divides(&reach.terms))
+            let held = claiming
+                .claims
+                .shared()
+                .filter_map(|(_, index)| claiming.states[index].held.as_ref());
+            held.filter_map(|held| held.reach.as_ref())
+                .any(|reach| divides(&reach.terms))
         });
-        let checks =
-            [(by_affinity, Reason::NodeAffinity), (by_volumes, Reason::VolumeAffinity), (by_claims, Reason::Devices)];
-        checks.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+        let checks = [
+            (by_affinity, Reason::NodeAffinity),
+            (by_volumes, Reason::VolumeAffinity),
+            (by_claims, Reason::Devices),
+        ];
+        checks
+            .into_iter()
+            .find_map(|(applies, reason)| applies.then_some(reason))
     }
 }
 
@@ -73,7 +107,10 @@ fn is_defined(cluster: &Cluster, template: &Template, key: Name) -> bool {
     cluster.host == Some(key)
         || template.requirements.get(key).is_some()
         || template.node_name_labels.contains(&key)
-        || cluster.offers.well_known.contains(&cluster.offers.normalize(key))
+        || cluster
+            .offers
+            .well_known
+            .contains(&cluster.offers.normalize(key))
         || (!template.is_node_group && is_provider_label(cluster.text(key)))
 }
 
@@ -84,29 +121,57 @@ pub(super) fn is_provider_label(key: &str) -> bool {
 
 /// Returns each label for which no instance type of the node meets the requirement, with a clause such as
 /// `disk=ssd, but a new node would have disk=hdd`. The result is sorted by key.
-pub(super) fn label_mismatches(cluster: &Cluster, node: &NewNode, required: &Requirements) -> Vec<(Name, String)> {
+pub(super) fn label_mismatches(
+    cluster: &Cluster,
+    node: &NewNode,
+    required: &Requirements,
+) -> Vec<(Name, String)> {
     let names = &cluster.names;
     let offers = &cluster.offers;
-    let types = || node.types.iter().map(|(index, _)| &offers.types[*index as usize].requirements);
+    let types = || {
+        node.types
+            .iter()
+            .map(|(index, _)| &offers.types[*index as usize].requirements)
+    };
     let mismatches = required.iter().filter_map(|(key, requirement)| {
         let mut single = Requirements::default();
         single.add(names, key, requirement);
-        let offered = if !node.requirements.is_compatible(names, &single, |key| offers.well_known.contains(&key)) {
-            node.requirements.get(key).map(|offered| offered.to_operators(names)).unwrap_or_default()
+        let offered = if !node
+            .requirements
+            .is_compatible(names, &single, |key| offers.well_known.contains(&key))
+        {
+            node.requirements
+                .get(key)
+                .map(|offered| offered.to_operators(names))
+                .unwrap_or_default()
         } else if node.types.is_empty() || types().any(|one| one.intersects(names, &single)) {
             return None;
         } else {
-            let values = types().filter_map(|one| one.get(key)).filter(|one| one.is_listed());
-            let mut values: Vec<&str> = values.flat_map(Requirement::values).map(|value| names.text(*value)).collect();
+            let values = types()
+                .filter_map(|one| one.get(key))
+                .filter(|one| one.is_listed());
+            let mut values: Vec<&str> = values
+                .flat_map(Requirement::values)
+                .map(|value| names.text(*value))
+                .collect();
             values.sort_unstable();
             values.dedup();
             vec![("In", values.into_iter().map(str::to_owned).collect())]
         };
-        let is_node_name = node.requirements.get(key).is_some_and(|offered| offered.values() == [node.name]);
-        let offered =
-            if is_node_name { "its own name in that label".to_owned() } else { describe(names.text(key), &offered) };
+        let is_node_name = node
+            .requirements
+            .get(key)
+            .is_some_and(|offered| offered.values() == [node.name]);
+        let offered = if is_node_name {
+            "its own name in that label".to_owned()
+        } else {
+            describe(names.text(key), &offered)
+        };
         let required = describe(names.text(key), &requirement.to_operators(names));
-        Some((key, format!("{required}, but a new node would have {offered}")))
+        Some((
+            key,
+            format!("{required}, but a new node would have {offered}"),
+        ))
     });
     let mut mismatches: Vec<(Name, String)> = mismatches.collect();
     mismatches.sort_by_key(|(key, _)| names.text(*key));
@@ -115,12 +180,19 @@ pub(super) fn label_mismatches(cluster: &Cluster, node: &NewNode, required: &Req
 
 /// Formats the result of `Requirement::to_operators` like a label selector.
 fn describe(key: &str, operators: &[(&'static str, Vec<String>)]) -> String {
-    let parts = operators.iter().filter_map(|(operator, values)| match (*operator, values.as_slice()) {
-        ("Exists", _) => (operators.len() == 1).then(|| format!("label {key}")),
-        (_, []) => None,
-        ("In", [value]) => Some(format!("{key}={value}")),
-        _ => Some(format!("{key} {operator} ({})", abbreviated_list(values))),
-    });
+    let parts =
+        operators
+            .iter()
+            .filter_map(|(operator, values)| match (*operator, values.as_slice()) {
+                ("Exists", _) => (operators.len() == 1).then(|| format!("label {key}")),
+                (_, []) => None,
+                ("In", [value]) => Some(format!("{key}={value}")),
+                _ => Some(format!("{key} {operator} ({})", abbreviated_list(values))),
+            });
     let parts: Vec<String> = parts.collect();
-    if parts.is_empty() { format!("no label {key}") } else { parts.join(" and ") }
+    if parts.is_empty() {
+        format!("no label {key}")
+    } else {
+        parts.join(" and ")
+    }
 }

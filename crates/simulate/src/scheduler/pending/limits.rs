@@ -17,14 +17,16 @@ impl Scheduler<'_> {
 
     /// Returns whether the template's autoscaler ignores the pod. Karpenter has no priority cutoff.
     pub(super) fn is_ignored_by(&self, template: &Template, pod: PodId) -> bool {
-        self.is_expendable(pod) && self.state.cluster.pools[template.pool].kind == PoolKind::NodeGroup
+        self.is_expendable(pod)
+            && self.state.cluster.pools[template.pool].kind == PoolKind::NodeGroup
     }
 
     /// Returns whether the template's node group has reached its maximum size, including the new nodes.
     pub(super) fn is_at_max_size(&self, template: &Template) -> bool {
         template.max_size.is_some_and(|index| {
             let size = &self.state.cluster.offers.max_sizes[index];
-            size.max.is_none_or(|max| size.nodes + self.launched_by_max_size[index] >= max)
+            size.max
+                .is_none_or(|max| size.nodes + self.launched_by_max_size[index] >= max)
         })
     }
 
@@ -38,15 +40,25 @@ impl Scheduler<'_> {
                 cluster.pods[pod].priority, self.expendable_below
             )
         } else {
-            let index = template.max_size.filter(|_| self.is_at_max_size(template))?;
+            let index = template
+                .max_size
+                .filter(|_| self.is_at_max_size(template))?;
             let size = &cluster.offers.max_sizes[index];
             let name = cluster.pool_name(template.pool);
-            let zone = size.zone.as_ref().map(|zone| format!(" in {zone}")).unwrap_or_default();
+            let zone = size
+                .zone
+                .as_ref()
+                .map(|zone| format!(" in {zone}"))
+                .unwrap_or_default();
             match (size.max, self.launched_by_max_size[index]) {
                 (None, _) => {
-                    format!("node group {name} is not autoscaled: Cluster Autoscaler's status does not list it")
+                    format!(
+                        "node group {name} is not autoscaled: Cluster Autoscaler's status does not list it"
+                    )
                 }
-                (Some(max), 0) => format!("node group {name} is at its maximum size of {max}{zone}"),
+                (Some(max), 0) => {
+                    format!("node group {name} is at its maximum size of {max}{zone}")
+                }
                 (Some(max), launched) => format!(
                     "node group {name} would exceed its maximum size of {max}{zone}: its size is {}, and other pods \
                      need {launched} more",
@@ -54,35 +66,76 @@ impl Scheduler<'_> {
                 ),
             }
         };
-        Some(ReasonDetail { reason: Reason::PoolLimits, message })
+        Some(ReasonDetail {
+            reason: Reason::PoolLimits,
+            message,
+        })
     }
 
     /// Returns whether the NodePool's limits leave too little for the pod, regardless of the instance type.
-    pub(super) fn exceeds_limits(&self, template: &Template, used: &LimitUsage, pod: PodId) -> bool {
+    pub(super) fn exceeds_limits(
+        &self,
+        template: &Template,
+        used: &LimitUsage,
+        pod: PodId,
+    ) -> bool {
         // Every node has CPU and memory.
-        let least = |resource: Resource| self.request(pod, resource).max(i64::from(resource < Resource::PODS));
+        let least = |resource: Resource| {
+            self.request(pod, resource)
+                .max(i64::from(resource < Resource::PODS))
+        };
         template.nodes_left.is_some_and(|left| left <= used.nodes)
-            || used.remaining(template).any(|(resource, left)| least(resource) > left)
+            || used
+                .remaining(template)
+                .any(|(resource, left)| least(resource) > left)
     }
 
     /// Names the NodePool's limits that the smallest suitable instance type exceeds, or otherwise all of its limits.
-    pub(super) fn limits_refusal(&self, template: &Template, used: &LimitUsage, pod: PodId) -> ReasonDetail {
+    pub(super) fn limits_refusal(
+        &self,
+        template: &Template,
+        used: &LimitUsage,
+        pod: PodId,
+    ) -> ReasonDetail {
         let cluster = self.state.cluster;
         let requests = &cluster.shape(&cluster.pods[pod]).requests;
-        let types = template.types.iter().map(|(index, _)| &cluster.offers.types[*index as usize]);
-        let suitable = types
-            .filter(|one| requests.iter().all(|(resource, amount)| *amount <= one.allocatable[resource.0 as usize]));
-        let limit = |name: &str| cluster.pools[template.pool].object.as_ref()?.spec.limits.get(name).copied();
+        let types = template
+            .types
+            .iter()
+            .map(|(index, _)| &cluster.offers.types[*index as usize]);
+        let suitable = types.filter(|one| {
+            requests
+                .iter()
+                .all(|(resource, amount)| *amount <= one.allocatable[resource.0 as usize])
+        });
+        let limit = |name: &str| {
+            cluster.pools[template.pool]
+                .object
+                .as_ref()?
+                .spec
+                .limits
+                .get(name)
+                .copied()
+        };
         let mut limits: Vec<(bool, String)> = Vec::new();
         if let Some((left, limit)) = template.nodes_left.zip(limit("nodes")) {
             let left = left - used.nodes;
             let limit = limit.units();
-            limits.push((left <= 0, format!("limits.nodes is {limit}, with {} in use", limit.saturating_sub(left))));
+            limits.push((
+                left <= 0,
+                format!(
+                    "limits.nodes is {limit}, with {} in use",
+                    limit.saturating_sub(left)
+                ),
+            ));
         }
         for (resource, left) in used.remaining(template) {
             let name = cluster.text(cluster.resources[resource.0 as usize]);
             let limit = limit(name).unwrap_or_default().milli();
-            let smallest = suitable.clone().map(|one| one.capacity[resource.0 as usize]).min();
+            let smallest = suitable
+                .clone()
+                .map(|one| one.capacity[resource.0 as usize])
+                .min();
             let needed = smallest.unwrap_or_else(|| self.request(pod, resource));
             let is_exceeded = needed > left;
             // Without a known instance type, only the pod's request is known, and the node is larger.
@@ -98,13 +151,21 @@ impl Scheduler<'_> {
             limits.retain(|(is_exceeded, _)| *is_exceeded);
         }
         let limits: Vec<String> = limits.into_iter().map(|(_, clause)| clause).collect();
-        let message = format!("a suitable new node would exceed the NodePool's limits: {}", limits.join("; "));
-        ReasonDetail { reason: Reason::PoolLimits, message }
+        let message = format!(
+            "a suitable new node would exceed the NodePool's limits: {}",
+            limits.join("; ")
+        );
+        ReasonDetail {
+            reason: Reason::PoolLimits,
+            message,
+        }
     }
 
     pub(super) fn request(&self, pod: PodId, resource: Resource) -> i64 {
         let cluster = self.state.cluster;
         let mut requests = cluster.shape(&cluster.pods[pod]).requests.iter();
-        requests.find(|(other, _)| *other == resource).map_or(0, |(_, amount)| *amount)
+        requests
+            .find(|(other, _)| *other == resource)
+            .map_or(0, |(_, amount)| *amount)
     }
 }

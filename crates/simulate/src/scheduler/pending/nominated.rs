@@ -17,15 +17,27 @@ use crate::scheduler::preempt::{Candidate, Preemption, ranked};
 
 /// Returns the pending pods whose nominated node exists, with that node, in reverse scheduling order.
 pub(super) fn nominations(cluster: &Cluster) -> Vec<(PodId, NodeId)> {
-    let nodes: HashMap<Name, NodeId> = cluster.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
-    let is_nominated = |pod: &Pod| pod.nominated_node.is_some() && pod.node.is_none() && !pod.is_terminating;
-    let nominated = cluster.pods.iter_enumerated().filter(|(_, pod)| is_nominated(pod));
-    let mut nominations: Vec<(PodId, NodeId)> =
-        nominated.filter_map(|(id, pod)| Some((id, *nodes.get(&pod.nominated_node)?))).collect();
+    let nodes: HashMap<Name, NodeId> = cluster
+        .nodes
+        .iter_enumerated()
+        .map(|(id, node)| (node.name, id))
+        .collect();
+    let is_nominated =
+        |pod: &Pod| pod.nominated_node.is_some() && pod.node.is_none() && !pod.is_terminating;
+    let nominated = cluster
+        .pods
+        .iter_enumerated()
+        .filter(|(_, pod)| is_nominated(pod));
+    let mut nominations: Vec<(PodId, NodeId)> = nominated
+        .filter_map(|(id, pod)| Some((id, *nodes.get(&pod.nominated_node)?)))
+        .collect();
     nominations.sort_by_key(|(pod, _)| {
         let pod = &cluster.pods[*pod];
         let created = pod.created.unwrap_or(Timestamp::MAX);
-        (pod.priority, Reverse((created, cluster.text(pod.namespace), cluster.text(pod.name))))
+        (
+            pod.priority,
+            Reverse((created, cluster.text(pod.namespace), cluster.text(pod.name))),
+        )
     });
     nominations
 }
@@ -37,10 +49,13 @@ impl Scheduler<'_> {
         let pods = &self.state.cluster.pods;
         let due: Vec<(PodId, NodeId)> = if pods[next].is_daemon() {
             // DaemonSet pods are placed first, so pods of higher priority are still to come.
-            self.nominations.extract_if(.., |(pod, _)| *pod == next).collect()
+            self.nominations
+                .extract_if(.., |(pod, _)| *pod == next)
+                .collect()
         } else {
             let nominations = &mut self.nominations;
-            let lower_count = nominations.partition_point(|(pod, _)| pods[*pod].priority < pods[next].priority);
+            let lower_count =
+                nominations.partition_point(|(pod, _)| pods[*pod].priority < pods[next].priority);
             nominations.split_off(lower_count)
         };
         let before = self.reserved.len();
@@ -65,13 +80,19 @@ impl Scheduler<'_> {
         let levels = self.state.levels();
         let level = levels.required(pod);
         let is_awaited = |other: &PodId| {
-            cluster.pods[*other].is_terminating && cluster.pods[*other].priority < cluster.pods[pod].priority
+            cluster.pods[*other].is_terminating
+                && cluster.pods[*other].priority < cluster.pods[pod].priority
         };
-        let awaited = cluster.nodes[node].pods.iter().copied().filter(is_awaited).map(|other| {
-            let mut candidate = Candidate::new(cluster, other);
-            candidate.is_preempted = self.state.is_preempted(other);
-            candidate
-        });
+        let awaited = cluster.nodes[node]
+            .pods
+            .iter()
+            .copied()
+            .filter(is_awaited)
+            .map(|other| {
+                let mut candidate = Candidate::new(cluster, other);
+                candidate.is_preempted = self.state.is_preempted(other);
+                candidate
+            });
         let terminating = ranked(cluster, awaited, i32::MAX);
         let victims = self.cycle(pod, level).victims_on(node, &terminating);
         if victims.as_ref().is_some_and(Vec::is_empty) {
@@ -80,8 +101,16 @@ impl Scheduler<'_> {
         // kube-scheduler tries the nominated node first, but binds the pod to any node that has capacity now
         // (`pkg/scheduler/schedule_one.go`, `findNodesThatFitPod`). Capacity that other victims leave is not free yet.
         let free_node = self.find_node(pod, level);
-        let has_victims = |other: NodeId| cluster.nodes[other].pods.iter().any(|one| self.state.is_preempted(*one));
-        match (free_node.filter(|other| victims.is_none() || !has_victims(*other)), victims) {
+        let has_victims = |other: NodeId| {
+            cluster.nodes[other]
+                .pods
+                .iter()
+                .any(|one| self.state.is_preempted(*one))
+        };
+        match (
+            free_node.filter(|other| victims.is_none() || !has_victims(*other)),
+            victims,
+        ) {
             (Some(other), _) => Some(self.replace(&[], pod, other)),
             (None, Some(victims)) => Some(self.replace(&victims, pod, node)),
             (None, None) => self.preempt(pod),

@@ -21,8 +21,16 @@ pub(super) struct Preemptible {
 
 impl Preemptible {
     pub(super) fn new(cluster: &Cluster) -> Self {
-        let priorities = cluster.pods.iter().filter(|pod| pod.node.is_some()).map(|pod| pod.priority).collect();
-        Self { priorities, index: None }
+        let priorities = cluster
+            .pods
+            .iter()
+            .filter(|pod| pod.node.is_some())
+            .map(|pod| pod.priority)
+            .collect();
+        Self {
+            priorities,
+            index: None,
+        }
     }
 }
 
@@ -35,18 +43,30 @@ impl Scheduler<'_> {
         if !info.may_preempt || self.selector_failed {
             return None;
         }
-        let max_priority = *self.preemptible.priorities.range(..info.priority).next_back()?;
+        let max_priority = *self
+            .preemptible
+            .priorities
+            .range(..info.priority)
+            .next_back()?;
         let levels = state.levels();
         let (node, victims) = match info.only_on {
             Some(node) => {
                 let candidates = ranked(state.cluster, bound_candidates(state, node), max_priority);
-                let victims = self.cycle(pod, levels.required(pod)).victims_on(node, &candidates)?;
+                let victims = self
+                    .cycle(pod, levels.required(pod))
+                    .victims_on(node, &candidates)?;
                 (!victims.is_empty()).then_some((node, victims))?
             }
             None => {
-                let cached = self.preemptible.index.take().filter(|index| index.max_priority == max_priority);
+                let cached = self
+                    .preemptible
+                    .index
+                    .take()
+                    .filter(|index| index.max_priority == max_priority);
                 let index = cached.unwrap_or_else(|| new_index(state, max_priority));
-                let found = self.cycle(pod, levels.required(pod)).cheapest_preemption(&index, |_| true);
+                let found = self
+                    .cycle(pod, levels.required(pod))
+                    .cheapest_preemption(&index, |_| true);
                 self.preemptible.index = Some(index);
                 found?
             }
@@ -55,14 +75,23 @@ impl Scheduler<'_> {
     }
 
     /// Removes the victims from a node and binds the pod to it. Several nominated pods can wait for the same victim.
-    pub(super) fn replace(&mut self, victims: &[Candidate], pod: PodId, node: NodeId) -> Preemption {
+    pub(super) fn replace(
+        &mut self,
+        victims: &[Candidate],
+        pod: PodId,
+        node: NodeId,
+    ) -> Preemption {
         let victims: Vec<PodId> = victims.iter().map(|victim| victim.pod).collect();
         for victim in &victims {
             self.state.preempt(*victim, node);
         }
         self.state.bind(pod, node);
         if let Some(index) = &mut self.preemptible.index {
-            index.refresh(self.state.cluster, node, bound_candidates(&self.state, node));
+            index.refresh(
+                self.state.cluster,
+                node,
+                bound_candidates(&self.state, node),
+            );
         }
         Preemption { node, victims }
     }
@@ -77,5 +106,7 @@ fn new_index(state: &State<'_>, max_priority: i32) -> Index {
 }
 
 fn bound_candidates(state: &State<'_>, node: NodeId) -> impl Iterator<Item = Candidate> {
-    state.bound_pods(node).map(|pod| Candidate::new(state.cluster, pod))
+    state
+        .bound_pods(node)
+        .map(|pod| Candidate::new(state.cluster, pod))
 }

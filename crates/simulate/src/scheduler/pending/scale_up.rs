@@ -27,7 +27,8 @@ impl Growth {
         match self {
             Self::AnyPool => true,
             Self::NodePools => {
-                cluster.pools[cluster.offers.templates[template as usize].pool].kind == PoolKind::NodePool
+                cluster.pools[cluster.offers.templates[template as usize].pool].kind
+                    == PoolKind::NodePool
             }
             Self::Template(only) => only == template,
         }
@@ -53,8 +54,13 @@ impl Scheduler<'_> {
         self.selector_failed = false;
         pods.retain(|pod| !self.is_expendable(*pod));
         for _ in 0..MAX_ROUNDS {
-            let options = templates.iter().filter_map(|template| self.estimate(*template, &pods)).collect();
-            let Some((best, doubt)) = expander::choose(self.state.cluster, options) else { break };
+            let options = templates
+                .iter()
+                .filter_map(|template| self.estimate(*template, &pods))
+                .collect();
+            let Some((best, doubt)) = expander::choose(self.state.cluster, options) else {
+                break;
+            };
             self.uncertain_choice = self.uncertain_choice.take().or(doubt);
             // kube-scheduler gives the nodes to the first pods in the queue, which matters if pods can exclude each other.
             let order = if best.is_limited || pods.iter().any(|pod| self.has_pod_affinity(*pod)) {
@@ -70,23 +76,38 @@ impl Scheduler<'_> {
     }
 
     fn has_pod_affinity(&self, pod: PodId) -> bool {
-        let rules = self.state.cluster.topology.rules_of(&self.state.cluster.pods[pod]);
+        let rules = self
+            .state
+            .cluster
+            .topology
+            .rules_of(&self.state.cluster.pods[pod]);
         !(rules.affinity.is_empty() && rules.anti_affinity.is_empty())
     }
 
     fn group_templates(&self) -> Vec<u32> {
         let cluster = self.state.cluster;
-        (0..cluster.offers.templates.len() as u32).filter(|index| !Growth::NodePools.allows(cluster, *index)).collect()
+        (0..cluster.offers.templates.len() as u32)
+            .filter(|index| !Growth::NodePools.allows(cluster, *index))
+            .collect()
     }
 
     /// Returns what growing one group would achieve, and changes nothing.
     fn estimate(&mut self, template: u32, pods: &[PodId]) -> Option<Expansion> {
         pods.first()?;
         let (first_new, log) = (self.new_nodes.len(), self.state.start_trial());
-        let nodes = (self.new_nodes.clone(), self.max_remaining.clone(), self.unreserved.clone());
+        let nodes = (
+            self.new_nodes.clone(),
+            self.max_remaining.clone(),
+            self.unreserved.clone(),
+        );
         let limits = (self.launched.clone(), self.launched_by_max_size.clone());
         let placed = self.pack(template, &self.largest_first(template, pods), false);
-        let total = |resource| placed.iter().map(|(pod, _)| self.request(*pod, resource) as f64).sum();
+        let total = |resource| {
+            placed
+                .iter()
+                .map(|(pod, _)| self.request(*pod, resource) as f64)
+                .sum()
+        };
         let is_full = self.is_at_max_size(&self.state.cluster.offers.templates[template as usize]);
         let expansion = Expansion {
             template,
@@ -107,7 +128,12 @@ impl Scheduler<'_> {
 
     /// Places pods in order, and launches nodes from one template. With `retries_existing`, a pod uses an existing node
     /// if the earlier placements satisfy its topology rules there.
-    fn pack(&mut self, template: u32, pods: &[PodId], retries_existing: bool) -> Vec<(PodId, Assignment)> {
+    fn pack(
+        &mut self,
+        template: u32,
+        pods: &[PodId],
+        retries_existing: bool,
+    ) -> Vec<(PodId, Assignment)> {
         self.growth = Growth::Template(template);
         let (mut placed, mut refused) = (Vec::new(), HashSet::new());
         for &pod in pods {
@@ -116,7 +142,11 @@ impl Scheduler<'_> {
             if refused.contains(&key) || self.blocker(pod).is_some() {
                 continue;
             }
-            let existing = if retries_existing && self.may_fit_later(pod) { self.place_on_node(pod) } else { None };
+            let existing = if retries_existing && self.may_fit_later(pod) {
+                self.place_on_node(pod)
+            } else {
+                None
+            };
             match existing.or_else(|| self.place_on_new_node(pod)) {
                 Some(placement) => placed.push((pod, placement)),
                 None => refused.extend([key]),
@@ -130,9 +160,15 @@ impl Scheduler<'_> {
         let mut pods = pods.to_vec();
         if let Some(node) = self.state.cluster.offers.first_type(template) {
             let share = |pod, resource: Resource| {
-                self.request(pod, resource) as f64 / node.allocatable[usize::from(resource.0)].max(1) as f64
+                self.request(pod, resource) as f64
+                    / node.allocatable[usize::from(resource.0)].max(1) as f64
             };
-            let size = |pod| Resource::CPU_AND_MEMORY.into_iter().map(|resource| share(pod, resource)).sum::<f64>();
+            let size = |pod| {
+                Resource::CPU_AND_MEMORY
+                    .into_iter()
+                    .map(|resource| share(pod, resource))
+                    .sum::<f64>()
+            };
             pods.sort_by(|one, other| size(*other).total_cmp(&size(*one)));
         }
         pods

@@ -33,12 +33,20 @@ impl Scheduler<'_> {
 
     fn unknown_max_sizes(&self) -> Option<Warning> {
         let cluster = self.state.cluster;
-        let unlimited = cluster.offers.templates.iter().zip(&self.launched).filter(|(template, launched)| {
-            launched.nodes > 0
-                && template.max_size.is_none()
-                && cluster.pools[template.pool].kind == PoolKind::NodeGroup
-        });
-        let groups: BTreeSet<&str> = unlimited.map(|(template, _)| cluster.pool_name(template.pool)).collect();
+        let unlimited =
+            cluster
+                .offers
+                .templates
+                .iter()
+                .zip(&self.launched)
+                .filter(|(template, launched)| {
+                    launched.nodes > 0
+                        && template.max_size.is_none()
+                        && cluster.pools[template.pool].kind == PoolKind::NodeGroup
+                });
+        let groups: BTreeSet<&str> = unlimited
+            .map(|(template, _)| cluster.pool_name(template.pool))
+            .collect();
         let groups = Vec::from_iter(groups);
         let message = format!(
             "The input does not show the maximum size of node group{} {}, so Belay assumes none. Cluster Autoscaler \
@@ -46,13 +54,18 @@ impl Scheduler<'_> {
             if groups.len() == 1 { "" } else { "s" },
             abbreviated_list(&groups)
         );
-        (!groups.is_empty()).then(|| Warning::new(WarningReason::GroupLimitUnknown, message).with_objects(groups))
+        (!groups.is_empty())
+            .then(|| Warning::new(WarningReason::GroupLimitUnknown, message).with_objects(groups))
     }
 
     fn nodes_without_group(&self) -> Option<Warning> {
         let cluster = self.state.cluster;
-        let workers = cluster.nodes.iter().filter(|node| node.ignored_because.is_none());
-        let without_group = workers.filter(|node| node.pool.is_none() || cluster.has_inferred_groups);
+        let workers = cluster
+            .nodes
+            .iter()
+            .filter(|node| node.ignored_because.is_none());
+        let without_group =
+            workers.filter(|node| node.pool.is_none() || cluster.has_inferred_groups);
         let nodes: Vec<&str> = without_group.map(|node| cluster.text(node.name)).collect();
         let message = format!(
             "No known label shows the node group of {}, so no new nodes like these were considered. If an autoscaler \
@@ -67,8 +80,11 @@ impl Scheduler<'_> {
         let message = "Node groups that are scaled to zero are not in the input and were not considered. To check one, \
                        add a node of that group from an earlier dump or snapshot with --from.";
         let cluster = self.state.cluster;
-        let has_groups =
-            !cluster.has_inferred_groups && cluster.pools.iter().any(|pool| pool.kind == PoolKind::NodeGroup);
+        let has_groups = !cluster.has_inferred_groups
+            && cluster
+                .pools
+                .iter()
+                .any(|pool| pool.kind == PoolKind::NodeGroup);
         (self.unplaced.has_pod_without_pool && has_groups && !cluster.autoscaler.lists_all_groups)
             .then(|| Warning::new(WarningReason::GroupLimitUnknown, message))
     }

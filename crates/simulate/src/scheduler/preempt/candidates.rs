@@ -64,9 +64,15 @@ impl Cost {
     pub(super) fn new(node: NodeId, victims: &[Candidate]) -> Option<Self> {
         let most_important = victims.iter().min_by_key(|victim| victim.rank())?;
         Some(Self {
-            violations: victims.iter().filter(|victim| victim.violates_budget).count(),
+            violations: victims
+                .iter()
+                .filter(|victim| victim.violates_budget)
+                .count(),
             highest_priority: most_important.priority,
-            priority_sum: victims.iter().map(|victim| i64::from(victim.priority) - i64::from(i32::MIN)).sum(),
+            priority_sum: victims
+                .iter()
+                .map(|victim| i64::from(victim.priority) - i64::from(i32::MIN))
+                .sum(),
             victim_count: victims.len(),
             started: Reverse(most_important.started),
             node,
@@ -90,10 +96,15 @@ pub(in crate::scheduler) fn ranked(
         let shape = cluster.shape(&cluster.pods[candidate.pod]);
         // Unlike an eviction, preemption ignores empty selectors and pods without labels
         // (`FilterVictimsWithPDBViolation`).
-        let budgets = cluster.pod_budgets.selecting(cluster.pods[candidate.pod].shape);
-        let mut matching = budgets.filter(|budget| !budget.has_empty_selector && !shape.labels.is_empty());
+        let budgets = cluster
+            .pod_budgets
+            .selecting(cluster.pods[candidate.pod].shape);
+        let mut matching =
+            budgets.filter(|budget| !budget.has_empty_selector && !shape.labels.is_empty());
         candidate.violates_budget = matching.any(|budget| {
-            let count = disruptions.entry((shape.namespace, budget.name)).or_default();
+            let count = disruptions
+                .entry((shape.namespace, budget.name))
+                .or_default();
             *count += 1;
             *count > budget.disruptions_allowed
         });
@@ -129,7 +140,11 @@ impl Index {
     pub(in crate::scheduler) fn new(cluster: &Cluster, max_priority: i32) -> Self {
         Self {
             max_priority,
-            nodes: cluster.nodes.iter().map(|_| NodeCandidates::default()).collect(),
+            nodes: cluster
+                .nodes
+                .iter()
+                .map(|_| NodeCandidates::default())
+                .collect(),
             lowest_costs: BTreeSet::new(),
             groups: HashSet::new(),
         }
@@ -151,19 +166,33 @@ impl Index {
                 let index = usize::from(resource.0);
                 requests[index] = requests[index].saturating_add(*amount);
                 if !candidate.violates_budget {
-                    requests_within_budgets[index] = requests_within_budgets[index].saturating_add(*amount);
+                    requests_within_budgets[index] =
+                        requests_within_budgets[index].saturating_add(*amount);
                 }
             }
-            self.groups.extend(cluster.topology.rules_of(pod).counting());
+            self.groups
+                .extend(cluster.topology.rules_of(pod).counting());
         }
         let least_important = candidates.iter().max_by_key(|candidate| candidate.rank());
-        let lowest_cost =
-            least_important.and_then(|one| Cost::new(node, &[Candidate { violates_budget: false, ..*one }]));
+        let lowest_cost = least_important.and_then(|one| {
+            Cost::new(
+                node,
+                &[Candidate {
+                    violates_budget: false,
+                    ..*one
+                }],
+            )
+        });
         if let Some(previous) = &self.nodes[node].lowest_cost {
             self.lowest_costs.remove(previous);
         }
         self.lowest_costs.extend(lowest_cost);
-        self.nodes[node] = NodeCandidates { candidates, lowest_cost, requests, requests_within_budgets };
+        self.nodes[node] = NodeCandidates {
+            candidates,
+            lowest_cost,
+            requests,
+            requests_within_budgets,
+        };
     }
 
     /// Returns a lower bound on the cost of each node that has candidates, in ascending order.
@@ -190,9 +219,16 @@ impl Index {
         within_budgets: bool,
     ) -> bool {
         let entry = &self.nodes[node];
-        let freed = if within_budgets { &entry.requests_within_budgets } else { &entry.requests };
+        let freed = if within_budgets {
+            &entry.requests_within_budgets
+        } else {
+            &entry.requests
+        };
         requests.iter().all(|(resource, amount)| {
-            *amount <= free.get(node, *resource).saturating_add(freed[usize::from(resource.0)])
+            *amount
+                <= free
+                    .get(node, *resource)
+                    .saturating_add(freed[usize::from(resource.0)])
         })
     }
 }

@@ -50,15 +50,24 @@ impl<'a> DryRun<'a> {
                     // Victims only lower the minimum if their domain has the fewest pods, which satisfies any maxSkew.
                     max_counts.push((group, cycle.max_domain_count(group, max_skew)));
                 }
-                GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => max_counts.push((group, 0)),
+                GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
+                    max_counts.push((group, 0))
+                }
             }
         }
-        Self { cycle, open, max_counts, affinity }
+        Self {
+            cycle,
+            open,
+            max_counts,
+            affinity,
+        }
     }
 
     /// Returns whether a node passes the filters that preemption cannot resolve. They include the most expensive one.
     pub(super) fn passes_unresolvable(&self, node: NodeId, search: &mut DeviceSearch) -> bool {
-        let mut unresolvable = Filter::ALL.into_iter().filter(|filter| filter.scope() == Scope::Node);
+        let mut unresolvable = Filter::ALL
+            .into_iter()
+            .filter(|filter| filter.scope() == Scope::Node);
         unresolvable.all(|filter| filter.accepts(self.cycle, node, search))
     }
 
@@ -66,19 +75,29 @@ impl<'a> DryRun<'a> {
     /// remaining candidates, or `None` if the pod exceeds a limit without all of them.
     ///
     /// A candidate that is already preempted is a victim again if the pod needs its capacity.
-    pub(super) fn select_victims(&self, node: NodeId, candidates: &[Candidate]) -> Option<Vec<Candidate>> {
+    pub(super) fn select_victims(
+        &self,
+        node: NodeId,
+        candidates: &[Candidate],
+    ) -> Option<Vec<Candidate>> {
         if !self.open.contains(node) {
             return None;
         }
         let mut limits = self.limits(node);
-        let present = || candidates.iter().filter(|candidate| !candidate.is_preempted);
+        let present = || {
+            candidates
+                .iter()
+                .filter(|candidate| !candidate.is_preempted)
+        };
         for candidate in present() {
             for (limit, spare) in &mut limits {
                 *spare = spare.saturating_add(self.usage(*limit, candidate));
             }
         }
         let keeps_affinity = |group: &GroupId| {
-            let removed = present().map(|candidate| self.usage(Limit::Group(*group), candidate)).sum();
+            let removed = present()
+                .map(|candidate| self.usage(Limit::Group(*group), candidate))
+                .sum();
             self.satisfies_affinity_without(*group, node, removed)
         };
         if limits.iter().any(|(_, spare)| *spare < 0) || !self.affinity.iter().all(keeps_affinity) {
@@ -86,7 +105,10 @@ impl<'a> DryRun<'a> {
         }
         let mut victims = Vec::new();
         for candidate in candidates {
-            if limits.iter().any(|(limit, spare)| self.usage(*limit, candidate) > *spare) {
+            if limits
+                .iter()
+                .any(|(limit, spare)| self.usage(*limit, candidate) > *spare)
+            {
                 victims.push(*candidate);
             } else {
                 for (limit, spare) in &mut limits {
@@ -99,15 +121,28 @@ impl<'a> DryRun<'a> {
 
     /// Returns each limit with the amount that the node has to spare. A negative amount rejects the pod.
     fn limits(&self, node: NodeId) -> Vec<(Limit, i64)> {
-        let Cycle { cluster, state, shape, .. } = *self.cycle;
+        let Cycle {
+            cluster,
+            state,
+            shape,
+            ..
+        } = *self.cycle;
         let mut limits = Vec::with_capacity(shape.requests.len() + self.max_counts.len());
         for filter in Filter::ALL {
             match filter.scope() {
-                Scope::Requests => limits.extend(shape.requests.iter().map(|&(resource, amount)| {
-                    (Limit::Resource(resource), state.free().get(node, resource).saturating_sub(amount))
-                })),
+                Scope::Requests => {
+                    limits.extend(shape.requests.iter().map(|&(resource, amount)| {
+                        (
+                            Limit::Resource(resource),
+                            state.free().get(node, resource).saturating_sub(amount),
+                        )
+                    }))
+                }
                 Scope::Neighbors if shape.can_conflict() => {
-                    let conflicts = state.neighbors(node).filter(|other| self.conflicts(filter, *other)).count();
+                    let conflicts = state
+                        .neighbors(node)
+                        .filter(|other| self.conflicts(filter, *other))
+                        .count();
                     limits.push((Limit::Conflicts(filter), -(conflicts as i64)));
                 }
                 // The groups of all filters with the scope `Domain` follow.
@@ -117,7 +152,10 @@ impl<'a> DryRun<'a> {
         for &(group, max_count) in &self.max_counts {
             let value = cluster.topology.domains_of(group).node_values[node];
             if value.is_some() {
-                limits.push((Limit::Group(group), max_count - i64::from(state.counts(group).get(value))));
+                limits.push((
+                    Limit::Group(group),
+                    max_count - i64::from(state.counts(group).get(value)),
+                ));
             }
         }
         limits
@@ -129,16 +167,23 @@ impl<'a> DryRun<'a> {
         match limit {
             Limit::Resource(resource) => {
                 let requests = &cluster.shape(&cluster.pods[candidate.pod]).requests;
-                requests.iter().find(|(other, _)| *other == resource).map_or(0, |(_, amount)| *amount)
+                requests
+                    .iter()
+                    .find(|(other, _)| *other == resource)
+                    .map_or(0, |(_, amount)| *amount)
             }
             Limit::Conflicts(filter) => i64::from(self.conflicts(filter, candidate.pod)),
-            Limit::Group(group) => i64::from(state.is_counted_in(candidate.pod, group, candidate.is_terminating)),
+            Limit::Group(group) => {
+                i64::from(state.is_counted_in(candidate.pod, group, candidate.is_terminating))
+            }
         }
     }
 
     fn conflicts(&self, filter: Filter, other: PodId) -> bool {
         let Cycle { cluster, shape, .. } = *self.cycle;
-        filter.conflict(shape, cluster.shape(&cluster.pods[other])).is_some()
+        filter
+            .conflict(shape, cluster.shape(&cluster.pods[other]))
+            .is_some()
     }
 
     /// Returns whether a pod affinity term holds after `removed` matching pods leave the node. kube-scheduler skips a

@@ -20,17 +20,31 @@ impl Simulator<'_> {
         let pod_info = &self.cluster.pods[pod];
         if self.state.has_claims(pod) && !self.rules.moves_claims() {
             let message = "the pod has ResourceClaims, and Karpenter does not move such pods (search: Prefixes)".into();
-            return ReasonDetail { reason: Reason::Devices, message };
+            return ReasonDetail {
+                reason: Reason::Devices,
+                message,
+            };
         }
         if let Some(why) = self.state.unresolved_dependency(pod, self.rules) {
             return why;
         }
         // A pod on the new node did not have to relax its preferences.
-        let is_on_new_node = self.state.placed().iter().any(|(other, place)| *other == pod && *place == Place::NewNode);
+        let is_on_new_node = self
+            .state
+            .placed()
+            .iter()
+            .any(|(other, place)| *other == pod && *place == Place::NewNode);
         let cache = self.state.levels();
         let levels = cache.all(pod, self.rules);
-        let Some(level) = (if is_on_new_node { levels.first() } else { levels.last() }) else {
-            return ReasonDetail { reason: Reason::Resources, message: String::new() };
+        let Some(level) = (if is_on_new_node {
+            levels.first()
+        } else {
+            levels.last()
+        }) else {
+            return ReasonDetail {
+                reason: Reason::Resources,
+                message: String::new(),
+            };
         };
         let is_preference = is_on_new_node && levels.len() > 1;
         let cycle = self.cycle(pod, level);
@@ -38,12 +52,17 @@ impl Simulator<'_> {
         if let Some(why) = self.blocking_plan_rule(pod_info, &refusals) {
             return why;
         }
-        let mut nodes: Vec<NodeId> =
-            self.state.present().iter().filter(|node| !self.settling.contains(*node)).collect();
+        let mut nodes: Vec<NodeId> = self
+            .state
+            .present()
+            .iter()
+            .filter(|node| !self.settling.contains(*node))
+            .collect();
         // If the pod selects specific nodes, explain only those, however many other nodes exist.
         if nodes.iter().any(|node| level.open.contains(*node)) {
             nodes.retain(|node| {
-                level.open.contains(*node) || (level.selected.contains(*node) && self.cluster.nodes[*node].is_cordoned)
+                level.open.contains(*node)
+                    || (level.selected.contains(*node) && self.cluster.nodes[*node].is_cordoned)
             });
         }
         let (filter, rejecting_nodes) = main_obstacle(&refusals, nodes);
@@ -53,62 +72,111 @@ impl Simulator<'_> {
             && (rejecting_nodes.is_empty() || filter == Filter::Resources)
             && let Some((reason, pools)) = self.why_no_pool(pod, level, rejecting_nodes.is_empty())
         {
-            return ReasonDetail { reason, message: format!("{message}, and {pools}") };
+            return ReasonDetail {
+                reason,
+                message: format!("{message}, and {pools}"),
+            };
         }
         if is_preference && !self.is_hard_constraint(pod, filter, &rejecting_nodes) {
-            message.push_str(" (a preference, which is treated as required because a new node can satisfy it)");
+            message.push_str(
+                " (a preference, which is treated as required because a new node can satisfy it)",
+            );
         }
-        ReasonDetail { reason: filter.reason(), message }
+        ReasonDetail {
+            reason: filter.reason(),
+            message,
+        }
     }
 
     /// Returns the planning rule that excludes a node on which kube-scheduler would accept the pod.
-    fn blocking_plan_rule(&self, pod: &Pod, refusals: &[(Filter, NodeSet)]) -> Option<ReasonDetail> {
+    fn blocking_plan_rule(
+        &self,
+        pod: &Pod,
+        refusals: &[(Filter, NodeSet)],
+    ) -> Option<ReasonDetail> {
         let mut open = self.state.present().clone();
         for (_, passing) in refusals {
             open.intersect_with(passing);
         }
         open.iter().find_map(|node| {
-            let (reason, obstacle) = if self.own_pool(pod).is_some_and(|pool_nodes| !pool_nodes.contains(node)) {
-                (Reason::NodeAffinity, "in another pool (destinations: NodePool)")
+            let (reason, obstacle) = if self
+                .own_pool(pod)
+                .is_some_and(|pool_nodes| !pool_nodes.contains(node))
+            {
+                (
+                    Reason::NodeAffinity,
+                    "in another pool (destinations: NodePool)",
+                )
             } else if self.settling.contains(node) {
-                (Reason::Unschedulable, "still within its consolidateAfter period")
-            } else if self.bounds.avoided.as_ref().is_some_and(|avoided| avoided.contains(node)) {
-                (Reason::Unschedulable, "empty, and Karpenter may be about to remove it")
+                (
+                    Reason::Unschedulable,
+                    "still within its consolidateAfter period",
+                )
+            } else if self
+                .bounds
+                .avoided
+                .as_ref()
+                .is_some_and(|avoided| avoided.contains(node))
+            {
+                (
+                    Reason::Unschedulable,
+                    "empty, and Karpenter may be about to remove it",
+                )
             } else {
                 return None;
             };
             let node = self.cluster.node_name(node);
-            Some(ReasonDetail { reason, message: format!("the pod fits on {node}, but that node is {obstacle}") })
+            Some(ReasonDetail {
+                reason,
+                message: format!("the pod fits on {node}, but that node is {obstacle}"),
+            })
         })
     }
 
     /// Explains why no pool can launch a node for a pod, if that adds to the explanation for the existing nodes.
-    fn why_no_pool(&self, pod: PodId, level: &Level, is_only_explanation: bool) -> Option<(Reason, String)> {
+    fn why_no_pool(
+        &self,
+        pod: PodId,
+        level: &Level,
+        is_only_explanation: bool,
+    ) -> Option<(Reason, String)> {
         let (refusal, template) = self.refused_by_pools(pod, level)?;
         let template = &self.cluster.offers.templates[template as usize];
         let pool = self.cluster.pool_name(template.pool);
         Some(match refusal {
-            NewNodeError::PoolLimits => {
-                (Reason::PoolLimits, format!("a new node would exceed the limits of NodePool {pool}"))
-            }
+            NewNodeError::PoolLimits => (
+                Reason::PoolLimits,
+                format!("a new node would exceed the limits of NodePool {pool}"),
+            ),
             NewNodeError::NoInstanceType | NewNodeError::Conflict(_) => {
-                let none_fits = || format!("NodePool {pool} has no available instance type that fits the pod");
-                (Reason::NoInstanceType, too_few_known_types(self.cluster, template).unwrap_or_else(none_fits))
+                let none_fits =
+                    || format!("NodePool {pool} has no available instance type that fits the pod");
+                (
+                    Reason::NoInstanceType,
+                    too_few_known_types(self.cluster, template).unwrap_or_else(none_fits),
+                )
             }
-            NewNodeError::Isolation => {
-                (Reason::NoInstanceType, format!("the isolation setting does not allow a new node in NodePool {pool}"))
-            }
+            NewNodeError::Isolation => (
+                Reason::NoInstanceType,
+                format!("the isolation setting does not allow a new node in NodePool {pool}"),
+            ),
             _ if !is_only_explanation => return None,
-            NewNodeError::Devices | NewNodeError::SharedClaim => {
-                (Reason::Devices, format!("a new node in NodePool {pool} is not known to have the pod's devices"))
-            }
-            NewNodeError::Taints => {
-                (Reason::Taints, format!("the pod does not tolerate the taints of NodePool {pool}"))
-            }
-            NewNodeError::NodeAffinity => {
-                (Reason::NodeAffinity, format!("the pod's node selector or affinity does not match NodePool {pool}"))
-            }
-            NewNodeError::VolumeAffinity => (Reason::VolumeAffinity, self.state.new_node_volume_refusal(pod)),
+            NewNodeError::Devices | NewNodeError::SharedClaim => (
+                Reason::Devices,
+                format!("a new node in NodePool {pool} is not known to have the pod's devices"),
+            ),
+            NewNodeError::Taints => (
+                Reason::Taints,
+                format!("the pod does not tolerate the taints of NodePool {pool}"),
+            ),
+            NewNodeError::NodeAffinity => (
+                Reason::NodeAffinity,
+                format!("the pod's node selector or affinity does not match NodePool {pool}"),
+            ),
+            NewNodeError::VolumeAffinity => (
+                Reason::VolumeAffinity,
+                self.state.new_node_volume_refusal(pod),
+            ),
             NewNodeError::Topology => {
                 let message = "a new node would violate a topology spread, pod affinity or pod anti-affinity rule";
                 (Reason::TopologySpread, message.to_owned())
@@ -119,30 +187,43 @@ impl Simulator<'_> {
     /// Returns whether the filter still rejects one of the nodes after the pod's preferences are relaxed.
     fn is_hard_constraint(&self, pod: PodId, filter: Filter, nodes: &[NodeId]) -> bool {
         let levels = self.state.levels();
-        let Some(last) = levels.all(pod, self.rules).last() else { return true };
+        let Some(last) = levels.all(pod, self.rules).last() else {
+            return true;
+        };
         let refusals = self.cycle(pod, last).passing_by_filter();
-        refusals.iter().any(|(other, open)| *other == filter && nodes.iter().any(|node| !open.contains(*node)))
+        refusals
+            .iter()
+            .any(|(other, open)| *other == filter && nodes.iter().any(|node| !open.contains(*node)))
     }
 }
 
 /// Returns the filter that is the only obstacle on the most nodes, or otherwise the first obstacle, and those nodes.
 fn main_obstacle(refusals: &[(Filter, NodeSet)], mut nodes: Vec<NodeId>) -> (Filter, Vec<NodeId>) {
-    let rejecting =
-        |node: NodeId| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(filter, _)| *filter);
+    let rejecting = |node: NodeId| {
+        refusals
+            .iter()
+            .filter(move |(_, open)| !open.contains(node))
+            .map(|(filter, _)| *filter)
+    };
     let mut as_only = [0_u32; Filter::ALL.len()];
     let mut as_first = [0_u32; Filter::ALL.len()];
     for node in &nodes {
         let mut filters = rejecting(*node);
-        let Some(filter) = filters.next() else { continue };
+        let Some(filter) = filters.next() else {
+            continue;
+        };
         as_first[filter as usize] += 1;
         as_only[filter as usize] += u32::from(filters.next().is_none());
     }
     let has_only_obstacle = as_only.iter().any(|count| *count > 0);
     let counts = if has_only_obstacle { as_only } else { as_first };
-    let most_common = Filter::ALL.into_iter().min_by_key(|filter| Reverse(counts[*filter as usize]));
+    let most_common = Filter::ALL
+        .into_iter()
+        .min_by_key(|filter| Reverse(counts[*filter as usize]));
     let filter = most_common.unwrap_or(Filter::Resources);
     nodes.retain(|node| {
-        rejecting(*node).next() == Some(filter) && (!has_only_obstacle || rejecting(*node).count() == 1)
+        rejecting(*node).next() == Some(filter)
+            && (!has_only_obstacle || rejecting(*node).count() == 1)
     });
     (filter, nodes)
 }

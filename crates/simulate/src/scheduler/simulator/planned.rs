@@ -30,7 +30,11 @@ impl Simulator<'_> {
     ///
     /// Nodes accept pods regardless of `consolidateAfter`. Otherwise any pod event on a destination would invalidate a
     /// step whose replacements are already running.
-    pub fn place_as_planned(&mut self, nodes: &[NodeId], planned: &BTreeMap<PodId, NodeId>) -> Attempt {
+    pub fn place_as_planned(
+        &mut self,
+        nodes: &[NodeId],
+        planned: &BTreeMap<PodId, NodeId>,
+    ) -> Attempt {
         let cluster = self.cluster;
         self.rules.component = Component::KubeScheduler;
         self.state.remove_nodes(nodes);
@@ -43,7 +47,12 @@ impl Simulator<'_> {
         let unplaced_count = self.state.placed().len();
         let mut pods = Vec::new();
         for node in nodes {
-            for pod in cluster.nodes[*node].pods.iter().copied().filter(|pod| cluster.pods[*pod].is_movable) {
+            for pod in cluster.nodes[*node]
+                .pods
+                .iter()
+                .copied()
+                .filter(|pod| cluster.pods[*pod].is_movable)
+            {
                 self.state.evict(pod, *node);
                 pods.push(pod);
             }
@@ -52,7 +61,8 @@ impl Simulator<'_> {
         for may_use_any_node in [false, true] {
             self.place_in_any_order(&mut pods, |this, pod| {
                 let is_usable = |node: &&NodeId| {
-                    cluster.nodes[**node].is_initialized && this.state.unresolved_dependency(pod, this.rules).is_none()
+                    cluster.nodes[**node].is_initialized
+                        && this.state.unresolved_dependency(pod, this.rules).is_none()
                 };
                 let destination = planned.get(&pod).filter(is_usable);
                 destination.is_some_and(|node| this.place_on(pod, *node))
@@ -63,7 +73,11 @@ impl Simulator<'_> {
         let explanation = pods.first().map(|pod| self.explain_pod(*pod).message);
         self.state.undo();
         self.settling = settling;
-        Attempt { moves, stranded: pods, explanation }
+        Attempt {
+            moves,
+            stranded: pods,
+            explanation,
+        }
     }
 
     /// Removes the `items` for which `place` succeeds, and retries the others until none does. A placement can satisfy
@@ -85,7 +99,10 @@ impl Simulator<'_> {
     /// Places a pod on a node if kube-scheduler would allow it.
     pub(in crate::scheduler) fn place_on(&mut self, pod: PodId, node: NodeId) -> bool {
         let levels = self.state.levels();
-        let is_accepted = matches!(self.find_node(pod, levels.required(pod), Some(node)), Ok(Some(_)));
+        let is_accepted = matches!(
+            self.find_node(pod, levels.required(pod), Some(node)),
+            Ok(Some(_))
+        );
         if is_accepted {
             self.state.bind(pod, node);
         }

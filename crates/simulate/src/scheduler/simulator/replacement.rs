@@ -22,7 +22,9 @@ impl Simulator<'_> {
         }
         let mut templates = 0..self.cluster.offers.templates.len() as u32;
         let launched = templates.find_map(|template| self.try_template(template, pod, level).ok());
-        let Some(node) = launched else { return Ok(false) };
+        let Some(node) = launched else {
+            return Ok(false);
+        };
         if self.state.new_node().is_some() {
             return Err(Cause::SecondNode);
         }
@@ -31,14 +33,21 @@ impl Simulator<'_> {
     }
 
     /// Returns why no pool can launch a node for a pod, or `None` if no pool refuses it. Prefers actionable reasons.
-    pub(super) fn refused_by_pools(&self, pod: PodId, level: &Level) -> Option<(NewNodeError, u32)> {
+    pub(super) fn refused_by_pools(
+        &self,
+        pod: PodId,
+        level: &Level,
+    ) -> Option<(NewNodeError, u32)> {
         let templates = 0..self.cluster.offers.templates.len() as u32;
-        let refusals =
-            templates.filter_map(|template| Some((self.try_template(template, pod, level).err()?, template)));
+        let refusals = templates.filter_map(|template| {
+            Some((self.try_template(template, pod, level).err()?, template))
+        });
         refusals.min_by_key(|(refusal, template)| {
             let rank = match refusal {
                 NewNodeError::PoolLimits => 0,
-                NewNodeError::NoInstanceType | NewNodeError::Conflict(_) | NewNodeError::Devices => 1,
+                NewNodeError::NoInstanceType
+                | NewNodeError::Conflict(_)
+                | NewNodeError::Devices => 1,
                 NewNodeError::Isolation => 3,
                 _ => 2,
             };
@@ -47,26 +56,42 @@ impl Simulator<'_> {
     }
 
     /// Returns a pool's next node with the pod on it.
-    fn try_template(&self, template: u32, pod: PodId, level: &Level) -> Result<NewNode, NewNodeError> {
+    fn try_template(
+        &self,
+        template: u32,
+        pod: PodId,
+        level: &Level,
+    ) -> Result<NewNode, NewNodeError> {
         let name = host_name(self.launched + u32::from(self.state.new_node().is_some()));
         let freed = if self.bounds.counts_removed_nodes {
             Vec::new()
         } else {
             [&*self.committed_removals, self.state.removed()].concat()
         };
-        let mut node = NewNode::within_limits(self.cluster, template, &freed, &LimitUsage::default(), name)
-            .ok_or(NewNodeError::PoolLimits)?;
+        let mut node =
+            NewNode::within_limits(self.cluster, template, &freed, &LimitUsage::default(), name)
+                .ok_or(NewNodeError::PoolLimits)?;
         if self.bounds.isolation != Isolation::None && !self.state.removed().is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
-            let removed = self.state.removed().iter().map(|node| &self.cluster.nodes[*node]);
-            let removed_in_pool: Vec<&Node> = removed.filter(|node| node.pool == Some(pool)).collect();
+            let removed = self
+                .state
+                .removed()
+                .iter()
+                .map(|node| &self.cluster.nodes[*node]);
+            let removed_in_pool: Vec<&Node> =
+                removed.filter(|node| node.pool == Some(pool)).collect();
             if removed_in_pool.is_empty() {
                 return Err(NewNodeError::Isolation);
             }
             if self.bounds.isolation == Isolation::NodePoolAzStrict
                 && let Some(key) = self.cluster.names.find(ZONE)
             {
-                let zones = Requirement::one_of(removed_in_pool.iter().filter_map(|node| node.zone).collect());
+                let zones = Requirement::one_of(
+                    removed_in_pool
+                        .iter()
+                        .filter_map(|node| node.zone)
+                        .collect(),
+                );
                 node.requirements.add(&self.cluster.names, key, &zones);
             }
         }

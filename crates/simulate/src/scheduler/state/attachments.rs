@@ -22,7 +22,9 @@ impl State<'_> {
             let key = (node, *driver);
             let existing = self.cluster.volumes.on_nodes.get(&key);
             let added = self.attached.entry(key).or_default();
-            if !existing.is_some_and(|existing| existing.contains(volume)) && !added.contains(volume) {
+            if !existing.is_some_and(|existing| existing.contains(volume))
+                && !added.contains(volume)
+            {
                 added.push(*volume);
                 self.log.attachments.push(key);
             }

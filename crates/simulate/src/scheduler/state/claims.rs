@@ -7,7 +7,8 @@ use belay_devices::{Allocation, AllocationError, Reach, Usage};
 use super::State;
 use crate::ids::{NodeId, PodId};
 use crate::model::claims::{
-    AllocatedClaim, AllocatedDevices, ClaimKind, ClaimState, MAX_RESERVATIONS, PodClaims, Reachable, Unallocated,
+    AllocatedClaim, AllocatedDevices, ClaimKind, ClaimState, MAX_RESERVATIONS, PodClaims,
+    Reachable, Unallocated,
 };
 use crate::model::expression::Expression;
 use crate::model::{Cluster, Pod};
@@ -36,7 +37,11 @@ enum Change {
 
 impl Claims {
     pub(super) fn new(cluster: &Cluster) -> Self {
-        Self { usage: cluster.devices.usage.clone(), states: cluster.devices.claims.clone(), changes: Vec::new() }
+        Self {
+            usage: cluster.devices.usage.clone(),
+            states: cluster.devices.claims.clone(),
+            changes: Vec::new(),
+        }
     }
 
     /// Releases a pod's claims, and frees the devices of those that no other pod uses (`pkg/controller/resourceclaim`,
@@ -44,7 +49,11 @@ impl Claims {
     ///
     /// A shared claim remains allocated even if all of its pods move, because they may be replaced one at a time.
     fn release(&mut self, cluster: &Cluster, pod: PodId) {
-        for claim_index in cluster.pods[pod].reserved_claims.iter().map(|number| *number as usize) {
+        for claim_index in cluster.pods[pod]
+            .reserved_claims
+            .iter()
+            .map(|number| *number as usize)
+        {
             let is_only_consumer = cluster.devices.claims[claim_index].reservations == 1;
             let state = self.state_for_update(claim_index);
             state.reservations = state.reservations.saturating_sub(1);
@@ -57,7 +66,12 @@ impl Claims {
 
     /// Records a pod's allocations.
     fn grant(&mut self, cluster: &Cluster, claims: &PodClaims, grant: &Grant) {
-        for (claim, held) in claims.all.iter().zip(grant).filter_map(|(claim, held)| Some((claim, held.as_ref()?))) {
+        for (claim, held) in claims
+            .all
+            .iter()
+            .zip(grant)
+            .filter_map(|(claim, held)| Some((claim, held.as_ref()?)))
+        {
             if let ClaimKind::Shared(claim_index) = claim.kind {
                 self.reserve(claim_index as usize);
                 if self.states[claim_index as usize].held.is_some() {
@@ -72,7 +86,12 @@ impl Claims {
 
     /// Frees the allocations that [`Self::grant`] recorded.
     pub(super) fn revoke(&mut self, cluster: &Cluster, claims: &PodClaims, grant: &Grant) {
-        for (claim, held) in claims.all.iter().zip(grant).filter_map(|(claim, held)| Some((claim, held.as_ref()?))) {
+        for (claim, held) in claims
+            .all
+            .iter()
+            .zip(grant)
+            .filter_map(|(claim, held)| Some((claim, held.as_ref()?)))
+        {
             if let ClaimKind::Shared(claim_index) = claim.kind {
                 self.unreserve(cluster, claim_index as usize);
             } else {
@@ -99,14 +118,21 @@ impl Claims {
     }
 
     fn state_for_update(&mut self, claim_index: usize) -> &mut ClaimState {
-        self.changes.push(Change::PreviousState(claim_index, self.states[claim_index].clone()));
+        self.changes.push(Change::PreviousState(
+            claim_index,
+            self.states[claim_index].clone(),
+        ));
         &mut self.states[claim_index]
     }
 
     fn update_usage(&mut self, cluster: &Cluster, held: &AllocatedClaim, is_taken: bool) {
         match &held.devices {
-            AllocatedDevices::Live(allocation) if is_taken => self.usage.take(&cluster.devices.inventory, allocation),
-            AllocatedDevices::Live(allocation) => self.usage.release(&cluster.devices.inventory, allocation),
+            AllocatedDevices::Live(allocation) if is_taken => {
+                self.usage.take(&cluster.devices.inventory, allocation)
+            }
+            AllocatedDevices::Live(allocation) => {
+                self.usage.release(&cluster.devices.inventory, allocation)
+            }
             // A new node's devices are tracked with that node.
             AllocatedDevices::OnNewNode { .. } => {}
         }
@@ -136,13 +162,23 @@ impl Claims {
         unallocated: &mut Unallocated,
     ) -> Result<Vec<Allocation>, AllocationError> {
         unallocated.collect(claims, &self.states, &cluster.allocatables[node]);
-        cluster.devices.inventory.allocate(&cluster.devices.catalog, &self.usage, node.raw(), &unallocated.specs)
+        cluster.devices.inventory.allocate(
+            &cluster.devices.catalog,
+            &self.usage,
+            node.raw(),
+            &unallocated.specs,
+        )
     }
 
     /// Returns the existing allocations of a pod's shared claims.
     fn allocated(&self, claims: &PodClaims) -> Grant {
-        let held =
-            |kind| if let ClaimKind::Shared(number) = kind { self.states[number as usize].held.clone() } else { None };
+        let held = |kind| {
+            if let ClaimKind::Shared(number) = kind {
+                self.states[number as usize].held.clone()
+            } else {
+                None
+            }
+        };
         claims.all.iter().map(|claim| held(claim.kind)).collect()
     }
 }
@@ -150,17 +186,25 @@ impl Claims {
 impl<'a> State<'a> {
     /// Returns a pod's claims, if it has any.
     pub(in crate::scheduler) fn claims_of(&self, pod: PodId) -> Option<&'a PodClaims> {
-        self.cluster.pods[pod].devices.map(|index| &self.cluster.devices.pod_claims[index as usize])
+        self.cluster.pods[pod]
+            .devices
+            .map(|index| &self.cluster.devices.pod_claims[index as usize])
     }
 
     /// Returns whether the pod has ResourceClaims, and not only extended resources that a DeviceClass could back.
     pub(in crate::scheduler) fn has_claims(&self, pod: PodId) -> bool {
         !self.cluster.pods[pod].reserved_claims.is_empty()
-            || self.claims_of(pod).is_some_and(PodClaims::has_explicit_claims)
+            || self
+                .claims_of(pod)
+                .is_some_and(PodClaims::has_explicit_claims)
     }
 
     pub(in crate::scheduler) fn claiming(&self, pod: PodId) -> Option<ClaimingPod<'_>> {
-        Some(ClaimingPod { pod, claims: self.claims_of(pod)?, states: &self.claims.states })
+        Some(ClaimingPod {
+            pod,
+            claims: self.claims_of(pod)?,
+            states: &self.claims.states,
+        })
     }
 
     pub(in crate::scheduler) fn device_usage(&self) -> &Usage {
@@ -170,11 +214,18 @@ impl<'a> State<'a> {
     /// Retains the nodes that can access the pod's allocated claims and whose device usage is known.
     pub(in crate::scheduler) fn retain_reachable(&self, open: &mut NodeSet, claims: &PodClaims) {
         open.subtract(&self.cluster.devices.unknown);
-        for state in claims.shared().map(|(_, claim_index)| &self.claims.states[claim_index]) {
+        for state in claims
+            .shared()
+            .map(|(_, claim_index)| &self.claims.states[claim_index])
+        {
             if state.reservations >= MAX_RESERVATIONS {
                 open.clear();
             }
-            state.held.iter().flat_map(|held| &held.reach).for_each(|reach| open.intersect_with(&reach.nodes));
+            state
+                .held
+                .iter()
+                .flat_map(|held| &held.reach)
+                .for_each(|reach| open.intersect_with(&reach.nodes));
         }
     }
 
@@ -185,12 +236,23 @@ impl<'a> State<'a> {
         node: NodeId,
         unallocated: &mut Unallocated,
     ) -> Option<AllocationError> {
-        self.claims.allocate(self.cluster, claims, node, unallocated).err()
+        self.claims
+            .allocate(self.cluster, claims, node, unallocated)
+            .err()
     }
 
     /// Returns why an allocated ResourceClaim prevents a pod from running on a new node, if one does.
-    pub(in crate::scheduler) fn new_node_allocation_conflict(&self, node: &NewNode, pod: PodId) -> Option<String> {
-        let reaches = |reach: &Reachable| reach.terms.iter().any(|term| node.matching(self.cluster, term).is_some());
+    pub(in crate::scheduler) fn new_node_allocation_conflict(
+        &self,
+        node: &NewNode,
+        pod: PodId,
+    ) -> Option<String> {
+        let reaches = |reach: &Reachable| {
+            reach
+                .terms
+                .iter()
+                .any(|term| node.matching(self.cluster, term).is_some())
+        };
         self.cluster.devices.allocation_conflict(
             &self.cluster.names,
             self.claims_of(pod)?,
@@ -202,13 +264,25 @@ impl<'a> State<'a> {
     /// Takes the cached set of nodes that lack a pod's devices. Pods with shared claims are not cached, because such a
     /// claim can be allocated later.
     pub(in crate::scheduler) fn take_lacking(&self, pod: &Pod) -> Option<NodeSet> {
-        let claims =
-            pod.devices.filter(|index| self.cluster.devices.pod_claims[*index as usize].shared().next().is_none())?;
-        Some(self.lacks_devices.as_ref()?.borrow_mut().remove(&claims).unwrap_or_else(|| self.cluster.selection.none()))
+        let claims = pod.devices.filter(|index| {
+            self.cluster.devices.pod_claims[*index as usize]
+                .shared()
+                .next()
+                .is_none()
+        })?;
+        Some(
+            self.lacks_devices
+                .as_ref()?
+                .borrow_mut()
+                .remove(&claims)
+                .unwrap_or_else(|| self.cluster.selection.none()),
+        )
     }
 
     pub(in crate::scheduler) fn store_lacking(&self, pod: &Pod, lacking: Option<NodeSet>) {
-        if let Some((cache, (claims, lacking))) = self.lacks_devices.as_ref().zip(pod.devices.zip(lacking)) {
+        if let Some((cache, (claims, lacking))) =
+            self.lacks_devices.as_ref().zip(pod.devices.zip(lacking))
+        {
             cache.borrow_mut().insert(claims, lacking);
         }
     }
@@ -237,12 +311,18 @@ impl<'a> State<'a> {
         let cluster = self.cluster;
         let claims = self.claims_of(pod)?;
         let mut unallocated = Unallocated::default();
-        let allocations = self.claims.allocate(cluster, claims, node, &mut unallocated).unwrap_or_default();
+        let allocations = self
+            .claims
+            .allocate(cluster, claims, node, &mut unallocated)
+            .unwrap_or_default();
         let mut grant = self.claims.allocated(claims);
         for (position, allocation) in unallocated.places.into_iter().zip(allocations) {
             let is_shared = matches!(claims.all[position].kind, ClaimKind::Shared(_));
             let reach = is_shared.then(|| reachable(cluster, &allocation)).flatten();
-            grant[position] = Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::Live(allocation), reach }));
+            grant[position] = Some(Arc::new(AllocatedClaim {
+                devices: AllocatedDevices::Live(allocation),
+                reach,
+            }));
         }
         self.claims.grant(cluster, claims, &grant);
         Some(grant)
@@ -253,14 +333,23 @@ impl<'a> State<'a> {
         let cluster = self.cluster;
         let claims = self.claims_of(pod)?;
         let mut grant = self.claims.allocated(claims);
-        for (position, held) in grant.iter_mut().enumerate().filter(|(_, held)| held.is_none()) {
+        for (position, held) in grant
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, held)| held.is_none())
+        {
             let is_shared = matches!(claims.all[position].kind, ClaimKind::Shared(_));
             let reach = cluster.host.filter(|_| is_shared).map(|host| Reachable {
                 nodes: cluster.selection.none(),
                 terms: vec![[Expression::equals_interned(host, node.name)].into()],
             });
-            *held =
-                Some(Arc::new(AllocatedClaim { devices: AllocatedDevices::OnNewNode { pod, place: position }, reach }));
+            *held = Some(Arc::new(AllocatedClaim {
+                devices: AllocatedDevices::OnNewNode {
+                    pod,
+                    place: position,
+                },
+                reach,
+            }));
         }
         self.claims.grant(cluster, claims, &grant);
         Some(grant)
@@ -276,8 +365,16 @@ fn reachable(cluster: &Cluster, allocation: &Allocation) -> Option<Reachable> {
             terms: Vec::new(),
         }),
         Reach::Selector(selector) => {
-            let terms: Vec<_> = selector.node_selector_terms.iter().map(|term| cluster.devices.term(term)).collect();
-            Some(Reachable::from_terms(&cluster.names, &cluster.selection, &terms))
+            let terms: Vec<_> = selector
+                .node_selector_terms
+                .iter()
+                .map(|term| cluster.devices.term(term))
+                .collect();
+            Some(Reachable::from_terms(
+                &cluster.names,
+                &cluster.selection,
+                &terms,
+            ))
         }
     }
 }

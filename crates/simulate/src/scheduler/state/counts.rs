@@ -22,7 +22,9 @@ impl State<'_> {
     /// Removes a pod from the counts of a node's domains.
     pub(in crate::scheduler) fn uncount(&mut self, pod: PodId, node: NodeId) {
         let is_terminating = self.cluster.pods[pod].is_terminating;
-        self.count_if(pod, node, -1, |kind| !is_terminating || kind.counts_terminating());
+        self.count_if(pod, node, -1, |kind| {
+            !is_terminating || kind.counts_terminating()
+        });
     }
 
     /// Adds `delta` to the counts of those of a pod's topology groups for which `applies` returns true.
@@ -37,7 +39,10 @@ impl State<'_> {
         for group in topology.rules_of(&self.cluster.pods[pod]).counting() {
             let domains = topology.domains_of(group);
             let value = domains.node_values[node];
-            if value.is_some() && domains.counted.contains(node) && applies(topology.groups[group].kind) {
+            if value.is_some()
+                && domains.counted.contains(node)
+                && applies(topology.groups[group].kind)
+            {
                 self.add_count(group, value, delta);
             }
         }
@@ -48,8 +53,14 @@ impl State<'_> {
         self.bind_volumes_on_new_node(pod, node);
         let topology = &self.cluster.topology;
         for group in topology.rules_of(&self.cluster.pods[pod]).counting() {
-            let requirement = node.requirements.get_or_exists(topology.domains_of(group).key);
-            let values = if requirement.is_listed() { requirement.values() } else { &[] };
+            let requirement = node
+                .requirements
+                .get_or_exists(topology.domains_of(group).key);
+            let values = if requirement.is_listed() {
+                requirement.values()
+            } else {
+                &[]
+            };
             // If the node's domain is undecided, the pod blocks every possible domain but satisfies no other rule.
             if topology.groups[group].kind.is_anti_affinity() || values.len() == 1 {
                 for value in values {
@@ -67,14 +78,16 @@ impl State<'_> {
             return;
         }
         let overheads = &self.cluster.offers.templates[node.template as usize].overheads;
-        let running =
-            overheads.iter().flat_map(|overhead| &overhead.pods).filter(|(_, outcome)| outcome.uses_resources());
+        let running = overheads
+            .iter()
+            .flat_map(|overhead| &overhead.pods)
+            .filter(|(_, outcome)| outcome.uses_resources());
         let mut shapes: Vec<u32> = running.map(|(daemon, _)| daemon.shape).collect();
         shapes.sort_unstable();
         for same_shape in shapes.chunk_by(|one, other| one == other) {
             for group in topology.rules[same_shape[0] as usize].counting() {
-                let should_count =
-                    same_shape.len() >= overheads.len() || topology.groups[group].kind != GroupKind::Affinity;
+                let should_count = same_shape.len() >= overheads.len()
+                    || topology.groups[group].kind != GroupKind::Affinity;
                 if topology.domains_of(group).is_host && should_count {
                     self.counts[group].add(node.name, delta);
                 }
@@ -83,7 +96,11 @@ impl State<'_> {
     }
 
     /// Removes `nodes`, and one pod for each group and domain in `pods`, until [`Self::reveal`] is called.
-    pub(in crate::scheduler) fn hide(&mut self, nodes: &NodeSet, pods: Vec<(GroupId, Name)>) -> Hidden {
+    pub(in crate::scheduler) fn hide(
+        &mut self,
+        nodes: &NodeSet,
+        pods: Vec<(GroupId, Name)>,
+    ) -> Hidden {
         let present = self.present.clone();
         self.present.subtract(nodes);
         for &(group, value) in &pods {

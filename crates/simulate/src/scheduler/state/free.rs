@@ -43,8 +43,13 @@ struct Grades {
 impl Grades {
     fn new(amounts: impl Iterator<Item = i64> + Clone, blocks: usize) -> Self {
         let base = logarithm(amounts.clone().max().unwrap_or_default()).saturating_sub(MAX_GRADE);
-        let mut grades = Self { base, blocks: vec![[0; BLOCK]; blocks] };
-        amounts.enumerate().for_each(|(node, amount)| grades.set(node, amount));
+        let mut grades = Self {
+            base,
+            blocks: vec![[0; BLOCK]; blocks],
+        };
+        amounts
+            .enumerate()
+            .for_each(|(node, amount)| grades.set(node, amount));
         grades
     }
 
@@ -62,10 +67,15 @@ impl Grades {
         // The multiplication collects the high bits in the last byte.
         const GATHER: u64 = 0x0002_0408_1020_4081;
         let wanted = u64::from_le_bytes([self.grade(amount); 8]);
-        self.blocks[block].as_chunks::<8>().0.iter().rev().fold(0, |nodes, grades| {
-            let enough = ((u64::from_le_bytes(*grades) | HIGH_BITS) - wanted) & HIGH_BITS;
-            (nodes << 8) | (enough.wrapping_mul(GATHER) >> 56)
-        })
+        self.blocks[block]
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .rev()
+            .fold(0, |nodes, grades| {
+                let enough = ((u64::from_le_bytes(*grades) | HIGH_BITS) - wanted) & HIGH_BITS;
+                (nodes << 8) | (enough.wrapping_mul(GATHER) >> 56)
+            })
     }
 }
 
@@ -77,11 +87,21 @@ fn logarithm(amount: i64) -> u32 {
 impl FreeResources {
     pub(super) fn new(free_by_node: Vec<i64>, width: usize) -> Self {
         let blocks = free_by_node.len().div_ceil((BLOCK * width).max(1));
-        let mut peaks = Peaks { amounts: vec![0; blocks * width], is_exact: vec![false; blocks] };
+        let mut peaks = Peaks {
+            amounts: vec![0; blocks * width],
+            is_exact: vec![false; blocks],
+        };
         (0..blocks).for_each(|block| peaks.refresh(block, &free_by_node, width));
         let column = |resource| free_by_node.iter().copied().skip(resource).step_by(width);
-        let grades = (0..width).map(|resource| Grades::new(column(resource), blocks)).collect();
-        Self { width, amounts: free_by_node, grades, peaks: RefCell::new(peaks) }
+        let grades = (0..width)
+            .map(|resource| Grades::new(column(resource), blocks))
+            .collect();
+        Self {
+            width,
+            amounts: free_by_node,
+            grades,
+            peaks: RefCell::new(peaks),
+        }
     }
 
     /// Returns the free amount of a resource on a node.
@@ -92,7 +112,9 @@ impl FreeResources {
     /// Returns whether the requests fit on the node.
     pub(in crate::scheduler) fn fits(&self, node: NodeId, requests: &[(Resource, i64)]) -> bool {
         let free = &self.amounts[node.index() * self.width..][..self.width];
-        requests.iter().all(|(resource, amount)| *amount <= free[resource.0 as usize])
+        requests
+            .iter()
+            .all(|(resource, amount)| *amount <= free[resource.0 as usize])
     }
 
     /// Subtracts the requests from a node `times` times. A negative count adds them back.
@@ -113,9 +135,12 @@ impl FreeResources {
 
     /// Removes most nodes of a block that lack one of the first two resources, which usually decide.
     fn narrow(&self, block: usize, nodes: u64, requests: &[(Resource, i64)]) -> u64 {
-        requests.iter().take(2).fold(nodes, |nodes, (resource, amount)| {
-            nodes & self.grades[usize::from(resource.0)].at_least(block, *amount)
-        })
+        requests
+            .iter()
+            .take(2)
+            .fold(nodes, |nodes, (resource, amount)| {
+                nodes & self.grades[usize::from(resource.0)].at_least(block, *amount)
+            })
     }
 
     /// Returns the first node in the bit set `open` that fits the requests and for which `accepts` returns true.
@@ -129,7 +154,10 @@ impl FreeResources {
         let mut cache = self.peaks.borrow_mut();
         for (block, word) in open.iter().enumerate().filter(|(_, word)| **word != 0) {
             let peaks = &cache.amounts[block * self.width..][..self.width];
-            if requests.iter().any(|(resource, amount)| *amount > peaks[resource.0 as usize]) {
+            if requests
+                .iter()
+                .any(|(resource, amount)| *amount > peaks[resource.0 as usize])
+            {
                 continue;
             }
             let mut rest = self.narrow(block, *word, requests);
@@ -151,11 +179,16 @@ impl Peaks {
         if std::mem::replace(&mut self.is_exact[block], true) {
             return;
         }
-        let nodes = free_by_node[block * BLOCK * width..].chunks_exact(width).take(BLOCK);
+        let nodes = free_by_node[block * BLOCK * width..]
+            .chunks_exact(width)
+            .take(BLOCK);
         let peaks = &mut self.amounts[block * width..][..width];
         peaks.fill(i64::MIN);
         for free in nodes {
-            peaks.iter_mut().zip(free).for_each(|(peak, free)| *peak = (*peak).max(*free));
+            peaks
+                .iter_mut()
+                .zip(free)
+                .for_each(|(peak, free)| *peak = (*peak).max(*free));
         }
     }
 }

@@ -12,7 +12,11 @@ pub(super) type GroupMembers = HashMap<GroupId, Vec<(PodId, NodeId)>>;
 impl State<'_> {
     /// Returns the pods that are bound to a node in the input and have not been preempted.
     pub(in crate::scheduler) fn bound_pods(&self, node: NodeId) -> impl Iterator<Item = PodId> {
-        self.cluster.nodes[node].pods.iter().copied().filter(|pod| !self.unbound.contains(pod))
+        self.cluster.nodes[node]
+            .pods
+            .iter()
+            .copied()
+            .filter(|pod| !self.unbound.contains(pod))
     }
 
     pub(in crate::scheduler) fn is_preempted(&self, pod: PodId) -> bool {
@@ -21,13 +25,22 @@ impl State<'_> {
 
     /// Returns the pods on a node with which a pod could conflict: the bound pods, and the placed pods that can conflict.
     pub(in crate::scheduler) fn neighbors(&self, node: NodeId) -> impl Iterator<Item = PodId> {
-        self.bound_pods(node).chain(self.neighbors.get(&node).into_iter().flatten().copied())
+        self.bound_pods(node)
+            .chain(self.neighbors.get(&node).into_iter().flatten().copied())
     }
 
     /// Returns whether a topology group counts a pod.
-    pub(in crate::scheduler) fn is_counted_in(&self, pod: PodId, group: GroupId, is_terminating: bool) -> bool {
+    pub(in crate::scheduler) fn is_counted_in(
+        &self,
+        pod: PodId,
+        group: GroupId,
+        is_terminating: bool,
+    ) -> bool {
         let topology = &self.cluster.topology;
-        topology.rules_of(&self.cluster.pods[pod]).counting().any(|other| other == group)
+        topology
+            .rules_of(&self.cluster.pods[pod])
+            .counting()
+            .any(|other| other == group)
             && (!is_terminating || topology.groups[group].kind.counts_terminating())
     }
 
@@ -44,17 +57,31 @@ impl State<'_> {
         let values = &cluster.topology.domains_of(group).node_values;
         let is_rival = |other: PodId, host: NodeId| other != pod && values[host] == values[node];
         let has_not_moved = |other: PodId, host: NodeId| {
-            self.present.contains(host) || cluster.nodes[host].is_deleting || !cluster.pods[other].is_movable
+            self.present.contains(host)
+                || cluster.nodes[host].is_deleting
+                || !cluster.pods[other].is_movable
         };
         let placed = self.placed_on_nodes().filter(|&(other, host)| {
-            is_rival(other, host) && self.is_counted_in(other, group, cluster.pods[other].is_terminating)
+            is_rival(other, host)
+                && self.is_counted_in(other, group, cluster.pods[other].is_terminating)
         });
-        let members = self.group_members.get_or_init(|| group_members(cluster)).get(&group);
-        let bound = members.into_iter().flatten().copied().filter(|&(other, host)| {
-            is_rival(other, host) && has_not_moved(other, host) && !self.unbound.contains(&other)
-        });
+        let members = self
+            .group_members
+            .get_or_init(|| group_members(cluster))
+            .get(&group);
+        let bound = members
+            .into_iter()
+            .flatten()
+            .copied()
+            .filter(|&(other, host)| {
+                is_rival(other, host)
+                    && has_not_moved(other, host)
+                    && !self.unbound.contains(&other)
+            });
         // Of equally suitable pods, the first is returned, which is a bound pod if there is one.
-        bound.chain(placed).min_by_key(|&(_, host)| (cluster.nodes[host].is_deleting, host != node))
+        bound
+            .chain(placed)
+            .min_by_key(|&(_, host)| (cluster.nodes[host].is_deleting, host != node))
     }
 }
 

@@ -14,10 +14,24 @@ fn labels(labels: &Value) -> Value {
 fn starting_node_is_not_the_reference_and_is_reported() {
     let gpu = json!({"status": {"allocatable": {"nvidia.com/gpu": "1"}}});
     let young = json!({"metadata": {"creationTimestamp": "2026-12-24T11:58:00Z"}});
-    let report = group(&["new", "old"]).change("old", &gpu).change("new", &young).templates();
-    assert_eq!((&*report.templates[0].from, &*report.templates[0].free["nvidia.com/gpu"]), ("old", "1"));
-    let [warning] = &*report.warnings else { panic!("{report:?}") };
-    assert_eq!((warning.reason, &*warning.objects), (WarningReason::NodeNotReady, &["new".to_owned()][..]));
+    let report = group(&["new", "old"])
+        .change("old", &gpu)
+        .change("new", &young)
+        .templates();
+    assert_eq!(
+        (
+            &*report.templates[0].from,
+            &*report.templates[0].free["nvidia.com/gpu"]
+        ),
+        ("old", "1")
+    );
+    let [warning] = &*report.warnings else {
+        panic!("{report:?}")
+    };
+    assert_eq!(
+        (warning.reason, &*warning.objects),
+        (WarningReason::NodeNotReady, &["new".to_owned()][..])
+    );
 }
 
 #[test]
@@ -31,9 +45,17 @@ fn label_is_copied_only_if_all_nodes_have_the_same_value() {
         (COMPUTE_DOMAIN, labels(&json!({COMPUTE_DOMAIN: "1"})), false),
     ];
     for (key, other, is_copied) in table {
-        let template = template(&group(&["a", "b"]).change("a", &labels(&json!({key: "1"}))).change("b", &other));
+        let template = template(
+            &group(&["a", "b"])
+                .change("a", &labels(&json!({key: "1"})))
+                .change("b", &other),
+        );
         assert_eq!(template.labels.contains_key(key), is_copied, "{other}");
-        assert_eq!(template.unpredictable_labels.is_empty(), is_copied, "{other}");
+        assert_eq!(
+            template.unpredictable_labels.is_empty(),
+            is_copied,
+            "{other}"
+        );
     }
 }
 

@@ -30,7 +30,11 @@ enum State {
 impl Scan {
     /// Starts a scan at the first byte of a value.
     pub(super) fn new(offset: usize) -> Self {
-        Self { offset, depth: 0, state: State::Begin }
+        Self {
+            offset,
+            depth: 0,
+            state: State::Begin,
+        }
     }
 
     /// Returns whether the value is one that the end of the input can terminate.
@@ -55,33 +59,52 @@ impl Scan {
         if self.depth == 0 || self.state == State::Escape {
             return;
         }
-        let (mut offset, mut depth, mut in_text) = (self.offset, self.depth, u64::from(self.state == State::Text));
+        let (mut offset, mut depth, mut in_text) = (
+            self.offset,
+            self.depth,
+            u64::from(self.state == State::Text),
+        );
         for chunk in bytes[offset..].as_chunks().0 {
             let chunk = u64::from_le_bytes(*chunk);
             // The multiplication adds up the quotes up to each byte. An odd sum means that the byte is in quotes.
             let quoted = (matches(chunk, b'"') + in_text).wrapping_mul(ONES) & ONES;
             // Square brackets differ from braces only in this bit.
             let folded = chunk | (ONES * 0x20);
-            let (opened, closed) = (count(matches(folded, b'{') & !quoted), count(matches(folded, b'}') & !quoted));
+            let (opened, closed) = (
+                count(matches(folded, b'{') & !quoted),
+                count(matches(folded, b'}') & !quoted),
+            );
             if closed >= depth || matches(chunk, b'\\') != 0 {
                 break;
             }
             (offset, depth, in_text) = (offset + 8, depth + opened - closed, quoted >> 56);
         }
-        *self = Self { offset, depth, state: if in_text == 0 { State::Between } else { State::Text } };
+        *self = Self {
+            offset,
+            depth,
+            state: if in_text == 0 {
+                State::Between
+            } else {
+                State::Text
+            },
+        };
     }
 
     fn run_by_byte(&mut self, bytes: &[u8]) -> bool {
         while let Some(byte) = bytes.get(self.offset) {
             match (self.state, byte) {
-                (State::Escape, _) | (State::Begin | State::Between, b'"') => self.state = State::Text,
+                (State::Escape, _) | (State::Begin | State::Between, b'"') => {
+                    self.state = State::Text
+                }
                 (State::Text, b'\\') => self.state = State::Escape,
                 (State::Text, b'"') if self.depth == 0 => {
                     self.offset += 1;
                     return true;
                 }
                 (State::Text, b'"') => self.state = State::Between,
-                (State::Word, b',' | b']' | b'}' | b':' | b' ' | b'\t' | b'\r' | b'\n') => return true,
+                (State::Word, b',' | b']' | b'}' | b':' | b' ' | b'\t' | b'\r' | b'\n') => {
+                    return true;
+                }
                 (State::Begin | State::Between, b'{' | b'[') => {
                     self.depth += 1;
                     self.state = State::Between;

@@ -15,16 +15,26 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
         }
         // Bind concurrently, as the scheduler does.
         let nodes = ["n1", "n2", "kept"];
-        let binds = names.iter().zip(nodes.into_iter().cycle()).map(|(name, node)| {
-            let (stage, name) = (Arc::clone(&stage), name.clone());
-            tokio::spawn(async move {
-                let value = stage.bind(&bind(&name, node)).await.expect("a pod with a spread constraint needs a cost");
-                (name, node, value)
-            })
-        });
+        let binds = names
+            .iter()
+            .zip(nodes.into_iter().cycle())
+            .map(|(name, node)| {
+                let (stage, name) = (Arc::clone(&stage), name.clone());
+                tokio::spawn(async move {
+                    let value = stage
+                        .bind(&bind(&name, node))
+                        .await
+                        .expect("a pod with a spread constraint needs a cost");
+                    (name, node, value)
+                })
+            });
         let bound = futures::future::try_join_all(binds).await.unwrap();
         let values: BTreeSet<_> = bound.iter().map(|(_, _, value)| *value).collect();
-        assert_eq!(values.len(), 30, "each position in each zone has a distinct cost: {bound:?}");
+        assert_eq!(
+            values.len(),
+            30,
+            "each position in each zone has a distinct cost: {bound:?}"
+        );
         assert_eq!(
             (stage.api_requests().len(), stage.costs_set_at_bind()),
             (30, "30".to_owned()),
@@ -32,7 +42,10 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
         );
 
         // The controller must agree with the costs.
-        let mut controller = Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10));
+        let mut controller = Cluster::new(
+            belay_decide::cost::Options::default(),
+            SignedDuration::from_mins(10),
+        );
         let now = Clock::wall();
         let ranked = cluster(belay_decide::cost::Options::default());
         for name in ["n1", "n2", "kept"] {
@@ -47,20 +60,37 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
             let merge = json!({"spec": {"nodeName": node},
                 "metadata": {"annotations": {COST: value.to_string(), MANAGED: record}}});
             let raw = merged(pod("level", name), &merge);
-            let known = project::cost::pod(&serde_json::from_value(raw).unwrap(), &CostExclusions::default(), now);
+            let known = project::cost::pod(
+                &serde_json::from_value(raw).unwrap(),
+                &CostExclusions::default(),
+                now,
+            );
             controller.put_pod(known, now);
         }
         controller.reconcile(now);
-        assert_eq!(controller.pending_writes(), BTreeSet::new(), "pods cached before the bind: {is_cached}");
+        assert_eq!(
+            controller.pending_writes(),
+            BTreeSet::new(),
+            "pods cached before the bind: {is_cached}"
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn ranks_are_updated_from_sync_until_shutdown() {
-    let costs =
-        DeletionCostCache::new(Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10)));
-    let (health, stop) = (Health::new("nodes", Gauge::default()), CancellationToken::new());
-    let ranking_task = tokio::spawn(costs.clone().keep_ranked(vec![health.clone()], stop.clone()));
+    let costs = DeletionCostCache::new(Cluster::new(
+        belay_decide::cost::Options::default(),
+        SignedDuration::from_mins(10),
+    ));
+    let (health, stop) = (
+        Health::new("nodes", Gauge::default()),
+        CancellationToken::new(),
+    );
+    let ranking_task = tokio::spawn(
+        costs
+            .clone()
+            .keep_ranked(vec![health.clone()], stop.clone()),
+    );
     let mut sink = CostSink(Some(costs.clone()));
     let node = |name: &str| {
         let raw = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z"}});
@@ -72,7 +102,9 @@ async fn ranks_are_updated_from_sync_until_shutdown() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), poll).await.expect("unexpected ranks");
+        tokio::time::timeout(Duration::from_secs(20), poll)
+            .await
+            .expect("unexpected ranks");
     };
     sink.apply(node("n2"));
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -84,7 +116,10 @@ async fn ranks_are_updated_from_sync_until_shutdown() {
     sink.delete(node("n2"));
     wait_for_order(&["n1", "n3"]).await;
     stop.cancel();
-    tokio::time::timeout(Duration::from_secs(20), ranking_task).await.expect("the task did not stop").unwrap();
+    tokio::time::timeout(Duration::from_secs(20), ranking_task)
+        .await
+        .expect("the task did not stop")
+        .unwrap();
 }
 
 #[test]
@@ -94,6 +129,8 @@ fn bind_waiting_for_cache_does_not_block_other_requests() {
     stage.store(pod("web", "web-1"));
     let binding = Arc::clone(&stage);
     let bound = async move { binding.bind(&bind("web-1", "n1")).await };
-    let bound = stage.costs.write(|_| assert_other_tasks_run(&runtime, bound));
+    let bound = stage
+        .costs
+        .write(|_| assert_other_tasks_run(&runtime, bound));
     assert_eq!(runtime.block_on(bound).unwrap(), Some(stage.rank("n1")));
 }

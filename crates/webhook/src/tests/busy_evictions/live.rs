@@ -19,43 +19,139 @@ async fn idle_pod_is_rechecked_live_before_eviction() {
     let forbidden = Reply::Status(403, "pods is forbidden");
     let intermediate = || (SET, Reply::Json(set()));
     let table = [
-        ("still idle, so its owner is retired", RUNNER, vec![online(), no_linked()], "Hold OwnerRetiring"),
-        ("a job was assigned", RUNNER, vec![owner(json!({"phase": "Online", "job": 7})), no_linked()], "Hold PodBusy"),
-        ("the job predates the pod", RUNNER, vec![(OWNER, Reply::Json(stale_job)), no_linked()], "Hold OwnerRetiring"),
-        ("a linked pod was created", RUNNER, vec![online(), (LINKED, list(&[job(1, "Pending")]))], "Hold PodBusy"),
-        ("the linked pod failed", RUNNER, vec![online(), (LINKED, list(&[job(1, "Failed")]))], "Hold OwnerRetiring"),
+        (
+            "still idle, so its owner is retired",
+            RUNNER,
+            vec![online(), no_linked()],
+            "Hold OwnerRetiring",
+        ),
+        (
+            "a job was assigned",
+            RUNNER,
+            vec![owner(json!({"phase": "Online", "job": 7})), no_linked()],
+            "Hold PodBusy",
+        ),
+        (
+            "the job predates the pod",
+            RUNNER,
+            vec![(OWNER, Reply::Json(stale_job)), no_linked()],
+            "Hold OwnerRetiring",
+        ),
+        (
+            "a linked pod was created",
+            RUNNER,
+            vec![online(), (LINKED, list(&[job(1, "Pending")]))],
+            "Hold PodBusy",
+        ),
+        (
+            "the linked pod failed",
+            RUNNER,
+            vec![online(), (LINKED, list(&[job(1, "Failed")]))],
+            "Hold OwnerRetiring",
+        ),
         (
             "the linked pod predates the pod",
             RUNNER,
             vec![online(), (LINKED, list(&[job(700, "Running")]))],
             "Hold OwnerRetiring",
         ),
-        ("the owner is starting", RUNNER, vec![owner(json!({"phase": "Starting"})), no_linked()], "Hold PodStarting"),
-        ("the owner is done", RUNNER, vec![owner(json!({"phase": "Done"})), no_linked()], "Allow Idle"),
+        (
+            "the owner is starting",
+            RUNNER,
+            vec![owner(json!({"phase": "Starting"})), no_linked()],
+            "Hold PodStarting",
+        ),
+        (
+            "the owner is done",
+            RUNNER,
+            vec![owner(json!({"phase": "Done"})), no_linked()],
+            "Allow Idle",
+        ),
         (
             "the owner is terminating",
             RUNNER,
             vec![(OWNER, Reply::Json(terminating)), no_linked()],
             "Hold OwnerRetiring",
         ),
-        ("the owner was deleted", RUNNER, vec![no_linked()], "Hold PodStateUnknown"),
+        (
+            "the owner was deleted",
+            RUNNER,
+            vec![no_linked()],
+            "Hold PodStateUnknown",
+        ),
         (
             "the owner was recreated with another UID",
             RUNNER,
-            vec![(OWNER, Reply::Json(runner("r-2", &json!({"phase": "Online"})))), no_linked()],
+            vec![
+                (
+                    OWNER,
+                    Reply::Json(runner("r-2", &json!({"phase": "Online"}))),
+                ),
+                no_linked(),
+            ],
             "Hold PodStateUnknown",
         ),
-        ("the owner cannot be read", RUNNER, vec![(OWNER, failed.clone()), no_linked()], "Hold PodStateUnknown"),
-        ("listing linked pods is forbidden", RUNNER, vec![online(), (LINKED, forbidden)], "Hold PodStateUnknown"),
-        ("indirect owner is idle", MEMBER, vec![intermediate(), (POOL, Reply::Json(pool(false)))], "Allow Idle"),
-        ("indirect owner is busy", MEMBER, vec![intermediate(), (POOL, Reply::Json(pool(true)))], "Hold PodBusy"),
-        ("intermediate owner is gone", MEMBER, vec![(POOL, Reply::Json(pool(false)))], "Hold PodStateUnknown"),
-        ("the pod is still idle", PLAIN, vec![live_pod(json!({}))], "Allow Idle"),
-        ("the pod became busy", PLAIN, vec![live_pod(json!({"work": ""}))], "Hold PodBusy"),
+        (
+            "the owner cannot be read",
+            RUNNER,
+            vec![(OWNER, failed.clone()), no_linked()],
+            "Hold PodStateUnknown",
+        ),
+        (
+            "listing linked pods is forbidden",
+            RUNNER,
+            vec![online(), (LINKED, forbidden)],
+            "Hold PodStateUnknown",
+        ),
+        (
+            "indirect owner is idle",
+            MEMBER,
+            vec![intermediate(), (POOL, Reply::Json(pool(false)))],
+            "Allow Idle",
+        ),
+        (
+            "indirect owner is busy",
+            MEMBER,
+            vec![intermediate(), (POOL, Reply::Json(pool(true)))],
+            "Hold PodBusy",
+        ),
+        (
+            "intermediate owner is gone",
+            MEMBER,
+            vec![(POOL, Reply::Json(pool(false)))],
+            "Hold PodStateUnknown",
+        ),
+        (
+            "the pod is still idle",
+            PLAIN,
+            vec![live_pod(json!({}))],
+            "Allow Idle",
+        ),
+        (
+            "the pod became busy",
+            PLAIN,
+            vec![live_pod(json!({"work": ""}))],
+            "Hold PodBusy",
+        ),
         ("the pod was deleted", PLAIN, vec![], "Allow Idle"),
-        ("a busy pod with another UID has the name", PLAIN, vec![(POD, recreated_pod)], "Allow Idle"),
-        ("the pod cannot be read", PLAIN, vec![(POD, failed.clone())], "Hold PodStateUnknown"),
-        ("the owner cannot be read, and onUnknown is Idle", EASY, vec![(OWNER, failed)], "Allow Idle"),
+        (
+            "a busy pod with another UID has the name",
+            PLAIN,
+            vec![(POD, recreated_pod)],
+            "Allow Idle",
+        ),
+        (
+            "the pod cannot be read",
+            PLAIN,
+            vec![(POD, failed.clone())],
+            "Hold PodStateUnknown",
+        ),
+        (
+            "the owner cannot be read, and onUnknown is Idle",
+            EASY,
+            vec![(OWNER, failed)],
+            "Allow Idle",
+        ),
     ];
     for (name, rule, replies, expected) in table {
         let api = api(&replies).await;
@@ -81,15 +177,27 @@ async fn idle_pod_is_rechecked_live_before_eviction() {
 #[tokio::test]
 async fn denial_explains_why_live_read_failed() {
     let failing = (OWNER, Reply::Status(500, "etcdserver: request timed out"));
-    let (failing, hanging) =
-        (api(&[failing, (LINKED, list(&[]))]).await, api(&[(OWNER, Reply::Hang), (LINKED, list(&[]))]).await);
+    let (failing, hanging) = (
+        api(&[failing, (LINKED, list(&[]))]).await,
+        api(&[(OWNER, Reply::Hang), (LINKED, list(&[]))]).await,
+    );
     let kinds = [("ci.example", "Runner")];
-    let short_timeout_reader = LiveReader::new(hanging.client.clone(), hanging.resources(&kinds).await);
+    let short_timeout_reader =
+        LiveReader::new(hanging.client.clone(), hanging.resources(&kinds).await);
     let table = [
-        (webhook_with_rules(Some(&failing)).await, "etcdserver: request timed out"),
-        (webhook_with_rules(None).await, "no connection to an API server"),
         (
-            webhook_with_rules_and("", None, |handlers| handlers.live = Some(short_timeout_reader)).await,
+            webhook_with_rules(Some(&failing)).await,
+            "etcdserver: request timed out",
+        ),
+        (
+            webhook_with_rules(None).await,
+            "no connection to an API server",
+        ),
+        (
+            webhook_with_rules_and("", None, |handlers| {
+                handlers.live = Some(short_timeout_reader)
+            })
+            .await,
             "the API server did not respond in time",
         ),
     ];
@@ -98,10 +206,15 @@ async fn denial_explains_why_live_read_failed() {
         let (decision, response) = webhook.evict(EVICTION).await;
         assert_eq!(decision, "Hold PodStateUnknown", "{expected_message}");
         assert!(
-            message(&response).contains(expected_message) && message(&response).contains("treated as busy"),
+            message(&response).contains(expected_message)
+                && message(&response).contains("treated as busy"),
             "{response}"
         );
-        assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())], "{expected_message}");
+        assert_eq!(
+            webhook.recorded(),
+            [("Busy", "Runner.ci.example r r-1".into())],
+            "{expected_message}"
+        );
     }
 }
 
@@ -113,7 +226,10 @@ async fn only_the_inputs_of_the_rule_are_read() {
             vec![
                 ("labelSelector", "job-of=web-d7f965486-ppzlz"),
                 // Finished pods must not crowd running pods out of the page.
-                ("fieldSelector", "status.phase!=Succeeded,status.phase!=Failed"),
+                (
+                    "fieldSelector",
+                    "status.phase!=Succeeded,status.phase!=Failed",
+                ),
                 ("limit", "50"),
             ],
         )
@@ -126,21 +242,41 @@ async fn only_the_inputs_of_the_rule_are_read() {
         (EASY, vec![plain(OWNER)]),
     ];
     for (rule, expected) in table {
-        let owner = (OWNER, Reply::Json(runner("r-1", &json!({"phase": "Online"}))));
-        let api = api(&[owner, (LINKED, list(&[])), (SET, Reply::Json(set())), (POOL, Reply::Json(pool(false)))]).await;
+        let owner = (
+            OWNER,
+            Reply::Json(runner("r-1", &json!({"phase": "Online"}))),
+        );
+        let api = api(&[
+            owner,
+            (LINKED, list(&[])),
+            (SET, Reply::Json(set())),
+            (POOL, Reply::Json(pool(false))),
+        ])
+        .await;
         let webhook = webhook_with_rules(Some(&api)).await;
         webhook.cache_idle_pod(rule);
         webhook.evict(EVICTION).await;
         let expected: Vec<_> = expected
             .into_iter()
             .map(|(request, query)| {
-                let query = query.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-                RecordedRequest { method_and_path: request, query, ..RecordedRequest::default() }
+                let query = query
+                    .into_iter()
+                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                    .collect();
+                RecordedRequest {
+                    method_and_path: request,
+                    query,
+                    ..RecordedRequest::default()
+                }
             })
             .collect();
         let mut requests = api.take_requests();
         // Independent reads are concurrent, so their order varies.
-        requests.sort_by_key(|one| expected.iter().position(|other| other.method_and_path == one.method_and_path));
+        requests.sort_by_key(|one| {
+            expected
+                .iter()
+                .position(|other| other.method_and_path == one.method_and_path)
+        });
         assert_eq!(requests, expected);
     }
 }
@@ -154,5 +290,9 @@ async fn unserved_owner_kind_is_treated_as_missing_owner() {
     .await;
     webhook.cache_idle_pod(RUNNER);
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodStateUnknown");
-    assert!(api.take_requests().iter().all(|request| request.method_and_path == LINKED));
+    assert!(
+        api.take_requests()
+            .iter()
+            .all(|request| request.method_and_path == LINKED)
+    );
 }

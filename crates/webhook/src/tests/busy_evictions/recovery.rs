@@ -7,7 +7,8 @@ use belay_decide::view::GroupKind;
 
 use super::*;
 
-const STATEFUL_SETS: &str = include_str!("../../../../../charts/belay/files/presets/statefulsets.yaml");
+const STATEFUL_SETS: &str =
+    include_str!("../../../../../charts/belay/files/presets/statefulsets.yaml");
 const LONGHORN: &str = include_str!("../../../../../charts/belay/files/presets/longhorn.yaml");
 const GUIDE: &str = include_str!("../../../../../docs/guides/statefulsets.md");
 
@@ -19,7 +20,11 @@ fn stateful_set() -> Value {
 
 /// Returns an available member, after applying a merge patch.
 fn member(name: &str, patch: &Value) -> Value {
-    let mut member = pod(name, &controller("apps/v1", "StatefulSet", "db", "s"), &json!({}));
+    let mut member = pod(
+        name,
+        &controller("apps/v1", "StatefulSet", "db", "s"),
+        &json!({}),
+    );
     member["metadata"]["name"] = json!(name);
     json_patch::merge(&mut member, patch);
     member
@@ -27,17 +32,31 @@ fn member(name: &str, patch: &Value) -> Value {
 
 /// Starts an API server on which `db-1` has this patch, and its claim is bound to a volume on `volume_host`.
 async fn cluster(patch: &Value, volume_host: &str) -> ApiServer {
-    let term =
-        json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [volume_host]}]});
+    let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [volume_host]}]});
     let volume = json!({"metadata": {}, "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
     let claim = json!({"metadata": {}, "spec": {"volumeName": "v"}});
     api(&[
-        ("GET /apis/apps/v1/namespaces/default/statefulsets/db", Reply::Json(stateful_set())),
-        (LINKED, list(&[member("db-0", &json!({})), member("db-1", patch)])),
-        ("GET /api/v1/namespaces/default/pods/db-1", Reply::Json(member("db-1", patch))),
-        ("GET /api/v1/namespaces/default/persistentvolumeclaims/data", Reply::Json(claim)),
+        (
+            "GET /apis/apps/v1/namespaces/default/statefulsets/db",
+            Reply::Json(stateful_set()),
+        ),
+        (
+            LINKED,
+            list(&[member("db-0", &json!({})), member("db-1", patch)]),
+        ),
+        (
+            "GET /api/v1/namespaces/default/pods/db-1",
+            Reply::Json(member("db-1", patch)),
+        ),
+        (
+            "GET /api/v1/namespaces/default/persistentvolumeclaims/data",
+            Reply::Json(claim),
+        ),
         ("GET /api/v1/persistentvolumes/v", Reply::Json(volume)),
-        ("GET /api/v1/nodes", list(&[json!({"metadata": {"name": volume_host}})])),
+        (
+            "GET /api/v1/nodes",
+            list(&[json!({"metadata": {"name": volume_host}})]),
+        ),
     ])
     .await
 }
@@ -64,10 +83,19 @@ async fn assert_eviction(webhook: &Webhook, name: &str, expected: &str) {
 }
 
 /// Returns the sink for the first rule's related objects, and a function that projects an object.
-fn related(webhook: &Webhook) -> (RelatedSink, impl Fn(&str, &str, &Value) -> Option<project::busy::RelatedObject>) {
+fn related(
+    webhook: &Webhook,
+) -> (
+    RelatedSink,
+    impl Fn(&str, &str, &Value) -> Option<project::busy::RelatedObject>,
+) {
     let index = webhook.handlers.index.clone();
     let kind = index.rules()[0].spec.related.clone().unwrap().kind;
-    let sink = RelatedSink { index, kind, resources: Resources::default() };
+    let sink = RelatedSink {
+        index,
+        kind,
+        resources: Resources::default(),
+    };
     let projection = sink.projection();
     (sink, move |namespace: &str, name: &str, status: &Value| {
         let object = json!({"metadata": {"namespace": namespace, "name": name}, "spec": {"numberOfReplicas": 3}, "status": status});
@@ -82,12 +110,28 @@ async fn member_is_awaited_even_if_the_cache_and_the_status_lag() {
         "spec": {"nodeName": null, "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let table = [
         (json!({}), "", "Allow Idle"),
-        (json!({"metadata": {"deletionTimestamp": ago(0)}}), "", "db-1, which is terminating"),
-        (json!({"metadata": {"ownerReferences": []}}), "", "db-1, which is missing"),
-        (ready("True", 0), "", "db-1, which has not been ready for minReadySeconds (600s)"),
+        (
+            json!({"metadata": {"deletionTimestamp": ago(0)}}),
+            "",
+            "db-1, which is terminating",
+        ),
+        (
+            json!({"metadata": {"ownerReferences": []}}),
+            "",
+            "db-1, which is missing",
+        ),
+        (
+            ready("True", 0),
+            "",
+            "db-1, which has not been ready for minReadySeconds (600s)",
+        ),
         (ready("False", 1), "", "db-1, which is not ready"),
         (ready("False", 31), "", "Allow Idle"),
-        (pending.clone(), "node-2", "db-1, which is not ready and has no node"),
+        (
+            pending.clone(),
+            "node-2",
+            "db-1, which is not ready and has no node",
+        ),
         (pending, "node-1", "Allow Idle"),
     ];
     let config = testing::config_with_rules(STATEFUL_SETS);
@@ -104,7 +148,11 @@ async fn member_is_awaited_even_if_the_cache_and_the_status_lag() {
 #[tokio::test]
 async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
     let api = api(&[]).await;
-    let webhook = start(&testing::config_with_rules(LONGHORN), &api, &json!({"status": {"conditions": []}}));
+    let webhook = start(
+        &testing::config_with_rules(LONGHORN),
+        &api,
+        &json!({"status": {"conditions": []}}),
+    );
     let (mut sink, volume) = related(&webhook);
     sink.replace(Vec::new());
     assert_eviction(&webhook, "db-0", "check that their CRD is installed").await;
@@ -119,14 +167,42 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
     never_used["kubernetesStatus"]["workloadsStatus"] = Value::Null;
     let table = [
         ("default", never_used, "Allow Idle"),
-        ("default", moving("detached", "node-1", json!("")), "waiting for a Longhorn volume to attach"),
-        ("default", moving("detaching", "node-1", json!(ago(0))), "Hold PodBusy"),
-        ("default", moving("attaching", "node-2", json!("")), "Hold PodBusy"),
-        ("default", moving("detached", "node-2", json!("")), "Allow Idle"),
-        ("default", moving("detached", "node-1", json!(ago(2))), "Allow Idle"),
-        ("default", degraded("attached", json!(ago(1))), "waiting for Longhorn to rebuild a degraded volume"),
+        (
+            "default",
+            moving("detached", "node-1", json!("")),
+            "waiting for a Longhorn volume to attach",
+        ),
+        (
+            "default",
+            moving("detaching", "node-1", json!(ago(0))),
+            "Hold PodBusy",
+        ),
+        (
+            "default",
+            moving("attaching", "node-2", json!("")),
+            "Hold PodBusy",
+        ),
+        (
+            "default",
+            moving("detached", "node-2", json!("")),
+            "Allow Idle",
+        ),
+        (
+            "default",
+            moving("detached", "node-1", json!(ago(2))),
+            "Allow Idle",
+        ),
+        (
+            "default",
+            degraded("attached", json!(ago(1))),
+            "waiting for Longhorn to rebuild a degraded volume",
+        ),
         ("default", degraded("attached", json!("")), "Hold PodBusy"),
-        ("default", degraded("attached", json!(ago(31))), "Allow Idle"),
+        (
+            "default",
+            degraded("attached", json!(ago(31))),
+            "Allow Idle",
+        ),
         ("default", degraded("detached", json!(ago(1))), "Allow Idle"),
         ("default", json!({}), "Allow Idle"),
         ("other", degraded("attached", json!(ago(1))), "Allow Idle"),
@@ -134,7 +210,11 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
     for (namespace, status, expected) in table {
         let webhook = start(&testing::config_with_rules(LONGHORN), &api, &json!({}));
         let (mut sink, _) = related(&webhook);
-        sink.replace((0..2000).map(|name| volume("default", &name.to_string(), &healthy)).collect());
+        sink.replace(
+            (0..2000)
+                .map(|name| volume("default", &name.to_string(), &healthy))
+                .collect(),
+        );
         sink.apply(volume(namespace, "last", &status));
         assert_eviction(&webhook, "db-0", expected).await;
         sink.delete(volume(namespace, "last", &status));
@@ -144,13 +224,23 @@ async fn one_degraded_volume_among_thousands_holds_an_instance_manager() {
 
 #[tokio::test]
 async fn rule_in_the_guide_waits_for_the_operators_health_field() {
-    let (values, _) = GUIDE.rsplit_once("```yaml\n").unwrap().1.split_once("```").unwrap();
+    let (values, _) = GUIDE
+        .rsplit_once("```yaml\n")
+        .unwrap()
+        .1
+        .split_once("```")
+        .unwrap();
     let api = cluster(&json!({}), "").await;
     for status in [json!({}), json!({"health": "yellow"})] {
         let webhook = start(&testing::config(values), &api, &json!({}));
         let (mut sink, object) = related(&webhook);
         sink.apply(object("default", "logs", &status));
-        assert_eviction(&webhook, "db-0", "waiting for Elasticsearch to become green").await;
+        assert_eviction(
+            &webhook,
+            "db-0",
+            "waiting for Elasticsearch to become green",
+        )
+        .await;
         sink.apply(object("default", "logs", &json!({"health": "green"})));
         assert_eviction(&webhook, "db-0", "Allow Idle").await;
     }

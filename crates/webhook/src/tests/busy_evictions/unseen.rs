@@ -44,8 +44,18 @@ async fn protected_pod_is_held_if_cache_is_stale() {
     let failed = || vec![(POD, Reply::Status(500, "etcdserver: request timed out"))];
     // Columns: name, cached pod, API server replies, expected decision.
     for (name, cached, replies, expected) in [
-        ("uncached, selected by a rule", None, live(stored_pod(|_| {})), "Hold NotSeenYet"),
-        ("uncached, protected", None, live(stored_pod(without_rule)), "Hold NotSeenYet"),
+        (
+            "uncached, selected by a rule",
+            None,
+            live(stored_pod(|_| {})),
+            "Hold NotSeenYet",
+        ),
+        (
+            "uncached, protected",
+            None,
+            live(stored_pod(without_rule)),
+            "Hold NotSeenYet",
+        ),
         ("uncached, not found", None, vec![], "Allow UnknownPod"),
         ("uncached, read fails", None, failed(), "Allow UnknownPod"),
         (
@@ -54,9 +64,24 @@ async fn protected_pod_is_held_if_cache_is_stale() {
             failed(),
             "Hold NotSeenYet",
         ),
-        ("uncached, pending", None, live(stored_pod(pending)), "Allow UnknownPod"),
-        ("cached as pending, now running", Some(stored_pod(pending)), live(stored_pod(unready)), "Hold NotSeenYet"),
-        ("still not ready", Some(both(without_rule, unready)), live(both(without_rule, unready)), "Allow NotReady"),
+        (
+            "uncached, pending",
+            None,
+            live(stored_pod(pending)),
+            "Allow UnknownPod",
+        ),
+        (
+            "cached as pending, now running",
+            Some(stored_pod(pending)),
+            live(stored_pod(unready)),
+            "Hold NotSeenYet",
+        ),
+        (
+            "still not ready",
+            Some(both(without_rule, unready)),
+            live(both(without_rule, unready)),
+            "Allow NotReady",
+        ),
         (
             "cached as not ready, now ready and protected",
             Some(both(without_rule, unready)),
@@ -86,7 +111,8 @@ async fn protected_pod_is_held_if_cache_is_stale() {
         let webhook = webhook_with_rules(Some(&api)).await;
         webhook.cache_deployment();
         let mut sink = IndexSink(webhook.handlers.index.clone());
-        let read = |pod: Value| project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false);
+        let read =
+            |pod: Value| project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false);
         match cached {
             Some(pod) => sink.apply(read(pod)),
             None => sink.delete(read(stored_pod(|_| {}))),
@@ -108,7 +134,10 @@ async fn held_pod_cached_as_unready_is_not_rechecked() {
         without_rule(pod);
         unready(pod);
     });
-    let flapping = project::pod(&serde_json::from_value::<PodSubset>(flapping).unwrap(), false);
+    let flapping = project::pod(
+        &serde_json::from_value::<PodSubset>(flapping).unwrap(),
+        false,
+    );
     IndexSink(webhook.handlers.index.clone()).apply(flapping);
     let (decision, response) = webhook.evict(EVICTION).await;
     assert_eq!(decision, "Allow NotReady", "{response}");
@@ -116,7 +145,10 @@ async fn held_pod_cached_as_unready_is_not_rechecked() {
 
 #[tokio::test]
 async fn unready_pod_allowed_by_rule_is_not_held_as_stale() {
-    let since = Clock::wall().checked_sub(SignedDuration::from_hours(7)).unwrap().to_string();
+    let since = Clock::wall()
+        .checked_sub(SignedDuration::from_hours(7))
+        .unwrap()
+        .to_string();
     let busy_too_long = json!({"work": "", "belay.dev/busy-since": since,
         "belay.dev/managed": format!("{{\"belay.dev/busy-since\":\"{since}\"}}")});
     for (name, annotations, released) in [
@@ -146,7 +178,10 @@ async fn uncached_pod_is_not_held_if_policy_ignores_evictor() {
     let webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_deployment();
     let mut sink = IndexSink(webhook.handlers.index.clone());
-    sink.delete(project::pod(&serde_json::from_value::<PodSubset>(stored_pod(without_rule)).unwrap(), false));
+    sink.delete(project::pod(
+        &serde_json::from_value::<PodSubset>(stored_pod(without_rule)).unwrap(),
+        false,
+    ));
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold NotSeenYet");
     webhook.protect(&json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drain*"]}));
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow UnknownPod");
@@ -155,7 +190,8 @@ async fn uncached_pod_is_not_held_if_policy_ignores_evictor() {
 #[tokio::test]
 async fn eviction_waits_for_caches_to_sync() {
     let pods = Health::new("pods", Gauge::default());
-    let webhook = webhook_with_rules_and("", None, |handlers| handlers.health = vec![pods.clone()]).await;
+    let webhook =
+        webhook_with_rules_and("", None, |handlers| handlers.health = vec![pods.clone()]).await;
     webhook.cache_deployment();
     let finish_sync = async {
         // Let the eviction start waiting first.
@@ -178,18 +214,49 @@ fn failing_watch(what: &str) -> Health {
 async fn new_pod_is_held_if_its_deployment_or_policy_may_be_uncached() {
     let ignoring = json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drain*"]});
     for (name, is_deployment_cached, policy, is_watch_failing, expected) in [
-        ("the Deployment is uncached", false, None, false, "Hold NotSeenYet"),
-        ("no policy, and the watches work", true, None, false, "Allow UnknownPod"),
-        ("no policy, and a watch fails", true, None, true, "Hold NotSeenYet"),
-        ("the policy ignores the client, and a watch fails", true, Some(&ignoring), true, "Allow UnknownPod"),
+        (
+            "the Deployment is uncached",
+            false,
+            None,
+            false,
+            "Hold NotSeenYet",
+        ),
+        (
+            "no policy, and the watches work",
+            true,
+            None,
+            false,
+            "Allow UnknownPod",
+        ),
+        (
+            "no policy, and a watch fails",
+            true,
+            None,
+            true,
+            "Hold NotSeenYet",
+        ),
+        (
+            "the policy ignores the client, and a watch fails",
+            true,
+            Some(&ignoring),
+            true,
+            "Allow UnknownPod",
+        ),
     ] {
         let api = api(&[(POD, Reply::Json(stored_pod(without_rule)))]).await;
-        let health = is_watch_failing.then(|| failing_watch("HandoverPolicies")).into_iter().collect();
-        let webhook = webhook_with_rules_and("", Some(&api), |handlers| handlers.health = health).await;
+        let health = is_watch_failing
+            .then(|| failing_watch("HandoverPolicies"))
+            .into_iter()
+            .collect();
+        let webhook =
+            webhook_with_rules_and("", Some(&api), |handlers| handlers.health = health).await;
         if is_deployment_cached {
             webhook.cache_deployment();
             let mut sink = IndexSink(webhook.handlers.index.clone());
-            sink.delete(project::pod(&serde_json::from_value::<PodSubset>(stored_pod(without_rule)).unwrap(), false));
+            sink.delete(project::pod(
+                &serde_json::from_value::<PodSubset>(stored_pod(without_rule)).unwrap(),
+                false,
+            ));
             match policy {
                 Some(spec) => webhook.protect(spec),
                 None => belay_cluster::watch::Sink::<Policy>::replace(&mut sink, Vec::new()),
@@ -201,9 +268,15 @@ async fn new_pod_is_held_if_its_deployment_or_policy_may_be_uncached() {
 
 #[tokio::test]
 async fn read_on_a_silent_connection_is_repeated_on_a_new_one() {
-    let (silent, working) = (api(&[(POD, Reply::Hang)]).await, api(&[(POD, Reply::Json(stored_pod(|_| {})))]).await);
+    let (silent, working) = (
+        api(&[(POD, Reply::Hang)]).await,
+        api(&[(POD, Reply::Json(stored_pod(|_| {})))]).await,
+    );
     let webhook = webhook_with_rules_and("", Some(&silent), |handlers| {
-        handlers.live = handlers.live.take().map(|live| live.with_fallback(working.client.clone()));
+        handlers.live = handlers
+            .live
+            .take()
+            .map(|live| live.with_fallback(working.client.clone()));
     })
     .await;
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold NotSeenYet");
@@ -215,7 +288,10 @@ async fn failed_read_of_an_uncached_pod_causes_a_warning() {
     let (decision, response) = webhook_with_rules(Some(&api)).await.evict(EVICTION).await;
     assert_eq!(decision, "Allow UnknownPod");
     let warning = response["warnings"][0].as_str().unwrap_or_default();
-    assert!(warning.ends_with("the pod could not be read: etcdserver: request timed out"), "{response}");
+    assert!(
+        warning.ends_with("the pod could not be read: etcdserver: request timed out"),
+        "{response}"
+    );
 }
 
 #[tokio::test]
@@ -229,7 +305,8 @@ async fn failing_watch_of_holds_is_not_reported_as_a_failed_write() {
     ] {
         let health = vec![failing_watch(watch)];
         let webhook = webhook_with_rules_and("", None, |handlers| handlers.health = health).await;
-        let warning = crate::stale_cache::unseen_hold_warning(&webhook.handlers, &Answer::Allow(allowed));
+        let warning =
+            crate::stale_cache::unseen_hold_warning(&webhook.handlers, &Answer::Allow(allowed));
         assert_eq!(warning.is_some(), is_replaced, "{watch}: {warning:?}");
     }
 }
@@ -244,7 +321,10 @@ async fn webhook_without_policy(spec: &Value, status: &str) -> (ApiServer, Webho
         "metadata": {"namespace": "default", "name": "web", "generation": 1}, "status": {"conditions": [condition]}});
     let api = api(&[
         (POD, Reply::Json(stored_pod(without_rule))),
-        (POLICIES, Reply::Json(json!({"metadata": {}, "items": [policy]}))),
+        (
+            POLICIES,
+            Reply::Json(json!({"metadata": {}, "items": [policy]})),
+        ),
         (
             "GET /apis/apps/v1/namespaces/default/deployments/web",
             Reply::Json(json!({"metadata": {"labels": {"added": "now"}}})),
@@ -253,7 +333,10 @@ async fn webhook_without_policy(spec: &Value, status: &str) -> (ApiServer, Webho
     .await;
     let webhook = webhook_with_rules(Some(&api)).await;
     webhook.cache_deployment();
-    belay_cluster::watch::Sink::<Policy>::replace(&mut IndexSink(webhook.handlers.index.clone()), Vec::new());
+    belay_cluster::watch::Sink::<Policy>::replace(
+        &mut IndexSink(webhook.handlers.index.clone()),
+        Vec::new(),
+    );
     (api, webhook)
 }
 
@@ -264,9 +347,21 @@ async fn pod_is_held_if_an_uncached_policy_reports_it_as_protected() {
         (json!({"targetRef": {"name": "web"}}), "True", held),
         (json!({"targetRef": {"name": "web"}}), "False", allowed),
         (json!({"targetRef": {"name": "other"}}), "True", allowed),
-        (json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drain*"]}), "True", allowed),
-        (json!({"selector": {"matchLabels": {"added": "now"}}}), "True", held),
-        (json!({"selector": {"matchLabels": {"added": "never"}}}), "True", allowed),
+        (
+            json!({"targetRef": {"name": "web"}, "ignoreEvictors": ["drain*"]}),
+            "True",
+            allowed,
+        ),
+        (
+            json!({"selector": {"matchLabels": {"added": "now"}}}),
+            "True",
+            held,
+        ),
+        (
+            json!({"selector": {"matchLabels": {"added": "never"}}}),
+            "True",
+            allowed,
+        ),
     ] {
         let (_api, webhook) = webhook_without_policy(&spec, status).await;
         assert_eq!(webhook.evict(EVICTION).await.0, expected, "{spec} {status}");
@@ -278,7 +373,11 @@ async fn handover_starts_if_the_policy_is_cached_during_the_request() {
     let spec = json!({"targetRef": {"name": "web"}});
     let (api, webhook) = webhook_without_policy(&spec, "True").await;
     let catch_up = async {
-        while !api.take_requests().iter().any(|request| request.method_and_path == POLICIES) {
+        while !api
+            .take_requests()
+            .iter()
+            .any(|request| request.method_and_path == POLICIES)
+        {
             tokio::task::yield_now().await;
         }
         webhook.protect(&spec);

@@ -28,7 +28,9 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     let mut clients = JoinSet::new();
     for _ in 0..CONNECTIONS {
         let (address, connector) = (server.address, server.connector.clone());
-        clients.spawn(async move { client_over(connect(address, &connector).await.unwrap(), "http/1.1").await });
+        clients.spawn(async move {
+            client_over(connect(address, &connector).await.unwrap(), "http/1.1").await
+        });
     }
     let mut clients = clients.join_all().await;
     futures::future::join_all(clients.iter_mut().map(assert_held)).await;
@@ -38,16 +40,29 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     drop(clients);
     let size = Options::default().body_limit - 1;
     for (name, head) in [
-        ("with content-length", format!("content-length: {}\r\n\r\n", size + 1)),
-        ("in chunks", format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", size + 1)),
+        (
+            "with content-length",
+            format!("content-length: {}\r\n\r\n", size + 1),
+        ),
+        (
+            "in chunks",
+            format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", size + 1),
+        ),
     ] {
-        let head = format!("POST {} HTTP/1.1\r\nhost: w\r\n{head}", webhook::EVICTION_PATH);
+        let head = format!(
+            "POST {} HTTP/1.1\r\nhost: w\r\n{head}",
+            webhook::EVICTION_PATH
+        );
         let mut senders = JoinSet::new();
         for _ in 0..CONNECTIONS {
-            let (address, connector, head) = (server.address, server.connector.clone(), head.clone());
+            let (address, connector, head) =
+                (server.address, server.connector.clone(), head.clone());
             senders.spawn(async move {
-                let Ok(mut stream) = connect(address, &connector).await else { return };
-                if stream.write_all(head.as_bytes()).await.is_ok() && stream.write_all(&vec![b' '; size]).await.is_ok()
+                let Ok(mut stream) = connect(address, &connector).await else {
+                    return;
+                };
+                if stream.write_all(head.as_bytes()).await.is_ok()
+                    && stream.write_all(&vec![b' '; size]).await.is_ok()
                 {
                     let _ = stream.flush().await;
                     let _ = stream.read_to_end(&mut Vec::new()).await;
@@ -57,13 +72,19 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
         // Wait until the bodies that fit in the memory budget have arrived and the others are queued.
         tokio::time::sleep(Duration::from_secs(2)).await;
         senders.shutdown().await;
-        println!("bodies {name}: at most {:.0} MiB so far", server.mebibytes("VmHWM:"));
+        println!(
+            "bodies {name}: at most {:.0} MiB so far",
+            server.mebibytes("VmHWM:")
+        );
         assert_held(&mut server.client().await).await;
     }
     let peak_mib = server.mebibytes("VmHWM:");
     println!(
         "{initial_mib:.0} MiB before, at most {connected_mib:.0} MiB with {CONNECTIONS} connections, {peak_mib:.0} MiB with large bodies"
     );
-    assert!(peak_mib <= MAX_MEMORY_MIB, "the server's peak memory of {peak_mib} MiB exceeds the limit");
+    assert!(
+        peak_mib <= MAX_MEMORY_MIB,
+        "the server's peak memory of {peak_mib} MiB exceeds the limit"
+    );
     server.end().await;
 }

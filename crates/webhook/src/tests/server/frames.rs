@@ -91,7 +91,9 @@ async fn exchange_frames(
             });
         }
     };
-    tokio::time::timeout(PATIENCE, read_frames).await.expect("the server neither responded nor closed the connection");
+    tokio::time::timeout(PATIENCE, read_frames)
+        .await
+        .expect("the server neither responded nor closed the connection");
     writer.abort();
     received
 }
@@ -107,31 +109,55 @@ async fn rapid_reset_closes_the_connection() {
     let cancel = 8_u32.to_be_bytes();
     let bytes = streams(20_000)
         .flat_map(|stream| {
-            [frame(HEADERS, END_HEADERS, stream, &head()), frame(RST_STREAM, 0, stream, &cancel)].concat()
+            [
+                frame(HEADERS, END_HEADERS, stream, &head()),
+                frame(RST_STREAM, 0, stream, &cancel),
+            ]
+            .concat()
         })
         .collect();
     let received = exchange_frames(&server, bytes, |_| false).await;
-    assert!(received.iter().any(|seen| seen.kind == GOAWAY), "no GOAWAY was sent");
-    eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
+    assert!(
+        received.iter().any(|seen| seen.kind == GOAWAY),
+        "no GOAWAY was sent"
+    );
+    eventually("the connection is closed", || {
+        server.telemetry.open_connections() == 0
+    })
+    .await;
     assert_held(&mut server.http2().await).await;
 }
 
 #[tokio::test]
 async fn only_streams_beyond_the_limit_are_refused() {
-    let server = start_webhook(Options { request_timeout: Duration::from_secs(2), ..quick() }).await;
+    let server = start_webhook(Options {
+        request_timeout: Duration::from_secs(2),
+        ..quick()
+    })
+    .await;
     // No stream sends its body, so each accepted stream stays open until the request timeout.
-    let bytes = streams(400).flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &head())).collect();
-    let is_refused = |received: &ReceivedFrame| received.kind == RST_STREAM && received.code() == REFUSED_STREAM;
+    let bytes = streams(400)
+        .flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &head()))
+        .collect();
+    let is_refused =
+        |received: &ReceivedFrame| received.kind == RST_STREAM && received.code() == REFUSED_STREAM;
     let (mut answered, mut refused_streams) = (0, 0);
     for received in exchange_frames(&server, bytes, |seen| {
-        seen.iter().filter(|seen| seen.kind == HEADERS || is_refused(seen)).count() == 400
+        seen.iter()
+            .filter(|seen| seen.kind == HEADERS || is_refused(seen))
+            .count()
+            == 400
     })
     .await
     {
         answered += usize::from(received.kind == HEADERS);
         refused_streams += usize::from(is_refused(&received));
     }
-    assert_eq!((answered, refused_streams), (200, 200), "expected hyper's default limit of 200 concurrent streams");
+    assert_eq!(
+        (answered, refused_streams),
+        (200, 200),
+        "expected hyper's default limit of 200 concurrent streams"
+    );
     assert_held(&mut server.http2().await).await;
 }
 
@@ -143,24 +169,39 @@ async fn oversized_headers_close_the_stream_or_connection() {
     endless.extend((0..2_000).flat_map(|_| frame(CONTINUATION, 0, 1, &header)));
     let mut empty = frame(HEADERS, 0, 1, &head());
     empty.extend((0..100_000).flat_map(|_| frame(CONTINUATION, 0, 1, &[])));
-    for (name, bytes) in [("large CONTINUATION frames", endless), ("empty CONTINUATION frames", empty)] {
+    for (name, bytes) in [
+        ("large CONTINUATION frames", endless),
+        ("empty CONTINUATION frames", empty),
+    ] {
         let received = exchange_frames(&server, bytes, |_| false).await;
         assert!(
             received.iter().all(|seen| seen.kind != HEADERS),
             "the server responded to unfinished headers in {name}"
         );
-        eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
+        eventually("the connection is closed", || {
+            server.telemetry.open_connections() == 0
+        })
+        .await;
     }
 
     // Headers that are complete but too large fail only their stream.
     let mut long = frame(HEADERS, END_STREAM, 1, &head());
     long.extend((0..2).flat_map(|_| frame(CONTINUATION, 0, 1, &header)));
     long.extend(frame(CONTINUATION, END_HEADERS, 1, &header));
-    let received = exchange_frames(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
-    let answer =
-        received.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("stream 1 got no response");
+    let received = exchange_frames(&server, long, |seen| {
+        seen.iter().any(|seen| seen.stream == 1)
+    })
+    .await;
+    let answer = received
+        .iter()
+        .find(|seen| seen.stream == 1 && seen.kind == HEADERS)
+        .expect("stream 1 got no response");
     // `:status: 431` is not in the static table, so it is a literal with the name at index 8.
-    assert!(answer.payload.windows(3).any(|text| text == b"431") || answer.payload.len() > 4, "{:?}", answer.payload);
+    assert!(
+        answer.payload.windows(3).any(|text| text == b"431") || answer.payload.len() > 4,
+        "{:?}",
+        answer.payload
+    );
     assert_held(&mut server.http2().await).await;
 }
 
@@ -168,20 +209,39 @@ async fn oversized_headers_close_the_stream_or_connection() {
 async fn invalid_frames_close_the_connection() {
     let server = start_webhook(quick()).await;
     let table = [
-        ("noise", (0..5_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect()),
+        (
+            "noise",
+            (0..5_000_u32)
+                .map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8)
+                .collect(),
+        ),
         ("an oversized frame", frame(DATA, 0, 1, &vec![0; 20_000])),
         ("DATA on an idle stream", frame(DATA, 0, 1, b"x")),
-        ("HEADERS on stream 0", frame(HEADERS, END_HEADERS, 0, &head())),
-        ("a server stream ID", frame(HEADERS, END_HEADERS, 2, &head())),
-        ("invalid HPACK", frame(HEADERS, END_HEADERS, 1, &[0xff; 100])),
+        (
+            "HEADERS on stream 0",
+            frame(HEADERS, END_HEADERS, 0, &head()),
+        ),
+        (
+            "a server stream ID",
+            frame(HEADERS, END_HEADERS, 2, &head()),
+        ),
+        (
+            "invalid HPACK",
+            frame(HEADERS, END_HEADERS, 1, &[0xff; 100]),
+        ),
         ("settings of odd length", frame(SETTINGS, 0, 0, &[1, 2, 3])),
-        ("a window that overflows", frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff])),
+        (
+            "a window that overflows",
+            frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff]),
+        ),
         ("a short ping", frame(PING, 0, 0, b"x")),
     ];
     for (name, bytes) in table {
         exchange_frames(&server, bytes, |_| false).await;
-        eventually(&format!("the connection is closed after {name}"), || server.telemetry.open_connections() == 0)
-            .await;
+        eventually(&format!("the connection is closed after {name}"), || {
+            server.telemetry.open_connections() == 0
+        })
+        .await;
     }
     assert_held(&mut server.http2().await).await;
 }
@@ -189,14 +249,26 @@ async fn invalid_frames_close_the_connection() {
 #[tokio::test]
 async fn ping_or_settings_flood_closes_the_connection() {
     let limit = Duration::from_millis(500);
-    let server = start_webhook(Options { stall_timeout: limit, ..quick() }).await;
+    let server = start_webhook(Options {
+        stall_timeout: limit,
+        ..quick()
+    })
+    .await;
     for control_frame in [frame(PING, 0, 0, b"belaybel"), frame(SETTINGS, 0, 0, &[])] {
         let mut stream = server.tls("h2").await.unwrap();
-        stream.write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat()).await.unwrap();
+        stream
+            .write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat())
+            .await
+            .unwrap();
         let batch = control_frame.repeat(1000);
         let flood = async { while stream.write_all(&batch).await.is_ok() {} };
-        tokio::time::timeout(PATIENCE, flood).await.expect("the server never closed the connection");
-        eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
+        tokio::time::timeout(PATIENCE, flood)
+            .await
+            .expect("the server never closed the connection");
+        eventually("the connection is closed", || {
+            server.telemetry.open_connections() == 0
+        })
+        .await;
     }
     assert_held(&mut server.http2().await).await;
 }

@@ -7,7 +7,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 
-const PATHS: [&str; 6] = [EVICTION_PATH, CANARY_PATH, PODS_PATH, BUSY_PATH, BINDINGS_PATH, STEERING_PATH];
+const PATHS: [&str; 6] = [
+    EVICTION_PATH,
+    CANARY_PATH,
+    PODS_PATH,
+    BUSY_PATH,
+    BINDINGS_PATH,
+    STEERING_PATH,
+];
 
 /// Maximum size of a response to an invalid request. The server must not echo untrusted input in full.
 const MAX_RESPONSE_BYTES: usize = 512;
@@ -20,34 +27,76 @@ fn nested() -> String {
 }
 
 fn nested_maps() -> String {
-    format!("{}1{}", r#"{"a":"#.repeat(NESTING_DEPTH), "}".repeat(NESTING_DEPTH))
+    format!(
+        "{}1{}",
+        r#"{"a":"#.repeat(NESTING_DEPTH),
+        "}".repeat(NESTING_DEPTH)
+    )
 }
 
 #[tokio::test]
 async fn invalid_review_gets_short_400_and_server_recovers() {
     let server = start_webhook(quick()).await;
     let truncated = |eighth: usize| EVICTION.as_bytes()[..EVICTION.len() * eighth / 8].to_vec();
-    let noise: Vec<u8> = (0..10_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+    let noise: Vec<u8> = (0..10_000_u32)
+        .map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8)
+        .collect();
     let mut table = vec![
         ("noise", noise),
         ("zeros", vec![0; 100_000]),
-        ("invalid UTF-8 in a name", b"{\"request\":{\"uid\":\"u\",\"name\":\"\xff\xfe\"}}".to_vec()),
-        ("invalid UTF-8 in an object", b"{\"request\":{\"uid\":\"u\",\"object\":{\"a\":\"\xc3\x28\"}}}".to_vec()),
-        ("half of a surrogate pair", br#"{"request":{"uid":"\ud800"}}"#.to_vec()),
-        ("a duplicate uid key", br#"{"request":{"uid":"u","uid":"v"}}"#.to_vec()),
-        ("a duplicate request key", br#"{"request":{"uid":"u"},"request":{"uid":"v"}}"#.to_vec()),
+        (
+            "invalid UTF-8 in a name",
+            b"{\"request\":{\"uid\":\"u\",\"name\":\"\xff\xfe\"}}".to_vec(),
+        ),
+        (
+            "invalid UTF-8 in an object",
+            b"{\"request\":{\"uid\":\"u\",\"object\":{\"a\":\"\xc3\x28\"}}}".to_vec(),
+        ),
+        (
+            "half of a surrogate pair",
+            br#"{"request":{"uid":"\ud800"}}"#.to_vec(),
+        ),
+        (
+            "a duplicate uid key",
+            br#"{"request":{"uid":"u","uid":"v"}}"#.to_vec(),
+        ),
+        (
+            "a duplicate request key",
+            br#"{"request":{"uid":"u"},"request":{"uid":"v"}}"#.to_vec(),
+        ),
         ("no uid", br#"{"request":{"name":"web"}}"#.to_vec()),
         ("a number for a uid", br#"{"request":{"uid":7}}"#.to_vec()),
         ("null for a uid", br#"{"request":{"uid":null}}"#.to_vec()),
-        ("two reviews", br#"{"request":{"uid":"u"}}{"request":{"uid":"v"}}"#.to_vec()),
-        ("the request is a huge string", format!(r#"{{"request":"{}"}}"#, "x".repeat(2 << 20)).into_bytes()),
-        ("a huge key inside uid", format!(r#"{{"request":{{"uid":{{"{}":1}}}}}}"#, "x".repeat(2 << 20)).into_bytes()),
-        ("a huge number", format!(r#"{{"request":{{"uid":{}}}}}"#, "9".repeat(2 << 20)).into_bytes()),
+        (
+            "two reviews",
+            br#"{"request":{"uid":"u"}}{"request":{"uid":"v"}}"#.to_vec(),
+        ),
+        (
+            "the request is a huge string",
+            format!(r#"{{"request":"{}"}}"#, "x".repeat(2 << 20)).into_bytes(),
+        ),
+        (
+            "a huge key inside uid",
+            format!(r#"{{"request":{{"uid":{{"{}":1}}}}}}"#, "x".repeat(2 << 20)).into_bytes(),
+        ),
+        (
+            "a huge number",
+            format!(r#"{{"request":{{"uid":{}}}}}"#, "9".repeat(2 << 20)).into_bytes(),
+        ),
         ("deeply nested arrays", nested().into_bytes()),
         ("deeply nested objects", nested_maps().into_bytes()),
-        ("a deep request", format!(r#"{{"request":{}}}"#, nested()).into_bytes()),
-        ("a deep uid", format!(r#"{{"request":{{"uid":{}}}}}"#, nested_maps()).into_bytes()),
-        ("lists that are never closed", "[".repeat(3 << 20).into_bytes()),
+        (
+            "a deep request",
+            format!(r#"{{"request":{}}}"#, nested()).into_bytes(),
+        ),
+        (
+            "a deep uid",
+            format!(r#"{{"request":{{"uid":{}}}}}"#, nested_maps()).into_bytes(),
+        ),
+        (
+            "lists that are never closed",
+            "[".repeat(3 << 20).into_bytes(),
+        ),
     ];
     table.extend((0..8).map(|eighth| ("a truncated review", truncated(eighth))));
     for mut client in server.clients().await {
@@ -55,7 +104,11 @@ async fn invalid_review_gets_short_400_and_server_recovers() {
             for (name, body) in &table {
                 let response = client.post(path, body.clone()).await.unwrap();
                 assert_eq!(response.status, StatusCode::BAD_REQUEST, "{path}: {name}");
-                assert!(response.text.len() <= MAX_RESPONSE_BYTES, "{path}: {name}: {} bytes", response.text.len());
+                assert!(
+                    response.text.len() <= MAX_RESPONSE_BYTES,
+                    "{path}: {name}: {} bytes",
+                    response.text.len()
+                );
             }
         }
         assert_held(&mut client).await;
@@ -65,21 +118,46 @@ async fn invalid_review_gets_short_400_and_server_recovers() {
 #[tokio::test]
 async fn unknown_fields_do_not_affect_the_response() {
     let server = start_webhook(quick()).await;
-    let with_request_field = |field: &str| EVICTION.replacen(r#""uid":"#, &format!(r#"{field},"uid":"#), 1);
+    let with_request_field =
+        |field: &str| EVICTION.replacen(r#""uid":"#, &format!(r#"{field},"uid":"#), 1);
     // The first `uid` in the review is the request's.
     assert!(with_request_field(r#""novel": 1"#).contains(r#""novel": 1,"uid":"#));
     let with_user_field = |field: &str| {
-        let at = EVICTION.find(r#""userInfo""#).and_then(|at| Some(at + EVICTION[at..].find('{')? + 1)).unwrap();
+        let at = EVICTION
+            .find(r#""userInfo""#)
+            .and_then(|at| Some(at + EVICTION[at..].find('{')? + 1))
+            .unwrap();
         format!("{}{field},{}", &EVICTION[..at], &EVICTION[at..])
     };
     let table = [
-        ("deep lists", with_request_field(&format!(r#""novel": {}"#, nested()))),
-        ("deep maps", with_request_field(&format!(r#""novel": {}"#, nested_maps()))),
-        ("deep extras of the user", with_user_field(&format!(r#""extra": {{"a": {}}}"#, nested()))),
-        ("a huge string", with_request_field(&format!(r#""novel": "{}""#, "x".repeat(2 << 20)))),
-        ("a huge key", with_request_field(&format!(r#""{}": 1"#, "x".repeat(2 << 20)))),
-        ("a huge number", with_request_field(&format!(r#""novel": {}"#, "9".repeat(2 << 20)))),
-        ("one key repeated many times", with_request_field(&vec![r#""novel": 1"#; 100_000].join(","))),
+        (
+            "deep lists",
+            with_request_field(&format!(r#""novel": {}"#, nested())),
+        ),
+        (
+            "deep maps",
+            with_request_field(&format!(r#""novel": {}"#, nested_maps())),
+        ),
+        (
+            "deep extras of the user",
+            with_user_field(&format!(r#""extra": {{"a": {}}}"#, nested())),
+        ),
+        (
+            "a huge string",
+            with_request_field(&format!(r#""novel": "{}""#, "x".repeat(2 << 20))),
+        ),
+        (
+            "a huge key",
+            with_request_field(&format!(r#""{}": 1"#, "x".repeat(2 << 20))),
+        ),
+        (
+            "a huge number",
+            with_request_field(&format!(r#""novel": {}"#, "9".repeat(2 << 20))),
+        ),
+        (
+            "one key repeated many times",
+            with_request_field(&vec![r#""novel": 1"#; 100_000].join(",")),
+        ),
     ];
     for mut client in server.clients().await {
         for (name, body) in &table {
@@ -101,26 +179,57 @@ async fn unparsable_objects_are_allowed_unchanged() {
     let table = [
         ("deep lists", nested()),
         ("deep maps", nested_maps()),
-        ("a deep label", format!(r#"{{"metadata": {{"name": "web", "labels": {{"a": {}}}}}}}"#, nested())),
-        ("deep options", format!(r#"{{"deleteOptions": {}}}"#, nested_maps())),
-        ("deep affinity", format!(r#"{{"spec": {{"affinity": {}}}}}"#, nested_maps())),
-        ("deep responders", format!(r#"{{"spec": {{"evictionResponders": {}}}}}"#, nested())),
-        ("a duplicate key", r#"{"metadata": {"name": "a"}, "metadata": {"name": "b"}}"#.to_owned()),
-        ("a huge name", format!(r#"{{"metadata": {{"name": "{huge}", "namespace": "{huge}"}}}}"#)),
-        ("a huge target", format!(r#"{{"metadata": {{"name": "web"}}, "target": {{"name": "{huge}"}}}}"#)),
+        (
+            "a deep label",
+            format!(
+                r#"{{"metadata": {{"name": "web", "labels": {{"a": {}}}}}}}"#,
+                nested()
+            ),
+        ),
+        (
+            "deep options",
+            format!(r#"{{"deleteOptions": {}}}"#, nested_maps()),
+        ),
+        (
+            "deep affinity",
+            format!(r#"{{"spec": {{"affinity": {}}}}}"#, nested_maps()),
+        ),
+        (
+            "deep responders",
+            format!(r#"{{"spec": {{"evictionResponders": {}}}}}"#, nested()),
+        ),
+        (
+            "a duplicate key",
+            r#"{"metadata": {"name": "a"}, "metadata": {"name": "b"}}"#.to_owned(),
+        ),
+        (
+            "a huge name",
+            format!(r#"{{"metadata": {{"name": "{huge}", "namespace": "{huge}"}}}}"#),
+        ),
+        (
+            "a huge target",
+            format!(r#"{{"metadata": {{"name": "web"}}, "target": {{"name": "{huge}"}}}}"#),
+        ),
     ];
     for (protocol, mut client) in server.clients().await.into_iter().enumerate() {
         for path in PATHS {
             for (name, object) in &table {
-                let body = format!(r#"{{"request": {{"uid": "u", "namespace": "default", "object": {object}}}}}"#);
+                let body = format!(
+                    r#"{{"request": {{"uid": "u", "namespace": "default", "object": {object}}}}}"#
+                );
                 let http_response = client.post(path, body).await.unwrap();
                 // The canary closes the connection after each response.
                 if path == crate::CANARY_PATH {
                     client = server.clients().await.into_iter().nth(protocol).unwrap();
                 }
-                let answer: serde_json::Value = serde_json::from_str(&http_response.text).expect(name);
+                let answer: serde_json::Value =
+                    serde_json::from_str(&http_response.text).expect(name);
                 let response = &answer["response"];
-                assert_eq!((http_response.status, &response["uid"]), (StatusCode::OK, &"u".into()), "{path}: {name}");
+                assert_eq!(
+                    (http_response.status, &response["uid"]),
+                    (StatusCode::OK, &"u".into()),
+                    "{path}: {name}"
+                );
                 assert_eq!(response["allowed"], true, "{path}: {name}: {answer}");
                 assert!(
                     response["patch"].is_null() && http_response.text.len() <= MAX_RESPONSE_BYTES,
@@ -139,7 +248,10 @@ async fn body_limit_is_exactly_three_mebibytes() {
     let padded = |size: usize| EVICTION.to_owned() + &" ".repeat(size - EVICTION.len());
     for mut client in server.clients().await {
         let response = client.post(EVICTION_PATH, padded(limit)).await.unwrap();
-        assert!(response.status == StatusCode::OK && response.text.contains("429"), "{response:?}");
+        assert!(
+            response.status == StatusCode::OK && response.text.contains("429"),
+            "{response:?}"
+        );
         let response = client.post(EVICTION_PATH, padded(limit + 1)).await.unwrap();
         assert_eq!(response.status, StatusCode::PAYLOAD_TOO_LARGE);
         assert_held(&mut client).await;
@@ -162,40 +274,108 @@ async fn send_raw(server: &Running, bytes: &[u8]) -> String {
                 _ => break,
             }
         }
-        String::from_utf8_lossy(&answer).lines().next().unwrap_or_default().to_owned()
+        String::from_utf8_lossy(&answer)
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned()
     };
-    tokio::time::timeout(PATIENCE, exchange).await.expect("the server neither responded nor closed the connection")
+    tokio::time::timeout(PATIENCE, exchange)
+        .await
+        .expect("the server neither responded nor closed the connection")
 }
 
 #[tokio::test]
 async fn invalid_request_heads_are_rejected() {
-    let server = start_webhook(Options { request_timeout: Duration::from_secs(1), ..quick() }).await;
-    let head =
-        |line: &str, headers: &str| format!("{line}\r\nhost: w\r\ncontent-type: application/json\r\n{headers}\r\n");
+    let server = start_webhook(Options {
+        request_timeout: Duration::from_secs(1),
+        ..quick()
+    })
+    .await;
+    let head = |line: &str, headers: &str| {
+        format!("{line}\r\nhost: w\r\ncontent-type: application/json\r\n{headers}\r\n")
+    };
     let post = |headers: &str| head(&format!("POST {EVICTION_PATH} HTTP/1.1"), headers);
     let table = [
-        ("another method", head(&format!("GET {EVICTION_PATH} HTTP/1.1"), ""), "405"),
-        ("an invalid method", head(&format!("B=D {EVICTION_PATH} HTTP/1.1"), ""), "400"),
-        ("another path", head("POST /validate/everything HTTP/1.1", "content-length: 0\r\n"), "404"),
-        ("path traversal", head("POST /../../etc/passwd HTTP/1.1", "content-length: 0\r\n"), "404"),
-        ("a huge path", head(&format!("POST /{} HTTP/1.1", "x".repeat(64 << 10)), ""), "431"),
-        ("a huge header", post(&format!("x: {}\r\n", "x".repeat(64 << 10))), "431"),
+        (
+            "another method",
+            head(&format!("GET {EVICTION_PATH} HTTP/1.1"), ""),
+            "405",
+        ),
+        (
+            "an invalid method",
+            head(&format!("B=D {EVICTION_PATH} HTTP/1.1"), ""),
+            "400",
+        ),
+        (
+            "another path",
+            head(
+                "POST /validate/everything HTTP/1.1",
+                "content-length: 0\r\n",
+            ),
+            "404",
+        ),
+        (
+            "path traversal",
+            head("POST /../../etc/passwd HTTP/1.1", "content-length: 0\r\n"),
+            "404",
+        ),
+        (
+            "a huge path",
+            head(&format!("POST /{} HTTP/1.1", "x".repeat(64 << 10)), ""),
+            "431",
+        ),
+        (
+            "a huge header",
+            post(&format!("x: {}\r\n", "x".repeat(64 << 10))),
+            "431",
+        ),
         ("many headers", post(&"x: y\r\n".repeat(5_000)), "431"),
-        ("two lengths", post("content-length: 1\r\ncontent-length: 2\r\n"), "400"),
-        ("a length and chunks", post("content-length: 5\r\ntransfer-encoding: chunked\r\n"), "408"),
+        (
+            "two lengths",
+            post("content-length: 1\r\ncontent-length: 2\r\n"),
+            "400",
+        ),
+        (
+            "a length and chunks",
+            post("content-length: 5\r\ntransfer-encoding: chunked\r\n"),
+            "408",
+        ),
         ("a negative length", post("content-length: -1\r\n"), "400"),
-        ("a length that overflows", post("content-length: 99999999999999999999999\r\n"), "400"),
-        ("a huge length", post("content-length: 9999999999999999\r\n"), "413"),
-        ("a huge chunk", post("transfer-encoding: chunked\r\n") + "fffffffffffffff0\r\n", "408"),
-        ("an invalid chunk", post("transfer-encoding: chunked\r\n") + "zz\r\n", "400"),
-        ("another version", head(&format!("POST {EVICTION_PATH} HTTP/9.9"), ""), "400"),
+        (
+            "a length that overflows",
+            post("content-length: 99999999999999999999999\r\n"),
+            "400",
+        ),
+        (
+            "a huge length",
+            post("content-length: 9999999999999999\r\n"),
+            "413",
+        ),
+        (
+            "a huge chunk",
+            post("transfer-encoding: chunked\r\n") + "fffffffffffffff0\r\n",
+            "408",
+        ),
+        (
+            "an invalid chunk",
+            post("transfer-encoding: chunked\r\n") + "zz\r\n",
+            "400",
+        ),
+        (
+            "another version",
+            head(&format!("POST {EVICTION_PATH} HTTP/9.9"), ""),
+            "400",
+        ),
     ];
     // The two requests that get 408 never send their bodies.
     let mut mismatches = Vec::new();
     for (name, request, expected) in table {
         let answer = send_raw(&server, request.as_bytes()).await;
         if !answer.starts_with(&format!("HTTP/1.1 {expected} ")) {
-            mismatches.push(format!("{name}: expected status {expected}, got {answer:?}"));
+            mismatches.push(format!(
+                "{name}: expected status {expected}, got {answer:?}"
+            ));
         }
     }
     assert!(mismatches.is_empty(), "{mismatches:#?}");
@@ -206,7 +386,10 @@ async fn invalid_request_heads_are_rejected() {
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ] {
         let answer = send_raw(&server, noise).await;
-        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{answer:?}");
+        assert!(
+            answer.is_empty() || answer.starts_with("HTTP/1.1 400 "),
+            "{answer:?}"
+        );
     }
     assert_held(&mut server.http1().await).await;
 }
@@ -216,22 +399,41 @@ async fn slow_clients_are_closed_and_do_not_block_others() {
     /// Number of slow clients of each kind.
     const CROWD: usize = 60;
     let limit = Duration::from_millis(500);
-    let options = Options { handshake_timeout: limit, head_timeout: limit, request_timeout: limit, ..quick() };
+    let options = Options {
+        handshake_timeout: limit,
+        head_timeout: limit,
+        request_timeout: limit,
+        ..quick()
+    };
     let server = start_webhook(options).await;
     let mut slow_clients = JoinSet::new();
-    let hello = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03];
-    let body = format!("POST {EVICTION_PATH} HTTP/1.1\r\nhost: w\r\ncontent-length: 1000000\r\n\r\n");
+    let hello = [
+        0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03,
+    ];
+    let body =
+        format!("POST {EVICTION_PATH} HTTP/1.1\r\nhost: w\r\ncontent-length: 1000000\r\n\r\n");
     for _ in 0..CROWD {
         let stream = TcpStream::connect(server.address).await.unwrap();
         slow_clients.spawn(drip(stream, hello.to_vec()));
-        slow_clients.spawn(drip(server.tls("http/1.1").await.unwrap(), b"POST /x HTTP/1.1\r\nx: ".to_vec()));
-        slow_clients.spawn(drip(server.tls("http/1.1").await.unwrap(), body.clone().into_bytes()));
+        slow_clients.spawn(drip(
+            server.tls("http/1.1").await.unwrap(),
+            b"POST /x HTTP/1.1\r\nx: ".to_vec(),
+        ));
+        slow_clients.spawn(drip(
+            server.tls("http/1.1").await.unwrap(),
+            body.clone().into_bytes(),
+        ));
     }
     // Other clients are served while the slow clients are connected.
     assert_held(&mut server.http1().await).await;
     let all_closed = async { while slow_clients.join_next().await.is_some() {} };
-    tokio::time::timeout(PATIENCE, all_closed).await.expect("the server did not close every slow connection");
-    eventually("the slow connections are closed", || server.telemetry.open_connections() <= 1).await;
+    tokio::time::timeout(PATIENCE, all_closed)
+        .await
+        .expect("the server did not close every slow connection");
+    eventually("the slow connections are closed", || {
+        server.telemetry.open_connections() <= 1
+    })
+    .await;
     assert_eq!(server.telemetry.unserved_count("SlowBody"), CROWD as u64);
     assert_held(&mut server.http2().await).await;
 }
@@ -256,21 +458,33 @@ async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 #[tokio::test]
 async fn client_that_never_reads_is_closed() {
     let limit = Duration::from_millis(500);
-    let server = start_webhook(Options { stall_timeout: limit, ..quick() }).await;
+    let server = start_webhook(Options {
+        stall_timeout: limit,
+        ..quick()
+    })
+    .await;
     // Use a small receive buffer, so that unread responses fill it quickly.
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     let stream = socket.connect(server.address).await.unwrap();
     let connector = server.authority.connector("http/1.1");
-    let mut stream = connector.connect(ServerName::try_from(NAME).unwrap(), stream).await.unwrap();
+    let mut stream = connector
+        .connect(ServerName::try_from(NAME).unwrap(), stream)
+        .await
+        .unwrap();
     let request = format!(
         "POST {EVICTION_PATH} HTTP/1.1\r\nhost: w\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{EVICTION}",
         EVICTION.len()
     );
     // Pipeline requests until the responses fill the socket buffers and the server closes the connection.
     let flood = async { while stream.write_all(request.as_bytes()).await.is_ok() {} };
-    tokio::time::timeout(3 * PATIENCE, flood).await.expect("the server never closed the connection");
-    eventually("the connection is closed", || server.telemetry.open_connections() == 0).await;
+    tokio::time::timeout(3 * PATIENCE, flood)
+        .await
+        .expect("the server never closed the connection");
+    eventually("the connection is closed", || {
+        server.telemetry.open_connections() == 0
+    })
+    .await;
     assert_held(&mut server.http1().await).await;
 }
 
@@ -280,7 +494,11 @@ async fn idle_connections_at_the_limit_do_not_block_new_clients() {
     const MOST: usize = 20;
     /// Longer than a normal client takes between its handshake and its request, even on a busy machine.
     const SPARE_AFTER: Duration = Duration::from_millis(500);
-    let options = Options { max_connections: MOST, reclaim_idle_after: SPARE_AFTER, ..quick() };
+    let options = Options {
+        max_connections: MOST,
+        reclaim_idle_after: SPARE_AFTER,
+        ..quick()
+    };
     let server = start_webhook(options).await;
     let [mut first, mut second] = server.clients().await;
     assert_held(&mut first).await;

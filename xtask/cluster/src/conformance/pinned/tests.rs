@@ -14,6 +14,10 @@ fn belay_must_protect_the_catalog_without_delaying_the_database() {
             database: Duration::from_secs(database),
             catalog: Duration::from_secs(catalog),
         });
-        assert_eq!(compare(baseline, outages).is_ok(), passes, "{without_belay:?}, then {with_belay:?}");
+        assert_eq!(
+            compare(baseline, outages).is_ok(),
+            passes,
+            "{without_belay:?}, then {with_belay:?}"
+        );
     }
 }

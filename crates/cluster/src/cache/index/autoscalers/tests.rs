@@ -19,7 +19,11 @@ fn scaled_object_shows_the_minimum_of_its_generated_autoscaler() {
 
     let mut all = Autoscalers::default();
     all.put(generated(4));
-    assert_eq!(minimum(&all), None, "a generated autoscaler governs nothing");
+    assert_eq!(
+        minimum(&all),
+        None,
+        "a generated autoscaler governs nothing"
+    );
     all.put(object);
     assert_eq!(minimum(&all), Some(Some(4)));
     all.put(generated(3));

@@ -34,7 +34,10 @@ impl MemberIndex {
             }
         }
         if let Some((set, ordinal)) = &pod.slot {
-            self.sets.entry(set.clone()).or_default().insert(*ordinal, pod.member);
+            self.sets
+                .entry(set.clone())
+                .or_default()
+                .insert(*ordinal, pod.member);
             self.slots.insert(key, (set.clone(), *ordinal));
         }
     }
@@ -64,11 +67,16 @@ impl Sink<MemberPod> for MemberSink {
     fn apply(&mut self, object: MemberPod) {
         self.0.change(|state, touched| {
             state.busy.members.put(&object);
-            state.busy.enqueue_held(|_, pod| pod.namespace == object.namespace, touched);
+            state
+                .busy
+                .enqueue_held(|_, pod| pod.namespace == object.namespace, touched);
         });
     }
 
     fn delete(&mut self, object: MemberPod) {
-        self.apply(MemberPod { slot: None, ..object });
+        self.apply(MemberPod {
+            slot: None,
+            ..object
+        });
     }
 }

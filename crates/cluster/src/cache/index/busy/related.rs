@@ -24,7 +24,12 @@ impl RelatedIndex {
         let related = rule.spec.related.as_ref()?;
         let lists = self.0.get(&related.kind)?;
         // A cluster-scoped object has no namespace.
-        Some(lists.get(related.namespace_for(&pod.namespace)).or_else(|| lists.get("")).unwrap_or(&NO_OBJECTS))
+        Some(
+            lists
+                .get(related.namespace_for(&pod.namespace))
+                .or_else(|| lists.get(""))
+                .unwrap_or(&NO_OBJECTS),
+        )
     }
 
     #[cfg(test)]
@@ -47,30 +52,50 @@ impl RelatedSink {
     pub fn projection(&self) -> impl Fn(&DynamicObject) -> Option<RelatedObject> + Clone + use<> {
         let rules = || self.index.rules.iter().filter(|rule| self.is_read_by(rule));
         let fields = Fields::union(rules().map(|rule| &rule.related_fields));
-        let only: Option<Vec<_>> = rules().map(|rule| rule.spec.related.as_ref()?.namespace.clone()).collect();
+        let only: Option<Vec<_>> = rules()
+            .map(|rule| rule.spec.related.as_ref()?.namespace.clone())
+            .collect();
         move |object: &DynamicObject| {
             let namespace = object.metadata.namespace.as_ref();
-            let is_read = only.as_ref().zip(namespace).is_none_or(|(only, namespace)| only.contains(namespace));
+            let is_read = only
+                .as_ref()
+                .zip(namespace)
+                .is_none_or(|(only, namespace)| only.contains(namespace));
             is_read.then(|| related(object, &fields))
         }
     }
 
     fn is_read_by(&self, rule: &Rule) -> bool {
-        rule.spec.related.as_ref().is_some_and(|related| related.kind == self.kind)
+        rule.spec
+            .related
+            .as_ref()
+            .is_some_and(|related| related.kind == self.kind)
     }
 
     /// Calls `change`, and enqueues the held pods that read this kind if it returns true.
     fn update(&self, change: impl FnOnce(&mut HashMap<GroupKind, ByNamespace>) -> bool) {
         self.index.change(|state, touched| {
             if change(&mut state.busy.related.0) {
-                let reads_kind = |rule: usize| self.index.rules.get(rule).is_some_and(|rule| self.is_read_by(rule));
+                let reads_kind = |rule: usize| {
+                    self.index
+                        .rules
+                        .get(rule)
+                        .is_some_and(|rule| self.is_read_by(rule))
+                };
                 state.busy.enqueue_held(|rule, _| reads_kind(rule), touched);
             }
         });
     }
 }
 
-fn insert(lists: &mut ByNamespace, RelatedObject { namespace, name, object }: RelatedObject) -> bool {
+fn insert(
+    lists: &mut ByNamespace,
+    RelatedObject {
+        namespace,
+        name,
+        object,
+    }: RelatedObject,
+) -> bool {
     lists.entry(namespace).or_default().insert(name, object)
 }
 
@@ -95,10 +120,19 @@ impl Sink<Option<RelatedObject>> for RelatedSink {
     }
 
     fn delete(&mut self, object: Option<RelatedObject>) {
-        let Some(RelatedObject { namespace, name, .. }) = object else { return };
+        let Some(RelatedObject {
+            namespace, name, ..
+        }) = object
+        else {
+            return;
+        };
         self.update(|kinds| {
-            let Some(lists) = kinds.get_mut(&self.kind) else { return false };
-            let Some(list) = lists.get_mut(&namespace) else { return false };
+            let Some(lists) = kinds.get_mut(&self.kind) else {
+                return false;
+            };
+            let Some(list) = lists.get_mut(&namespace) else {
+                return false;
+            };
             list.remove(&name);
             if list.is_empty() {
                 lists.remove(&namespace);

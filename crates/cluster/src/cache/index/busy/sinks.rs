@@ -36,11 +36,13 @@ impl Sink<BusyPod> for BusyPodSink {
     }
 
     fn apply(&mut self, object: BusyPod) {
-        self.index.change(|state, touched| state.busy.put_pod(self.rule, object, touched));
+        self.index
+            .change(|state, touched| state.busy.put_pod(self.rule, object, touched));
     }
 
     fn delete(&mut self, object: BusyPod) {
-        self.index.change(|state, touched| state.busy.take_pod(self.rule, &object, touched));
+        self.index
+            .change(|state, touched| state.busy.take_pod(self.rule, &object, touched));
     }
 }
 
@@ -54,10 +56,18 @@ pub struct OwnerSink {
 impl OwnerSink {
     /// Returns the fields to cache for owners of this kind: all fields that any rule reads.
     pub fn fields(&self) -> OwnerFields {
-        let reads_kind = |rule: &&Rule| rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == self.kind);
+        let reads_kind = |rule: &&Rule| {
+            rule.spec
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.kind == self.kind)
+        };
         let rules: Vec<_> = self.index.rules.iter().filter(reads_kind).collect();
         OwnerFields {
-            job_fields: rules.iter().flat_map(|rule| rule.timed_owner_fields()).collect(),
+            job_fields: rules
+                .iter()
+                .flat_map(|rule| rule.timed_owner_fields())
+                .collect(),
             read: Fields::union(rules.iter().map(|rule| &rule.owner_fields)),
         }
     }
@@ -85,11 +95,13 @@ impl Sink<Owner> for OwnerSink {
     }
 
     fn apply(&mut self, object: Owner) {
-        self.index.change(|state, touched| state.busy.put_owner(&self.kind, object, touched));
+        self.index
+            .change(|state, touched| state.busy.put_owner(&self.kind, object, touched));
     }
 
     fn delete(&mut self, object: Owner) {
-        self.index.change(|state, touched| state.busy.take_owner(&self.kind, &object, touched));
+        self.index
+            .change(|state, touched| state.busy.take_owner(&self.kind, &object, touched));
     }
 }
 
@@ -103,7 +115,11 @@ pub struct LinkedSink {
 impl LinkedSink {
     /// Returns the fields to cache for linked pods: all fields that any rule reads.
     pub fn fields(&self) -> Fields {
-        let rules = self.index.rules.iter().filter(|rule| rule.spec.linked_label.as_deref() == Some(&*self.label));
+        let rules = self
+            .index
+            .rules
+            .iter()
+            .filter(|rule| rule.spec.linked_label.as_deref() == Some(&*self.label));
         Fields::union(rules.map(|rule| &rule.linked_fields))
     }
 }
@@ -130,10 +146,12 @@ impl Sink<LinkedPod> for LinkedSink {
     }
 
     fn apply(&mut self, object: LinkedPod) {
-        self.index.change(|state, touched| state.busy.put_linked(&self.label, object, touched));
+        self.index
+            .change(|state, touched| state.busy.put_linked(&self.label, object, touched));
     }
 
     fn delete(&mut self, object: LinkedPod) {
-        self.index.change(|state, touched| state.busy.take_linked(&self.label, &object, touched));
+        self.index
+            .change(|state, touched| state.busy.take_linked(&self.label, &object, touched));
     }
 }

@@ -82,15 +82,24 @@ impl Cluster {
     }
 
     fn pods(&self, rule: usize) -> BusyPodSink {
-        BusyPodSink { index: self.index.clone(), rule }
+        BusyPodSink {
+            index: self.index.clone(),
+            rule,
+        }
     }
 
     fn owners(&self, kind: GroupKind) -> OwnerSink {
-        OwnerSink { index: self.index.clone(), kind }
+        OwnerSink {
+            index: self.index.clone(),
+            kind,
+        }
     }
 
     fn linked(&self, label: &str) -> LinkedSink {
-        LinkedSink { index: self.index.clone(), label: label.into() }
+        LinkedSink {
+            index: self.index.clone(),
+            label: label.into(),
+        }
     }
 
     /// Returns the sink for `PodView`s and `HoldView`s.
@@ -100,34 +109,53 @@ impl Cluster {
 
     /// Returns the pods enqueued since the last call.
     fn take_enqueued(&self) -> Vec<String> {
-        self.dirty.take_pods().iter().map(ToString::to_string).collect()
+        self.dirty
+            .take_pods()
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     }
 
     fn query(&self, namespace: &str, name: &str) -> QueryResult {
-        self.index.busy(&PodKey::new(namespace, name), |BusyFacts { governed, active_uid, holds }| {
-            let owner = |inputs: &StateInputs<'_>| match inputs.owner {
-                OwnerLookup::Owner(owner) => Some(owner.uid.to_string()),
-                OwnerLookup::NotConfigured | OwnerLookup::Missing => None,
-            };
-            QueryResult {
-                owner: governed.as_ref().and_then(|governed| owner(&governed.inputs)),
-                linked: governed
-                    .iter()
-                    .flat_map(|governed| &governed.inputs.linked)
-                    .map(|object| object["is"].to_string())
-                    .collect(),
-                governed: governed
-                    .map(|governed_pod| format!("{} {}", governed_pod.rule.spec.name, governed_pod.inputs.pod.uid)),
-                active_uid: active_uid.map(str::to_owned),
-                holds: holds.iter().map(|hold| hold.name.clone()).collect(),
-            }
-        })
+        self.index.busy(
+            &PodKey::new(namespace, name),
+            |BusyFacts {
+                 governed,
+                 active_uid,
+                 holds,
+             }| {
+                let owner = |inputs: &StateInputs<'_>| match inputs.owner {
+                    OwnerLookup::Owner(owner) => Some(owner.uid.to_string()),
+                    OwnerLookup::NotConfigured | OwnerLookup::Missing => None,
+                };
+                QueryResult {
+                    owner: governed
+                        .as_ref()
+                        .and_then(|governed| owner(&governed.inputs)),
+                    linked: governed
+                        .iter()
+                        .flat_map(|governed| &governed.inputs.linked)
+                        .map(|object| object["is"].to_string())
+                        .collect(),
+                    governed: governed.map(|governed_pod| {
+                        format!(
+                            "{} {}",
+                            governed_pod.rule.spec.name, governed_pod.inputs.pod.uid
+                        )
+                    }),
+                    active_uid: active_uid.map(str::to_owned),
+                    holds: holds.iter().map(|hold| hold.name.clone()).collect(),
+                }
+            },
+        )
     }
 
     /// Counts the other pods of the pod's owner.
     fn siblings(&self, namespace: &str, name: &str) -> usize {
         let key = PodKey::new(namespace, name);
-        self.index.busy(&key, |facts| facts.governed.map_or(0, |governed| governed.siblings))
+        self.index.busy(&key, |facts| {
+            facts.governed.map_or(0, |governed| governed.siblings)
+        })
     }
 }
 
@@ -155,7 +183,14 @@ fn pod(name: &str, uid: &str, second: i64) -> BusyPod {
 }
 
 fn controlled(pod: BusyPod, kind: GroupKind, name: &str, uid: &str) -> BusyPod {
-    BusyPod { controller: Some(ControllerRef { kind, name: name.into(), uid: uid.into() }), ..pod }
+    BusyPod {
+        controller: Some(ControllerRef {
+            kind,
+            name: name.into(),
+            uid: uid.into(),
+        }),
+        ..pod
+    }
 }
 
 /// Returns an owner, which is cluster-scoped if `namespace` is empty.

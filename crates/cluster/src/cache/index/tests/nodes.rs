@@ -20,7 +20,10 @@ fn later(seconds: i64) -> Timestamp {
 fn tainted(name: &str, taint: &str, seconds: i64) -> ObservedNode {
     let mut node = node(name, false);
     node.view.taints.push(taint.into());
-    ObservedNode { at: later(seconds), ..node }
+    ObservedNode {
+        at: later(seconds),
+        ..node
+    }
 }
 
 fn untainted(name: &str) -> ObservedNode {
@@ -32,20 +35,40 @@ fn two_workloads() -> (Index, Dirty) {
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
     for (name, node) in [("x", "a"), ("y", "b")] {
         put(&index, Object::Deployment(deployment(name, 0, false)));
-        put(&index, Object::ReplicaSet(replica_set(name, 0, Some((name, 0)))));
-        put(&index, Object::Pod(PodView { node: Some(node.into()), ..pod(name, 0, Some((name, 0))) }));
+        put(
+            &index,
+            Object::ReplicaSet(replica_set(name, 0, Some((name, 0)))),
+        );
+        put(
+            &index,
+            Object::Pod(PodView {
+                node: Some(node.into()),
+                ..pod(name, 0, Some((name, 0)))
+            }),
+        );
     }
     dirty.take_workloads();
     (index, dirty)
 }
 
 fn take_enqueued(dirty: &Dirty) -> Vec<String> {
-    dirty.take_workloads().iter().map(ToString::to_string).collect()
+    dirty
+        .take_workloads()
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 fn starts_on_node_removal() -> DefaultPolicy {
-    let settings = Settings { trigger: Trigger::OnNodeRemoval, ..Settings::default() };
-    DefaultPolicy { enabled: true, namespaces: vec!["*".into()], settings }
+    let settings = Settings {
+        trigger: Trigger::OnNodeRemoval,
+        ..Settings::default()
+    };
+    DefaultPolicy {
+        enabled: true,
+        namespaces: vec!["*".into()],
+        settings,
+    }
 }
 
 /// Returns the removal state of the node of `x`: its start time, whether it is soft, and whether it affects placement.
@@ -53,7 +76,11 @@ fn removal_state(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, b
     index.with_workload(&WorkloadKey::new("n", "x"), default, |workload, _, _| {
         let workload = workload.unwrap();
         let (node, removal) = workload.node_removals.first_key_value().unwrap();
-        (removal.since, removal.soft, workload.leaving_nodes.contains(node))
+        (
+            removal.since,
+            removal.soft,
+            workload.leaving_nodes.contains(node),
+        )
     })
 }
 
@@ -62,11 +89,19 @@ fn node_removal_enqueues_only_workloads_on_that_node() {
     let (index, dirty) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(untainted("a"));
-    assert_eq!(take_enqueued(&dirty), [""; 0], "a node without a removal signal affects no workload");
+    assert_eq!(
+        take_enqueued(&dirty),
+        [""; 0],
+        "a node without a removal signal affects no workload"
+    );
     sink.apply(tainted("a", "karpenter.sh/disrupted", 0));
     assert_eq!(take_enqueued(&dirty), ["n/x"]);
     sink.apply(tainted("a", "karpenter.sh/disrupted", 9));
-    assert_eq!(take_enqueued(&dirty), [""; 0], "an unchanged signal enqueues no workload");
+    assert_eq!(
+        take_enqueued(&dirty),
+        [""; 0],
+        "an unchanged signal enqueues no workload"
+    );
     sink.apply(untainted("a"));
     assert_eq!(take_enqueued(&dirty), ["n/x"]);
 }
@@ -75,13 +110,31 @@ fn node_removal_enqueues_only_workloads_on_that_node() {
 fn workload_is_tracked_while_node_removal_can_start_handover() {
     let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
-    assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "no node is being removed");
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        None,
+        "no node is being removed"
+    );
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
-    assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "another node is being removed");
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        None,
+        "another node is being removed"
+    );
     sink.apply(tainted("a", "karpenter.sh/disrupted", 5));
-    assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(5), false, true)));
-    let starts_on_eviction = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
-    assert_eq!(removal_state(&index, &starts_on_eviction), None, "node removal does not start an OnEviction handover");
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        Some((later(5), false, true))
+    );
+    let starts_on_eviction = DefaultPolicy {
+        settings: Settings::default(),
+        ..starts_on_node_removal()
+    };
+    assert_eq!(
+        removal_state(&index, &starts_on_eviction),
+        None,
+        "node removal does not start an OnEviction handover"
+    );
     sink.apply(tainted("a", "DeletionCandidateOfClusterAutoscaler", 7));
     assert_eq!(
         removal_state(&index, &starts_on_node_removal()),
@@ -94,19 +147,35 @@ fn workload_is_tracked_while_node_removal_can_start_handover() {
 fn removal_start_time_survives_relist() {
     let (index, _) = two_workloads();
     let mut sink = IndexSink(index.clone());
-    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 0), untainted("b")]);
-    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 60), untainted("b")]);
-    assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(0), false, true)));
+    sink.replace(vec![
+        tainted("a", "karpenter.sh/disrupted", 0),
+        untainted("b"),
+    ]);
+    sink.replace(vec![
+        tainted("a", "karpenter.sh/disrupted", 60),
+        untainted("b"),
+    ]);
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        Some((later(0), false, true))
+    );
     sink.replace(vec![untainted("a"), untainted("b")]);
     assert_eq!(removal_state(&index, &starts_on_node_removal()), None);
-    sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 90), untainted("b")]);
+    sink.replace(vec![
+        tainted("a", "karpenter.sh/disrupted", 90),
+        untainted("b"),
+    ]);
     assert_eq!(
         removal_state(&index, &starts_on_node_removal()),
         Some((later(90), false, true)),
         "a new removal started"
     );
     sink.replace(vec![untainted("b")]);
-    assert_eq!(removal_state(&index, &starts_on_node_removal()), None, "the node is gone");
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        None,
+        "the node is gone"
+    );
 }
 
 #[test]
@@ -117,7 +186,11 @@ fn new_leader_enqueues_workloads_on_nodes_being_removed() {
     index.enqueue_workloads_with_holds();
     assert_eq!(take_enqueued(&dirty), ["n/y"]);
     IndexSink(index).apply(policy("p"));
-    assert_eq!(take_enqueued(&dirty), ["n/y"], "a policy can start handovers");
+    assert_eq!(
+        take_enqueued(&dirty),
+        ["n/y"],
+        "a policy can start handovers"
+    );
 }
 
 #[test]
@@ -125,10 +198,22 @@ fn set_signals_reevaluates_cached_nodes() {
     let (index, dirty) = two_workloads();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("a", "example.com/going", 0));
-    assert_eq!((take_enqueued(&dirty).len(), removal_state(&index, &starts_on_node_removal())), (0, None));
-    let custom_signals = Signals { taints: vec![("example.com/going".into(), None)], ..Signals::default() };
+    assert_eq!(
+        (
+            take_enqueued(&dirty).len(),
+            removal_state(&index, &starts_on_node_removal())
+        ),
+        (0, None)
+    );
+    let custom_signals = Signals {
+        taints: vec![("example.com/going".into(), None)],
+        ..Signals::default()
+    };
     index.set_signals(&custom_signals, later(30));
-    assert_eq!(removal_state(&index, &starts_on_node_removal()), Some((later(30), false, true)));
+    assert_eq!(
+        removal_state(&index, &starts_on_node_removal()),
+        Some((later(30), false, true))
+    );
     assert_eq!(take_enqueued(&dirty), ["n/x"]);
     index.set_signals(&Signals::default(), later(40));
     assert_eq!(removal_state(&index, &starts_on_node_removal()), None);
@@ -142,7 +227,13 @@ fn replacement_pod_query_lists_nodes_being_removed() {
     let mut handover_hold = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
     handover_hold.spec.workload = WorkloadRef::deployment("x", "u");
     sink.apply(handover_hold);
-    assert_eq!(index.with_new_pod_holds("n", "x", |workload| workload.leaving_nodes.iter().eq(&["b"])), Some(true));
+    assert_eq!(
+        index.with_new_pod_holds("n", "x", |workload| workload
+            .leaving_nodes
+            .iter()
+            .eq(&["b"])),
+        Some(true)
+    );
 }
 
 #[test]
@@ -154,8 +245,14 @@ fn drain_state_follows_node_and_is_unknown_until_listed() {
         (untainted("a"), NodeDrain::None),
         (node("a", true), NodeDrain::Cordoned),
         (tainted("a", "medik8s.io/drain", 0), NodeDrain::Cordoned),
-        (tainted("a", "DeletionCandidateOfClusterAutoscaler", 0), NodeDrain::None),
-        (tainted("a", "karpenter.sh/disrupted", 0), NodeDrain::Removing),
+        (
+            tainted("a", "DeletionCandidateOfClusterAutoscaler", 0),
+            NodeDrain::None,
+        ),
+        (
+            tainted("a", "karpenter.sh/disrupted", 0),
+            NodeDrain::Removing,
+        ),
     ] {
         IndexSink(index.clone()).replace(vec![node.clone()]);
         assert_eq!(current_state(), expected, "{node:?}");
@@ -165,16 +262,38 @@ fn drain_state_follows_node_and_is_unknown_until_listed() {
 #[test]
 fn termination_sets_the_deadline_of_a_node_with_a_signal_until_it_is_deleted() {
     let (index, dirty) = two_workloads();
-    let deadline = || index.state.read().node_removals.get("a").and_then(NodeRemoval::until);
-    let termination = |seconds| Some(Termination { name: "it".into(), node: "a".into(), at: later(seconds) });
+    let deadline = || {
+        index
+            .state
+            .read()
+            .node_removals
+            .get("a")
+            .and_then(NodeRemoval::until)
+    };
+    let termination = |seconds| {
+        Some(Termination {
+            name: "it".into(),
+            node: "a".into(),
+            at: later(seconds),
+        })
+    };
     let [mut events, mut claims] = [TerminationSource::SpotEvent, TerminationSource::NodeClaim]
-        .map(|source| TerminationSink { index: index.clone(), source });
+        .map(|source| TerminationSink {
+            index: index.clone(),
+            source,
+        });
     claims.apply(termination(300));
     assert_eq!(deadline(), None);
     IndexSink(index.clone()).apply(tainted("a", "karpenter.sh/disrupted", 0));
-    assert_eq!((deadline(), take_enqueued(&dirty)), (Some(later(270)), vec!["n/x".to_owned()]));
+    assert_eq!(
+        (deadline(), take_enqueued(&dirty)),
+        (Some(later(270)), vec!["n/x".to_owned()])
+    );
     events.replace(vec![termination(120), None]);
-    assert_eq!((deadline(), take_enqueued(&dirty)), (Some(later(90)), vec!["n/x".to_owned()]));
+    assert_eq!(
+        (deadline(), take_enqueued(&dirty)),
+        (Some(later(90)), vec!["n/x".to_owned()])
+    );
     events.replace(Vec::new());
     assert_eq!(deadline(), Some(later(270)));
     claims.delete(termination(300));
@@ -193,7 +312,10 @@ fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
     let mut sink = NodeClaimSink(index.clone());
     sink.replace(vec![claim(Some(900))]);
     assert_eq!(launching(), [true, true]);
-    assert!(!index.is_node_launching(later(-61), START), "the launch started too late to be for the pod");
+    assert!(
+        !index.is_node_launching(later(-61), START),
+        "the launch started too late to be for the pod"
+    );
     sink.apply(claim(Some(60)));
     assert_eq!(launching(), [true, false]);
     sink.apply(claim(None));
@@ -205,10 +327,22 @@ fn launch_counts_until_it_ends_or_its_node_claim_is_deleted() {
 
 #[test]
 fn node_is_unavailable_until_the_scheduler_could_use_it() {
-    let healthy = NodeView { name: "node-1".into(), ..NodeView::default() };
-    let tainted = |key: &str| NodeView { taints: vec![key.into()], ..healthy.clone() };
+    let healthy = NodeView {
+        name: "node-1".into(),
+        ..NodeView::default()
+    };
+    let tainted = |key: &str| NodeView {
+        taints: vec![key.into()],
+        ..healthy.clone()
+    };
     for (view, expected) in [
-        (NodeView { unschedulable: true, ..healthy.clone() }, 1),
+        (
+            NodeView {
+                unschedulable: true,
+                ..healthy.clone()
+            },
+            1,
+        ),
         (tainted(belay_core::taints::NOT_READY), 1),
         (tainted("dedicated"), 0),
     ] {
@@ -216,7 +350,10 @@ fn node_is_unavailable_until_the_scheduler_could_use_it() {
         let count = |second| index.unavailable_nodes(later(second)).len();
         IndexSink(index.clone()).apply(ObservedNode { view, at: START });
         assert_eq!(count(100), expected);
-        IndexSink(index.clone()).apply(ObservedNode { view: healthy.clone(), at: later(100) });
+        IndexSink(index.clone()).apply(ObservedNode {
+            view: healthy.clone(),
+            at: later(100),
+        });
         assert_eq!([129, 130].map(count), [expected, 0]);
     }
 }

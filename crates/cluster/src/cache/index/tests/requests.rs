@@ -1,7 +1,9 @@
 //! Tests for adding and removing Evictions and holds.
 
 use belay_decide::lifecycle::{EvictionView, ResponderStatus, State};
-use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
+use belay_decide::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name,
+};
 
 use super::*;
 
@@ -24,7 +26,12 @@ fn eviction(name: &str, pod: &str, generation: u8, is_responder: bool) -> Evicti
     }
 }
 
-pub(super) fn hold(victim: &str, generation: u8, reason: HoldReason, trigger: HoldTrigger) -> HoldView {
+pub(super) fn hold(
+    victim: &str,
+    generation: u8,
+    reason: HoldReason,
+    trigger: HoldTrigger,
+) -> HoldView {
     let victim_uid = uid("pod", victim, generation);
     HoldView {
         namespace: "n".into(),
@@ -51,7 +58,10 @@ pub(super) fn hold(victim: &str, generation: u8, reason: HoldReason, trigger: Ho
 }
 
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 changes, so their size does not matter")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a test case has fewer than 60 changes, so their size does not matter"
+)]
 enum Change {
     Eviction(EvictionView),
     Hold(HoldView),
@@ -61,11 +71,17 @@ fn changes() -> impl Strategy<Value = Change> {
     let reasons = select(HoldReason::ALL.to_vec());
     let triggers = select(vec![HoldTrigger::Eviction, HoldTrigger::EvictionRequest]);
     prop_oneof![
-        (names(), names(), 0..2_u8, any::<bool>()).prop_map(|(name, pod, generation, is_responder)| Change::Eviction(
-            eviction(name, pod, generation, is_responder)
-        )),
-        (names(), 0..2_u8, reasons, triggers)
-            .prop_map(|(victim, generation, reason, trigger)| Change::Hold(hold(victim, generation, reason, trigger))),
+        (names(), names(), 0..2_u8, any::<bool>()).prop_map(
+            |(name, pod, generation, is_responder)| Change::Eviction(eviction(
+                name,
+                pod,
+                generation,
+                is_responder
+            ))
+        ),
+        (names(), 0..2_u8, reasons, triggers).prop_map(|(victim, generation, reason, trigger)| {
+            Change::Hold(hold(victim, generation, reason, trigger))
+        }),
     ]
 }
 
@@ -109,11 +125,23 @@ fn query_finds_pod_holds_and_holds_from_earlier_evictions() {
         change(&index, true, Change::Hold(view.clone()));
     }
     for (name, is_responder) in [("e", true), ("f", false)] {
-        change(&index, true, Change::Eviction(eviction(name, "x", 0, is_responder)));
+        change(
+            &index,
+            true,
+            Change::Eviction(eviction(name, "x", 0, is_responder)),
+        );
     }
     index.with_evictions(&PodKey::new("n", "x"), |known| {
-        let evictions: Vec<_> = known.evictions.iter().map(|one| one.object.name.as_str()).collect();
-        assert_eq!(evictions, ["e"], "Evictions for other responders are not cached");
+        let evictions: Vec<_> = known
+            .evictions
+            .iter()
+            .map(|one| one.object.name.as_str())
+            .collect();
+        assert_eq!(
+            evictions,
+            ["e"],
+            "Evictions for other responders are not cached"
+        );
         let mut expected = [&handover, &busy, &leftover];
         expected.sort_by_key(|hold| &hold.name);
         assert_eq!(known.holds, expected);
@@ -123,7 +151,13 @@ fn query_finds_pod_holds_and_holds_from_earlier_evictions() {
 #[test]
 fn eviction_or_hold_change_enqueues_pod() {
     let (index, dirty) = Index::with_dirty_tracking(Vec::new());
-    let enqueued = || dirty.take_requests().into_iter().map(|key| key.name.to_string()).collect::<Vec<_>>();
+    let enqueued = || {
+        dirty
+            .take_requests()
+            .into_iter()
+            .map(|key| key.name.to_string())
+            .collect::<Vec<_>>()
+    };
     let by_drain = Change::Hold(hold("y", 0, HoldReason::Handover, HoldTrigger::Eviction));
     change(&index, true, by_drain.clone());
     assert_eq!(enqueued(), Vec::<String>::new(), "the pod has no Eviction");
@@ -133,11 +167,24 @@ fn eviction_or_hold_change_enqueues_pod() {
     assert_eq!(enqueued(), ["y"]);
     change(&index, true, by_drain);
     assert_eq!(enqueued(), ["y"]);
-    let by_request = Change::Hold(hold("x", 0, HoldReason::Handover, HoldTrigger::EvictionRequest));
+    let by_request = Change::Hold(hold(
+        "x",
+        0,
+        HoldReason::Handover,
+        HoldTrigger::EvictionRequest,
+    ));
     change(&index, true, by_request.clone());
-    assert_eq!(enqueued(), ["x"], "a hold that an Eviction triggered enqueues its pod, even without the Eviction");
+    assert_eq!(
+        enqueued(),
+        ["x"],
+        "a hold that an Eviction triggered enqueues its pod, even without the Eviction"
+    );
     IndexSink(index.clone()).replace(Vec::<EvictionView>::new());
-    assert_eq!(enqueued(), ["x", "y"], "an empty re-list enqueues every pod with an Eviction or a hold from one");
+    assert_eq!(
+        enqueued(),
+        ["x", "y"],
+        "an empty re-list enqueues every pod with an Eviction or a hold from one"
+    );
     index.enqueue_eviction_requests();
     assert_eq!(enqueued(), ["x"]);
     change(&index, false, by_request);

@@ -23,10 +23,30 @@ fn only_the_replacement_of_a_pod_from_the_same_node_is_stranded() {
     for row @ ((evicted, from), (pending, created), cache_started, expected) in table {
         let index = Index::new(Vec::new());
         for name in ["a", "b"] {
-            put(&index, Object::Node(ObservedNode { at: at(100), ..node(name, true) }));
+            put(
+                &index,
+                Object::Node(ObservedNode {
+                    at: at(100),
+                    ..node(name, true)
+                }),
+            );
         }
-        put(&index, Object::Pod(PodView { node: Some(from.into()), terminating: true, ..pod(evicted, 0, None) }));
-        put(&index, Object::Pod(PodView { unschedulable: true, created_at: at(created), ..pod(pending, 1, None) }));
+        put(
+            &index,
+            Object::Pod(PodView {
+                node: Some(from.into()),
+                terminating: true,
+                ..pod(evicted, 0, None)
+            }),
+        );
+        put(
+            &index,
+            Object::Pod(PodView {
+                unschedulable: true,
+                created_at: at(created),
+                ..pod(pending, 1, None)
+            }),
+        );
         let query = OutlookQuery {
             held_pod: "web-7d9f-z".into(),
             is_ready: true,
@@ -37,8 +57,22 @@ fn only_the_replacement_of_a_pod_from_the_same_node_is_stranded() {
             creating: BTreeSet::new(),
             surge_replicas: 0,
         };
-        assert_eq!(index.stranded_since(&query, at(cache_started)), expected.then(|| at(created)), "{row:?}");
-        put(&index, Object::Pod(PodView { node: Some("c".into()), ..pod(pending, 1, None) }));
-        assert_eq!(index.stranded_since(&query, at(cache_started)), None, "{row:?}");
+        assert_eq!(
+            index.stranded_since(&query, at(cache_started)),
+            expected.then(|| at(created)),
+            "{row:?}"
+        );
+        put(
+            &index,
+            Object::Pod(PodView {
+                node: Some("c".into()),
+                ..pod(pending, 1, None)
+            }),
+        );
+        assert_eq!(
+            index.stranded_since(&query, at(cache_started)),
+            None,
+            "{row:?}"
+        );
     }
 }

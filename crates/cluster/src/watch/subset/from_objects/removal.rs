@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::{label_selector, non_empty, object_meta};
 use crate::watch::subset::{
-    ConditionWithMessage, ContainerState, ContainerStatus, InitContainer, NodeSpec, NodeStatus, NodeSubset, PodSubset,
-    StateDetails, Taint,
+    ConditionWithMessage, ContainerState, ContainerStatus, InitContainer, NodeSpec, NodeStatus,
+    NodeSubset, PodSubset, StateDetails, Taint,
 };
 
 impl PodSubset {
@@ -18,42 +18,88 @@ impl PodSubset {
             restart_policy: non_empty(&container.restart_policy),
         };
         let mut subset = Self::from(pod);
-        subset.spec.init_containers = pod.spec.init_containers.iter().map(init_container).collect();
+        subset.spec.init_containers = pod
+            .spec
+            .init_containers
+            .iter()
+            .map(init_container)
+            .collect();
         subset.status.nominated_node_name = non_empty(&pod.status.nominated_node_name);
-        subset.status.container_statuses = pod.status.container_statuses.iter().map(container_status).collect();
-        subset.status.init_container_statuses =
-            pod.status.init_container_statuses.iter().map(container_status).collect();
+        subset.status.container_statuses = pod
+            .status
+            .container_statuses
+            .iter()
+            .map(container_status)
+            .collect();
+        subset.status.init_container_statuses = pod
+            .status
+            .init_container_statuses
+            .iter()
+            .map(container_status)
+            .collect();
         subset
     }
 }
 
 fn container_status(status: &belay_objects::ContainerStatus) -> ContainerStatus {
-    let running =
-        status.state.running.started_at.map(|at| StateDetails { started_at: Some(Time(at)), ..<_>::default() });
-    let state = ContainerState { running, ..ContainerState::default() };
-    ContainerStatus { name: status.name.clone(), restart_count: status.restart_count, state }
+    let running = status.state.running.started_at.map(|at| StateDetails {
+        started_at: Some(Time(at)),
+        ..<_>::default()
+    });
+    let state = ContainerState {
+        running,
+        ..ContainerState::default()
+    };
+    ContainerStatus {
+        name: status.name.clone(),
+        restart_count: status.restart_count,
+        state,
+    }
 }
 
 impl From<&Node> for NodeSubset {
-    fn from(Node { metadata, spec, status }: &Node) -> Self {
+    fn from(
+        Node {
+            metadata,
+            spec,
+            status,
+        }: &Node,
+    ) -> Self {
         let condition = |condition: &belay_objects::Condition| ConditionWithMessage {
             type_: condition.type_.clone(),
             status: condition.status.clone(),
             reason: non_empty(&condition.reason),
             message: None,
         };
-        let taints = spec.taints.iter().map(|taint| Taint { key: taint.key.clone() }).collect();
+        let taints = spec
+            .taints
+            .iter()
+            .map(|taint| Taint {
+                key: taint.key.clone(),
+            })
+            .collect();
         Self {
             metadata: object_meta(metadata),
-            spec: NodeSpec { unschedulable: spec.unschedulable, taints },
-            status: NodeStatus { conditions: status.conditions.iter().map(condition).collect() },
+            spec: NodeSpec {
+                unschedulable: spec.unschedulable,
+                taints,
+            },
+            status: NodeStatus {
+                conditions: status.conditions.iter().map(condition).collect(),
+            },
         }
     }
 }
 
 /// Returns the fields of a budget that projections read, in the type of the API. That type requires the time of each
 /// condition, so conditions without one are omitted.
-pub fn budget(PodDisruptionBudget { metadata, spec, status }: &PodDisruptionBudget) -> policy::PodDisruptionBudget {
+pub fn budget(
+    PodDisruptionBudget {
+        metadata,
+        spec,
+        status,
+    }: &PodDisruptionBudget,
+) -> policy::PodDisruptionBudget {
     let condition = |condition: &belay_objects::Condition| {
         Some(Condition {
             type_: condition.type_.clone(),

@@ -32,9 +32,14 @@ fn evaluate(previous: Option<Evaluation>, cluster: &Value, now: Timestamp) -> Op
     let cache = Objects::new(tokio::sync::watch::Sender::new(0));
     let read = |kind: Kind| {
         let objects = cluster[kind.name()].as_array().unwrap().iter();
-        objects.map(|object| cache.entry(kind.read_json(&object.to_string()).unwrap())).collect()
+        objects
+            .map(|object| cache.entry(kind.read_json(&object.to_string()).unwrap()))
+            .collect()
     };
-    let options = PlanOptions { execute_node_pools: vec!["general".into()], ..PlanOptions::default() };
+    let options = PlanOptions {
+        execute_node_pools: vec!["general".into()],
+        ..PlanOptions::default()
+    };
     Evaluation::current(previous, &read, &|| now, &options, vec!["a".into()])
 }
 
@@ -45,13 +50,43 @@ fn result_is_reused_until_an_input_changes_or_a_budget_starts() {
     // The changed field, its value, the seconds that pass, and the outcome.
     let table = [
         ("/Node/1/metadata/resourceVersion", json!("2"), 59, "reused"),
-        ("/NodeClaim/1/status/lastPodEventTime", json!(START), 1, "reused"),
-        ("/NodeClaim/1/status/conditions", condition("Consolidatable"), 1, "reused"),
-        ("/NodeClaim/1/status/conditions", condition("Drifted"), 1, "granted"),
-        ("/NodeClaim/1/status/conditions", condition("Rebooting"), 1, "paused"),
-        ("/Node/1/status/conditions/0/status", json!("False"), 1, "paused"),
+        (
+            "/NodeClaim/1/status/lastPodEventTime",
+            json!(START),
+            1,
+            "reused",
+        ),
+        (
+            "/NodeClaim/1/status/conditions",
+            condition("Consolidatable"),
+            1,
+            "reused",
+        ),
+        (
+            "/NodeClaim/1/status/conditions",
+            condition("Drifted"),
+            1,
+            "granted",
+        ),
+        (
+            "/NodeClaim/1/status/conditions",
+            condition("Rebooting"),
+            1,
+            "paused",
+        ),
+        (
+            "/Node/1/status/conditions/0/status",
+            json!("False"),
+            1,
+            "paused",
+        ),
         ("/Node", json!([cluster()["Node"][0]]), 1, "granted"),
-        ("/NodePool/0/spec/disruption/budgets/1/nodes", json!("0"), 1, "no budget"),
+        (
+            "/NodePool/0/spec/disruption/budgets/1/nodes",
+            json!("0"),
+            1,
+            "no budget",
+        ),
         ("/NodePool", json!([]), 1, "unknown"),
         ("", cluster(), 60, "no budget"),
         ("", cluster(), -1, "granted"),
@@ -61,14 +96,23 @@ fn result_is_reused_until_an_input_changes_or_a_budget_starts() {
         let first = evaluate(None, &objects, start).unwrap();
         assert!(matches!(first.pause, Ok(None)));
         *objects.pointer_mut(field).unwrap() = value;
-        let outcome = match evaluate(Some(first), &objects, start + SignedDuration::from_secs(seconds)) {
+        let outcome = match evaluate(
+            Some(first),
+            &objects,
+            start + SignedDuration::from_secs(seconds),
+        ) {
             None => "unknown",
             Some(Evaluation { period, .. }) if period.start == start => "reused",
-            Some(Evaluation { pause: Ok(None), .. }) => "granted",
-            Some(Evaluation { pause: Ok(Some(_)), .. }) => "paused",
-            Some(Evaluation { pause: Err(invalid), .. }) if invalid.reason == ValidationFailure::NoBudget => {
-                "no budget"
-            }
+            Some(Evaluation {
+                pause: Ok(None), ..
+            }) => "granted",
+            Some(Evaluation {
+                pause: Ok(Some(_)), ..
+            }) => "paused",
+            Some(Evaluation {
+                pause: Err(invalid),
+                ..
+            }) if invalid.reason == ValidationFailure::NoBudget => "no budget",
             Some(_) => "withdrawn",
         };
         assert_eq!(outcome, expected, "{field} after {seconds} s");

@@ -21,9 +21,14 @@ fn earliest_deadline_bounds_hold() {
         (Some(1), Some(6), None, None),
         (Some(1), Some(1), Some(6), None),
     ] {
-        let scene = since.map_or_else(|| Scene::settled("Busy"), |since| Scene::busy_for(hours(since)));
+        let scene = since.map_or_else(
+            || Scene::settled("Busy"),
+            |since| Scene::busy_for(hours(since)),
+        );
         let job = since.map(|since| after(-hours(since)));
-        let scene = recorded.into_iter().fold(scene, |scene, ago| scene.holding(HoldReason::Busy, hours(ago)));
+        let scene = recorded.into_iter().fold(scene, |scene, ago| {
+            scene.holding(HoldReason::Busy, hours(ago))
+        });
         let case = Case::cached(scene).with(|case| {
             case.uptime = 1_000_000;
             case.memory = first_request.map(|ago| Memory {
@@ -54,8 +59,14 @@ fn setting_clock_back_does_not_extend_hold() {
         let mut case = Case::cached(Scene::settled("Busy"));
         assert_eq!(case.request_eviction(true), "hold PodBusy");
         case.scene.holds[0].spec.deadline = after(1_000_000);
-        let case = case.after(6 * 3600).with(|case| case.scene.now -= SignedDuration::from_hours(hours_back));
-        assert_eq!(format_step(&case.step()), "allow DeadlinePassed", "{hours_back} h");
+        let case = case
+            .after(6 * 3600)
+            .with(|case| case.scene.now -= SignedDuration::from_hours(hours_back));
+        assert_eq!(
+            format_step(&case.step()),
+            "allow DeadlinePassed",
+            "{hours_back} h"
+        );
     }
     // Setting the clock forward only ends the hold sooner.
     let mut case = Case::cached(Scene::settled("Busy"));
@@ -73,19 +84,26 @@ fn release_does_not_apply_to_next_job() {
     // A PodDisruptionBudget then denies the eviction. The pod stays released even if the EvictionHold is deleted.
     let mut case = case.after(5).with(|case| case.scene.holds.clear());
     assert_eq!(case.request_eviction(true), "allow Released");
-    let mut case = case.after(1).with(|case| case.scene.now -= SignedDuration::from_hours(3));
+    let mut case = case
+        .after(1)
+        .with(|case| case.scene.now -= SignedDuration::from_hours(3));
     assert_eq!(case.request_eviction(true), "allow Released");
 
     // The controller has marked the next job, and there was no request for a minute.
     let next = Scene::busy_for(30);
-    let mut case = Case { scene: next, ..case.after(60) };
+    let mut case = Case {
+        scene: next,
+        ..case.after(60)
+    };
     assert_eq!(case.request_eviction(true), "hold PodBusy");
     assert_eq!(case.memory.map(|memory| memory.released), Some(false));
 }
 
 #[test]
 fn unrecorded_hold_expires_across_consecutive_jobs() {
-    let mut case = Case::cached(Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(300)));
+    let mut case = Case::cached(
+        Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(300)),
+    );
     let mut answers = Vec::new();
     for _ in 0..14 {
         answers.push(case.request_eviction(false));
@@ -95,49 +113,76 @@ fn unrecorded_hold_expires_across_consecutive_jobs() {
                 case.scene.settle();
             });
         }
-        assert_eq!(case.scene.mark(&Key::annotation(BUSY_SINCE)), Some(&*case.scene.now.to_string()));
+        assert_eq!(
+            case.scene.mark(&Key::annotation(BUSY_SINCE)),
+            Some(&*case.scene.now.to_string())
+        );
     }
-    assert_eq!(answers, [&["hold PodBusy"; 10][..], &["allow DeadlinePassed"], &["allow Released"; 3]].concat());
+    assert_eq!(
+        answers,
+        [
+            &["hold PodBusy"; 10][..],
+            &["allow DeadlinePassed"],
+            &["allow Released"; 3]
+        ]
+        .concat()
+    );
 }
 
 #[test]
 fn released_eviction_hold_allows_eviction() {
     for phase in [Phase::Released, Phase::Completed] {
-        let mut case = Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0)).with(|case| {
-            case.scene.holds[0].status.phase = phase;
-            case.scene.holds[0].status.outcome = Some(Outcome::Expired);
-        });
+        let mut case =
+            Case::cached(Scene::busy_for(60).holding(HoldReason::Busy, 0)).with(|case| {
+                case.scene.holds[0].status.phase = phase;
+                case.scene.holds[0].status.outcome = Some(Outcome::Expired);
+            });
         assert_eq!(case.request_eviction(true), "allow Released");
         case.scene.holds.clear();
-        assert_eq!(case.request_eviction(true), "allow Released", "the replica must remember the release");
+        assert_eq!(
+            case.request_eviction(true),
+            "allow Released",
+            "the replica must remember the release"
+        );
     }
 }
 
 #[test]
 fn unrecorded_hold_is_short_without_busy_since() {
     let mut unrecorded = Case::cached(Scene::settled("Busy"));
-    for (second, expected) in
-        [(0, "hold PodBusy"), (29, "hold PodBusy"), (1, "allow NotRecorded"), (60, "allow Released")]
-    {
+    for (second, expected) in [
+        (0, "hold PodBusy"),
+        (29, "hold PodBusy"),
+        (1, "allow NotRecorded"),
+        (60, "allow Released"),
+    ] {
         unrecorded = unrecorded.after(second);
         assert_eq!(unrecorded.request_eviction(false), expected);
     }
     let mut with_busy_since = Case::cached(Scene::busy_for(60));
-    for (second, expected) in
-        [(0, "hold PodBusy"), (30, "hold PodBusy"), (5 * 3600, "hold PodBusy"), (3600, "allow DeadlinePassed")]
-    {
+    for (second, expected) in [
+        (0, "hold PodBusy"),
+        (30, "hold PodBusy"),
+        (5 * 3600, "hold PodBusy"),
+        (3600, "allow DeadlinePassed"),
+    ] {
         with_busy_since = with_busy_since.after(second);
         assert_eq!(with_busy_since.request_eviction(false), expected);
     }
     // If the annotation is removed, the ownership record still has the time.
-    let stripped = Scene::busy_for(60).with(|scene| scene.external_write(&Key::annotation(BUSY_SINCE), None));
+    let stripped =
+        Scene::busy_for(60).with(|scene| scene.external_write(&Key::annotation(BUSY_SINCE), None));
     let mut stripped = Case::cached(stripped);
     assert_eq!(stripped.request_eviction(false), "hold PodBusy");
     let mut stripped = stripped.after(100);
     assert_eq!(stripped.request_eviction(false), "hold PodBusy");
     // A `Retire` hold must be recorded, or the controller never deletes the owner.
     let mut retired = Case::live(retiring("Idle"));
-    for (second, expected) in [(0, "hold OwnerRetiring"), (29, "hold OwnerRetiring"), (1, "allow NotRecorded")] {
+    for (second, expected) in [
+        (0, "hold OwnerRetiring"),
+        (29, "hold OwnerRetiring"),
+        (1, "allow NotRecorded"),
+    ] {
         retired = retired.after(second);
         assert_eq!(retired.request_eviction(false), expected);
     }
@@ -162,7 +207,10 @@ fn abandoned_drain_does_not_shorten_later_hold() {
     let mut case = Case::cached(Scene::busy_for(60));
     assert_eq!(case.request_eviction(true), "hold PodBusy");
     let mut case = case.after(8 * 3600);
-    case.scene = Scene { now: case.scene.now, ..Scene::settled("Busy") };
+    case.scene = Scene {
+        now: case.scene.now,
+        ..Scene::settled("Busy")
+    };
     assert_eq!(case.request_eviction(true), "hold PodBusy");
 }
 
@@ -171,7 +219,10 @@ fn late_busy_since_keeps_first_request_time() {
     let mut case = Case::cached(Scene::settled("Busy"));
     assert_eq!(case.request_eviction(false), "hold PodBusy");
     let mut case = case.after(3).with(|case| case.scene.settle());
-    assert_eq!(case.scene.mark(&Key::annotation(BUSY_SINCE)), Some("2026-11-30T14:00:03Z"));
+    assert_eq!(
+        case.scene.mark(&Key::annotation(BUSY_SINCE)),
+        Some("2026-11-30T14:00:03Z")
+    );
     assert_eq!(case.request_eviction(false), "hold PodBusy");
     assert_eq!(
         case.memory.map(|memory| memory.first_request),
@@ -184,8 +235,15 @@ fn late_busy_since_keeps_first_request_time() {
 #[test]
 fn deadline_of_the_node_bounds_hold() {
     for (seconds, is_held) in [(90, true), (0, false)] {
-        let node = crate::busy::reconcile::NodeDrain::Terminating { deadline: after(seconds) };
-        let answer = Case::cached(Scene::busy_for(60).with(|scene| scene.node = node)).decision().answer;
-        assert_eq!(answer.held().map(|held| held.deadline), is_held.then_some(after(seconds)));
+        let node = crate::busy::reconcile::NodeDrain::Terminating {
+            deadline: after(seconds),
+        };
+        let answer = Case::cached(Scene::busy_for(60).with(|scene| scene.node = node))
+            .decision()
+            .answer;
+        assert_eq!(
+            answer.held().map(|held| held.deadline),
+            is_held.then_some(after(seconds))
+        );
     }
 }

@@ -5,7 +5,11 @@ use crate::busy::members::Condition::Ready;
 use crate::busy::tests::recovery::stateful_set;
 
 fn with_members(case: Case, are_available: bool) -> Case {
-    let others: &[_] = if are_available { &[(1, Ready, 500), (2, Ready, 500)] } else { &[] };
+    let others: &[_] = if are_available {
+        &[(1, Ready, 500), (2, Ready, 500)]
+    } else {
+        &[]
+    };
     case.with(|case| case.scene.members = stateful_set(others).members)
 }
 
@@ -46,7 +50,10 @@ fn new_hold_gets_a_new_deadline() {
 
 #[test]
 fn unready_pod_is_not_held_if_its_state_is_unknown() {
-    let mut case = Case { read: FAILED, ..Case::cached(stateful_set(&[])) };
+    let mut case = Case {
+        read: FAILED,
+        ..Case::cached(stateful_set(&[]))
+    };
     assert_eq!(case.request_eviction(false), "hold PodStateUnknown");
     case.scene.pod.ready_since = None;
     assert_eq!(case.step(), Step::Pass(PassReason::Recovered));

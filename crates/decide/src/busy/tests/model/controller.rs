@@ -46,17 +46,27 @@ impl World {
         };
         let previous_memory = self.leader.memory.clone();
         let plan = reconcile(&input, previous_memory.as_ref());
-        assert_eq!(reconcile(&input, previous_memory.as_ref()), plan, "reconcile must be deterministic");
+        assert_eq!(
+            reconcile(&input, previous_memory.as_ref()),
+            plan,
+            "reconcile must be deterministic"
+        );
         self.leader.memory.clone_from(&plan.memory);
         if write_outcome == WriteOutcome::Raced {
             self.kubelet_update();
         }
         for sequence in &plan.sequences {
-            let applied = sequence.iter().take_while(|action| self.perform(action, lost)).count();
+            let applied = sequence
+                .iter()
+                .take_while(|action| self.perform(action, lost))
+                .count();
             let is_patch = matches!(sequence.first(), Some(Action::PatchPod { .. }));
             if is_patch && (applied == 0 || lost) {
-                self.leader.memory =
-                    self.leader.memory.take().and_then(|memory| memory.after_failed_patch(previous_memory.as_ref()));
+                self.leader.memory = self
+                    .leader
+                    .memory
+                    .take()
+                    .and_then(|memory| memory.after_failed_patch(previous_memory.as_ref()));
             }
             self.record_snapshot();
             if applied > 0 && !lost {
@@ -71,8 +81,8 @@ impl World {
     fn perform(&mut self, action: &Action, lost: bool) -> bool {
         match action {
             Action::PatchPod { pod, changes } => {
-                let preconditions_match =
-                    *pod.uid == *self.pod.uid && *pod.resource_version == *self.pod.resource_version;
+                let preconditions_match = *pod.uid == *self.pod.uid
+                    && *pod.resource_version == *self.pod.resource_version;
                 if preconditions_match {
                     self.check_patch(changes, lost);
                     patch(&mut self.pod, changes);
@@ -81,11 +91,16 @@ impl World {
             }
             Action::UpdateHold { hold, status } => {
                 let stored = self.holds.iter_mut().find(|known| known.uid == hold.uid);
-                let Some(stored) = stored.filter(|known| known.resource_version == hold.resource_version) else {
+                let Some(stored) =
+                    stored.filter(|known| known.resource_version == hold.resource_version)
+                else {
                     return false;
                 };
                 assert_ne!(stored.status, *status, "the status update changes nothing");
-                assert!(stored.status.phase <= status.phase, "a hold returned to an earlier phase");
+                assert!(
+                    stored.status.phase <= status.phase,
+                    "a hold returned to an earlier phase"
+                );
                 stored.status = status.clone();
                 self.counter += 1;
                 stored.resource_version = self.counter.to_string();
@@ -102,7 +117,10 @@ impl World {
 
     /// Replaces the leader with a new process that has up-to-date caches.
     pub(super) fn restart(&mut self) {
-        self.leader = Leader { restarts: self.leader.restarts + 1, ..Leader::default() };
+        self.leader = Leader {
+            restarts: self.leader.restarts + 1,
+            ..Leader::default()
+        };
         self.leader.cache.0 = [self.history.len() - 1; 3];
     }
 
@@ -114,11 +132,16 @@ impl World {
                 let soon = after(self.time + 600);
                 match plan.wake_at.filter(|at| *at <= soon) {
                     // Advance to the wake time, by at least one second.
-                    Some(at) => self.time = (at.duration_since(after(0)).as_secs()).max(self.time + 1),
+                    Some(at) => {
+                        self.time = (at.duration_since(after(0)).as_secs()).max(self.time + 1)
+                    }
                     None => return,
                 }
             }
         }
-        panic!("reconcile does not converge: {:?}", self.reconcile_once([0; 3], WriteOutcome::Done));
+        panic!(
+            "reconcile does not converge: {:?}",
+            self.reconcile_once([0; 3], WriteOutcome::Done)
+        );
     }
 }

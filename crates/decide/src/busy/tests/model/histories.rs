@@ -47,7 +47,10 @@ impl World {
             Step::Linked(linked) => self.linked = if linked { vec![json!({})] } else { Vec::new() },
             Step::Kubelet => self.kubelet_update(),
             Step::Recreate(user_hint, lag) => {
-                self.recreate(user_hint.map(|(key, value)| (hints::keys()[key].clone(), value)), lag);
+                self.recreate(
+                    user_hint.map(|(key, value)| (hints::keys()[key].clone(), value)),
+                    lag,
+                );
             }
             Step::Switch => self.rule = 1 - self.rule,
             Step::Look(lag, write_outcome) => drop(self.reconcile_once(lag, write_outcome)),
@@ -74,8 +77,14 @@ impl World {
 }
 
 fn configs() -> impl Strategy<Value = Config> {
-    (prop_oneof![Just(300), Just(1000), Just(20_000)], any::<bool>())
-        .prop_map(|(max_busy, on_completion)| Config { max_busy, on_completion })
+    (
+        prop_oneof![Just(300), Just(1000), Just(20_000)],
+        any::<bool>(),
+    )
+        .prop_map(|(max_busy, on_completion)| Config {
+            max_busy,
+            on_completion,
+        })
 }
 
 fn lags() -> impl Strategy<Value = Lag> {
@@ -89,7 +98,9 @@ fn write_outcomes() -> impl Strategy<Value = WriteOutcome> {
 
 /// Generates key indexes, mostly that of `safe-to-evict`, which is always set.
 fn keys() -> impl Strategy<Value = usize> {
-    let safe_to_evict = hints::keys().iter().position(|key| key.name() == hints::SAFE_TO_EVICT);
+    let safe_to_evict = hints::keys()
+        .iter()
+        .position(|key| key.name() == hints::SAFE_TO_EVICT);
     prop_oneof![1 => Just(safe_to_evict.expect("safe-to-evict is a hint key")), 1 => 0..hints::keys().len()]
 }
 
@@ -117,7 +128,8 @@ fn user_steps() -> impl Strategy<Value = Step> {
 }
 
 fn time_steps() -> impl Strategy<Value = Step> {
-    prop_oneof![4 => 1..20_i64, 2 => Just(60), 1 => Just(900), 1 => Just(1801), 1 => Just(3600)].prop_map(Step::Advance)
+    prop_oneof![4 => 1..20_i64, 2 => Just(60), 1 => Just(900), 1 => Just(1801), 1 => Just(3600)]
+        .prop_map(Step::Advance)
 }
 
 /// Generates steps that affect hints.
@@ -159,11 +171,18 @@ fn hints_history() -> impl Strategy<Value = (Config, Vec<Step>)> {
 }
 
 fn holds_history() -> impl Strategy<Value = (Config, Vec<Step>, bool)> {
-    let config = any::<bool>().prop_map(|on_completion| Config { max_busy: 300, on_completion });
+    let config = any::<bool>().prop_map(|on_completion| Config {
+        max_busy: 300,
+        on_completion,
+    });
     // Start with a busy pod.
     (config, vec(drains(), 1..60), any::<bool>()).prop_map(|(config, steps, with_controller)| {
         let setup = [Step::Owner(Some("Busy")), Step::Settle];
-        (config, setup.into_iter().chain(steps).collect(), with_controller)
+        (
+            config,
+            setup.into_iter().chain(steps).collect(),
+            with_controller,
+        )
     })
 }
 

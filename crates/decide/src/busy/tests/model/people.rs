@@ -29,12 +29,16 @@ impl World {
         let before = self.pod.clone();
         let key = |index: usize| hints::keys()[index].clone();
         match action {
-            UserAction::Set(index, value) => drop(self.pod.marks.insert(key(index), value.to_owned())),
+            UserAction::Set(index, value) => {
+                drop(self.pod.marks.insert(key(index), value.to_owned()))
+            }
             UserAction::Remove(index) => drop(self.pod.marks.remove(&key(index))),
             UserAction::Strip => self.pod.marks.clear(),
             UserAction::StripRecord => self.pod.managed = None,
             UserAction::Prune => {
-                self.pod.marks.retain(|key: &Key, _| !key.name().starts_with("belay.dev/"));
+                self.pod
+                    .marks
+                    .retain(|key: &Key, _| !key.name().starts_with("belay.dev/"));
                 self.pod.managed = None;
             }
             UserAction::Junk(junk) => self.pod.managed = Some(junk.into()),
@@ -42,7 +46,8 @@ impl World {
                 let position = self.history.len().saturating_sub(1 + usize::from(ago));
                 let earlier_pod = &self.history[position].pod;
                 if earlier_pod.uid == self.pod.uid {
-                    (self.pod.marks, self.pod.managed) = (earlier_pod.marks.clone(), earlier_pod.managed.clone());
+                    (self.pod.marks, self.pod.managed) =
+                        (earlier_pod.marks.clone(), earlier_pod.managed.clone());
                 }
             }
         }

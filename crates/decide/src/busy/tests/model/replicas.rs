@@ -35,10 +35,21 @@ impl World {
         let cached = replica.cache.read(&self.history, lag);
         let now = Moment {
             wall: after(self.time + replica.offset),
-            uptime: Duration::from_secs(u64::try_from(self.time - replica.started).expect("time does not go back")),
+            uptime: Duration::from_secs(
+                u64::try_from(self.time - replica.started).expect("time does not go back"),
+            ),
         };
-        let memory = replica.memory.as_ref().filter(|(uid, _)| *uid == cached.pod.uid).map(|(_, memory)| *memory);
-        let hold_for = |reason| cached.holds.iter().find(|hold| hold.is_for(reason, &cached.pod.uid));
+        let memory = replica
+            .memory
+            .as_ref()
+            .filter(|(uid, _)| *uid == cached.pod.uid)
+            .map(|(_, memory)| *memory);
+        let hold_for = |reason| {
+            cached
+                .holds
+                .iter()
+                .find(|hold| hold.is_for(reason, &cached.pod.uid))
+        };
         let request = Request {
             namespace: "ci",
             name: "w",
@@ -60,22 +71,37 @@ impl World {
         let mut step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         if step == Step::ReadLive {
             // A live read returns the current state.
-            let live = self.history.last().expect("the history should not be empty");
+            let live = self
+                .history
+                .last()
+                .expect("the history should not be empty");
             facts.state_inputs.owner = live.state_inputs().owner;
             facts.state_inputs.linked = live.state_inputs().linked;
             facts.source = ReadSource::Live;
             step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         }
-        let Step::Decided(decision) = step else { return false };
+        let Step::Decided(decision) = step else {
+            return false;
+        };
         let uid = cached.pod.uid.clone();
-        self.replicas[replica_index].memory =
-            decision.memory.map(|memory| (uid.clone(), memory)).or_else(|| self.replicas[replica_index].memory.take());
+        self.replicas[replica_index].memory = decision
+            .memory
+            .map(|memory| (uid.clone(), memory))
+            .or_else(|| self.replicas[replica_index].memory.take());
         let Answer::Hold(held) = &decision.answer else {
-            assert!(decision.record.is_none(), "an allowed eviction is not recorded");
+            assert!(
+                decision.record.is_none(),
+                "an allowed eviction is not recorded"
+            );
             self.invariants.covered.insert(decision.answer.reason());
             return false;
         };
-        assert!(now.wall < held.deadline, "held at {} until {}", now.wall, held.deadline);
+        assert!(
+            now.wall < held.deadline,
+            "held at {} until {}",
+            now.wall,
+            held.deadline
+        );
         if uid == self.pod.uid {
             self.check_hold(replica_index, lag);
         }
@@ -115,8 +141,14 @@ impl World {
         }
         self.invariants.covered.insert("held");
         // A release that the replica can observe is final.
-        let current_hold = self.holds.iter().find(|hold| hold.is_for(HoldReason::Busy, &self.pod.uid));
-        assert!(current_hold.is_none_or(|hold| !hold.status.phase.is_released()), "held although it is released");
+        let current_hold = self
+            .holds
+            .iter()
+            .find(|hold| hold.is_for(HoldReason::Busy, &self.pod.uid));
+        assert!(
+            current_hold.is_none_or(|hold| !hold.status.phase.is_released()),
+            "held although it is released"
+        );
         // With correct clocks, both the EvictionHold and busy-since bound the hold.
         let first_held_at = *self.invariants.held.get_or_insert(time);
         if self.invariants.recorded && self.invariants.clocks && self.invariants.fresh {
@@ -130,26 +162,45 @@ impl World {
             && self.truth() == State::Busy
             && let Some(since) = self.busy_since()
         {
-            assert!(time < since + limit, "held {} s after busy-since, beyond maxBusy", time - since);
+            assert!(
+                time < since + limit,
+                "held {} s after busy-since, beyond maxBusy",
+                time - since
+            );
         }
         // A process's uptime bounds the hold regardless of clocks and of the EvictionHold. The bound restarts when the
         // controller marks a new job.
         let busy_since = self.busy_since();
-        let process_hold = self.invariants.held_by.entry((replica_index, restarts)).or_insert((time, busy_since));
+        let process_hold = self
+            .invariants
+            .held_by
+            .entry((replica_index, restarts))
+            .or_insert((time, busy_since));
         if process_hold.1 != busy_since {
             *process_hold = (time, busy_since);
         }
         if self.invariants.hints_untouched {
-            assert!(time < process_hold.0 + limit, "held by one process for {} s", time - process_hold.0);
+            assert!(
+                time < process_hold.0 + limit,
+                "held by one process for {} s",
+                time - process_hold.0
+            );
         }
     }
 
     /// Returns the pod's busy-since in seconds, if Belay owns that annotation.
     fn busy_since(&self) -> Option<i64> {
-        let (key, record) = (Key::annotation(BUSY_SINCE), Record::parse(self.pod.managed.as_deref()));
+        let (key, record) = (
+            Key::annotation(BUSY_SINCE),
+            Record::parse(self.pod.managed.as_deref()),
+        );
         let present = self.pod.marks.get(&key).map(String::as_str);
         let is_ours = holder(&record, &key, present) == Holder::Belay;
-        let since: jiff::Timestamp = record.written(&key).filter(|_| is_ours)?.parse().expect("a time");
+        let since: jiff::Timestamp = record
+            .written(&key)
+            .filter(|_| is_ours)?
+            .parse()
+            .expect("a time");
         Some(since.duration_since(after(0)).as_secs())
     }
 
@@ -165,15 +216,29 @@ impl World {
             let invariants = &mut self.invariants;
             invariants.period = period;
             (invariants.held, invariants.held_by) = Default::default();
-            (invariants.recorded, invariants.hints_untouched, invariants.fresh) = (true, true, true);
+            (
+                invariants.recorded,
+                invariants.hints_untouched,
+                invariants.fresh,
+            ) = (true, true, true);
             invariants.clocks = self.replicas.iter().all(|replica| replica.offset == 0);
         }
     }
 
     pub(super) fn restart_replica(&mut self, replica_index: usize) {
-        let Replica { restarts: life, offset, .. } = self.replicas[replica_index];
+        let Replica {
+            restarts: life,
+            offset,
+            ..
+        } = self.replicas[replica_index];
         let cache = Cache([self.history.len() - 1; 3]);
-        self.replicas[replica_index] = Replica { restarts: life + 1, started: self.time, offset, memory: None, cache };
+        self.replicas[replica_index] = Replica {
+            restarts: life + 1,
+            started: self.time,
+            offset,
+            memory: None,
+            cache,
+        };
     }
 
     /// Sets a replica's wall clock `ahead` seconds ahead.
@@ -195,9 +260,16 @@ impl World {
             replica.offset = 0;
         }
         let until = self.time + self.config.max_busy + 5;
-        while [0, 1].map(|who| self.request_eviction(who, [0; 3], false)).contains(&true) {
+        while [0, 1]
+            .map(|who| self.request_eviction(who, [0; 3], false))
+            .contains(&true)
+        {
             self.record_snapshot();
-            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.max_busy);
+            assert!(
+                self.time <= until,
+                "still held after {} s of eviction requests",
+                self.config.max_busy
+            );
             if with_controller {
                 self.reconcile_once([0; 3], WriteOutcome::Done);
             }

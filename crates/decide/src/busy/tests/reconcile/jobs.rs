@@ -34,14 +34,21 @@ fn jobs_add_up_during_drain_without_hold() {
         (NodeDrain::Cordoned, OnBusy::Hold, 600),
     ];
     for (node, on_busy, unprotected_from) in table {
-        let free = free_seconds(worker().with(|scene| (scene.node, scene.rule.on_busy) = (node, on_busy)));
-        assert_eq!(free, (unprotected_from..600).collect::<Vec<_>>(), "{node:?}, {on_busy:?}");
+        let free =
+            free_seconds(worker().with(|scene| (scene.node, scene.rule.on_busy) = (node, on_busy)));
+        assert_eq!(
+            free,
+            (unprotected_from..600).collect::<Vec<_>>(),
+            "{node:?}, {on_busy:?}"
+        );
     }
 }
 
 #[test]
 fn busy_since_updates_are_rate_limited() {
-    let mut scene = Scene::busy_for(0).at(20).with(|scene| scene.set_owner_phase("Idle"));
+    let mut scene = Scene::busy_for(0)
+        .at(20)
+        .with(|scene| scene.set_owner_phase("Idle"));
     scene.reconcile_once();
     let mut scene = scene.at(23).with(|scene| scene.set_owner_phase("Busy"));
     assert_quiet(&scene);
@@ -66,7 +73,10 @@ fn new_job_is_remembered_after_failed_patch() {
     let mut scene = worker().at(85).with(|scene| scene.set_owner_phase("Idle"));
     scene.reconcile_once();
     let mut scene = scene.at(88).with(|scene| scene.set_owner_phase("Busy"));
-    scene.memory = scene.plan().memory.and_then(|memory| memory.after_failed_patch(scene.memory.as_ref()));
+    scene.memory = scene
+        .plan()
+        .memory
+        .and_then(|memory| memory.after_failed_patch(scene.memory.as_ref()));
     let mut scene = scene.at(95);
     assert_eq!(format_plan(&scene.reconcile_once()), [["w: patch"]]);
     assert_eq!(scene.marks(), busy(&after(88).to_string()));
@@ -75,10 +85,20 @@ fn new_job_is_remembered_after_failed_patch() {
 #[test]
 fn deletion_cost_is_not_debounced() {
     let mut scene = worker().with(|scene| scene.rule.hints.deletion_cost = true);
-    for (phase, cost) in [("Busy", Some("1048576")), ("Idle", None), ("Busy", Some("1048576"))] {
+    for (phase, cost) in [
+        ("Busy", Some("1048576")),
+        ("Idle", None),
+        ("Busy", Some("1048576")),
+    ] {
         scene.set_owner_phase(phase);
         scene.reconcile_once();
-        assert_eq!((scene.mark(&key(DELETION_COST)), scene.mark(&key(SAFE_TO_EVICT))), (cost, Some("false")));
+        assert_eq!(
+            (
+                scene.mark(&key(DELETION_COST)),
+                scene.mark(&key(SAFE_TO_EVICT))
+            ),
+            (cost, Some("false"))
+        );
     }
 }
 

@@ -4,13 +4,23 @@ use super::*;
 
 #[test]
 fn removed_hint_is_restored() {
-    for name in [SAFE_TO_EVICT, DO_NOT_DISRUPT, PREFER_NO_EVICTION, BUSY_SINCE] {
+    for name in [
+        SAFE_TO_EVICT,
+        DO_NOT_DISRUPT,
+        PREFER_NO_EVICTION,
+        BUSY_SINCE,
+    ] {
         let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&key(name), None));
-        assert_eq!(format_plan(&scene.plan()), [["w: patch"]], "{name}, without an Event");
+        assert_eq!(
+            format_plan(&scene.plan()),
+            [["w: patch"]],
+            "{name}, without an Event"
+        );
         scene.settle();
         assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"), "{name}");
     }
-    let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&Key::label(BUSY_LABEL), None));
+    let mut scene =
+        Scene::busy_for(60).with(|scene| scene.external_write(&Key::label(BUSY_LABEL), None));
     scene.settle();
     assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"));
     // If all hints are removed together, one patch restores them.
@@ -25,9 +35,11 @@ fn removed_hint_is_restored() {
 #[test]
 fn third_removal_within_an_hour_yields_key_with_event() {
     let mut scene = Scene::busy_for(60);
-    for (second, expected) in
-        [(0, vec!["w: patch"]), (10, vec!["w: patch"]), (20, vec!["w: patch", "warning: HintConflict"])]
-    {
+    for (second, expected) in [
+        (0, vec!["w: patch"]),
+        (10, vec!["w: patch"]),
+        (20, vec!["w: patch", "warning: HintConflict"]),
+    ] {
         scene = scene.at(second);
         scene.external_write(&key(DO_NOT_DISRUPT), None);
         let plan = scene.reconcile_once();
@@ -50,30 +62,47 @@ fn third_removal_within_an_hour_yields_key_with_event() {
 /// Another client updates the pod constantly, so Belay's patches conflict.
 #[test]
 fn removal_counts_once_if_restore_fails() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&key(DO_NOT_DISRUPT), None));
+    let mut scene =
+        Scene::busy_for(60).with(|scene| scene.external_write(&key(DO_NOT_DISRUPT), None));
     for _ in 0..10 {
         let plan = scene.plan();
-        assert_eq!(format_plan(&plan), [["w: patch"]], "the key is restored, not given up");
+        assert_eq!(
+            format_plan(&plan),
+            [["w: patch"]],
+            "the key is restored, not given up"
+        );
         let before = scene.memory.take();
-        scene.memory = plan.memory.and_then(|memory| memory.after_failed_patch(before.as_ref()));
+        scene.memory = plan
+            .memory
+            .and_then(|memory| memory.after_failed_patch(before.as_ref()));
         assert_eq!(scene.memory, before);
         bump(&mut scene.pod);
     }
     // Other observations are retained, and the memory of a previous pod is discarded.
     scene.set_owner_phase("Idle");
     let memory = scene.plan().memory.expect("a debounce");
-    assert_eq!(memory.clone().after_failed_patch(None).and_then(|memory| memory.idle_since), Some(scene.now));
+    assert_eq!(
+        memory
+            .clone()
+            .after_failed_patch(None)
+            .and_then(|memory| memory.idle_since),
+        Some(scene.now)
+    );
     let other = Scene::busy_for(60).with(|scene| {
         scene.pod.uid = "pod-0".into();
         scene.external_write(&key(DO_NOT_DISRUPT), None);
         scene.reconcile_once();
     });
-    assert_eq!(memory.clone().after_failed_patch(other.memory.as_ref()), memory.after_failed_patch(None));
+    assert_eq!(
+        memory.clone().after_failed_patch(other.memory.as_ref()),
+        memory.after_failed_patch(None)
+    );
 }
 
 #[test]
 fn infrequent_removals_are_always_restored() {
-    let mut scene = Scene::new("Busy").with(|scene| scene.rule.max_busy = SignedDuration::from_hours(100));
+    let mut scene =
+        Scene::new("Busy").with(|scene| scene.rule.max_busy = SignedDuration::from_hours(100));
     scene.settle();
     for round in 0..50 {
         scene = scene.at(1801 * round);
@@ -85,11 +114,14 @@ fn infrequent_removals_are_always_restored() {
 
 #[test]
 fn changed_hint_is_yielded_with_one_event() {
-    let mut scene = Scene::busy_for(60).with(|scene| scene.external_write(&key(SAFE_TO_EVICT), Some("true")));
+    let mut scene =
+        Scene::busy_for(60).with(|scene| scene.external_write(&key(SAFE_TO_EVICT), Some("true")));
     let plan = scene.reconcile_once();
     assert_eq!(format_plan(&plan), [["w: patch", "warning: HintConflict"]]);
     assert_eq!(plan.yielded, 1);
-    let Some(Action::Event(event)) = plan.sequences[0].last() else { panic!("{plan:?}") };
+    let Some(Action::Event(event)) = plan.sequences[0].last() else {
+        panic!("{plan:?}")
+    };
     assert_eq!(
         event.note,
         "Stopped managing cluster-autoscaler.kubernetes.io/safe-to-evict on this pod because another client changed \
@@ -131,7 +163,13 @@ fn existing_values_are_never_modified() {
         for (key, value) in &foreign_values {
             assert_eq!(scene.mark(key), Some(&**value), "{phase} {key}");
         }
-        assert!(scene.record().keys().all(|key| !foreign_values.contains_key(key)), "{phase}");
+        assert!(
+            scene
+                .record()
+                .keys()
+                .all(|key| !foreign_values.contains_key(key)),
+            "{phase}"
+        );
     }
 }
 
@@ -168,18 +206,33 @@ fn unselected_pod_loses_only_belays_hints() {
         uid: "pod-1".into(),
         resource_version: scene.pod.resource_version.to_string(),
     };
-    let Some(Action::PatchPod { pod, changes }) =
-        remove_hints(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false)
-    else {
+    let Some(Action::PatchPod { pod, changes }) = remove_hints(
+        &object,
+        scene.pod.managed.as_deref(),
+        &scene.pod.marks,
+        false,
+    ) else {
         panic!("expected a patch");
     };
     assert_eq!(pod, object);
     let removed_keys = [key(BUSY_SINCE), key(DO_NOT_DISRUPT), Key::label(BUSY_LABEL)];
     let mut expected: BTreeMap<_, _> = removed_keys.into_iter().map(|key| (key, None)).collect();
-    expected.insert(key(MANAGED_ANNOTATION), Some(r#"{"example.com/of-another-part":"y"}"#.to_owned()));
+    expected.insert(
+        key(MANAGED_ANNOTATION),
+        Some(r#"{"example.com/of-another-part":"y"}"#.to_owned()),
+    );
     assert_eq!(changes, expected);
     patch(&mut scene.pod, &changes);
-    assert_eq!(remove_hints(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false), None, "no second patch");
+    assert_eq!(
+        remove_hints(
+            &object,
+            scene.pod.managed.as_deref(),
+            &scene.pod.marks,
+            false
+        ),
+        None,
+        "no second patch"
+    );
 }
 
 #[test]
@@ -197,11 +250,22 @@ fn empty_record_is_removed() {
         scene.external_write(&key(DO_NOT_DISRUPT), None);
         scene.reconcile_once();
     }
-    let removal_patch =
-        |scene: &Scene| remove_hints(&object(scene), scene.pod.managed.as_deref(), &scene.pod.marks, false);
-    let Some(Action::PatchPod { changes, .. }) = removal_patch(&scene) else { panic!("expected a patch") };
+    let removal_patch = |scene: &Scene| {
+        remove_hints(
+            &object(scene),
+            scene.pod.managed.as_deref(),
+            &scene.pod.marks,
+            false,
+        )
+    };
+    let Some(Action::PatchPod { changes, .. }) = removal_patch(&scene) else {
+        panic!("expected a patch")
+    };
     patch(&mut scene.pod, &changes);
-    assert_eq!((scene.marks(), scene.pod.managed.clone()), (Vec::new(), None));
+    assert_eq!(
+        (scene.marks(), scene.pod.managed.clone()),
+        (Vec::new(), None)
+    );
     assert_eq!(removal_patch(&scene), None);
     // Unrecorded values and an invalid record are not modified.
     let foreign = Scene::new("Idle").with(|scene| {

@@ -10,7 +10,9 @@ use super::super::*;
 use crate::action::Action;
 use crate::cost::testing::{node, pod, set};
 use crate::cost::{COST_ANNOTATION, cluster};
-use crate::cost::{CostOwner, Input, Pass, RankingHistory, Readiness, bind_annotations, pass_with_history, write};
+use crate::cost::{
+    CostOwner, Input, Pass, RankingHistory, Readiness, bind_annotations, pass_with_history, write,
+};
 use crate::ownership::{MANAGED_ANNOTATION, Record, Removals};
 use crate::testing::START;
 use crate::view::PodPhase;
@@ -59,7 +61,12 @@ pub(super) fn budget(name: &str, label: (&str, &str)) -> Budget {
 }
 
 pub(super) fn labels(pairs: &[(&str, &str)]) -> Arc<cluster::Labels> {
-    Arc::new(pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
+    Arc::new(
+        pairs
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+            .collect(),
+    )
 }
 
 pub(super) fn shop(name: &str) -> PodName {
@@ -91,13 +98,20 @@ impl Api {
 
     /// Adds nodes, given as name and zone.
     pub(super) fn with_nodes(mut self, nodes: &[(&str, &str)]) -> Self {
-        self.nodes.extend(nodes.iter().map(|(name, zone)| ((*name).into(), node(name, zone))));
+        self.nodes.extend(
+            nodes
+                .iter()
+                .map(|(name, zone)| ((*name).into(), node(name, zone))),
+        );
         self
     }
 
     /// Adds a ReplicaSet without constraints, with the given number of pods on each node.
     pub(super) fn with_set(mut self, name: &str, pods: &[(&str, usize)]) -> Self {
-        let known = KnownSet { set: set(name, 20), deployment: Some(format!("{name}-deployment").into()) };
+        let known = KnownSet {
+            set: set(name, 20),
+            deployment: Some(format!("{name}-deployment").into()),
+        };
         self.sets.insert(known.set.uid.clone(), known);
         for (node, count) in pods {
             for _ in 0..*count {
@@ -108,7 +122,11 @@ impl Api {
     }
 
     pub(super) fn set(&mut self, name: &str) -> &mut SetView {
-        &mut self.sets.get_mut(&*format!("{name}-set")).expect("the ReplicaSet exists").set
+        &mut self
+            .sets
+            .get_mut(&*format!("{name}-set"))
+            .expect("the ReplicaSet exists")
+            .set
     }
 
     pub(super) fn node(&mut self, name: &str) -> &mut NodeFacts {
@@ -167,7 +185,11 @@ impl Api {
             if let Some(value) = value {
                 let annotations = bind_annotations(value, None);
                 let annotation = |key: &str| annotations.get(key).map(String::as_str);
-                annotate(known, annotation(COST_ANNOTATION), annotation(MANAGED_ANNOTATION));
+                annotate(
+                    known,
+                    annotation(COST_ANNOTATION),
+                    annotation(MANAGED_ANNOTATION),
+                );
             }
         });
     }
@@ -187,7 +209,13 @@ impl Api {
         let sets = self.sets.keys().cloned().map(Object::Set);
         let budgets = self.budgets.keys().cloned().map(Object::Budget);
         let pods = self.pods.keys().cloned().map(Object::Pod);
-        nodes.chain(claims).chain(pools).chain(sets).chain(budgets).chain(pods).collect()
+        nodes
+            .chain(claims)
+            .chain(pools)
+            .chain(sets)
+            .chain(budgets)
+            .chain(pods)
+            .collect()
     }
 
     /// Returns the pod as the watch would deliver it now, without an expired hold.
@@ -245,14 +273,21 @@ impl Api {
         cluster.retain_nodes(&self.nodes.keys().cloned().collect());
         cluster.retain_claims(&self.claims.keys().cloned().collect());
         cluster.retain_pools(&self.pools.keys().cloned().collect());
-        cluster.retain_sets(crate::cost::SetKind::ReplicaSet, &self.sets.keys().cloned().collect());
+        cluster.retain_sets(
+            crate::cost::SetKind::ReplicaSet,
+            &self.sets.keys().cloned().collect(),
+        );
         cluster.retain_budgets(&self.budgets.keys().cloned().collect());
-        let known: Vec<PodName> = (0..).map_while(|page| cluster.pod_names(page, 3)).flatten().collect();
+        let known: Vec<PodName> = (0..)
+            .map_while(|page| cluster.pod_names(page, 3))
+            .flatten()
+            .collect();
         for (namespace, name) in known.iter().filter(|name| !self.pods.contains_key(name)) {
             cluster.remove_pod(namespace, name);
         }
         for object in self.objects() {
-            if !matches!(&object, Object::Pod(name) if cluster.is_up_to_date(&self.observed(&self.pods[name]))) {
+            if !matches!(&object, Object::Pod(name) if cluster.is_up_to_date(&self.observed(&self.pods[name])))
+            {
                 self.sync(cluster, &object);
             }
         }
@@ -268,13 +303,18 @@ impl Api {
     /// Performs a pod's pending write as the applier does: from the cluster's copy, and only if that copy is current.
     /// Returns whether anything was written.
     pub(super) fn perform(&mut self, cluster: &Cluster, name: &PodName) -> bool {
-        let Some((known, desired)) = cluster.pending_write(&name.0, &name.1) else { return false };
+        let Some((known, desired)) = cluster.pending_write(&name.0, &name.1) else {
+            return false;
+        };
         let removals = self.removals.entry(known.pod.uid.clone()).or_default();
-        let planned_write = write(known, desired, removals, self.now).expect("a pending write produces a patch");
+        let planned_write =
+            write(known, desired, removals, self.now).expect("a pending write produces a patch");
         let [Action::PatchPod { pod, changes }, ..] = &planned_write.sequence[..] else {
             panic!("no patch: {planned_write:?}")
         };
-        let Some(stored) = self.pods.get(name) else { return false };
+        let Some(stored) = self.pods.get(name) else {
+            return false;
+        };
         if *pod.uid != *stored.pod.uid || *pod.resource_version != *stored.resource_version {
             return false;
         }
@@ -287,7 +327,9 @@ impl Api {
                 other => panic!("unexpected annotation {other}"),
             }
         }
-        self.change(name, |known| annotate(known, present.as_deref(), managed.as_deref()));
+        self.change(name, |known| {
+            annotate(known, present.as_deref(), managed.as_deref())
+        });
         true
     }
 
@@ -312,13 +354,21 @@ impl Api {
         let mut nodes = Nodes::new();
         for (name, observed) in &self.nodes {
             let mut facts = observed.clone();
-            for claim in self.claims.values().filter(|claim| claim.node.as_ref() == Some(name)) {
+            for claim in self
+                .claims
+                .values()
+                .filter(|claim| claim.node.as_ref() == Some(name))
+            {
                 facts.leaving |= claim.leaving;
                 facts.drifted |= claim.drifted;
             }
-            let unlisted_pool =
-                facts.pool.as_ref().filter(|pool| !self.options.pools.iter().any(|all| all.contains(*pool)));
-            if facts.keep.is_none() && unlisted_pool.is_some_and(|pool| self.pools.get(pool) == Some(&true)) {
+            let unlisted_pool = facts
+                .pool
+                .as_ref()
+                .filter(|pool| !self.options.pools.iter().any(|all| all.contains(*pool)));
+            if facts.keep.is_none()
+                && unlisted_pool.is_some_and(|pool| self.pools.get(pool) == Some(&true))
+            {
                 facts.keep = Some(KeepReason::ConsolidationOff);
             }
             facts.paused = paused.contains(&Scope::Node(name.clone()));
@@ -330,7 +380,12 @@ impl Api {
     /// Returns since when a pod cannot be evicted, following `pkg/registry/core/pod/storage/eviction.go`.
     fn blocked_since(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
-        if pod.terminating || matches!(pod.phase, PodPhase::Pending | PodPhase::Succeeded | PodPhase::Failed) {
+        if pod.terminating
+            || matches!(
+                pod.phase,
+                PodPhase::Pending | PodPhase::Succeeded | PodPhase::Failed
+            )
+        {
             return None;
         }
         let covering: Vec<&Budget> = self
@@ -340,7 +395,9 @@ impl Api {
             .collect();
         let since = match &covering[..] {
             [] => return None,
-            [only] if only.lets_unready_go && matches!(pod.readiness, Readiness::NotReady(_)) => return None,
+            [only] if only.lets_unready_go && matches!(pod.readiness, Readiness::NotReady(_)) => {
+                return None;
+            }
             [only] => only.exhausted_since?,
             several => {
                 let mut created: Vec<_> = several.iter().map(|budget| budget.created).collect();
@@ -363,7 +420,10 @@ impl Api {
         let pods: Vec<CostPod> = self
             .pods
             .values()
-            .map(|known| CostPod { blocked_since: self.blocked_since(known), ..self.observed(known).pod })
+            .map(|known| CostPod {
+                blocked_since: self.blocked_since(known),
+                ..self.observed(known).pod
+            })
             .collect();
         let sets: Vec<SetView> = self
             .sets
@@ -374,7 +434,13 @@ impl Api {
                 ..known.set.clone()
             })
             .collect();
-        let input = Input { nodes: &nodes, pods: &pods, sets: &sets, options: &self.options, now: self.now };
+        let input = Input {
+            nodes: &nodes,
+            pods: &pods,
+            sets: &sets,
+            options: &self.options,
+            now: self.now,
+        };
         (pass_with_history(&input, history), names)
     }
 }
@@ -387,7 +453,9 @@ pub(super) fn desired_of(cluster: &Cluster, name: &PodName) -> Option<i32> {
 
 /// Creates a reconciled cluster with one node and one pod.
 pub(super) fn one_node() -> (Api, Cluster) {
-    let api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
+    let api = Api::new(Options::default())
+        .with_nodes(&[("a1", "a")])
+        .with_set("web", &[("a1", 1)]);
     let mut cluster = api.cluster();
     cluster.reconcile(api.now);
     (api, cluster)

@@ -28,7 +28,10 @@ fn admit_binding(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &st
 
 #[test]
 fn burst_bound_before_any_is_observed_needs_no_writes() {
-    for (label, is_observed) in [("pods observed at creation", true), ("pods not observed before binding", false)] {
+    for (label, is_observed) in [
+        ("pods observed at creation", true),
+        ("pods not observed before binding", false),
+    ] {
         let (mut api, mut cluster) = zones();
         let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
         for name in names.iter().filter(|_| is_observed) {
@@ -38,15 +41,23 @@ fn burst_bound_before_any_is_observed_needs_no_writes() {
         let values: BTreeSet<_> = names
             .iter()
             .zip(["a1", "b1", "c1"].into_iter().cycle())
-            .map(|(name, node)| admit_binding(&mut api, &mut cluster, name, node).expect("spread pods get a value"))
+            .map(|(name, node)| {
+                admit_binding(&mut api, &mut cluster, name, node).expect("spread pods get a value")
+            })
             .collect();
-        assert!(values.len() > 20, "{label}: expected distinct values for each tier: {values:?}");
+        assert!(
+            values.len() > 20,
+            "{label}: expected distinct values for each tier: {values:?}"
+        );
         for name in names.iter().rev() {
             api.sync_pod(&mut cluster, name);
         }
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}");
-        assert!(cluster.assumed_pods.is_empty(), "{label}: no pod should be assumed after all are observed");
+        assert!(
+            cluster.assumed_pods.is_empty(),
+            "{label}: no pod should be assumed after all are observed"
+        );
         for name in &names {
             api.serve(name);
             api.sync_pod(&mut cluster, name);
@@ -54,7 +65,11 @@ fn burst_bound_before_any_is_observed_needs_no_writes() {
         for minutes in [0, 5, 10, 15] {
             api.now += SignedDuration::from_mins(minutes);
             cluster.reconcile(api.now);
-            assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}, {minutes} minutes later");
+            assert_eq!(
+                cluster.pending_writes(),
+                BTreeSet::new(),
+                "{label}, {minutes} minutes later"
+            );
         }
     }
 }
@@ -64,7 +79,11 @@ fn burst_observed_while_binding_needs_no_writes() {
     let (mut api, mut cluster) = zones();
     let names: Vec<PodName> = (0..30).map(|_| api.create("web")).collect();
     let mut lagging = std::collections::VecDeque::new();
-    for (index, (name, node)) in names.iter().zip(["a1", "b1", "c1"].into_iter().cycle()).enumerate() {
+    for (index, (name, node)) in names
+        .iter()
+        .zip(["a1", "b1", "c1"].into_iter().cycle())
+        .enumerate()
+    {
         admit_binding(&mut api, &mut cluster, name, node);
         lagging.push_back(name.clone());
         while lagging.len() > index % 5 {
@@ -87,13 +106,29 @@ fn failed_binding_expires() {
     let first = cluster.value_at_bind(&unbound_pod(&failed), "a1", api.now);
     cluster.assume(&unbound_pod(&failed), "a1", first, api.now);
     let value_after = |cluster: &Cluster, seconds| {
-        cluster.value_at_bind(&unbound_pod(&next), "a1", api.now + SignedDuration::from_secs(seconds))
+        cluster.value_at_bind(
+            &unbound_pod(&next),
+            "a1",
+            api.now + SignedDuration::from_secs(seconds),
+        )
     };
-    assert!(value_after(&cluster, 0) < first, "the next pod gets a higher tier than the assumed pod");
+    assert!(
+        value_after(&cluster, 0) < first,
+        "the next pod gets a higher tier than the assumed pod"
+    );
     assert_eq!(value_after(&cluster, 29), value_after(&cluster, 0));
-    assert_eq!(value_after(&cluster, 30), first, "the assumed pod has expired");
+    assert_eq!(
+        value_after(&cluster, 30),
+        first,
+        "the assumed pod has expired"
+    );
     // The pod is finally bound elsewhere, and the latest binding wins.
-    cluster.assume(&unbound_pod(&failed), "b1", value_after(&cluster, 30), api.now + SignedDuration::from_secs(31));
+    cluster.assume(
+        &unbound_pod(&failed),
+        "b1",
+        value_after(&cluster, 30),
+        api.now + SignedDuration::from_secs(31),
+    );
     assert_eq!(value_after(&cluster, 32), first);
     assert_eq!(cluster.assumed_pods.len(), 1);
     cluster.reconcile(api.now + SignedDuration::from_mins(5));
@@ -117,7 +152,10 @@ fn assumed_binding_is_removed_with_its_pod() {
         }
         cluster.remove_pod(&deleted.0, &deleted.1);
         assert!(cluster.assumed_pods.is_empty());
-        assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), value_alone);
+        assert_eq!(
+            cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now),
+            value_alone
+        );
         api.pods.clear();
     }
 }
@@ -130,9 +168,15 @@ fn assumption_is_ignored_for_pod_observed_as_bound() {
     api.sync_pod(&mut cluster, &bound);
     let expected = cluster.value_at_bind(&api.pods[&next].pod, "b1", api.now);
     // A second scheduler sends a late binding, which the API server will reject.
-    let late = CostPod { node: None, ..api.pods[&bound].pod.clone() };
+    let late = CostPod {
+        node: None,
+        ..api.pods[&bound].pod.clone()
+    };
     cluster.assume(&late, "b1", Some(-9999), api.now);
-    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "b1", api.now), expected);
+    assert_eq!(
+        cluster.value_at_bind(&api.pods[&next].pod, "b1", api.now),
+        expected
+    );
 }
 
 #[test]
@@ -140,25 +184,52 @@ fn binding_never_overwrites_foreign_value() {
     let (mut api, mut cluster) = zones();
     let name = api.create("web");
     api.sync_pod(&mut cluster, &name);
-    let pod_with_owner = |cost_owner| CostPod { cost_owner, ..api.pods[&name].pod.clone() };
+    let pod_with_owner = |cost_owner| CostPod {
+        cost_owner,
+        ..api.pods[&name].pod.clone()
+    };
     let table = [
         (CostOwner::Absent, true),
-        (CostOwner::Theirs { value: 5, replaced: false }, false),
-        (CostOwner::Theirs { value: 5, replaced: true }, false),
+        (
+            CostOwner::Theirs {
+                value: 5,
+                replaced: false,
+            },
+            false,
+        ),
+        (
+            CostOwner::Theirs {
+                value: 5,
+                replaced: true,
+            },
+            false,
+        ),
         (CostOwner::Stripped(-5), false),
         (CostOwner::GivenUp, false),
         (CostOwner::Ours(-5), false),
     ];
     for (cost_owner, expected) in table {
         assert_eq!(
-            cluster.value_at_bind(&pod_with_owner(cost_owner), "a1", api.now).is_some(),
+            cluster
+                .value_at_bind(&pod_with_owner(cost_owner), "a1", api.now)
+                .is_some(),
             expected,
             "{cost_owner:?}"
         );
     }
     // A pod from a live read can have an unknown ReplicaSet, or none.
     for set in [Some("x-set".into()), None] {
-        assert_eq!(cluster.value_at_bind(&CostPod { set, ..pod_with_owner(CostOwner::Absent) }, "a1", api.now), None);
+        assert_eq!(
+            cluster.value_at_bind(
+                &CostPod {
+                    set,
+                    ..pod_with_owner(CostOwner::Absent)
+                },
+                "a1",
+                api.now
+            ),
+            None
+        );
     }
 }
 
@@ -189,7 +260,10 @@ fn assumed_pod_of_another_set_is_ignored() {
     let (web, other) = (api.create("web"), api.create("api"));
     let value_alone = cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now);
     admit_binding(&mut api, &mut cluster, &other, "a1");
-    assert_eq!(cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now), value_alone);
+    assert_eq!(
+        cluster.value_at_bind(&api.pods[&web].pod, "a1", api.now),
+        value_alone
+    );
 }
 
 #[test]
@@ -205,7 +279,10 @@ fn binding_is_assumed_while_pod_is_observed_unbound() {
     stale_api.sync_pod(&mut cluster, &first);
     stale_api.change(&first, |_| {});
     stale_api.sync_pod(&mut cluster, &first);
-    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), value_after_first);
+    assert_eq!(
+        cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now),
+        value_after_first
+    );
     api.sync_pod(&mut cluster, &first);
     assert_eq!(
         cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now),
@@ -226,8 +303,14 @@ fn binding_ignores_pods_awaiting_their_first_value() {
     }
     let unbound_name = api.create("web");
     let unbound_pod = api.pods[&unbound_name].pod.clone();
-    let bound_value = cluster.value_at_bind(&unbound_pod, "a1", api.now).expect("spread pods get a value");
-    assert_eq!(bound_value / 2048, -1, "the pod should get the first tier, because pods without a value are ignored");
+    let bound_value = cluster
+        .value_at_bind(&unbound_pod, "a1", api.now)
+        .expect("spread pods get a value");
+    assert_eq!(
+        bound_value / 2048,
+        -1,
+        "the pod should get the first tier, because pods without a value are ignored"
+    );
 }
 
 #[test]
@@ -240,6 +323,7 @@ fn long_pending_pod_gets_value_at_bind() {
     assert!(admit_binding(&mut api, &mut cluster, &name, "a1").is_some());
     // The next binding accounts for this pod, although it has not been observed as bound.
     let (first, second) = (name, api.create("web"));
-    let other = admit_binding(&mut api, &mut cluster, &second, "a1").expect("spread pods get a value");
+    let other =
+        admit_binding(&mut api, &mut cluster, &second, "a1").expect("spread pods get a value");
     assert_ne!(api.pods[&first].pod.cost_owner, CostOwner::Ours(other));
 }

@@ -14,27 +14,40 @@ type Mutation<'a> = &'a dyn Fn(&mut Api);
 fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
     let add_exhausted_budget = |api: &mut Api, name: &str| {
         let created = after(-1000);
-        let budget = Budget { exhausted_since: Some(after(-900)), created, ..budget(name, ("app", "web")) };
+        let budget = Budget {
+            exhausted_since: Some(after(-900)),
+            created,
+            ..budget(name, ("app", "web"))
+        };
         api.budgets.insert(shop(name), budget);
     };
-    let change_pod =
-        |api: &mut Api, mutate: fn(&mut CostPod)| api.change(&shop("web-001"), |known| mutate(&mut known.pod));
+    let change_pod = |api: &mut Api, mutate: fn(&mut CostPod)| {
+        api.change(&shop("web-001"), |known| mutate(&mut known.pod))
+    };
     let table: [(&str, Option<i64>, Mutation<'_>); 14] = [
         ("no budget", None, &|_| {}),
         ("a budget that allows the eviction", None, &|api| {
-            api.budgets.insert(shop("web"), budget("web", ("app", "web")));
+            api.budgets
+                .insert(shop("web"), budget("web", ("app", "web")));
         }),
         ("a budget for other pods", None, &|api| {
             add_exhausted_budget(api, "web");
-            let others = Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "api")) };
+            let others = Budget {
+                exhausted_since: Some(after(-900)),
+                ..budget("web", ("app", "api"))
+            };
             api.budgets.insert(shop("web"), others);
         }),
         ("a budget in another namespace", None, &|api| {
             let mut other_namespace = budget("web", ("app", "web"));
-            (other_namespace.namespace, other_namespace.exhausted_since) = ("far".into(), Some(after(-900)));
-            api.budgets.insert(("far".into(), "web".into()), other_namespace);
+            (other_namespace.namespace, other_namespace.exhausted_since) =
+                ("far".into(), Some(after(-900)));
+            api.budgets
+                .insert(("far".into(), "web".into()), other_namespace);
         }),
-        ("an exhausted budget", Some(-900), &|api| add_exhausted_budget(api, "web")),
+        ("an exhausted budget", Some(-900), &|api| {
+            add_exhausted_budget(api, "web")
+        }),
         ("a pod created later", Some(-60), &|api| {
             add_exhausted_budget(api, "web");
             change_pod(api, |pod| pod.created = after(-60));
@@ -64,22 +77,41 @@ fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
             add_exhausted_budget(api, "web");
             api.budgets.get_mut(&shop("web")).unwrap().lets_unready_go = true;
         }),
-        ("two permissive budgets, since the second was created", Some(-100), &|api| {
-            for (name, ago) in [("one", -100), ("two", -2000)] {
-                let permissive_budget =
-                    Budget { created: after(ago), lets_unready_go: true, ..budget(name, ("app", "web")) };
-                api.budgets.insert(shop(name), permissive_budget);
-            }
-            change_pod(api, |pod| pod.readiness = Readiness::NotReady(None));
-        }),
-        ("three budgets, since the second was created", Some(-200), &|api| {
-            for (name, ago) in [("one", -100), ("two", -2000), ("three", -200)] {
-                api.budgets.insert(shop(name), Budget { created: after(ago), ..budget(name, ("app", "web")) });
-            }
-        }),
+        (
+            "two permissive budgets, since the second was created",
+            Some(-100),
+            &|api| {
+                for (name, ago) in [("one", -100), ("two", -2000)] {
+                    let permissive_budget = Budget {
+                        created: after(ago),
+                        lets_unready_go: true,
+                        ..budget(name, ("app", "web"))
+                    };
+                    api.budgets.insert(shop(name), permissive_budget);
+                }
+                change_pod(api, |pod| pod.readiness = Readiness::NotReady(None));
+            },
+        ),
+        (
+            "three budgets, since the second was created",
+            Some(-200),
+            &|api| {
+                for (name, ago) in [("one", -100), ("two", -2000), ("three", -200)] {
+                    api.budgets.insert(
+                        shop(name),
+                        Budget {
+                            created: after(ago),
+                            ..budget(name, ("app", "web"))
+                        },
+                    );
+                }
+            },
+        ),
     ];
     for (name, expected, mutate) in table {
-        let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
+        let mut api = Api::new(Options::default())
+            .with_nodes(&[("a1", "a")])
+            .with_set("web", &[("a1", 1)]);
         mutate(&mut api);
         let blocked = |cluster: &Cluster| cluster.pods_of("web-set")[0].0.pod.blocked_since;
         assert_eq!(blocked(&api.cluster()), expected.map(after), "{name}");
@@ -96,23 +128,58 @@ fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
 
 #[test]
 fn changed_budget_is_reevaluated() {
-    let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
-    api.change(&shop("web-001"), |known| known.pod.readiness = Readiness::NotReady(None));
+    let mut api = Api::new(Options::default())
+        .with_nodes(&[("a1", "a")])
+        .with_set("web", &[("a1", 1)]);
+    api.change(&shop("web-001"), |known| {
+        known.pod.readiness = Readiness::NotReady(None)
+    });
     let mut cluster = api.cluster();
-    let one = Budget { exhausted_since: Some(after(-900)), ..budget("one", ("app", "web")) };
+    let one = Budget {
+        exhausted_since: Some(after(-900)),
+        ..budget("one", ("app", "web"))
+    };
     let two = budget("two", ("app", "web"));
     let changes = [
         (one.clone(), Some(-900)),
-        (Budget { exhausted_since: Some(after(-800)), ..one.clone() }, Some(-800)),
-        (Budget { lets_unready_go: true, ..one.clone() }, None),
+        (
+            Budget {
+                exhausted_since: Some(after(-800)),
+                ..one.clone()
+            },
+            Some(-800),
+        ),
+        (
+            Budget {
+                lets_unready_go: true,
+                ..one.clone()
+            },
+            None,
+        ),
         (one, Some(-900)),
-        (Budget { created: after(-300), ..two.clone() }, Some(-300)),
-        (Budget { created: after(-200), ..two }, Some(-200)),
+        (
+            Budget {
+                created: after(-300),
+                ..two.clone()
+            },
+            Some(-300),
+        ),
+        (
+            Budget {
+                created: after(-200),
+                ..two
+            },
+            Some(-200),
+        ),
     ];
     for (budget, expected) in changes {
         let label = format!("{budget:?}");
         cluster.put_budget(budget);
-        assert_eq!(cluster.pods_of("web-set")[0].0.pod.blocked_since, expected.map(after), "{label}");
+        assert_eq!(
+            cluster.pods_of("web-set")[0].0.pod.blocked_since,
+            expected.map(after),
+            "{label}"
+        );
     }
 }
 
@@ -122,14 +189,24 @@ fn exhausted_budget_removes_rank_only_after_settle() {
     api.settle(&mut cluster);
     let rank = cluster.ranking().rank_of("a1");
     assert!(rank.is_some());
-    api.budgets.insert(shop("web"), Budget { exhausted_since: Some(api.now), ..budget("web", ("app", "web")) });
+    api.budgets.insert(
+        shop("web"),
+        Budget {
+            exhausted_since: Some(api.now),
+            ..budget("web", ("app", "web"))
+        },
+    );
     api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), rank);
     api.now = cluster.next_reconcile(api.now);
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), None);
-    assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]), "the pod's value should be removed");
+    assert_eq!(
+        cluster.pending_writes(),
+        BTreeSet::from([shop("web-001")]),
+        "the pod's value should be removed"
+    );
     // The budget allows disruptions again.
     cluster.put_budget(budget("web", ("app", "web")));
     cluster.reconcile(api.now);
@@ -139,26 +216,43 @@ fn exhausted_budget_removes_rank_only_after_settle() {
 #[test]
 fn changed_selector_applies_to_newly_selected_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
-    api = api.with_set("web", &[("a1", 1)]).with_set("api", &[("b1", 1)]);
-    let budget_for = |app| Budget { exhausted_since: Some(after(-900)), ..budget("one", ("app", app)) };
+    api = api
+        .with_set("web", &[("a1", 1)])
+        .with_set("api", &[("b1", 1)]);
+    let budget_for = |app| Budget {
+        exhausted_since: Some(after(-900)),
+        ..budget("one", ("app", app))
+    };
     let mut cluster = api.cluster();
     let protected = |cluster: &mut Cluster| -> Vec<String> {
         cluster.reconcile(after(0));
-        let blocked = |verdict: &Verdict| matches!(verdict, Verdict::Protected(Protection::Budget { .. }));
-        let verdicts = cluster.ranking().verdicts().filter(|(_, verdict)| blocked(verdict));
+        let blocked =
+            |verdict: &Verdict| matches!(verdict, Verdict::Protected(Protection::Budget { .. }));
+        let verdicts = cluster
+            .ranking()
+            .verdicts()
+            .filter(|(_, verdict)| blocked(verdict));
         verdicts.map(|(node, _)| node.to_owned()).collect()
     };
     for (budget, expected) in [
         (budget_for("web"), vec!["a1"]),
         (budget_for("api"), vec!["b1"]),
-        (Budget { exhausted_since: None, ..budget_for("api") }, vec![]),
+        (
+            Budget {
+                exhausted_since: None,
+                ..budget_for("api")
+            },
+            vec![],
+        ),
         (budget_for("api"), vec!["b1"]),
     ] {
         cluster.put_budget(budget);
         assert_eq!(protected(&mut cluster), expected);
     }
     // A pod gains the label.
-    api.change(&shop("web-001"), |known| known.labels = labels(&[("app", "api")]));
+    api.change(&shop("web-001"), |known| {
+        known.labels = labels(&[("app", "api")])
+    });
     api.sync_pod(&mut cluster, &shop("web-001"));
     assert_eq!(protected(&mut cluster), ["a1", "b1"]);
     cluster.remove_budget("shop", "one");
@@ -166,7 +260,10 @@ fn changed_selector_applies_to_newly_selected_pods() {
 }
 
 fn is_held(cluster: &Cluster) -> bool {
-    matches!(cluster.ranking().verdict("a1"), Some(Verdict::Protected(Protection::Pod { .. })))
+    matches!(
+        cluster.ranking().verdict("a1"),
+        Some(Verdict::Protected(Protection::Pod { .. }))
+    )
 }
 
 #[test]
@@ -181,7 +278,10 @@ fn expired_hold_clears_at_next_full_reconcile() {
         cluster.reconcile(after(seconds));
         is_held(&cluster)
     };
-    assert_eq!([0, 300, 599, 600, 601].map(&mut is_held_at), [true, true, true, false, false]);
+    assert_eq!(
+        [0, 300, 599, 600, 601].map(&mut is_held_at),
+        [true, true, true, false, false]
+    );
     // The watch delivers the pod again, now without the hold.
     api.now = after(601);
     api.sync_all(&mut cluster);
@@ -221,13 +321,25 @@ fn extended_hold_expires_later() {
 fn unchanged_pod_is_up_to_date_even_if_blocked() {
     let (mut api, mut cluster) = one_node();
     let name = shop("web-001");
-    assert!(!cluster.is_up_to_date(api.pod(&name)), "the pod has no value yet");
+    assert!(
+        !cluster.is_up_to_date(api.pod(&name)),
+        "the pod has no value yet"
+    );
     api.settle(&mut cluster);
     for exhausted_since in [None, Some(after(-900))] {
-        api.budgets.insert(shop("web"), Budget { exhausted_since, ..budget("web", ("app", "web")) });
+        api.budgets.insert(
+            shop("web"),
+            Budget {
+                exhausted_since,
+                ..budget("web", ("app", "web"))
+            },
+        );
         api.sync_all(&mut cluster);
         assert!(cluster.is_up_to_date(api.pod(&name)), "{exhausted_since:?}");
         api.change(&name, |known| known.pod.restarts += 1);
-        assert!(!cluster.is_up_to_date(api.pod(&name)), "{exhausted_since:?}");
+        assert!(
+            !cluster.is_up_to_date(api.pod(&name)),
+            "{exhausted_since:?}"
+        );
     }
 }

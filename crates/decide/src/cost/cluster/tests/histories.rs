@@ -13,11 +13,13 @@ use crate::cost::{Occupancy, RankingHistory, Readiness};
 use crate::testing::runner;
 
 fn options() -> impl Strategy<Value = Options> {
-    (1..8_usize, any::<bool>(), any::<bool>()).prop_map(|(max_nodes, span_zones, one_pool)| Options {
-        max_nodes,
-        span_zones,
-        pools: one_pool.then(|| BTreeSet::from(["p0".into()])),
-        ..Options::default()
+    (1..8_usize, any::<bool>(), any::<bool>()).prop_map(|(max_nodes, span_zones, one_pool)| {
+        Options {
+            max_nodes,
+            span_zones,
+            pools: one_pool.then(|| BTreeSet::from(["p0".into()])),
+            ..Options::default()
+        }
     })
 }
 
@@ -51,10 +53,17 @@ impl History {
     fn new(options: Options) -> Self {
         let mut api = Api::new(options.clone());
         for index in 0..NODES - 2 {
-            api.nodes.insert(node_name(index), pooled(node(&node_name(index), ZONES[index % 3]), Some(index % 2)));
+            api.nodes.insert(
+                node_name(index),
+                pooled(node(&node_name(index), ZONES[index % 3]), Some(index % 2)),
+            );
         }
         for index in 0..SETS {
-            let constraints = if index % 2 == 0 { vec![] } else { vec![spread_constraint(ZONE, 1)] };
+            let constraints = if index % 2 == 0 {
+                vec![]
+            } else {
+                vec![spread_constraint(ZONE, 1)]
+            };
             api = api.with_set(&set_name(index), &[("n0", 1), ("n1", 1)]);
             api.set(&set_name(index)).constraints = constraints;
         }
@@ -95,7 +104,10 @@ impl History {
 
     fn on_set(&mut self, index: usize, mutate: impl FnOnce(&mut SetView)) {
         let uid: Arc<str> = format!("{}-set", set_name(index)).into();
-        let new_set = || KnownSet { set: set(&set_name(index), 20), deployment: None };
+        let new_set = || KnownSet {
+            set: set(&set_name(index), 20),
+            deployment: None,
+        };
         mutate(&mut self.api.sets.entry(uid.clone()).or_insert_with(new_set).set);
         self.undelivered.push(Object::Set(uid));
     }
@@ -114,10 +126,14 @@ impl History {
             | Step::Delete { .. }
             | Step::Replace { .. } => self.apply_pod_step(step),
             Step::Own { pod, set } => {
-                self.on_pod(pod, |known| known.pod.set = set.map(|at| format!("{}-set", set_name(at)).into()));
+                self.on_pod(pod, |known| {
+                    known.pod.set = set.map(|at| format!("{}-set", set_name(at)).into())
+                });
             }
             Step::Relabel { pod, app } => {
-                self.on_pod(pod, |known| known.labels = labels(&[("app", &set_name(app))]));
+                self.on_pod(pod, |known| {
+                    known.labels = labels(&[("app", &set_name(app))])
+                });
             }
             Step::Hold { pod, hold, minutes } => self.on_pod(pod, |known| {
                 known.pod.hold = hold;
@@ -132,10 +148,14 @@ impl History {
                 let managed = known.managed.take().filter(|_| !record);
                 annotate(known, None, managed.as_deref());
             }),
-            Step::SetPriority { pod, priority } => self.on_pod(pod, |known| known.pod.priority = priority),
+            Step::SetPriority { pod, priority } => {
+                self.on_pod(pod, |known| known.pod.priority = priority)
+            }
             Step::Touch { pod } => self.on_pod(pod, |_| {}),
             Step::Write { which } => self.write(which),
-            Step::WriteAll => (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at)),
+            Step::WriteAll => {
+                (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at))
+            }
             Step::Tick { seconds } => {
                 let seconds_left = SETTLE - 1 - now.as_second().rem_euclid(SETTLE);
                 if seconds_left > 0 {
@@ -145,7 +165,8 @@ impl History {
             }
             Step::Settle { settles, seconds } => {
                 let period_start = now.as_second() - now.as_second().rem_euclid(SETTLE);
-                self.api.now = Timestamp::from_second(period_start + settles * SETTLE + seconds).unwrap();
+                self.api.now =
+                    Timestamp::from_second(period_start + settles * SETTLE + seconds).unwrap();
                 self.is_time_exact = true;
                 self.reconcile(0);
             }
@@ -170,12 +191,21 @@ impl History {
                 self.undelivered.push(Object::Pod(name));
             }
             Step::Bind { pod, node, valued } => {
-                let unbound = self.api.pods.iter().filter(|(_, known)| known.pod.node.is_none());
+                let unbound = self
+                    .api
+                    .pods
+                    .iter()
+                    .filter(|(_, known)| known.pod.node.is_none());
                 let unbound: Vec<PodName> = unbound.map(|(name, _)| name.clone()).collect();
-                let Some(name) = pod.checked_rem(unbound.len()).map(|at| unbound[at].clone()) else { return };
+                let Some(name) = pod.checked_rem(unbound.len()).map(|at| unbound[at].clone())
+                else {
+                    return;
+                };
                 let unbound_pod = self.api.pods[&name].pod.clone();
                 let node = node_name(node);
-                let value = valued.then(|| self.cluster.value_at_bind(&unbound_pod, &node, now)).flatten();
+                let value = valued
+                    .then(|| self.cluster.value_at_bind(&unbound_pod, &node, now))
+                    .flatten();
                 if valued {
                     self.cluster.assume(&unbound_pod, &node, value, now);
                 }
@@ -191,7 +221,8 @@ impl History {
             }
             Step::Fail { pod, phase } => self.on_pod(pod, |known| known.pod.phase = phase),
             Step::Unready { pod, ago } => self.on_pod(pod, |known| {
-                known.pod.readiness = Readiness::NotReady(Some(now - SignedDuration::from_secs(ago)));
+                known.pod.readiness =
+                    Readiness::NotReady(Some(now - SignedDuration::from_secs(ago)));
             }),
             Step::Restart { pod } => self.on_pod(pod, |known| known.pod.restarts += 1),
             Step::End { pod } => self.on_pod(pod, |known| known.pod.terminating = true),
@@ -214,26 +245,51 @@ impl History {
     fn apply_object_step(&mut self, step: Step) {
         let now = self.api.now;
         match step {
-            Step::AddNode { node: index, zone, minutes } => {
+            Step::AddNode {
+                node: index,
+                zone,
+                minutes,
+            } => {
                 let created = now - SignedDuration::from_mins(minutes);
-                let facts = NodeFacts { created, ..node(&node_name(index), ZONES[zone]) };
-                self.api.nodes.insert(node_name(index), pooled(facts, Some(index % 2)));
+                let facts = NodeFacts {
+                    created,
+                    ..node(&node_name(index), ZONES[zone])
+                };
+                self.api
+                    .nodes
+                    .insert(node_name(index), pooled(facts, Some(index % 2)));
                 self.undelivered.push(Object::Node(node_name(index)));
             }
             Step::RemoveNode { node } => {
                 self.api.nodes.remove(&node_name(node));
                 self.undelivered.push(Object::Node(node_name(node)));
             }
-            Step::Cordon { node, cordoned } => self.on_node(node, |facts| facts.node.unschedulable = cordoned),
+            Step::Cordon { node, cordoned } => {
+                self.on_node(node, |facts| facts.node.unschedulable = cordoned)
+            }
             Step::Keep { node, keep } => self.on_node(node, |facts| facts.keep = keep),
             Step::Zone { node, zone } => self.on_node(node, |facts| match zone {
-                Some(zone) => drop(Arc::make_mut(&mut facts.topology).insert(ZONE.into(), ZONES[zone].into())),
+                Some(zone) => {
+                    drop(Arc::make_mut(&mut facts.topology).insert(ZONE.into(), ZONES[zone].into()))
+                }
                 None => drop(Arc::make_mut(&mut facts.topology).remove(ZONE)),
             }),
-            Step::Pool { node, pool } => self.on_node(node, |facts| *facts = pooled(facts.clone(), pool)),
-            Step::Claim { claim, node, leaving, drifted } => {
+            Step::Pool { node, pool } => {
+                self.on_node(node, |facts| *facts = pooled(facts.clone(), pool))
+            }
+            Step::Claim {
+                claim,
+                node,
+                leaving,
+                drifted,
+            } => {
                 let name: Arc<str> = format!("c{claim}").into();
-                let known = Claim { name: name.clone(), node: node.map(node_name), leaving, drifted };
+                let known = Claim {
+                    name: name.clone(),
+                    node: node.map(node_name),
+                    leaving,
+                    drifted,
+                };
                 self.api.claims.insert(name.clone(), known);
                 self.undelivered.push(Object::Claim(name));
             }
@@ -250,7 +306,13 @@ impl History {
                 }
                 self.undelivered.push(Object::Pool(name));
             }
-            Step::Budget { budget: index, app, exhausted, lets_unready_go, created } => {
+            Step::Budget {
+                budget: index,
+                app,
+                exhausted,
+                lets_unready_go,
+                created,
+            } => {
                 let name = shop(&format!("b{index}"));
                 let budget = Budget {
                     exhausted_since: exhausted.map(|ago| now - SignedDuration::from_secs(ago)),
@@ -267,7 +329,9 @@ impl History {
                 self.undelivered.push(Object::Budget(name));
             }
             Step::Scale { set, replicas } => self.on_set(set, |set| set.replicas = replicas),
-            Step::Constrain { set, constraints } => self.on_set(set, |set| set.constraints = constraints),
+            Step::Constrain { set, constraints } => {
+                self.on_set(set, |set| set.constraints = constraints)
+            }
             Step::RemoveSet { set } => {
                 let uid: Arc<str> = format!("{}-set", set_name(set)).into();
                 self.api.sets.remove(&uid);
@@ -280,7 +344,12 @@ impl History {
     /// Performs a pending write from the cluster's copy of the pod, which may be stale.
     fn write(&mut self, which: usize) {
         let pending = self.cluster.pending_writes();
-        let Some(name) = which.checked_rem(pending.len()).and_then(|at| pending.into_iter().nth(at)) else { return };
+        let Some(name) = which
+            .checked_rem(pending.len())
+            .and_then(|at| pending.into_iter().nth(at))
+        else {
+            return;
+        };
         if self.api.perform(&self.cluster, &name) {
             self.undelivered.push(Object::Pod(name));
         }
@@ -300,8 +369,14 @@ impl History {
         }
         for change in &outcome.pause_changes {
             match change.until {
-                Some(_) => assert!(self.paused.insert(change.scope.clone()), "paused twice: {change:?}"),
-                None => assert!(self.paused.remove(&change.scope), "was not paused: {change:?}"),
+                Some(_) => assert!(
+                    self.paused.insert(change.scope.clone()),
+                    "paused twice: {change:?}"
+                ),
+                None => assert!(
+                    self.paused.remove(&change.scope),
+                    "was not paused: {change:?}"
+                ),
             }
         }
         self.check_pending_writes(&outcome);
@@ -315,21 +390,33 @@ impl History {
             .iter()
             .map(|(name, known)| (known.pod.uid.clone(), desired_of(&self.cluster, name)))
             .collect();
-        assert_eq!(self.cluster.reconcile(self.api.now), ReconcileOutcome::default(), "expected no further changes");
+        assert_eq!(
+            self.cluster.reconcile(self.api.now),
+            ReconcileOutcome::default(),
+            "expected no further changes"
+        );
     }
 
     /// Returns whether a node has pods and a rank that none of their values encodes.
     fn has_unwritten_rank(&self) -> bool {
         let occupancy = |node: &str| self.cluster.occupancies.get(node);
-        let is_unwritten =
-            |node_occupancy: &Occupancy| node_occupancy.pods > 0 && node_occupancy.current_rank().is_none();
-        self.cluster.ranking().order().filter_map(occupancy).any(is_unwritten)
+        let is_unwritten = |node_occupancy: &Occupancy| {
+            node_occupancy.pods > 0 && node_occupancy.current_rank().is_none()
+        };
+        self.cluster
+            .ranking()
+            .order()
+            .filter_map(occupancy)
+            .any(is_unwritten)
     }
 
     /// Checks that the outcome lists every pod whose pending write changed.
     fn check_pending_writes(&mut self, outcome: &ReconcileOutcome) {
         let current_writes = self.cluster.pending_writes().into_iter().map(|name| {
-            let (known, desired) = self.cluster.pending_write(&name.0, &name.1).expect("the write is pending");
+            let (known, desired) = self
+                .cluster
+                .pending_write(&name.0, &name.1)
+                .expect("the write is pending");
             (name.clone(), (known.resource_version.clone(), desired))
         });
         let current_writes: BTreeMap<_, _> = current_writes.collect();
@@ -344,7 +431,10 @@ impl History {
 
     fn check_order(&mut self, outcome: &ReconcileOutcome) {
         let order: Vec<String> = self.cluster.ranking().order().map(str::to_owned).collect();
-        assert_eq!(outcome.ranked.is_some_and(|ranked| ranked.new_order), order != self.order);
+        assert_eq!(
+            outcome.ranked.is_some_and(|ranked| ranked.new_order),
+            order != self.order
+        );
         self.order = order;
     }
 
@@ -352,7 +442,10 @@ impl History {
         let (pass, names) = self.api.compute_from_scratch(
             &self.cluster,
             &self.paused,
-            RankingHistory { last: Some(&self.previous_ranking), freed: Some(&self.cluster.freed) },
+            RankingHistory {
+                last: Some(&self.previous_ranking),
+                freed: Some(&self.cluster.freed),
+            },
         );
         assert_eq!(*self.cluster.ranking(), pass.ranking);
         for (index, name) in names.iter().enumerate() {
@@ -362,28 +455,47 @@ impl History {
             if known_set.is_some_and(|uid| !self.api.sets.contains_key(uid)) {
                 // No values are computed for an unknown ReplicaSet.
                 let before = self.desired.get(&known.pod.uid).copied();
-                assert!(desired == written || before == Some(desired) || desired.is_none(), "{name:?}: {desired:?}");
+                assert!(
+                    desired == written || before == Some(desired) || desired.is_none(),
+                    "{name:?}: {desired:?}"
+                );
                 continue;
             }
             assert_eq!(desired, pass.desired[index], "{known:?}");
             let is_pending = self.cluster.pending_writes().contains(name);
-            assert_eq!(is_pending, pass.writes.contains(&index), "{known:?} should have {desired:?}");
+            assert_eq!(
+                is_pending,
+                pass.writes.contains(&index),
+                "{known:?} should have {desired:?}"
+            );
         }
         assert_eq!(self.cluster.pods.all().count(), names.len());
-        let paused_count =
-            |is_node: bool| self.paused.iter().filter(|scope| matches!(scope, Scope::Node(_)) == is_node).count();
-        assert_eq!(self.cluster.paused_counts(), (paused_count(true), paused_count(false)));
+        let paused_count = |is_node: bool| {
+            self.paused
+                .iter()
+                .filter(|scope| matches!(scope, Scope::Node(_)) == is_node)
+                .count()
+        };
+        assert_eq!(
+            self.cluster.paused_counts(),
+            (paused_count(true), paused_count(false))
+        );
     }
 }
 
 fn pooled(facts: NodeFacts, pool: Option<usize>) -> NodeFacts {
-    NodeFacts { pool: pool.map(|at| format!("p{at}").into()), ..facts }
+    NodeFacts {
+        pool: pool.map(|at| format!("p{at}").into()),
+        ..facts
+    }
 }
 
 /// Returns a sort key that orders objects differently for each seed.
 fn shuffle_key(object: &Object, seed: u32) -> u32 {
     let text = format!("{object:?}");
-    text.bytes().fold(seed | 1, |mix, byte| mix.wrapping_mul(31).rotate_left(7) ^ u32::from(byte))
+    text.bytes().fold(seed | 1, |mix, byte| {
+        mix.wrapping_mul(31).rotate_left(7) ^ u32::from(byte)
+    })
 }
 
 /// Creates the cluster of a newly started process, which receives all objects in the order given by `seed`.

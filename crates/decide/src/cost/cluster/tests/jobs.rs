@@ -55,7 +55,9 @@ fn frequent_jobs_remove_rank_only_once() {
 
 #[test]
 fn unblocked_node_is_ranked_again_after_settle() {
-    for (freed_at, still_protected_at, ranked_at) in [(0, 599, 600), (299, 599, 600), (300, 899, 900)] {
+    for (freed_at, still_protected_at, ranked_at) in
+        [(0, 599, 600), (299, 599, 600), (300, 899, 900)]
+    {
         let (mut api, mut cluster, runner) = with_runner();
         set_hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
         count_writes(&mut api, &mut cluster);
@@ -63,8 +65,16 @@ fn unblocked_node_is_ranked_again_after_settle() {
         set_hold(&mut api, &mut cluster, &runner, None);
         for (seconds, expected) in [(freed_at, 0), (still_protected_at, 0), (ranked_at, 5)] {
             api.now = after(seconds);
-            assert_eq!(count_writes(&mut api, &mut cluster), expected, "{freed_at}, {seconds}");
-            assert_eq!(is_just_freed(&cluster), expected == 0, "{freed_at}, {seconds}");
+            assert_eq!(
+                count_writes(&mut api, &mut cluster),
+                expected,
+                "{freed_at}, {seconds}"
+            );
+            assert_eq!(
+                is_just_freed(&cluster),
+                expected == 0,
+                "{freed_at}, {seconds}"
+            );
         }
     }
 }
@@ -81,7 +91,8 @@ fn terminated_blocking_pod_also_delays_ranking() {
             api.sync_pod(cluster, runner);
         },
         |api, cluster, runner| {
-            api.pods.retain(|_, known| known.pod.node.as_deref() != Some("a1"));
+            api.pods
+                .retain(|_, known| known.pod.node.as_deref() != Some("a1"));
             api.relist(cluster);
             assert!(!api.pods.contains_key(runner));
         },

@@ -8,7 +8,8 @@ use crate::cost::PodHold;
 
 /// Creates three nodes, of which `full` would be emptied last. All values are written.
 fn three_nodes() -> (Api, Cluster) {
-    let api = Api::new(Options::default()).with_nodes(&[("full", "a"), ("half", "a"), ("spare", "a")]);
+    let api =
+        Api::new(Options::default()).with_nodes(&[("full", "a"), ("half", "a"), ("spare", "a")]);
     let mut api = api.with_set("web", &[("full", 20), ("half", 10), ("spare", 2)]);
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
@@ -17,9 +18,18 @@ fn three_nodes() -> (Api, Cluster) {
 
 /// Publishes one plan per minute, cycling through `planned_nodes`. Each node has its own step. Returns the number
 /// of writes.
-fn publish_plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, planned_nodes: &[&[&str]]) -> usize {
+fn publish_plans(
+    api: &mut Api,
+    cluster: &mut Cluster,
+    minutes: usize,
+    planned_nodes: &[&[&str]],
+) -> usize {
     let writes_per_minute = planned_nodes.iter().cycle().take(minutes).map(|nodes| {
-        let steps: Vec<(Arc<str>, u32)> = nodes.iter().map(|node| Arc::<str>::from(*node)).zip(0..).collect();
+        let steps: Vec<(Arc<str>, u32)> = nodes
+            .iter()
+            .map(|node| Arc::<str>::from(*node))
+            .zip(0..)
+            .collect();
         cluster.put_plan(&steps, api.now);
         api.now += SignedDuration::from_mins(1);
         cluster.reconcile(api.now);
@@ -81,7 +91,10 @@ fn flapping_step_order_causes_no_writes() {
 fn renumbered_steps_cause_no_writes() {
     let (mut api, mut cluster) = three_nodes();
     publish_plans(&mut api, &mut cluster, 11, &[&["removed", "full", "half"]]);
-    assert_eq!(publish_plans(&mut api, &mut cluster, 20, &[&["full", "half"]]), 0);
+    assert_eq!(
+        publish_plans(&mut api, &mut cluster, 20, &[&["full", "half"]]),
+        0
+    );
     assert_eq!(order(&cluster), ["full", "half", "spare"]);
 }
 
@@ -111,7 +124,9 @@ fn new_process_keeps_planned_order() {
 fn blocking_pod_keeps_planned_node_unranked() {
     let (mut api, mut cluster) = three_nodes();
     let runner = api.run("web", "full");
-    api.change(&runner, |known| known.pod.hold = Some(PodHold::DoNotDisrupt));
+    api.change(&runner, |known| {
+        known.pod.hold = Some(PodHold::DoNotDisrupt)
+    });
     api.sync_pod(&mut cluster, &runner);
     publish_plans(&mut api, &mut cluster, 11, &[&["full"]]);
     assert_eq!(order(&cluster), ["spare", "half"]);

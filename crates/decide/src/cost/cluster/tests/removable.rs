@@ -7,7 +7,11 @@ use crate::testing::after;
 /// Creates the Karpenter node `own`, and the emptier node `fixed` in a node group.
 fn mixed_cluster(pools: &[&str]) -> Api {
     let pools = (!pools.is_empty()).then(|| pools.iter().copied().map(Into::into).collect());
-    let mut api = Api::new(Options { pools, ..Options::default() }).with_nodes(&[("own", "a"), ("fixed", "a")]);
+    let mut api = Api::new(Options {
+        pools,
+        ..Options::default()
+    })
+    .with_nodes(&[("own", "a"), ("fixed", "a")]);
     api.node("own").pool = Some("general".into());
     api.node("fixed").pool = Some("system".into());
     api.node("fixed").topology = Arc::default();
@@ -23,7 +27,11 @@ fn order(api: &Api, cluster: &mut Cluster) -> String {
 
 #[test]
 fn node_group_alongside_karpenter_is_ranked_only_if_listed() {
-    for (pools, expected) in [(&[][..], "own"), (&["sys*"], "fixed"), (&["*"], "fixed own")] {
+    for (pools, expected) in [
+        (&[][..], "own"),
+        (&["sys*"], "fixed"),
+        (&["*"], "fixed own"),
+    ] {
         let api = mixed_cluster(pools);
         assert_eq!(order(&api, &mut api.cluster()), expected, "{pools:?}");
     }
@@ -40,7 +48,10 @@ fn never_consolidated_pool_is_ranked_only_by_exact_name() {
 
 #[test]
 fn node_group_is_ranked_when_draining_or_without_karpenter() {
-    let mutations: [fn(&mut Api); 2] = [|api| api.node("fixed").node.unschedulable = true, |api| api.pools.clear()];
+    let mutations: [fn(&mut Api); 2] = [
+        |api| api.node("fixed").node.unschedulable = true,
+        |api| api.pools.clear(),
+    ];
     for mutate in mutations {
         let mut api = mixed_cluster(&[]);
         let mut cluster = api.cluster();
@@ -52,9 +63,19 @@ fn node_group_is_ranked_when_draining_or_without_karpenter() {
 
 #[test]
 fn node_being_removed_is_ranked_despite_blocking_budget() {
-    for (leaving, drifted, expected) in [(false, false, ""), (true, false, "own"), (false, true, "own")] {
+    for (leaving, drifted, expected) in [
+        (false, false, ""),
+        (true, false, "own"),
+        (false, true, "own"),
+    ] {
         let mut api = mixed_cluster(&[]);
-        api.budgets.insert(shop("web"), Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "web")) });
+        api.budgets.insert(
+            shop("web"),
+            Budget {
+                exhausted_since: Some(after(-900)),
+                ..budget("web", ("app", "web"))
+            },
+        );
         api.node("own").leaving = leaving;
         api.node("own").drifted = drifted;
         assert_eq!(order(&api, &mut api.cluster()), expected);

@@ -160,7 +160,10 @@ fn constraints() -> impl Strategy<Value = Vec<Constraint>> {
         Just(vec![]),
         (1..3).prop_map(|skew| vec![spread_constraint(ZONE, skew)]),
         Just(vec![spread_constraint(HOSTNAME, 1)]),
-        Just(vec![Constraint { hard: false, ..spread_constraint(ZONE, 1) }]),
+        Just(vec![Constraint {
+            hard: false,
+            ..spread_constraint(ZONE, 1)
+        }]),
     ]
 }
 
@@ -170,8 +173,16 @@ fn keep() -> impl Strategy<Value = Option<KeepReason>> {
 
 fn pod_steps() -> impl Strategy<Value = Step> {
     let pod = 0..40_usize;
-    let ended = prop_oneof![Just(PodPhase::Succeeded), Just(PodPhase::Failed), Just(PodPhase::Unknown)];
-    let hold = prop_oneof![Just(None), Just(Some(PodHold::DoNotDisrupt)), Just(Some(PodHold::Unmanaged))];
+    let ended = prop_oneof![
+        Just(PodPhase::Succeeded),
+        Just(PodPhase::Failed),
+        Just(PodPhase::Unknown)
+    ];
+    let hold = prop_oneof![
+        Just(None),
+        Just(Some(PodHold::DoNotDisrupt)),
+        Just(Some(PodHold::Unmanaged))
+    ];
     prop_oneof![
         4 => (0..SETS).prop_map(|set| Step::Create { set }),
         3 => (0..SETS, 0..NODES).prop_map(|(set, node)| Step::Run { set, node }),

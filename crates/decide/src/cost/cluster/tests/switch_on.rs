@@ -16,7 +16,10 @@ use crate::testing::runner;
 fn cluster_without_values(nodes: &[(usize, usize, bool)]) -> Api {
     let mut api = Api::new(Options::default());
     for name in ["api", "job", "web"] {
-        let known = KnownSet { set: set(name, 10_000), deployment: None };
+        let known = KnownSet {
+            set: set(name, 10_000),
+            deployment: None,
+        };
         api.sets.insert(known.set.uid.clone(), known);
     }
     for (index, (pods, first_set, young)) in nodes.iter().enumerate() {
@@ -45,7 +48,10 @@ fn write_all(api: &mut Api, cluster: &mut Cluster) -> BTreeMap<PodName, usize> {
         api.sync_pod(cluster, &name);
         cluster.reconcile(api.now);
         *written.entry(name).or_default() += 1;
-        assert!(written.len() <= api.pods.len() && written.values().all(|times| *times < 9), "writes did not converge");
+        assert!(
+            written.len() <= api.pods.len() && written.values().all(|times| *times < 9),
+            "writes did not converge"
+        );
     }
     written
 }
@@ -87,9 +93,16 @@ fn new_process_ranks_all_nodes_after_partial_writes() {
     let mut restarted = api.cluster();
     restarted.reconcile(api.now);
     assert_eq!(order(&restarted).len(), 45);
-    assert_eq!(restarted.pending_writes().len(), 3, "only the unwritten pods should need a write");
+    assert_eq!(
+        restarted.pending_writes().len(),
+        3,
+        "only the unwritten pods should need a write"
+    );
     write_all(&mut api, &mut restarted);
-    assert_eq!(order(&restarted).into_iter().collect::<BTreeSet<_>>(), initial_order.into_iter().collect());
+    assert_eq!(
+        order(&restarted).into_iter().collect::<BTreeSet<_>>(),
+        initial_order.into_iter().collect()
+    );
 }
 
 #[test]
@@ -108,7 +121,10 @@ fn remembered_position_is_dropped_with_rank() {
     api.node("n000").keep = Some(KeepReason::DoNotDisrupt);
     api.sync_all(&mut cluster);
     cluster.reconcile(api.now);
-    assert!(matches!(cluster.ranking().verdict("n000"), Some(Verdict::Protected(_))));
+    assert!(matches!(
+        cluster.ranking().verdict("n000"),
+        Some(Verdict::Protected(_))
+    ));
     api.node("n000").keep = None;
     api.sync_all(&mut cluster);
     cluster.reconcile(api.now);

@@ -21,7 +21,12 @@ fn group_of(cluster: &Cluster, node: &str) -> Option<Group> {
 }
 
 fn claim(name: &str, node: Option<&str>, leaving: bool, drifted: bool) -> Claim {
-    Claim { name: name.into(), node: node.map(Into::into), leaving, drifted }
+    Claim {
+        name: name.into(),
+        node: node.map(Into::into),
+        leaving,
+        drifted,
+    }
 }
 
 #[test]
@@ -34,14 +39,42 @@ fn node_reflects_all_node_claims_with_its_name() {
     };
     let put = |claim: Claim| move |cluster: &mut Cluster| cluster.put_claim(claim.clone());
     let remove = |name: &'static str| move |cluster: &mut Cluster| cluster.remove_claim(name);
-    assert_eq!(group(&put(claim("one", None, true, true))), Group::Normal, "the NodeClaim has no node yet");
-    assert_eq!(group(&put(claim("one", Some("a1"), false, true))), Group::Drifted);
-    assert_eq!(group(&put(claim("one", Some("a1"), true, true))), Group::Draining);
-    assert_eq!(group(&put(claim("two", Some("a1"), false, false))), Group::Draining, "the first is still deleting");
-    assert_eq!(group(&put(claim("two", Some("a1"), false, true))), Group::Draining);
-    assert_eq!(group(&remove("one")), Group::Drifted, "the drifted NodeClaim remains");
-    assert_eq!(group(&put(claim("two", Some("b1"), false, true))), Group::Normal, "the NodeClaim is for another node");
-    assert_eq!(group(&put(claim("two", Some("a1"), false, true))), Group::Drifted);
+    assert_eq!(
+        group(&put(claim("one", None, true, true))),
+        Group::Normal,
+        "the NodeClaim has no node yet"
+    );
+    assert_eq!(
+        group(&put(claim("one", Some("a1"), false, true))),
+        Group::Drifted
+    );
+    assert_eq!(
+        group(&put(claim("one", Some("a1"), true, true))),
+        Group::Draining
+    );
+    assert_eq!(
+        group(&put(claim("two", Some("a1"), false, false))),
+        Group::Draining,
+        "the first is still deleting"
+    );
+    assert_eq!(
+        group(&put(claim("two", Some("a1"), false, true))),
+        Group::Draining
+    );
+    assert_eq!(
+        group(&remove("one")),
+        Group::Drifted,
+        "the drifted NodeClaim remains"
+    );
+    assert_eq!(
+        group(&put(claim("two", Some("b1"), false, true))),
+        Group::Normal,
+        "the NodeClaim is for another node"
+    );
+    assert_eq!(
+        group(&put(claim("two", Some("a1"), false, true))),
+        Group::Drifted
+    );
     assert_eq!(group(&put(claim("two", None, false, true))), Group::Normal);
     assert_eq!(group(&remove("two")), Group::Normal);
 }
@@ -55,7 +88,10 @@ fn node_claim_applies_even_if_observed_before_node() {
     cluster.reconcile(api.now);
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Drifted));
     // The node's own state is combined with the NodeClaim's.
-    cluster.put_node(NodeFacts { leaving: true, ..api.nodes["a1"].clone() });
+    cluster.put_node(NodeFacts {
+        leaving: true,
+        ..api.nodes["a1"].clone()
+    });
     cluster.reconcile(api.now);
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Draining));
 }
@@ -75,10 +111,17 @@ fn never_consolidated_pool_protects_only_its_nodes() {
         };
         ["a1", "a2", "a3"].map(keep_reason)
     };
-    let (off, annotated) = (Some(KeepReason::ConsolidationOff), Some(KeepReason::DoNotDisrupt));
+    let (off, annotated) = (
+        Some(KeepReason::ConsolidationOff),
+        Some(KeepReason::DoNotDisrupt),
+    );
     assert_eq!(verdicts(&mut cluster), [None, annotated, None]);
     cluster.put_pool("still", true);
-    assert_eq!(verdicts(&mut cluster), [off, annotated, None], "the node's annotation takes precedence");
+    assert_eq!(
+        verdicts(&mut cluster),
+        [off, annotated, None],
+        "the node's annotation takes precedence"
+    );
     cluster.put_pool("other", true);
     cluster.retain_pools(&HashSet::from(["still".into()]));
     assert_eq!(verdicts(&mut cluster), [off, annotated, None]);
@@ -89,7 +132,9 @@ fn never_consolidated_pool_protects_only_its_nodes() {
 #[test]
 fn pods_of_detached_set_are_not_related_pods() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a")]);
-    api = api.with_set("old", &[("a1", 1)]).with_set("new", &[("a1", 1), ("a2", 1)]);
+    api = api
+        .with_set("old", &[("a1", 1)])
+        .with_set("new", &[("a1", 1), ("a2", 1)]);
     for known in api.sets.values_mut() {
         known.deployment = Some("web-deployment".into());
     }
@@ -103,11 +148,19 @@ fn pods_of_detached_set_are_not_related_pods() {
     for deployment in [None, Some("another-deployment".into())] {
         api.sets.get_mut("old-set").unwrap().deployment = deployment;
         api.sync(&mut cluster, &Object::Set("old-set".into()));
-        assert_eq!(first_batch(&cluster).len(), 2, "the two pods should tie without the related pod");
+        assert_eq!(
+            first_batch(&cluster).len(),
+            2,
+            "the two pods should tie without the related pod"
+        );
     }
     api.sets.get_mut("old-set").unwrap().deployment = Some("web-deployment".into());
     api.sync(&mut cluster, &Object::Set("old-set".into()));
-    assert_eq!(first_batch(&cluster), ["new-002"], "the reattached ReplicaSet's pod should be related again");
+    assert_eq!(
+        first_batch(&cluster),
+        ["new-002"],
+        "the reattached ReplicaSet's pod should be related again"
+    );
     cluster.remove_set("old-set");
     assert_eq!(first_batch(&cluster).len(), 2);
 }
@@ -115,14 +168,19 @@ fn pods_of_detached_set_are_not_related_pods() {
 #[test]
 fn related_pods_are_counted_once_across_sets() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a")]);
-    api = api.with_set("new", &[("a1", 1), ("a2", 2)]).with_set("old", &[("a1", 2)]);
+    api = api
+        .with_set("new", &[("a1", 1), ("a2", 2)])
+        .with_set("old", &[("a1", 2)]);
     for known in api.sets.values_mut() {
         known.deployment = Some("web-deployment".into());
     }
     // The Deployment has three pods on `a1` and two on `a2`.
     let cluster = api.cluster();
     let batches = cluster.removal_order("new-set", after(0));
-    assert_eq!(batches[0].iter().map(|pod| &*pod.name).collect::<Vec<_>>(), ["new-001"]);
+    assert_eq!(
+        batches[0].iter().map(|pod| &*pod.name).collect::<Vec<_>>(),
+        ["new-001"]
+    );
 }
 
 #[test]
@@ -132,7 +190,9 @@ fn removal_order_uses_current_values() {
     let mut cluster = api.cluster();
     let names = |cluster: &Cluster, now| -> Vec<Vec<String>> {
         let batches = cluster.removal_order("web-set", now).into_iter();
-        batches.map(|batch| batch.iter().map(|pod| pod.name.to_string()).collect()).collect()
+        batches
+            .map(|batch| batch.iter().map(|pod| pod.name.to_string()).collect())
+            .collect()
     };
     let mut default_order = names(&cluster, api.now);
     default_order[0].sort();
@@ -140,24 +200,37 @@ fn removal_order_uses_current_values() {
     annotate(api.pod(&shop("web-003")), Some("-5"), None);
     annotate(api.pod(&shop("web-001")), Some("5"), None);
     api.sync_all(&mut cluster);
-    assert_eq!(names(&cluster, api.now), [["web-003"], ["web-002"], ["web-001"]]);
-    assert_eq!(cluster.removal_order("nobody-set", api.now), Vec::<Vec<&CostPod>>::new());
+    assert_eq!(
+        names(&cluster, api.now),
+        [["web-003"], ["web-002"], ["web-001"]]
+    );
+    assert_eq!(
+        cluster.removal_order("nobody-set", api.now),
+        Vec::<Vec<&CostPod>>::new()
+    );
 }
 
 #[test]
 fn irrelevant_changes_do_not_trigger_ranking() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 2), ("b1", 1)]);
-    api.budgets.insert(shop("web"), budget("web", ("app", "web")));
+    api.budgets
+        .insert(shop("web"), budget("web", ("app", "web")));
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
     let changes: [Change<'_>; 7] = [
         ("no change", &|_| {}),
-        ("a new resource version", &|api| api.change(&shop("web-001"), |_| {})),
-        ("labels that no budget selects by", &|api| {
-            api.change(&shop("web-001"), |known| known.labels = labels(&[("app", "web"), ("x", "y")]));
+        ("a new resource version", &|api| {
+            api.change(&shop("web-001"), |_| {})
         }),
-        ("a restart", &|api| api.change(&shop("web-001"), |known| known.pod.restarts += 1)),
+        ("labels that no budget selects by", &|api| {
+            api.change(&shop("web-001"), |known| {
+                known.labels = labels(&[("app", "web"), ("x", "y")])
+            });
+        }),
+        ("a restart", &|api| {
+            api.change(&shop("web-001"), |known| known.pod.restarts += 1)
+        }),
         ("time passes within the settle period", &|api| {
             api.now += SignedDuration::from_secs(200);
         }),
@@ -170,12 +243,19 @@ fn irrelevant_changes_do_not_trigger_ranking() {
     for (name, change) in changes {
         change(&mut api);
         api.sync_all(&mut cluster);
-        assert_eq!(cluster.reconcile(api.now), ReconcileOutcome::default(), "{name}");
+        assert_eq!(
+            cluster.reconcile(api.now),
+            ReconcileOutcome::default(),
+            "{name}"
+        );
     }
     // A relevant change does trigger a ranking.
     api.node("a1").node.unschedulable = true;
     api.sync_all(&mut cluster);
-    let ranked = cluster.reconcile(api.now).ranked.expect("a cordon triggers a ranking");
+    let ranked = cluster
+        .reconcile(api.now)
+        .ranked
+        .expect("a cordon triggers a ranking");
     assert!(ranked.new_order || ranked.changed_nodes == 0, "{ranked:?}");
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Draining));
     // A new five-minute period triggers one full reconcile.
@@ -188,11 +268,29 @@ fn irrelevant_changes_do_not_trigger_ranking() {
 #[test]
 fn next_reconcile_is_at_next_settle_boundary() {
     let (_, cluster) = one_node();
-    for (seconds, due) in [(0, 300), (1, 300), (299, 300), (300, 600), (-1, 0), (-300, 0)] {
-        assert_eq!(cluster.next_reconcile(after(seconds)), after(due), "{seconds}");
+    for (seconds, due) in [
+        (0, 300),
+        (1, 300),
+        (299, 300),
+        (300, 600),
+        (-1, 0),
+        (-300, 0),
+    ] {
+        assert_eq!(
+            cluster.next_reconcile(after(seconds)),
+            after(due),
+            "{seconds}"
+        );
     }
-    let short = Options { settle: SignedDuration::from_millis(5), ..Options::default() };
-    assert_eq!(Cluster::new(short, PAUSE_PERIOD).next_reconcile(after(7)), after(8), "the minimum period is 1 second");
+    let short = Options {
+        settle: SignedDuration::from_millis(5),
+        ..Options::default()
+    };
+    assert_eq!(
+        Cluster::new(short, PAUSE_PERIOD).next_reconcile(after(7)),
+        after(8),
+        "the minimum period is 1 second"
+    );
     assert_eq!(cluster.next_reconcile(Timestamp::MAX), Timestamp::MAX);
 }
 
@@ -206,12 +304,20 @@ fn pods_of_unknown_set_keep_their_values() {
     // A new process that has not observed the ReplicaSet yet.
     let mut restarted = api.cluster();
     restarted.reconcile(api.now);
-    assert_eq!(restarted.pending_writes(), BTreeSet::new(), "the pods should keep their values");
+    assert_eq!(
+        restarted.pending_writes(),
+        BTreeSet::new(),
+        "the pods should keep their values"
+    );
     api.node("a1").keep = Some(KeepReason::DoNotDisrupt);
     for cluster in [&mut cluster, &mut restarted] {
         api.relist(cluster);
         cluster.reconcile(api.now);
-        assert_eq!(cluster.pending_writes(), BTreeSet::new(), "a pod should keep its value if its node changes");
+        assert_eq!(
+            cluster.pending_writes(),
+            BTreeSet::new(),
+            "a pod should keep its value if its node changes"
+        );
         cluster.put_set(set.clone());
         cluster.reconcile(api.now);
         assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]));
@@ -221,7 +327,9 @@ fn pods_of_unknown_set_keep_their_values() {
 #[test]
 fn pod_value_follows_its_current_owner() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("a2", "a"), ("b1", "b")]);
-    api = api.with_set("web", &[("a1", 1), ("b1", 1)]).with_set("api", &[("a1", 1), ("b1", 1)]);
+    api = api
+        .with_set("web", &[("a1", 1), ("b1", 1)])
+        .with_set("api", &[("a1", 1), ("b1", 1)]);
     api.set("api").constraints = vec![spread_constraint(ZONE, 1)];
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
@@ -233,10 +341,17 @@ fn pod_value_follows_its_current_owner() {
         let (pass, names) = api.compute_from_scratch(
             &cluster,
             &BTreeSet::new(),
-            RankingHistory { last: Some(cluster.ranking()), freed: None },
+            RankingHistory {
+                last: Some(cluster.ranking()),
+                freed: None,
+            },
         );
         for (index, name) in names.iter().enumerate() {
-            assert_eq!(desired_of(&cluster, name), pass.desired[index], "{name:?} of {set:?}");
+            assert_eq!(
+                desired_of(&cluster, name),
+                pass.desired[index],
+                "{name:?} of {set:?}"
+            );
         }
         desired_of(&cluster, &name)
     };
@@ -270,23 +385,38 @@ fn only_ranks_mode_reports_no_pods() {
 #[test]
 fn queries_reflect_updates() {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
-    api = api.with_set("web", &[("a1", 2)]).with_set("api", &[("a1", 1), ("b1", 1)]);
+    api = api
+        .with_set("web", &[("a1", 2)])
+        .with_set("api", &[("a1", 1), ("b1", 1)]);
     api.node("b1").keep = Some(KeepReason::DoNotDisrupt);
     let mut cluster = api.cluster();
     cluster.reconcile(api.now);
-    assert_eq!(cluster.sets_on("a1"), BTreeSet::from(["api-set", "web-set"]));
+    assert_eq!(
+        cluster.sets_on("a1"),
+        BTreeSet::from(["api-set", "web-set"])
+    );
     assert_eq!(cluster.sets_on("b1"), BTreeSet::from(["api-set"]));
     assert_eq!(cluster.node("b1"), Some(&api.nodes["b1"]));
     assert_eq!(cluster.set("web-set"), Some(&api.sets["web-set"].set));
-    let pods: Vec<_> = cluster.pods_of("web-set").into_iter().map(|(known, value)| (&*known.pod.name, value)).collect();
+    let pods: Vec<_> = cluster
+        .pods_of("web-set")
+        .into_iter()
+        .map(|(known, value)| (&*known.pod.name, value))
+        .collect();
     let rank = cluster.ranking().rank_of("a1");
     assert_eq!(pods, [("web-001", rank), ("web-002", rank)]);
-    assert_eq!(cluster.pending_write("shop", "web-001").map(|(_, value)| value), Some(rank));
+    assert_eq!(
+        cluster
+            .pending_write("shop", "web-001")
+            .map(|(_, value)| value),
+        Some(rank)
+    );
     assert_eq!(cluster.pending_write("shop", "web-009"), None);
     assert_eq!(cluster.pending_write("far", "web-001"), None);
     // A pod can get a value on a ranked node, or on any node if its ReplicaSet is spread.
     let may_have_values = |cluster: &Cluster| {
-        [("web-set", "a1"), ("web-set", "b1"), ("x-set", "a1")].map(|(set, node)| cluster.may_have_value(set, node))
+        [("web-set", "a1"), ("web-set", "b1"), ("x-set", "a1")]
+            .map(|(set, node)| cluster.may_have_value(set, node))
     };
     assert_eq!(may_have_values(&cluster), [true, false, false]);
     api.set("web").constraints = vec![spread_constraint(ZONE, 1)];
@@ -308,8 +438,18 @@ fn assumed_binding_lasts_30s_in_either_clock_direction() {
     let (mut api, mut cluster) = one_node();
     let name = api.create("web");
     cluster.assume(&api.pods[&name].pod, "a1", None, api.now);
-    for (seconds, expected) in [(-3600, false), (-30, false), (-1, true), (0, true), (29, true), (30, false)] {
-        let is_unexpired = cluster.assumed_pods.values().any(|assumed| assumed.is_unexpired(after(seconds)));
+    for (seconds, expected) in [
+        (-3600, false),
+        (-30, false),
+        (-1, true),
+        (0, true),
+        (29, true),
+        (30, false),
+    ] {
+        let is_unexpired = cluster
+            .assumed_pods
+            .values()
+            .any(|assumed| assumed.is_unexpired(after(seconds)));
         assert_eq!(is_unexpired, expected, "{seconds}");
     }
 }
@@ -319,9 +459,16 @@ fn changes_between_reconcile_steps_are_not_lost() {
     // More nodes and ReplicaSets than one step processes.
     let names: Vec<String> = (0..70).map(|index| format!("n{index:02}")).collect();
     let nodes: Vec<(&str, &str)> = names.iter().map(|name| (&**name, "a")).collect();
-    let mut api = Api::new(Options { max_nodes: 10, ..Options::default() }).with_nodes(&nodes);
+    let mut api = Api::new(Options {
+        max_nodes: 10,
+        ..Options::default()
+    })
+    .with_nodes(&nodes);
     for (index, name) in names.iter().enumerate() {
-        api = api.with_set(&format!("s{}", index % 20), &[(name, 1 + index % 3), (&names[0], 1)]);
+        api = api.with_set(
+            &format!("s{}", index % 20),
+            &[(name, 1 + index % 3), (&names[0], 1)],
+        );
     }
     let mut initial = api.cluster();
     initial.reconcile(api.now);
@@ -344,7 +491,11 @@ fn changes_between_reconcile_steps_are_not_lost() {
         change(&mut interleaved);
         while !done && interleaved.reconcile_step(&mut progress, api.now).is_none() {}
         interleaved.reconcile(api.now);
-        assert_eq!(group_of(&interleaved, "n50"), Some(Group::Draining), "after {steps} steps");
+        assert_eq!(
+            group_of(&interleaved, "n50"),
+            Some(Group::Draining),
+            "after {steps} steps"
+        );
         assert_eq!(
             (sequential.ranking(), sequential.pending_writes()),
             (interleaved.ranking(), interleaved.pending_writes()),
@@ -355,5 +506,8 @@ fn changes_between_reconcile_steps_are_not_lost() {
         }
         steps += 1;
     }
-    assert!(steps > 4, "expected several steps for nodes and ReplicaSets, got {steps}");
+    assert!(
+        steps > 4,
+        "expected several steps for nodes and ReplicaSets, got {steps}"
+    );
 }

@@ -19,9 +19,19 @@ enum Change {
     Drift(usize),
     RemoveNode(usize),
     AddNode(usize),
-    AddPods { set: usize, node: usize, count: usize },
-    RemovePods { node: usize, count: usize },
-    Constrain { set: usize, skew: i32 },
+    AddPods {
+        set: usize,
+        node: usize,
+        count: usize,
+    },
+    RemovePods {
+        node: usize,
+        count: usize,
+    },
+    Constrain {
+        set: usize,
+        skew: i32,
+    },
     Scale(usize),
     Settle,
 }
@@ -35,7 +45,11 @@ fn change() -> impl Strategy<Value = Change> {
         node.clone().prop_map(Change::Drift),
         node.clone().prop_map(Change::RemoveNode),
         (0..3_usize).prop_map(Change::AddNode),
-        (set.clone(), node.clone(), 1..6_usize).prop_map(|(set, node, count)| Change::AddPods { set, node, count }),
+        (set.clone(), node.clone(), 1..6_usize).prop_map(|(set, node, count)| Change::AddPods {
+            set,
+            node,
+            count
+        }),
         (node, 1..6_usize).prop_map(|(node, count)| Change::RemovePods { node, count }),
         (set.clone(), 0..3_i32).prop_map(|(set, skew)| Change::Constrain { set, skew }),
         set.prop_map(Change::Scale),
@@ -55,7 +69,8 @@ fn apply(api: &mut Api, change: &Change) {
         Change::Drift(at) => api.node(&name(at)).drifted = true,
         Change::RemoveNode(at) => {
             api.nodes.remove(&*name(at));
-            api.pods.retain(|_, known| known.pod.node.as_deref() != Some(&name(at)));
+            api.pods
+                .retain(|_, known| known.pod.node.as_deref() != Some(&name(at)));
         }
         Change::AddNode(at) => drop(api.nodes.insert("m".into(), node("m", zone(*at)))),
         Change::AddPods { set, node, count } => {
@@ -64,12 +79,20 @@ fn apply(api: &mut Api, change: &Change) {
             }
         }
         Change::RemovePods { node, count } => {
-            let on_node = api.pods.iter().filter(|(_, known)| known.pod.node.as_deref() == Some(&name(node)));
-            let removed: Vec<PodName> = on_node.map(|(name, _)| name.clone()).take(*count).collect();
+            let on_node = api
+                .pods
+                .iter()
+                .filter(|(_, known)| known.pod.node.as_deref() == Some(&name(node)));
+            let removed: Vec<PodName> =
+                on_node.map(|(name, _)| name.clone()).take(*count).collect();
             api.pods.retain(|name, _| !removed.contains(name));
         }
         Change::Constrain { set, skew } => {
-            let constraints = if *skew == 0 { Vec::new() } else { vec![spread_constraint(ZONE, *skew)] };
+            let constraints = if *skew == 0 {
+                Vec::new()
+            } else {
+                vec![spread_constraint(ZONE, *skew)]
+            };
             api.set(&format!("s{set}")).constraints = constraints;
         }
         Change::Scale(set) => api.set(&format!("s{set}")).replicas = 1,
@@ -115,10 +138,16 @@ prop_compose! {
 /// Returns the desired value of every pod with a pending write.
 fn pending_values(cluster: &Cluster) -> BTreeMap<PodName, Option<i32>> {
     let with_value = |name: PodName| {
-        let (_, value) = cluster.pending_write(&name.0, &name.1).expect("the write is pending");
+        let (_, value) = cluster
+            .pending_write(&name.0, &name.1)
+            .expect("the write is pending");
         (name, value)
     };
-    cluster.pending_writes().into_iter().map(with_value).collect()
+    cluster
+        .pending_writes()
+        .into_iter()
+        .map(with_value)
+        .collect()
 }
 
 proptest! {

@@ -36,11 +36,17 @@ fn raised_autoscaler(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView
 #[test]
 fn leftover_minimum_is_restored_unless_changed_externally() {
     let describe_actions = |autoscaler: &AutoscalerView| {
-        let plan = crate::handover::Plan { sequences: vec![leftover(autoscaler)], ..Default::default() };
+        let plan = crate::handover::Plan {
+            sequences: vec![leftover(autoscaler)],
+            ..Default::default()
+        };
         crate::testing::describe_plan(&plan).concat()
     };
     let restored = ["HorizontalPodAutoscaler: 2, no record", "event: SurgeEnded"];
-    assert_eq!(describe_actions(&raised_autoscaler(Some(4), Some(1))), restored);
+    assert_eq!(
+        describe_actions(&raised_autoscaler(Some(4), Some(1))),
+        restored
+    );
     let only_record_removed = ["HorizontalPodAutoscaler: no record"];
     assert_eq!(
         describe_actions(&raised_autoscaler(Some(5), Some(1))),
@@ -52,5 +58,9 @@ fn leftover_minimum_is_restored_unless_changed_externally() {
         only_record_removed,
         "the minimum is already restored"
     );
-    assert_eq!(leftover(&raised_autoscaler(Some(4), None)), [], "there is no surge");
+    assert_eq!(
+        leftover(&raised_autoscaler(Some(4), None)),
+        [],
+        "there is no surge"
+    );
 }

@@ -5,7 +5,9 @@ use super::*;
 /// Returns a surge whose surge pod never becomes ready.
 fn waiting(victims: &[&'static str]) -> Stage {
     let stage = Stage::surged(victims, 1).with_surge_pod("d", 3);
-    stage.with(|stage| stage.find("d").expect("pod d should exist").ready_since = None).apply_status_updates()
+    stage
+        .with(|stage| stage.find("d").expect("pod d should exist").ready_since = None)
+        .apply_status_updates()
 }
 
 /// Marks the hold as released one second ago with this outcome.
@@ -22,15 +24,36 @@ fn mark_released(stage: &mut Stage, index: usize, outcome: &str) {
 #[test]
 fn surge_ends_only_after_eviction_requests_stop() {
     let at_second = |seconds| waiting(&["a"]).with(|stage| stage.now = after(seconds));
-    let abandoned: Expected<'_> =
-        &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: Released Abandoned", "event: EvictionReleased"]];
-    let requested_again_at =
-        |seconds| at_second(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)));
+    let abandoned: Expected<'_> = &[&[
+        "Deployment: 3, no record",
+        "event: SurgeEnded",
+        "a-auid: Released Abandoned",
+        "event: EvictionReleased",
+    ]];
+    let requested_again_at = |seconds| {
+        at_second(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)))
+    };
     check(vec![
-        ("the only request was six minutes ago", at_second(360), abandoned),
-        ("the only request was just under six minutes ago", at_second(359), &[]),
-        ("the eviction was requested again", requested_again_at(1), &[]),
-        ("the cordon ended", at_second(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")), &[]),
+        (
+            "the only request was six minutes ago",
+            at_second(360),
+            abandoned,
+        ),
+        (
+            "the only request was just under six minutes ago",
+            at_second(359),
+            &[],
+        ),
+        (
+            "the eviction was requested again",
+            requested_again_at(1),
+            &[],
+        ),
+        (
+            "the cordon ended",
+            at_second(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")),
+            &[],
+        ),
         (
             "the node is being removed, so no request is needed",
             at_second(360).with(|stage| {
@@ -50,21 +73,49 @@ fn surge_lasts_until_released_pod_is_gone_or_abandoned() {
         stage.now = after(600);
         stage.holds[0].status.last_requested_at = Some(after(599));
     });
-    let still_running = expired.clone().with(|stage| mark_released(stage, 0, "Expired"));
-    let gone = still_running.clone().with(|stage| drop(stage.pods.remove(0)));
-    let requests_stopped = still_running.clone().with(|stage| stage.now = after(599 + 360));
+    let still_running = expired
+        .clone()
+        .with(|stage| mark_released(stage, 0, "Expired"));
+    let gone = still_running
+        .clone()
+        .with(|stage| drop(stage.pods.remove(0)));
+    let requests_stopped = still_running
+        .clone()
+        .with(|stage| stage.now = after(599 + 360));
     check(vec![
-        ("the deadline passes", expired, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
-        ("a scale-down would remove the surge pod, so the client must evict", still_running, &[]),
-        ("the pod is gone", gone, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
-        ("eviction requests stopped", requests_stopped, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        (
+            "the deadline passes",
+            expired,
+            &[&["a-auid: Released Expired", "warning: HandoverFailed"]],
+        ),
+        (
+            "a scale-down would remove the surge pod, so the client must evict",
+            still_running,
+            &[],
+        ),
+        (
+            "the pod is gone",
+            gone,
+            &[&["Deployment: 3, no record", "event: SurgeEnded"]],
+        ),
+        (
+            "eviction requests stopped",
+            requests_stopped,
+            &[&["Deployment: 3, no record", "event: SurgeEnded"]],
+        ),
     ]);
 }
 
 #[test]
 fn scale_down_removes_released_pod_when_possible() {
-    let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 4).with(|stage| mark_released(stage, 0, "Expired"));
-    check(vec![("the surge pod is now available", stage, &[&["Deployment: 3, record"]])]);
+    let stage = Stage::surged(&["a"], 1)
+        .with_surge_pod("d", 4)
+        .with(|stage| mark_released(stage, 0, "Expired"));
+    check(vec![(
+        "the surge pod is now available",
+        stage,
+        &[&["Deployment: 3, record"]],
+    )]);
 }
 
 #[test]
@@ -78,23 +129,42 @@ fn deletion_cost_is_removed_if_pod_is_not_evicted() {
     let [crate::action::Action::PatchPod { changes, .. }] = &plan.sequences.concat()[..] else {
         panic!("{:?}", describe_plan(&plan));
     };
-    assert!(changes.len() == 2 && changes.values().all(Option::is_none), "{changes:?}");
+    assert!(
+        changes.len() == 2 && changes.values().all(Option::is_none),
+        "{changes:?}"
+    );
 }
 
 #[test]
 fn overwritten_replica_count_is_raised_again_only_once() {
     let scaled_to = |replicas: i32| waiting(&["a"]).with(move |stage| stage.scaled(replicas));
     let overwritten_twice = scaled_to(3).with(|stage| stage.record().renewed = true);
-    let given_up: Expected<'_> = &[&["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]];
+    let given_up: Expected<'_> = &[&[
+        "Deployment: no record",
+        "a-auid: Released Reverted",
+        "warning: HandoverFailed",
+    ]];
     check(vec![
         (
             "replicas were reset to the original count",
             scaled_to(3),
             &[&["Deployment: 4, record", "warning: SurgeRenewed"]],
         ),
-        ("replicas were raised", scaled_to(6), &[&["Deployment: 7, record", "warning: SurgeRenewed"]]),
-        ("replicas were lowered", scaled_to(1), &[&["Deployment: 2, record", "warning: SurgeRenewed"]]),
-        ("replicas were overwritten a second time", overwritten_twice, given_up),
+        (
+            "replicas were raised",
+            scaled_to(6),
+            &[&["Deployment: 7, record", "warning: SurgeRenewed"]],
+        ),
+        (
+            "replicas were lowered",
+            scaled_to(1),
+            &[&["Deployment: 2, record", "warning: SurgeRenewed"]],
+        ),
+        (
+            "replicas were overwritten a second time",
+            overwritten_twice,
+            given_up,
+        ),
         (
             "no hold needs the surge",
             scaled_to(5).with(|stage| drop(stage.pods.remove(0))),
@@ -114,21 +184,45 @@ fn overwritten_replica_count_is_raised_again_only_once() {
         (
             "the record and its copy were removed: the hold is reset for a new surge",
             waiting(&["a"]).with(|stage| stage.deployment.surge = None),
-            &[&["a: patch"], &["Deployment: no record", "a-auid: Active ReplacementNotReady"]],
+            &[
+                &["a: patch"],
+                &[
+                    "Deployment: no record",
+                    "a-auid: Active ReplacementNotReady",
+                ],
+            ],
         ),
         (
             "the record was removed a second time",
-            waiting(&["a"])
-                .with(|stage| (stage.deployment.surge, stage.holds[0].status.reverted_at) = (None, Some(stage.now))),
-            &[&["a: patch"], &["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]],
+            waiting(&["a"]).with(|stage| {
+                (stage.deployment.surge, stage.holds[0].status.reverted_at) =
+                    (None, Some(stage.now))
+            }),
+            &[
+                &["a: patch"],
+                &[
+                    "Deployment: no record",
+                    "a-auid: Released Reverted",
+                    "warning: HandoverFailed",
+                ],
+            ],
         ),
     ]);
-    let renewed = scaled_to(6).plan().sequences.concat().into_iter().find_map(|action| match action {
-        crate::action::Action::Surge { record, .. } => record,
-        _ => None,
-    });
+    let renewed =
+        scaled_to(6)
+            .plan()
+            .sequences
+            .concat()
+            .into_iter()
+            .find_map(|action| match action {
+                crate::action::Action::Surge { record, .. } => record,
+                _ => None,
+            });
     let renewed = renewed.expect("the surge should be renewed");
-    assert_eq!((renewed.original, renewed.base, renewed.floor, renewed.since), (Some(6), 6, 3, after(2)));
+    assert_eq!(
+        (renewed.original, renewed.base, renewed.floor, renewed.since),
+        (Some(6), 6, 3, after(2))
+    );
 }
 
 #[test]
@@ -136,22 +230,46 @@ fn surge_ends_immediately_when_protection_is_disabled() {
     let released: &[&str] = &["a-auid: Released NotNeeded", "event: EvictionReleased"];
     let restored: &[&str] = &["Deployment: 3, no record", "event: SurgeEnded"];
     let switch_to_restart = |stage: Stage| {
-        stage.with(|stage| stage.protection.as_mut().expect("protection should be set").settings.mode = Mode::Restart)
+        stage.with(|stage| {
+            stage
+                .protection
+                .as_mut()
+                .expect("protection should be set")
+                .settings
+                .mode = Mode::Restart
+        })
     };
     check(vec![
-        ("protection was disabled", waiting(&["a"]).with(|stage| stage.protection = None), &[restored, released]),
+        (
+            "protection was disabled",
+            waiting(&["a"]).with(|stage| stage.protection = None),
+            &[restored, released],
+        ),
         (
             "the strategy is Recreate now",
-            waiting(&["a"]).with(|stage| stage.deployment.strategy = crate::view::Strategy::Recreate),
-            &[&["a-auid: Active ReplacementNotReady", "Deployment: 3, no record", "event: SurgeEnded"]],
+            waiting(&["a"])
+                .with(|stage| stage.deployment.strategy = crate::view::Strategy::Recreate),
+            &[&[
+                "a-auid: Active ReplacementNotReady",
+                "Deployment: 3, no record",
+                "event: SurgeEnded",
+            ]],
         ),
         (
             "switched to Restart: the surge is cleared from the hold first",
             switch_to_restart(waiting(&["a"])),
-            &[&["a-auid: Active ReplacementNotReady", "Deployment: 3, no record", "event: SurgeEnded"]],
+            &[&[
+                "a-auid: Active ReplacementNotReady",
+                "Deployment: 3, no record",
+                "event: SurgeEnded",
+            ]],
         ),
         ("there are no holds", waiting(&[]), &[restored]),
-        ("there are no holds, nor protection", waiting(&[]).with(|stage| stage.protection = None), &[restored]),
+        (
+            "there are no holds, nor protection",
+            waiting(&[]).with(|stage| stage.protection = None),
+            &[restored],
+        ),
     ]);
 }
 
@@ -161,7 +279,11 @@ fn surge_continues_while_its_hold_is_missing_from_cache() {
     let deleted = hold_not_cached.clone().with(|stage| stage.now = after(362));
     check(vec![
         ("the cache may be stale", hold_not_cached, &[]),
-        ("the hold was deleted", deleted, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        (
+            "the hold was deleted",
+            deleted,
+            &[&["Deployment: 3, no record", "event: SurgeEnded"]],
+        ),
     ]);
 }
 
@@ -171,8 +293,22 @@ fn pod_deleted_during_hold_gets_correct_outcome() {
     let served = || gone(Stage::surged(&["a"], 1).with_surge_pod("d", 3));
     let without_surge_pod = || gone(Stage::surged(&["a"], 1));
     let first_action = |stage: Stage| stage.words()[0][0].clone();
-    assert_eq!(first_action(served()), "a-auid: Released HandedOver", "enough other pods are available");
-    assert_eq!(first_action(without_surge_pod()), "a-auid: Released VictimGone", "another client deleted the pod");
-    assert_eq!(first_action(without_surge_pod().with(|stage| stage.now = after(600))), "a-auid: Released Expired");
-    assert_eq!(first_action(served().with(|stage| stage.now = after(600))), "a-auid: Released HandedOver");
+    assert_eq!(
+        first_action(served()),
+        "a-auid: Released HandedOver",
+        "enough other pods are available"
+    );
+    assert_eq!(
+        first_action(without_surge_pod()),
+        "a-auid: Released VictimGone",
+        "another client deleted the pod"
+    );
+    assert_eq!(
+        first_action(without_surge_pod().with(|stage| stage.now = after(600))),
+        "a-auid: Released Expired"
+    );
+    assert_eq!(
+        first_action(served().with(|stage| stage.now = after(600))),
+        "a-auid: Released HandedOver"
+    );
 }

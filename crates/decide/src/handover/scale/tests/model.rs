@@ -21,7 +21,9 @@ use crate::handover::LivePod;
 use crate::ownership::{Key, Record};
 use crate::testing::{after, deployment, pod, replica_set};
 use crate::view::hold::HoldView;
-use crate::view::{AutoscalerView, DeploymentView, ObjectRef, PodPhase, PodView, ScaleDownMark, ScalerKind};
+use crate::view::{
+    AutoscalerView, DeploymentView, ObjectRef, PodPhase, PodView, ScaleDownMark, ScalerKind,
+};
 
 const SET: &str = "7d9f";
 const NODES: [&str; 5] = ["node-0", "node-1", "node-2", "node-3", "node-4"];
@@ -132,7 +134,11 @@ impl Cluster {
 
     /// Returns the field that users set, which must be restored in the end: the replicas or the autoscaler's minimum.
     fn scaled_field(&self) -> Option<i32> {
-        self.autoscaler.as_ref().map_or(Some(self.deployment.replicas), |autoscaler| autoscaler.minimum)
+        self.autoscaler
+            .as_ref()
+            .map_or(Some(self.deployment.replicas), |autoscaler| {
+                autoscaler.minimum
+            })
     }
 
     fn set_scaled_field(&mut self, value: Option<i32>) {
@@ -151,7 +157,9 @@ impl Cluster {
     }
 
     fn active(&self) -> Vec<usize> {
-        (0..self.pods.len()).filter(|&at| self.is_active(at)).collect()
+        (0..self.pods.len())
+            .filter(|&at| self.is_active(at))
+            .collect()
     }
 
     fn is_active(&self, index: usize) -> bool {
@@ -161,7 +169,10 @@ impl Cluster {
 
     fn available(&self, now: Timestamp) -> i32 {
         let min_ready = self.deployment.min_ready_seconds;
-        self.active().into_iter().filter(|&at| self.pods[at].view.is_available(min_ready, now)).count() as i32
+        self.active()
+            .into_iter()
+            .filter(|&at| self.pods[at].view.is_available(min_ready, now))
+            .count() as i32
     }
 
     fn find(&self, uid: &str) -> Option<usize> {
@@ -196,7 +207,10 @@ impl Pod {
                 node: self.view.node.clone(),
                 phase: self.view.phase,
                 terminating: self.view.terminating,
-                readiness: self.view.ready_since.map_or(Readiness::NotReady(None), |at| Readiness::Ready(Some(at))),
+                readiness: self
+                    .view
+                    .ready_since
+                    .map_or(Readiness::NotReady(None), |at| Readiness::Ready(Some(at))),
                 restarts: 0,
                 sidecar_restarts: 0,
                 created: self.created,
@@ -213,7 +227,9 @@ impl Pod {
     }
 
     fn is_marked(&self) -> bool {
-        self.record.written(&Key::annotation(crate::cost::COST_ANNOTATION)) == Some(&HELD_POD_COST.to_string())
+        self.record
+            .written(&Key::annotation(crate::cost::COST_ANNOTATION))
+            == Some(&HELD_POD_COST.to_string())
     }
 }
 
@@ -269,7 +285,12 @@ impl World {
 
     fn autoscaled(&self) -> Option<i32> {
         let autoscaler = self.cluster.autoscaler.as_ref()?;
-        Some(self.cluster.load.max(autoscaler.minimum.unwrap_or(1)).min(autoscaler.maximum))
+        Some(
+            self.cluster
+                .load
+                .max(autoscaler.minimum.unwrap_or(1))
+                .min(autoscaler.maximum),
+        )
     }
 
     fn scale_to(&mut self, wanted: Option<i32>) {
@@ -313,10 +334,18 @@ impl World {
         }
         let surplus = active.len().saturating_sub(self.cluster.desired as usize);
         if surplus > 0 {
-            let live: Vec<CostPod> = active.iter().map(|&at| self.cluster.pods[at].live().pod).collect();
+            let live: Vec<CostPod> = active
+                .iter()
+                .map(|&at| self.cluster.pods[at].live().pod)
+                .collect();
             let pods: Vec<&CostPod> = live.iter().collect();
-            let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), now).concat();
-            let removed: Vec<usize> = order.into_iter().take(surplus).map(|place| active[place]).collect();
+            let order =
+                removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), now).concat();
+            let removed: Vec<usize> = order
+                .into_iter()
+                .take(surplus)
+                .map(|place| active[place])
+                .collect();
             self.watch_removal(&removed);
             for index in removed {
                 self.cluster.delete(index, self.time);
@@ -338,17 +367,34 @@ impl World {
         let (created, version) = (self.now(), serial);
         let ready_at = self.startup.map(|startup| self.time + startup);
         let (value, record) = (None, Record::default());
-        self.cluster.pods.push(Pod { view, deletion_cost: value, record, version, created, ready_at, gone_at: None });
+        self.cluster.pods.push(Pod {
+            view,
+            deletion_cost: value,
+            record,
+            version,
+            created,
+            ready_at,
+            gone_at: None,
+        });
     }
 
     /// Runs the scheduler and the kubelets once.
     fn run_pods(&mut self) {
         let (time, now) = (self.time, self.now());
-        self.cluster.pods.retain(|pod| pod.gone_at.is_none_or(|at| at > time));
+        self.cluster
+            .pods
+            .retain(|pod| pod.gone_at.is_none_or(|at| at > time));
         for index in 0..self.cluster.pods.len() {
-            let pod_count_on =
-                |node: &str| self.cluster.pods.iter().filter(|pod| pod.view.node.as_deref() == Some(node)).count();
-            let schedulable = NODES.into_iter().filter(|node| !self.cluster.cordoned.contains(node));
+            let pod_count_on = |node: &str| {
+                self.cluster
+                    .pods
+                    .iter()
+                    .filter(|pod| pod.view.node.as_deref() == Some(node))
+                    .count()
+            };
+            let schedulable = NODES
+                .into_iter()
+                .filter(|node| !self.cluster.cordoned.contains(node));
             let emptiest = schedulable.min_by_key(|node| pod_count_on(node));
             let pod = &mut self.cluster.pods[index];
             let before = pod.view.clone();

@@ -5,17 +5,32 @@ use crate::action::Action;
 
 #[test]
 fn first_hold_starts_surge() {
-    let expected: &[&[&str]] =
-        &[&["a-auid: Active AwaitingSurge", "event: EvictionHeld", "Deployment: 4, record", "event: HandoverStarted"]];
+    let expected: &[&[&str]] = &[&[
+        "a-auid: Active AwaitingSurge",
+        "event: EvictionHeld",
+        "Deployment: 4, record",
+        "event: HandoverStarted",
+    ]];
     check(vec![("one held pod", Stage::requested(&["a"]), expected)]);
     let plan = Stage::requested(&["a"]).plan();
-    let raised = plan.sequences.concat().into_iter().find_map(|action| match action {
-        Action::Surge { record, object, .. } => Some((object.resource_version, record)),
-        _ => None,
-    });
+    let raised = plan
+        .sequences
+        .concat()
+        .into_iter()
+        .find_map(|action| match action {
+            Action::Surge { record, object, .. } => Some((object.resource_version, record)),
+            _ => None,
+        });
     assert_eq!(
         raised,
-        Some(("100".to_owned(), Some(SurgeRecord { since: after(1), awaited: vec!["a-uid".into()], ..record() })))
+        Some((
+            "100".to_owned(),
+            Some(SurgeRecord {
+                since: after(1),
+                awaited: vec!["a-uid".into()],
+                ..record()
+            })
+        ))
     );
 }
 
@@ -23,63 +38,121 @@ fn first_hold_starts_surge() {
 fn replica_count_uses_policy_field_manager() {
     let managers = |manager: Option<&str>| {
         let stage = Stage::requested(&["a"]).with(|stage| {
-            let settings = &mut stage.protection.as_mut().expect("protection should be set").settings;
+            let settings = &mut stage
+                .protection
+                .as_mut()
+                .expect("protection should be set")
+                .settings;
             settings.field_manager = manager.map(str::to_owned);
         });
         let actions = stage.plan().sequences.concat().into_iter();
         let field_managers = actions.filter_map(|action| match action {
-            Action::Surge { field_manager, .. } | Action::Scale { field_manager, .. } => Some(field_manager),
+            Action::Surge { field_manager, .. } | Action::Scale { field_manager, .. } => {
+                Some(field_manager)
+            }
             _ => None,
         });
         field_managers.collect::<Vec<_>>()
     };
-    assert_eq!(managers(Some("flux-client-side-apply")), [Some("flux-client-side-apply".to_owned())]);
-    assert_eq!(managers(None), [None], "Belay uses its own field manager by default");
+    assert_eq!(
+        managers(Some("flux-client-side-apply")),
+        [Some("flux-client-side-apply".to_owned())]
+    );
+    assert_eq!(
+        managers(None),
+        [None],
+        "Belay uses its own field manager by default"
+    );
 }
 
 #[test]
 fn rejected_surge_is_reported_in_hold() {
     let stage = Stage::requested(&["a"]).with(|stage| stage.refused = Some("missing permission"));
-    let reported = stage.plan().sequences.concat().into_iter().find_map(|action| match action {
-        Action::UpdateHold { status, .. } => Some((status.reason, status.message)),
-        _ => None,
-    });
+    let reported = stage
+        .plan()
+        .sequences
+        .concat()
+        .into_iter()
+        .find_map(|action| match action {
+            Action::UpdateHold { status, .. } => Some((status.reason, status.message)),
+            _ => None,
+        });
     let message = "cannot add a surge replica (retrying): missing permission";
-    assert_eq!(reported, Some(("AwaitingSurge".to_owned(), message.to_owned())));
+    assert_eq!(
+        reported,
+        Some(("AwaitingSurge".to_owned(), message.to_owned()))
+    );
 }
 
 #[test]
 fn surge_size_is_hold_count_capped_by_policy() {
     let requested_with_max = |victims: &[&'static str], max_surge| {
         Stage::requested(victims).with(|stage| {
-            stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = max_surge;
+            stage
+                .protection
+                .as_mut()
+                .expect("protection should be set")
+                .settings
+                .surge_replicas = max_surge;
         })
     };
     let raised = |stage: Stage| {
         let actions = stage.words().concat();
-        actions.into_iter().find(|word| word.starts_with("Deployment")).expect("the replicas are raised")
+        actions
+            .into_iter()
+            .find(|word| word.starts_with("Deployment"))
+            .expect("the replicas are raised")
     };
-    assert_eq!(raised(requested_with_max(&["a", "b"], 1)), "Deployment: 4, record");
-    assert_eq!(raised(requested_with_max(&["a", "b"], 2)), "Deployment: 5, record");
-    assert_eq!(raised(requested_with_max(&["a", "b"], 9)), "Deployment: 5, record");
+    assert_eq!(
+        raised(requested_with_max(&["a", "b"], 1)),
+        "Deployment: 4, record"
+    );
+    assert_eq!(
+        raised(requested_with_max(&["a", "b"], 2)),
+        "Deployment: 5, record"
+    );
+    assert_eq!(
+        raised(requested_with_max(&["a", "b"], 9)),
+        "Deployment: 5, record"
+    );
     let grown = Stage::surged(&["a", "b"], 1).with(|stage| {
-        stage.protection.as_mut().expect("protection should be set").settings.surge_replicas = 2;
+        stage
+            .protection
+            .as_mut()
+            .expect("protection should be set")
+            .settings
+            .surge_replicas = 2;
     });
-    assert_eq!(raised(grown.clone()), "Deployment: 5, record", "more pods are held");
+    assert_eq!(
+        raised(grown.clone()),
+        "Deployment: 5, record",
+        "more pods are held"
+    );
     let action = grown.plan_with_live_read().sequences.concat();
     let written_record = action.iter().find_map(|action| match action {
         Action::Surge { record, .. } => record.clone(),
         _ => None,
     });
     let awaited = vec!["a-uid".into(), "b-uid".into()];
-    assert_eq!(written_record, Some(SurgeRecord { surge: 2, awaited, ..record() }), "other fields are unchanged");
+    assert_eq!(
+        written_record,
+        Some(SurgeRecord {
+            surge: 2,
+            awaited,
+            ..record()
+        }),
+        "other fields are unchanged"
+    );
 }
 
 #[test]
 fn surge_waits_for_rollout_to_complete() {
     let requested_with = |modify: fn(&mut Stage)| Stage::requested(&["a"]).with(modify);
     let waits = |reason: &'static str| -> Vec<Vec<String>> {
-        vec![vec![format!("a-auid: Active {reason}"), "event: EvictionHeld".into()]]
+        vec![vec![
+            format!("a-auid: Active {reason}"),
+            "event: EvictionHeld".into(),
+        ]]
     };
     let table = [
         (
@@ -112,17 +185,30 @@ fn surge_waits_for_rollout_to_complete() {
     ];
     for (name, stage, reason) in table {
         assert_eq!(stage.words(), waits(reason), "{name}");
-        assert_eq!(stage.apply_status_updates().words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
+        assert_eq!(
+            stage.apply_status_updates().words(),
+            [[""; 0]; 0],
+            "{name}: a second reconcile writes nothing"
+        );
     }
     let one_pod_unready = requested_with(|stage| {
         stage.deployment.status.available = 2;
         stage.pods[2].ready_since = None;
     });
-    let started = one_pod_unready.plan().sequences.concat().into_iter().find_map(|action| match action {
-        Action::Surge { record, .. } => record,
-        _ => None,
-    });
-    assert_eq!(started.map(|record| record.floor), Some(2), "an unready pod does not block the handover");
+    let started = one_pod_unready
+        .plan()
+        .sequences
+        .concat()
+        .into_iter()
+        .find_map(|action| match action {
+            Action::Surge { record, .. } => record,
+            _ => None,
+        });
+    assert_eq!(
+        started.map(|record| record.floor),
+        Some(2),
+        "an unready pod does not block the handover"
+    );
 }
 
 #[test]
@@ -132,28 +218,50 @@ fn held_pod_gets_lowest_cost_once_surge_is_observed() {
         stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Free;
         stage.holds[0].status.restarted_at = None;
     });
-    let expected: &[&[&str]] = &[&["Deployment: record", "a: patch"], &["a-auid: Active ReplacementNotCreated"]];
-    let changes = stage.plan_with_live_read().sequences.concat().into_iter().find_map(|action| match action {
-        Action::PatchPod { changes, .. } => Some(changes),
-        _ => None,
-    });
+    let expected: &[&[&str]] = &[
+        &["Deployment: record", "a: patch"],
+        &["a-auid: Active ReplacementNotCreated"],
+    ];
+    let changes = stage
+        .plan_with_live_read()
+        .sequences
+        .concat()
+        .into_iter()
+        .find_map(|action| match action {
+            Action::PatchPod { changes, .. } => Some(changes),
+            _ => None,
+        });
     let changes = changes.expect("the pod is marked");
-    assert_eq!(changes[&Key::annotation(COST_ANNOTATION)].as_deref(), Some("-1048576"));
+    assert_eq!(
+        changes[&Key::annotation(COST_ANNOTATION)].as_deref(),
+        Some("-1048576")
+    );
     let record = r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#;
-    assert_eq!(changes[&Key::annotation(MANAGED_ANNOTATION)].as_deref(), Some(record));
+    assert_eq!(
+        changes[&Key::annotation(MANAGED_ANNOTATION)].as_deref(),
+        Some(record)
+    );
 
     let taken = stage.clone().with(|stage| {
         stage.values.insert("a", 7);
         stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Taken;
     });
-    check(vec![("the pod has no cost", stage, expected), ("a user's cost is never changed", taken, &expected[1..])]);
+    check(vec![
+        ("the pod has no cost", stage, expected),
+        ("a user's cost is never changed", taken, &expected[1..]),
+    ]);
 }
 
 #[test]
 fn hold_waits_until_availability_is_restored() {
-    let surged_with = |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
+    let surged_with =
+        |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
     let table = [
-        ("the surge pod does not exist", Stage::surged(&["a"], 1), "ReplacementNotCreated"),
+        (
+            "the surge pod does not exist",
+            Stage::surged(&["a"], 1),
+            "ReplacementNotCreated",
+        ),
         (
             "the surge pod is starting",
             surged_with(|stage| {
@@ -172,7 +280,11 @@ fn hold_waits_until_availability_is_restored() {
             surged_with(|stage| stage.deployment.min_ready_seconds = 60),
             "ReplacementNotAvailable",
         ),
-        ("its node is being removed", surged_with(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
+        (
+            "its node is being removed",
+            surged_with(|stage| stage.leaving.push("node-d")),
+            "ReplacementOnDoomedNode",
+        ),
         (
             "another pod is not ready",
             surged_with(|stage| stage.find("b").expect("pod b should exist").ready_since = None),
@@ -187,31 +299,61 @@ fn hold_waits_until_availability_is_restored() {
     for (name, stage, reason) in table {
         let stage = stage.apply_status_updates();
         assert_eq!(stage.holds[0].status.reason, reason, "{name}");
-        assert_eq!(stage.words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
-        assert!(stage.plan().wake_at.is_some_and(|at| at > stage.now), "{name}: the hold is requeued");
+        assert_eq!(
+            stage.words(),
+            [[""; 0]; 0],
+            "{name}: a second reconcile writes nothing"
+        );
+        assert!(
+            stage.plan().wake_at.is_some_and(|at| at > stage.now),
+            "{name}: the hold is requeued"
+        );
     }
-    let with_min_ready = surged_with(|stage| stage.deployment.min_ready_seconds = 60).apply_status_updates();
-    assert_eq!(with_min_ready.plan().wake_at, Some(after(63)), "when the surge pod becomes available");
+    let with_min_ready =
+        surged_with(|stage| stage.deployment.min_ready_seconds = 60).apply_status_updates();
+    assert_eq!(
+        with_min_ready.plan().wake_at,
+        Some(after(63)),
+        "when the surge pod becomes available"
+    );
 }
 
 #[test]
 fn pods_ready_before_surge_count_on_any_node() {
-    let stage =
-        Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(|stage| stage.leaving.extend(["node-b", "node-c"]));
+    let stage = Stage::surged(&["a"], 1)
+        .with_surge_pod("d", 3)
+        .with(|stage| stage.leaving.extend(["node-b", "node-c"]));
     assert_eq!(stage.words()[0][0], "Deployment: 3, record");
 }
 
 #[test]
 fn last_held_pod_is_removed_by_scale_down() {
     let stage = Stage::surged(&["a"], 1).with_surge_pod("d", 3);
-    let expected: &[&[&str]] = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
-    let written_record = stage.plan_with_live_read().sequences.concat().into_iter().find_map(|action| match action {
-        Action::Surge { record, .. } => record,
-        _ => None,
-    });
+    let expected: &[&[&str]] = &[&[
+        "Deployment: 3, record",
+        "a-auid: Released HandedOver",
+        "event: EvictionReleased",
+    ]];
+    let written_record = stage
+        .plan_with_live_read()
+        .sequences
+        .concat()
+        .into_iter()
+        .find_map(|action| match action {
+            Action::Surge { record, .. } => record,
+            _ => None,
+        });
     let released = vec!["a-uid".to_owned()];
-    let restored = SurgeRecord { surge: 0, released, ..record() };
-    assert_eq!(written_record, Some(restored.clone()), "one write releases the pod and restores the replica count");
+    let restored = SurgeRecord {
+        surge: 0,
+        released,
+        ..record()
+    };
+    assert_eq!(
+        written_record,
+        Some(restored.clone()),
+        "one write releases the pod and restores the replica count"
+    );
 
     let released = stage.clone().with(|stage| {
         stage.deployment.surge = Some(restored.clone());
@@ -220,25 +362,50 @@ fn last_held_pod_is_removed_by_scale_down() {
         stage.holds[0].status.reason = "HandedOver".into();
         stage.holds[0].status.released_at = Some(stage.now);
     });
-    let hold_update_lost = released.clone().with(|stage| stage.holds[0].status.phase = Phase::Active);
-    let terminating = released.clone().with(|stage| stage.pods[0].terminating = true);
+    let hold_update_lost = released
+        .clone()
+        .with(|stage| stage.holds[0].status.phase = Phase::Active);
+    let terminating = released
+        .clone()
+        .with(|stage| stage.pods[0].terminating = true);
     let gone = released.clone().with(|stage| drop(stage.pods.remove(0)));
     check(vec![
         ("enough other pods are available", stage, expected),
         ("no action while the pod is running", released, &[]),
-        ("the hold update was lost", hold_update_lost, &[&["a-auid: Released HandedOver", "event: EvictionReleased"]]),
-        ("the pod is terminating", terminating, &[&["Deployment: no record"]]),
-        ("the pod is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
+        (
+            "the hold update was lost",
+            hold_update_lost,
+            &[&["a-auid: Released HandedOver", "event: EvictionReleased"]],
+        ),
+        (
+            "the pod is terminating",
+            terminating,
+            &[&["Deployment: no record"]],
+        ),
+        (
+            "the pod is gone",
+            gone,
+            &[
+                &["a-auid: Completed HandedOver"],
+                &["Deployment: no record"],
+            ],
+        ),
     ]);
 }
 
 #[test]
 fn each_held_pod_is_removed_by_a_scale_down() {
-    let first = Stage::surged(&["a", "b"], 1).with_surge_pod("d", 3).with(|stage| {
-        stage.values.remove("b");
-        stage.find("b").expect("pod b should exist").scale_down_mark = ScaleDownMark::Free;
-    });
-    let released: &[&[&str]] = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let first = Stage::surged(&["a", "b"], 1)
+        .with_surge_pod("d", 3)
+        .with(|stage| {
+            stage.values.remove("b");
+            stage.find("b").expect("pod b should exist").scale_down_mark = ScaleDownMark::Free;
+        });
+    let released: &[&[&str]] = &[&[
+        "Deployment: 3, record",
+        "a-auid: Released HandedOver",
+        "event: EvictionReleased",
+    ]];
     let left_to_client = first.clone().with(|stage| {
         stage.record().released = vec!["a-uid".into()];
         stage.record().awaited = vec!["b-uid".into()];
@@ -246,7 +413,11 @@ fn each_held_pod_is_removed_by_a_scale_down() {
         stage.holds[0].status.reason = "HandedOver".into();
     });
     check(vec![
-        ("the first pod's replica is removed although the second pod is waiting", first, released),
+        (
+            "the first pod's replica is removed although the second pod is waiting",
+            first,
+            released,
+        ),
         (
             "a released pod that its client did not evict is removed too",
             left_to_client.apply_status_updates(),
@@ -257,15 +428,28 @@ fn each_held_pod_is_removed_by_a_scale_down() {
 
 #[test]
 fn no_scale_down_if_it_would_remove_another_pod() {
-    let surged_with = |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
-    let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
+    let surged_with =
+        |modify: fn(&mut Stage)| Stage::surged(&["a"], 1).with_surge_pod("d", 3).with(modify);
+    let released: &[&[&str]] = &[&[
+        "Deployment: record",
+        "a-auid: Released HandedOver",
+        "event: EvictionReleased",
+    ]];
     let set_user_cost = |stage: &mut Stage| {
         stage.values.insert("a", 7);
         stage.find("a").expect("pod a should exist").scale_down_mark = ScaleDownMark::Taken;
     };
     check(vec![
-        ("a user set the held pod's deletion cost", surged_with(set_user_cost), released),
-        ("a user gave another pod a lower cost", surged_with(|stage| stage.values.extend([("b", i32::MIN)])), released),
+        (
+            "a user set the held pod's deletion cost",
+            surged_with(set_user_cost),
+            released,
+        ),
+        (
+            "a user gave another pod a lower cost",
+            surged_with(|stage| stage.values.extend([("b", i32::MIN)])),
+            released,
+        ),
         (
             "another pod has been unready since before the surge",
             surged_with(|stage| {
@@ -280,7 +464,11 @@ fn no_scale_down_if_it_would_remove_another_pod() {
                 stage.scaled(5);
                 stage.record().surge = 2;
             }),
-            &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]],
+            &[&[
+                "Deployment: record",
+                "a-auid: Released HandedOver",
+                "event: EvictionReleased",
+            ]],
         ),
     ]);
 }
@@ -288,16 +476,31 @@ fn no_scale_down_if_it_would_remove_another_pod() {
 #[test]
 fn pod_without_pre_stop_hook_is_released_after_endpoints_have_propagated() {
     let stage_at = |ready: i64, now: i64| {
-        let stage = Stage::surged(&["a"], 1).with(|stage| stage.deployment.template.lacks_pre_stop_hook = true);
-        stage.with_surge_pod("d", ready).with(|stage| stage.now = after(now))
+        let stage = Stage::surged(&["a"], 1)
+            .with(|stage| stage.deployment.template.lacks_pre_stop_hook = true);
+        stage
+            .with_surge_pod("d", ready)
+            .with(|stage| stage.now = after(now))
     };
-    let is_released =
-        |stage: Stage| stage.words().concat().iter().any(|action| action.ends_with("Released HandedOver"));
-    assert_eq!(stage_at(10, 10).plan_with_live_read().wake_at, Some(after(13)));
+    let is_released = |stage: Stage| {
+        stage
+            .words()
+            .concat()
+            .iter()
+            .any(|action| action.ends_with("Released HandedOver"))
+    };
+    assert_eq!(
+        stage_at(10, 10).plan_with_live_read().wake_at,
+        Some(after(13))
+    );
     assert!(!is_released(stage_at(10, 12)));
     assert!(is_released(stage_at(10, 13)));
-    let near_deadline = stage_at(597, 598).with(|stage| stage.holds[0].status.last_requested_at = Some(after(595)));
-    assert!(is_released(near_deadline), "the delay must not make the hold expire");
+    let near_deadline =
+        stage_at(597, 598).with(|stage| stage.holds[0].status.last_requested_at = Some(after(595)));
+    assert!(
+        is_released(near_deadline),
+        "the delay must not make the hold expire"
+    );
 }
 
 #[test]
@@ -315,11 +518,24 @@ fn timeout_restarts_only_when_a_pod_ahead_has_left() {
         let mut stage = Stage::surged(&["a", "b"], 1);
         stage.now = after(released_at);
         stage.holds[0].spec.requested_at = after(requested_at);
-        stage.holds[0].status = stage.holds[0].status.released(outcome, String::new(), stage.now);
-        let deadline = stage.plan().sequences.concat().into_iter().find_map(|action| match action {
-            Action::UpdateHold { hold, status } if hold.name == stage.holds[1].name => status.deadline,
-            _ => None,
-        });
-        assert_eq!(deadline, expected, "{outcome:?}, requested at {requested_at}, released at {released_at}");
+        stage.holds[0].status = stage.holds[0]
+            .status
+            .released(outcome, String::new(), stage.now);
+        let deadline =
+            stage
+                .plan()
+                .sequences
+                .concat()
+                .into_iter()
+                .find_map(|action| match action {
+                    Action::UpdateHold { hold, status } if hold.name == stage.holds[1].name => {
+                        status.deadline
+                    }
+                    _ => None,
+                });
+        assert_eq!(
+            deadline, expected,
+            "{outcome:?}, requested at {requested_at}, released at {released_at}"
+        );
     }
 }

@@ -36,12 +36,25 @@ proptest! {
 
 #[test]
 fn grades_reject_only_nodes_that_lack_the_amount() {
-    let amounts: Vec<i64> = [-1, 0, i64::MAX].into_iter().chain((0..61).map(|shift| 3 << shift)).collect();
+    let amounts: Vec<i64> = [-1, 0, i64::MAX]
+        .into_iter()
+        .chain((0..61).map(|shift| 3 << shift))
+        .collect();
     let grades = Grades::new(amounts.iter().copied(), 1);
     for wanted in &amounts {
-        let exact = amounts.iter().rev().fold(0, |nodes, amount| (nodes << 1) | u64::from(amount >= wanted));
+        let exact = amounts.iter().rev().fold(0, |nodes, amount| {
+            (nodes << 1) | u64::from(amount >= wanted)
+        });
         let found = grades.at_least(0, *wanted);
         // The scale covers 16 doublings below the largest amount.
-        assert_eq!(if *wanted > 1 << 48 { found } else { found & exact }, exact, "{wanted}");
+        assert_eq!(
+            if *wanted > 1 << 48 {
+                found
+            } else {
+                found & exact
+            },
+            exact,
+            "{wanted}"
+        );
     }
 }

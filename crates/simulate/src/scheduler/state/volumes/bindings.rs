@@ -42,7 +42,11 @@ enum Change {
 
 impl Bindings {
     pub(in crate::scheduler::state) fn new(volumes: &Volumes) -> Self {
-        let location_count = if volumes.statics.is_empty() { 0 } else { volumes.locations.len() };
+        let location_count = if volumes.statics.is_empty() {
+            0
+        } else {
+            volumes.locations.len()
+        };
         let mut bindings = Self {
             free: vec![BTreeSet::new(); location_count],
             by_claim: vec![None; volumes.unbound.len()],
@@ -66,7 +70,11 @@ impl Bindings {
         let mut chosen = Vec::new();
         pod.unbound.iter().map(move |&claim| {
             let binding = self.by_claim[claim as usize].or_else(|| {
-                let volume = self.smallest_free(volumes.unbound[claim as usize].candidates?, locations, &chosen)?;
+                let volume = self.smallest_free(
+                    volumes.unbound[claim as usize].candidates?,
+                    locations,
+                    &chosen,
+                )?;
                 chosen.push(volume);
                 Some(Binding::Static(volume))
             });
@@ -75,26 +83,45 @@ impl Bindings {
     }
 
     /// Returns the smallest free candidate in `locations` that is not `excluded`.
-    pub(super) fn smallest_free(&self, candidates: Candidates, locations: &[u32], excluded: &[u32]) -> Option<u32> {
+    pub(super) fn smallest_free(
+        &self,
+        candidates: Candidates,
+        locations: &[u32],
+        excluded: &[u32],
+    ) -> Option<u32> {
         let Candidates { group, first } = candidates;
         let smallest_in = |location: &u32| {
             let free = self.free[*location as usize].range((group, first)..=(group, u32::MAX));
-            free.map(|(_, volume)| *volume).find(|volume| !excluded.contains(volume))
+            free.map(|(_, volume)| *volume)
+                .find(|volume| !excluded.contains(volume))
         };
         locations.iter().filter_map(smallest_in).min()
     }
 
     /// Returns the locations that have a free static volume.
     pub(super) fn locations_with_free_volumes(&self) -> Vec<u32> {
-        (0..).zip(&self.free).filter(|(_, free)| !free.is_empty()).map(|(location, _)| location).collect()
+        (0..)
+            .zip(&self.free)
+            .filter(|(_, free)| !free.is_empty())
+            .map(|(location, _)| location)
+            .collect()
     }
 
     /// Binds a pod's claims to static volumes in `locations`. The claims that get none are bound as `provisioned`.
-    pub(super) fn bind(&mut self, cluster: &Cluster, pod_id: PodId, locations: &[u32], provisioned: Binding) {
+    pub(super) fn bind(
+        &mut self,
+        cluster: &Cluster,
+        pod_id: PodId,
+        locations: &[u32],
+        provisioned: Binding,
+    ) {
         let volumes = &cluster.volumes;
         let pod = &cluster.pods[pod_id];
-        let Some(pod_volumes) = pod.volumes.map(|index| &volumes.by_pod[index as usize]) else { return };
-        let choices: Vec<(u32, Option<Binding>)> = self.choose(volumes, pod_volumes, locations).collect();
+        let Some(pod_volumes) = pod.volumes.map(|index| &volumes.by_pod[index as usize]) else {
+            return;
+        };
+        let choices: Vec<(u32, Option<Binding>)> =
+            self.choose(volumes, pod_volumes, locations).collect();
         for (claim, binding) in choices {
             if self.by_claim[claim as usize].is_some() {
                 continue;

@@ -6,7 +6,9 @@ use crate::testing::Scene;
 
 #[test]
 fn undo_returns_static_volumes_unless_they_were_committed() {
-    let mut scene = Scene::default().group_node("n1", "", &json!({})).group_node("n2", "", &json!({}));
+    let mut scene = Scene::default()
+        .group_node("n1", "", &json!({}))
+        .group_node("n2", "", &json!({}));
     scene = scene.with(json!({"kind": "StorageClass", "metadata": {"name": "ssd"},
         "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"}));
     for name in ["n1", "n2"] {
@@ -20,9 +22,12 @@ fn undo_returns_static_volumes_unless_they_were_committed() {
             .pending(name, 1, "1", &mount);
     }
     let cluster = scene.cluster();
-    let (pods, nodes): (Vec<PodId>, Vec<NodeId>) = (cluster.pods.ids().collect(), cluster.nodes.ids().collect());
+    let (pods, nodes): (Vec<PodId>, Vec<NodeId>) =
+        (cluster.pods.ids().collect(), cluster.nodes.ids().collect());
     let options = |state: &State<'_>| -> Vec<Vec<NodeId>> {
-        pods.iter().map(|pod| state.nodes_with_volumes(*pod).iter().collect()).collect()
+        pods.iter()
+            .map(|pod| state.nodes_with_volumes(*pod).iter().collect())
+            .collect()
     };
     let mut state = State::new(&cluster);
     state.bind(pods[0], nodes[0]);

@@ -20,13 +20,23 @@ fn namespace_of(kind: KindIndex, namespace: &str) -> &str {
 
 /// Returns a UID for an object. `incarnation` distinguishes objects that are deleted and recreated with the same name.
 fn uid_of(kind: KindIndex, namespace: &str, name: &str, incarnation: u8) -> String {
-    format!("{kind} {}/{name} {incarnation}", namespace_of(kind, namespace))
+    format!(
+        "{kind} {}/{name} {incarnation}",
+        namespace_of(kind, namespace)
+    )
 }
 
-fn controller_of(namespace: &str, reference: Option<&(KindIndex, &str, u8)>) -> Option<ControllerRef> {
+fn controller_of(
+    namespace: &str,
+    reference: Option<&(KindIndex, &str, u8)>,
+) -> Option<ControllerRef> {
     let (kind, name, incarnation) = reference?;
     let uid = uid_of(*kind, namespace, name, *incarnation).as_str().into();
-    Some(ControllerRef { kind: kinds()[*kind].clone(), name: (*name).into(), uid })
+    Some(ControllerRef {
+        kind: kinds()[*kind].clone(),
+        name: (*name).into(),
+        uid,
+    })
 }
 
 /// A watch event.
@@ -39,7 +49,10 @@ enum WatchEvent<T> {
 
 /// A watch event for one sink. The first field, if any, selects the sink by rule index, owner kind or link label.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "a test case has fewer than 60 changes, so their size does not matter")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a test case has fewer than 60 changes, so their size does not matter"
+)]
 enum Change {
     Pods(usize, WatchEvent<BusyPod>),
     Owners(KindIndex, WatchEvent<Owner>),
@@ -63,20 +76,44 @@ impl<T> Default for List<T> {
 
 impl<T: Clone> List<T> {
     /// Applies an event, and returns the old and new objects under the names it affects.
-    fn apply(&mut self, watch_index: usize, event: &WatchEvent<T>, name: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
-        let key = |object: &T| (watch_index, name(object).0.to_owned(), name(object).1.to_owned());
+    fn apply(
+        &mut self,
+        watch_index: usize,
+        event: &WatchEvent<T>,
+        name: impl Fn(&T) -> (&str, &str),
+    ) -> Vec<T> {
+        let key = |object: &T| {
+            (
+                watch_index,
+                name(object).0.to_owned(),
+                name(object).1.to_owned(),
+            )
+        };
         match event {
-            WatchEvent::Apply(object) => {
-                self.0.insert(key(object), object.clone()).into_iter().chain([object.clone()]).collect()
-            }
-            WatchEvent::Delete(object) => self.0.remove(&key(object)).into_iter().chain([object.clone()]).collect(),
+            WatchEvent::Apply(object) => self
+                .0
+                .insert(key(object), object.clone())
+                .into_iter()
+                .chain([object.clone()])
+                .collect(),
+            WatchEvent::Delete(object) => self
+                .0
+                .remove(&key(object))
+                .into_iter()
+                .chain([object.clone()])
+                .collect(),
             WatchEvent::Replace(listed) => {
-                let (replaced, kept) =
-                    std::mem::take(&mut self.0).into_iter().partition(|((index, ..), _)| *index == watch_index);
+                let (replaced, kept) = std::mem::take(&mut self.0)
+                    .into_iter()
+                    .partition(|((index, ..), _)| *index == watch_index);
                 let replaced: BTreeMap<_, _> = replaced;
                 self.0 = kept;
-                self.0.extend(listed.iter().map(|object| (key(object), object.clone())));
-                replaced.into_values().chain(listed.iter().cloned()).collect()
+                self.0
+                    .extend(listed.iter().map(|object| (key(object), object.clone())));
+                replaced
+                    .into_values()
+                    .chain(listed.iter().cloned())
+                    .collect()
             }
         }
     }
@@ -99,29 +136,59 @@ impl Model {
         let before = self.clone();
         match change {
             Change::Pods(rule, event) => {
-                let pods = self.pods.apply(*rule, event, |pod| (&pod.namespace, &pod.name));
-                pods.iter().map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect()
+                let pods = self
+                    .pods
+                    .apply(*rule, event, |pod| (&pod.namespace, &pod.name));
+                pods.iter()
+                    .map(|pod| format!("{}/{}", pod.namespace, pod.name))
+                    .collect()
             }
             Change::Owners(kind, event) => {
-                let owners = self.owners.apply(*kind, event, |owner| (&owner.namespace, &owner.name));
+                let owners = self
+                    .owners
+                    .apply(*kind, event, |owner| (&owner.namespace, &owner.name));
                 let uids: BTreeSet<_> = owners.into_iter().map(|owner| owner.uid).collect();
-                before.pods_owned_by(&uids).union(&self.pods_owned_by(&uids)).cloned().collect()
+                before
+                    .pods_owned_by(&uids)
+                    .union(&self.pods_owned_by(&uids))
+                    .cloned()
+                    .collect()
             }
             Change::Linked(label, event) => {
                 let label_index = LABELS.iter().position(|known| known == label).unwrap();
-                let pods = self.linked.apply(label_index, event, |pod| (&pod.namespace, &pod.name));
-                pods.iter().map(|pod| format!("{}/{}", pod.namespace, pod.to)).collect()
+                let pods = self
+                    .linked
+                    .apply(label_index, event, |pod| (&pod.namespace, &pod.name));
+                pods.iter()
+                    .map(|pod| format!("{}/{}", pod.namespace, pod.to))
+                    .collect()
             }
             Change::Holds(event) => {
-                let holds = self.holds.apply(0, event, |hold| (&hold.namespace, &hold.name));
-                let non_handover = holds.iter().filter(|hold| hold.spec.reason != HoldReason::Handover);
-                non_handover.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name)).collect()
+                let holds = self
+                    .holds
+                    .apply(0, event, |hold| (&hold.namespace, &hold.name));
+                let non_handover = holds
+                    .iter()
+                    .filter(|hold| hold.spec.reason != HoldReason::Handover);
+                non_handover
+                    .map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name))
+                    .collect()
             }
             Change::Views(event) => {
-                let views = self.views.apply(0, event, |view| (&view.namespace, &view.name));
-                let changed_pods = views.iter().map(|view| format!("{}/{}", view.namespace, view.name));
-                let held = self.holds.0.values().filter(|_| matches!(event, WatchEvent::Replace(_)));
-                changed_pods.chain(held.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name))).collect()
+                let views = self
+                    .views
+                    .apply(0, event, |view| (&view.namespace, &view.name));
+                let changed_pods = views
+                    .iter()
+                    .map(|view| format!("{}/{}", view.namespace, view.name));
+                let held = self
+                    .holds
+                    .0
+                    .values()
+                    .filter(|_| matches!(event, WatchEvent::Replace(_)));
+                changed_pods
+                    .chain(held.map(|hold| format!("{}/{}", hold.namespace, hold.spec.victim_name)))
+                    .collect()
             }
         }
     }
@@ -131,52 +198,90 @@ impl Model {
         let controlled = |controller: Option<&ControllerRef>, owner_uids: &BTreeSet<Box<str>>| {
             controller.is_some_and(|controller| owner_uids.contains(&controller.uid))
         };
-        let intermediates = self.owners.0.values().filter(|owner| controlled(owner.controller.as_ref(), uids));
-        let controller_uids: BTreeSet<_> =
-            intermediates.map(|owner| owner.uid.clone()).chain(uids.iter().cloned()).collect();
-        let pods = self.pods.0.values().filter(|pod| controlled(pod.controller.as_ref(), &controller_uids));
-        pods.map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect()
+        let intermediates = self
+            .owners
+            .0
+            .values()
+            .filter(|owner| controlled(owner.controller.as_ref(), uids));
+        let controller_uids: BTreeSet<_> = intermediates
+            .map(|owner| owner.uid.clone())
+            .chain(uids.iter().cloned())
+            .collect();
+        let pods = self
+            .pods
+            .0
+            .values()
+            .filter(|pod| controlled(pod.controller.as_ref(), &controller_uids));
+        pods.map(|pod| format!("{}/{}", pod.namespace, pod.name))
+            .collect()
     }
 
-    fn owner(&self, kind: &GroupKind, namespace: &str, controller: Option<&ControllerRef>) -> Option<&Owner> {
+    fn owner(
+        &self,
+        kind: &GroupKind,
+        namespace: &str,
+        controller: Option<&ControllerRef>,
+    ) -> Option<&Owner> {
         let controller = controller?;
         let kind_index = kinds().iter().position(|known| known == kind)?;
         let namespace = namespace_of(kind_index, namespace);
-        let owner = self.owners.0.get(&(kind_index, namespace.to_owned(), controller.name.to_string()))?;
+        let owner = self.owners.0.get(&(
+            kind_index,
+            namespace.to_owned(),
+            controller.name.to_string(),
+        ))?;
         (controller.kind == *kind && owner.uid == controller.uid).then_some(owner)
     }
 
     fn query(&self, rules: &[Rule], namespace: &str, name: &str) -> QueryResult {
-        let rule_matches =
-            self.pods.0.iter().filter(|((_, in_namespace, pod_name), _)| {
+        let rule_matches = self
+            .pods
+            .0
+            .iter()
+            .filter(|((_, in_namespace, pod_name), _)| {
                 (in_namespace.as_str(), pod_name.as_str()) == (namespace, name)
             });
-        let governed = rule_matches.map(|((rule_index, ..), pod)| (&rules[*rule_index], pod)).next();
+        let governed = rule_matches
+            .map(|((rule_index, ..), pod)| (&rules[*rule_index], pod))
+            .next();
         let owner = governed.and_then(|(rule, pod)| {
             let owner_rule = rule.spec.owner.as_ref()?;
             let controller = match &owner_rule.through {
                 None => pod.controller.as_ref(),
-                Some(through) => self.owner(through, namespace, pod.controller.as_ref())?.controller.as_ref(),
+                Some(through) => self
+                    .owner(through, namespace, pod.controller.as_ref())?
+                    .controller
+                    .as_ref(),
             };
             self.owner(&owner_rule.kind, namespace, controller)
         });
         let linked = governed.map(|(rule, pod)| {
-            let label = LABELS.iter().position(|label| rule.spec.linked_label.as_deref() == Some(label));
+            let label = LABELS
+                .iter()
+                .position(|label| rule.spec.linked_label.as_deref() == Some(label));
             let with_label = self
                 .linked
                 .0
                 .iter()
                 .filter(|((label_index, ..), _)| Some(*label_index) == label)
                 .map(|(_, linked_pod)| linked_pod);
-            let linked_to_pod =
-                with_label.filter(|linked_pod| *linked_pod.namespace == *namespace && *linked_pod.to == *name);
+            let linked_to_pod = with_label.filter(|linked_pod| {
+                *linked_pod.namespace == *namespace && *linked_pod.to == *name
+            });
             let applies = |linked_pod: &&LinkedPod| {
-                !linked_pod.finished && linked_pod.created >= pod.created && linked_pod.name != pod.name
+                !linked_pod.finished
+                    && linked_pod.created >= pod.created
+                    && linked_pod.name != pod.name
             };
-            linked_to_pod.filter(applies).map(|linked_pod| linked_pod.object["is"].to_string()).collect()
+            linked_to_pod
+                .filter(applies)
+                .map(|linked_pod| linked_pod.object["is"].to_string())
+                .collect()
         });
         let holds = self.holds.0.values().filter(|hold| {
-            hold.spec.reason != HoldReason::Handover && hold.namespace == namespace && hold.spec.victim_name == name
+            hold.spec.reason != HoldReason::Handover
+                && hold.namespace == namespace
+                && hold.spec.victim_name == name
         });
         QueryResult {
             governed: governed.map(|(rule, pod)| format!("{} {}", rule.spec.name, pod.uid)),
@@ -188,12 +293,18 @@ impl Model {
     }
 
     fn active_uid(&self, namespace: &str, name: &str) -> Option<String> {
-        let view = self.views.0.get(&(0, namespace.to_owned(), name.to_owned()))?;
+        let view = self
+            .views
+            .0
+            .get(&(0, namespace.to_owned(), name.to_owned()))?;
         (!view.terminating && !view.is_finished()).then(|| view.uid.to_string())
     }
 
     fn has_busy_hints(&self, namespace: &str, name: &str) -> bool {
-        self.views.0.get(&(0, namespace.to_owned(), name.to_owned())).is_some_and(|view| view.has_busy_hints)
+        self.views
+            .0
+            .get(&(0, namespace.to_owned(), name.to_owned()))
+            .is_some_and(|view| view.has_busy_hints)
     }
 }
 
@@ -228,27 +339,42 @@ fn owners(kind: KindIndex) -> impl Strategy<Value = Owner> {
             // A cluster-scoped object can only have a cluster-scoped controller.
             controller: controller_of(
                 namespace,
-                parent.as_ref().filter(|(parent_kind, ..)| kind != 1 || *parent_kind == 1),
+                parent
+                    .as_ref()
+                    .filter(|(parent_kind, ..)| kind != 1 || *parent_kind == 1),
             ),
             object: json!({ "says": flag }),
-            ..owner(namespace_of(kind, namespace), name, &uid_of(kind, namespace, name, incarnation))
+            ..owner(
+                namespace_of(kind, namespace),
+                name,
+                &uid_of(kind, namespace, name, incarnation),
+            )
         },
     )
 }
 
 fn links() -> impl Strategy<Value = LinkedPod> {
-    (namespaces(), names(), names(), 0..3_i64, any::<bool>()).prop_map(|(namespace, name, to, created, finished)| {
-        LinkedPod { namespace: namespace.into(), finished, ..linked(name, to, created) }
-    })
+    (namespaces(), names(), names(), 0..3_i64, any::<bool>()).prop_map(
+        |(namespace, name, to, created, finished)| LinkedPod {
+            namespace: namespace.into(),
+            finished,
+            ..linked(name, to, created)
+        },
+    )
 }
 
 fn holds() -> impl Strategy<Value = HoldView> {
-    (namespaces(), select(vec!["h", "i"]), select(HoldReason::ALL.to_vec()), names(), names()).prop_map(
-        |(namespace, name, reason, victim, workload)| HoldView {
+    (
+        namespaces(),
+        select(vec!["h", "i"]),
+        select(HoldReason::ALL.to_vec()),
+        names(),
+        names(),
+    )
+        .prop_map(|(namespace, name, reason, victim, workload)| HoldView {
             namespace: namespace.into(),
             ..hold(name, reason, victim, workload)
-        },
-    )
+        })
 }
 
 fn views() -> impl Strategy<Value = PodView> {
@@ -309,14 +435,20 @@ impl Cluster {
     /// Returns the query result of every pod, and whether the pod has Belay's hints.
     fn query_all(&self) -> BTreeMap<String, (QueryResult, bool)> {
         query_each_pod(|namespace, name| {
-            (self.query(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
+            (
+                self.query(namespace, name),
+                self.index.has_busy_hints(&PodKey::new(namespace, name)),
+            )
         })
     }
 }
 
 fn query_each_pod<V>(query: impl Fn(&str, &str) -> V) -> BTreeMap<String, V> {
-    let keys = NAMESPACES.into_iter().flat_map(|namespace| NAMES.map(|name| (namespace, name)));
-    keys.map(|(namespace, name)| (format!("{namespace}/{name}"), query(namespace, name))).collect()
+    let keys = NAMESPACES
+        .into_iter()
+        .flat_map(|namespace| NAMES.map(|name| (namespace, name)));
+    keys.map(|(namespace, name)| (format!("{namespace}/{name}"), query(namespace, name)))
+        .collect()
 }
 
 proptest! {

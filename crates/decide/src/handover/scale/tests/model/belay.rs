@@ -18,7 +18,9 @@ use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
 use crate::testing::after;
-use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, hold_name};
+use crate::view::hold::{
+    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, hold_name,
+};
 use crate::view::surge::SurgeRecord;
 use crate::view::{AutoscalerView, DeploymentView, PodView, ScalerKind};
 
@@ -57,7 +59,11 @@ impl Cache {
             deployment: spec.deployment.clone(),
             autoscaler: spec.autoscaler.clone(),
             pods: pods.pods.iter().map(|pod| pod.view.clone()).collect(),
-            node_removals: pods.cordoned.iter().map(|node| (*node, crate::testing::cordoned_long_ago())).collect(),
+            node_removals: pods
+                .cordoned
+                .iter()
+                .map(|node| (*node, crate::testing::cordoned_long_ago()))
+                .collect(),
             cordoned: pods.cordoned.clone(),
             holds: holds.holds.clone(),
         }
@@ -83,14 +89,23 @@ impl CachedState {
 
     fn with_workload<R>(&self, f: impl FnOnce(&Workload<'_>) -> R) -> R {
         let set = only_replica_set();
-        let victims = self.holds.iter().filter(|hold| !hold.status.phase.is_released());
-        let leaving_nodes = victims.map(|hold| hold.spec.victim_node.as_str()).chain(self.cordoned.iter().copied());
+        let victims = self
+            .holds
+            .iter()
+            .filter(|hold| !hold.status.phase.is_released());
+        let leaving_nodes = victims
+            .map(|hold| hold.spec.victim_node.as_str())
+            .chain(self.cordoned.iter().copied());
         f(&Workload {
             deployment: &self.deployment,
             replica_sets: vec![&set],
             pods: self.pods.iter().collect(),
             leaving_nodes: leaving_nodes.collect(),
-            node_removals: self.node_removals.iter().map(|(node, removal)| (*node, removal)).collect(),
+            node_removals: self
+                .node_removals
+                .iter()
+                .map(|(node, removal)| (*node, removal))
+                .collect(),
             autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
             unreachable_nodes: BTreeSet::new(),
@@ -111,17 +126,32 @@ impl World {
     pub(super) fn protection(&self) -> Option<Protection> {
         let settings = Settings {
             mode: Mode::Scale,
-            trigger: if self.config.starts_on_node_removal { Trigger::OnNodeRemoval } else { Trigger::OnEviction },
+            trigger: if self.config.starts_on_node_removal {
+                Trigger::OnNodeRemoval
+            } else {
+                Trigger::OnEviction
+            },
             surge_replicas: self.config.max_surge,
             readiness_deadline_seconds: self.config.deadline_seconds,
             ..Settings::default()
         };
-        (!self.unprotected).then(|| Protection { source: Source::Policy("web".into()), settings })
+        (!self.unprotected).then(|| Protection {
+            source: Source::Policy("web".into()),
+            settings,
+        })
     }
 
     /// Requests a pod's eviction. With `refused_later`, a PodDisruptionBudget denies it after Belay allows it.
-    pub(super) fn request_eviction(&mut self, replica: usize, pod_index: usize, lag: Lag, refused_later: bool) {
-        let Some(target) = self.cluster.pods.get(pod_index).map(|pod| pod.view.clone()) else { return };
+    pub(super) fn request_eviction(
+        &mut self,
+        replica: usize,
+        pod_index: usize,
+        lag: Lag,
+        refused_later: bool,
+    ) {
+        let Some(target) = self.cluster.pods.get(pod_index).map(|pod| pod.view.clone()) else {
+            return;
+        };
         let protection = self.protection();
         let now = self.now();
         let webhook = &mut self.replicas[replica];
@@ -135,7 +165,10 @@ impl World {
                     victim: cached_state.pods.iter().find(|pod| pod.name == target.name),
                     workload: Some(workload),
                     protection: protection.as_ref(),
-                    hold: cached_state.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
+                    hold: cached_state
+                        .holds
+                        .iter()
+                        .find(|hold| hold.spec.victim_uid == *target.uid),
                     opt_in_error: None,
                     controller_is_stopped: false,
                 };
@@ -148,7 +181,13 @@ impl World {
                     evictor: "drainer",
                     grace_period_seconds: None,
                 };
-                decide(&request, &Rules::default(), &facts, memory.as_ref(), Moment { wall: now, uptime })
+                decide(
+                    &request,
+                    &Rules::default(),
+                    &facts,
+                    memory.as_ref(),
+                    Moment { wall: now, uptime },
+                )
             })
         };
         let decision = decide_with(&cached);
@@ -164,12 +203,19 @@ impl World {
             webhook.memory.insert(target.uid.to_string(), memory);
         }
         if let Some(spec) = decision.record {
-            let is_earlier = |hold: &HoldView| hold.spec.victim_uid == spec.victim_uid && cached.holds.contains(hold);
+            let is_earlier = |hold: &HoldView| {
+                hold.spec.victim_uid == spec.victim_uid && cached.holds.contains(hold)
+            };
             self.cluster.holds.retain(|hold| !is_earlier(hold));
             self.create_hold(spec);
         }
         self.watch_answer(pod_index, &decision.answer, lag);
-        if let Some(hold) = self.cluster.holds.iter().position(|hold| hold.spec.victim_uid == *target.uid) {
+        if let Some(hold) = self
+            .cluster
+            .holds
+            .iter()
+            .position(|hold| hold.spec.victim_uid == *target.uid)
+        {
             let version = self.cluster.next_serial().to_string();
             let hold = &mut self.cluster.holds[hold];
             hold.status.last_requested_at = Some(now);
@@ -201,14 +247,29 @@ impl World {
 
     /// Restarts a webhook replica, which loses its in-memory state.
     pub(super) fn restart(&mut self, replica: usize) {
-        self.replicas[replica] = Replica { started: self.time, ..Replica::default() };
+        self.replicas[replica] = Replica {
+            started: self.time,
+            ..Replica::default()
+        };
     }
 
     fn plan(&self, cached: &CachedState, live: Option<&[LivePod]>) -> Plan {
         let protection = self.protection();
-        let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
-        let victim = |hold: &HoldView| cached.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
-        let holds: Vec<_> = cached.holds.iter().map(|hold| (hold, victim(hold))).collect();
+        let rules = HandoverRules {
+            history_ttl: HISTORY,
+            ..HandoverRules::default()
+        };
+        let victim = |hold: &HoldView| {
+            cached
+                .pods
+                .iter()
+                .find(|pod| *pod.uid == *hold.spec.victim_uid)
+        };
+        let holds: Vec<_> = cached
+            .holds
+            .iter()
+            .map(|hold| (hold, victim(hold)))
+            .collect();
         cached.with_workload(|workload| {
             let (workload, protection) = (Some(workload), protection.as_ref());
             reconcile(&Input {
@@ -225,22 +286,41 @@ impl World {
     }
 
     /// Runs one reconcile, with a live read if requested, and applies the plan. Returns the number of attempted writes.
-    pub(super) fn run_controller(&mut self, leader: usize, lag: Lag, fault: Option<Fault>) -> usize {
+    pub(super) fn run_controller(
+        &mut self,
+        leader: usize,
+        lag: Lag,
+        fault: Option<Fault>,
+    ) -> usize {
         let cached = self.leaders[leader].cache.advance(&self.history, lag);
         let mut reversed = cached.clone();
         reversed.reverse();
         let mut plan = self.plan(&cached, None);
-        assert_eq!(self.plan(&reversed, None), plan, "the same input gives the same plan, in any order of the caches");
+        assert_eq!(
+            self.plan(&reversed, None),
+            plan,
+            "the same input gives the same plan, in any order of the caches"
+        );
         if plan.needs_live_pods {
             let live: Vec<_> = self.cluster.pods.iter().map(super::Pod::live).collect();
             plan = self.plan(&cached, Some(&live));
             let live: Vec<_> = live.into_iter().rev().collect();
-            assert_eq!(self.plan(&reversed, Some(&live)), plan, "the same live read gives the same plan");
-            assert!(!plan.needs_live_pods, "the plan requests a second live read");
+            assert_eq!(
+                self.plan(&reversed, Some(&live)),
+                plan,
+                "the same live read gives the same plan"
+            );
+            assert!(
+                !plan.needs_live_pods,
+                "the plan requests a second live read"
+            );
         }
         let open = |hold: &HoldView| !hold.status.phase.is_released();
         let waits = plan.sequences.is_empty() && cached.holds.iter().any(open);
-        assert!(!waits || plan.wake_at.is_some(), "an open hold must be requeued");
+        assert!(
+            !waits || plan.wake_at.is_some(),
+            "an open hold must be requeued"
+        );
         let mut writes = 0;
         for sequence in plan.sequences {
             for action in sequence {
@@ -250,8 +330,8 @@ impl World {
                 let injected_fault = fault.filter(|fault| fault.write == writes);
                 writes += 1;
                 let is_cache_current = lag == [0; 3];
-                let performed =
-                    injected_fault.is_none_or(|fault| fault.performed) && self.apply(action, is_cache_current);
+                let performed = injected_fault.is_none_or(|fault| fault.performed)
+                    && self.apply(action, is_cache_current);
                 self.checkpoint();
                 if !performed || injected_fault.is_some() {
                     break;
@@ -267,10 +347,15 @@ impl World {
             Action::UpdateHold { hold, status } => {
                 let version = self.cluster.next_serial().to_string();
                 let holds = self.cluster.holds.iter_mut();
-                let Some(stored) = holds.into_iter().find(|one| one.object() == hold) else { return false };
+                let Some(stored) = holds.into_iter().find(|one| one.object() == hold) else {
+                    return false;
+                };
                 super::laws::watch_hold(&stored.status, &status);
                 if stored.status.outcome != status.outcome
-                    && matches!(status.outcome, Some(Outcome::HandedOver | Outcome::VictimGone))
+                    && matches!(
+                        status.outcome,
+                        Some(Outcome::HandedOver | Outcome::VictimGone)
+                    )
                 {
                     self.invariants.handed_over_at = Some(self.time);
                 }
@@ -280,15 +365,31 @@ impl World {
                 }
             }
             Action::DeleteHold { hold } => {
-                let Some(index) = self.cluster.holds.iter().position(|one| one.object() == hold) else { return false };
+                let Some(index) = self
+                    .cluster
+                    .holds
+                    .iter()
+                    .position(|one| one.object() == hold)
+                else {
+                    return false;
+                };
                 let deleted = self.cluster.holds.remove(index);
-                let is_unrequested =
-                    deleted.spec.trigger == HoldTrigger::NodeRemoval && deleted.status.last_requested_at.is_none();
+                let is_unrequested = deleted.spec.trigger == HoldTrigger::NodeRemoval
+                    && deleted.status.last_requested_at.is_none();
                 let is_completed = deleted.status.phase == crate::view::hold::Phase::Completed;
-                assert!(is_completed || is_unrequested, "a hold was deleted in the middle of its drain");
+                assert!(
+                    is_completed || is_unrequested,
+                    "a hold was deleted in the middle of its drain"
+                );
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
-            Action::Surge { scaler_kind, object, number, record, .. } => {
+            Action::Surge {
+                scaler_kind,
+                object,
+                number,
+                record,
+                ..
+            } => {
                 if !self.is_current_scale_target(scaler_kind, &object) {
                     return false;
                 }
@@ -297,28 +398,44 @@ impl World {
                 self.cluster.set_scaled_field(number);
                 *self.record() = record;
             }
-            Action::UpdateSurgeRecord { scaler_kind, object, record } => {
+            Action::UpdateSurgeRecord {
+                scaler_kind,
+                object,
+                record,
+            } => {
                 if !self.is_current_scale_target(scaler_kind, &object) {
                     return false;
                 }
                 let before = self.record().clone();
                 if before != record {
                     self.watch_record(before.as_ref(), record.as_ref());
-                    let (number, generation) = (self.cluster.scaled_field(), self.cluster.deployment.generation);
+                    let (number, generation) = (
+                        self.cluster.scaled_field(),
+                        self.cluster.deployment.generation,
+                    );
                     self.cluster.set_scaled_field(number);
                     self.cluster.deployment.generation = generation;
                     *self.record() = record;
                 }
             }
-            Action::Scale { deployment, replicas, .. } => {
+            Action::Scale {
+                deployment,
+                replicas,
+                ..
+            } => {
                 let target = &mut self.cluster.deployment;
                 if crate::handover::scale::workload_object_ref(target) != deployment {
                     return false;
                 }
-                assert!(replicas < target.replicas && self.cluster.autoscaler.is_some(), "unexpected direct scaling");
+                assert!(
+                    replicas < target.replicas && self.cluster.autoscaler.is_some(),
+                    "unexpected direct scaling"
+                );
                 self.scale_to(Some(replicas));
             }
-            Action::CopySurge { workload, record, .. } => {
+            Action::CopySurge {
+                workload, record, ..
+            } => {
                 let version = self.cluster.next_serial().to_string();
                 let target = &mut self.cluster.deployment;
                 if crate::handover::scale::workload_object_ref(target) != workload {
@@ -327,14 +444,18 @@ impl World {
                 (target.autoscaler_surge, target.resource_version) = (record, version);
             }
             Action::PatchPod { pod, changes } => {
-                let Some(index) = self.cluster.find(&pod.uid) else { return false };
+                let Some(index) = self.cluster.find(&pod.uid) else {
+                    return false;
+                };
                 let target = &mut self.cluster.pods[index];
                 if pod.resource_version != target.version.to_string() {
                     return false;
                 }
                 for (key, value) in changes {
                     match key {
-                        key if key == Key::annotation(COST_ANNOTATION) => target.deletion_cost = value.map(Into::into),
+                        key if key == Key::annotation(COST_ANNOTATION) => {
+                            target.deletion_cost = value.map(Into::into)
+                        }
                         key if key == Key::annotation(MANAGED_ANNOTATION) => {
                             target.record = Record::parse(value.as_deref());
                         }
@@ -349,10 +470,17 @@ impl World {
     }
 
     /// Returns whether this object controls the replica count and has the current resourceVersion.
-    fn is_current_scale_target(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
+    fn is_current_scale_target(
+        &self,
+        scaler_kind: ScalerKind,
+        object: &crate::view::ObjectRef,
+    ) -> bool {
         let (kind, current) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
-            None => (ScalerKind::Deployment, crate::handover::scale::workload_object_ref(&self.cluster.deployment)),
+            None => (
+                ScalerKind::Deployment,
+                crate::handover::scale::workload_object_ref(&self.cluster.deployment),
+            ),
         };
         assert_eq!(kind, scaler_kind);
         current == *object

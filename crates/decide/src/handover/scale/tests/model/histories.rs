@@ -70,7 +70,12 @@ impl World {
                 self.request_eviction(0, pod, [0; 3], true);
                 self.run_controller(0, [0; 3], None);
             }
-            Step::Ask { replica, pod, lag, refused_later } => self.request_eviction(replica, pod, lag, refused_later),
+            Step::Ask {
+                replica,
+                pod,
+                lag,
+                refused_later,
+            } => self.request_eviction(replica, pod, lag, refused_later),
             Step::Drain(node) => {
                 for index in (0..self.cluster.pods.len()).rev() {
                     if self.cluster.pods[index].view.node.as_deref() == Some(NODES[node]) {
@@ -79,7 +84,11 @@ impl World {
                 }
             }
             Step::Restart(replica) => self.restart(replica),
-            Step::Lead { leader: who, lag, fault } => drop(self.run_controller(who, lag, fault)),
+            Step::Lead {
+                leader: who,
+                lag,
+                fault,
+            } => drop(self.run_controller(who, lag, fault)),
             Step::Cordon(node, true) => drop(self.cluster.cordoned.insert(NODES[node])),
             Step::Cordon(node, false) => drop(self.cluster.cordoned.remove(NODES[node])),
             Step::Scale(number) => self.set_as_user(number),
@@ -123,19 +132,29 @@ impl World {
     fn check_hold_timeouts(&mut self) {
         let abandon_after = HandoverRules::default().abandon_after;
         let is_about_to_end = |hold: &HoldView| {
-            let requested_at = hold.status.last_requested_at.unwrap_or(hold.spec.requested_at);
+            let requested_at = hold
+                .status
+                .last_requested_at
+                .unwrap_or(hold.spec.requested_at);
             let soon = self.now() + jiff::SignedDuration::from_secs(30);
             soon >= hold.spec.deadline || soon >= requested_at + abandon_after
         };
-        let any_about_to_end =
-            self.cluster.holds.iter().filter(|hold| !hold.status.phase.is_released()).any(is_about_to_end);
+        let any_about_to_end = self
+            .cluster
+            .holds
+            .iter()
+            .filter(|hold| !hold.status.phase.is_released())
+            .any(is_about_to_end);
         self.invariants.disrupted |= any_about_to_end;
     }
 
     fn set_as_user(&mut self, value: i32) {
         // Setting the current value is not observable. Neither is changing back to the value that Belay wrote.
         if self.cluster.scaled_field() != Some(value) {
-            let matching_surge = self.record().as_ref().filter(|record| record.field_value() == Some(value));
+            let matching_surge = self
+                .record()
+                .as_ref()
+                .filter(|record| record.field_value() == Some(value));
             self.invariants.wanted = matching_surge.map_or(Some(value), |record| record.original);
             self.invariants.disrupted = true;
             self.cluster.set_scaled_field(Some(value));
@@ -156,7 +175,11 @@ impl World {
                 return;
             }
             let until = self.turn_start(start) + i64::from(self.config.deadline_seconds) + 1;
-            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.deadline_seconds);
+            assert!(
+                self.time <= until,
+                "still held after {} s of eviction requests",
+                self.config.deadline_seconds
+            );
             for index in victims {
                 self.request_eviction(usize::from(self.time % 2 == 0), index, [0; 3], false);
             }
@@ -171,7 +194,11 @@ impl World {
     fn start_over(&mut self) {
         self.unprotected = false;
         self.run_until_stable();
-        assert_eq!(self.run_controller(0, [0; 3], None), 0, "a stable cluster needs no writes");
+        assert_eq!(
+            self.run_controller(0, [0; 3], None),
+            0,
+            "a stable cluster needs no writes"
+        );
         self.invariants.reset();
     }
 
@@ -193,9 +220,15 @@ impl World {
 fn configs() -> impl Strategy<Value = Config> {
     let limits = prop_oneof![Just(60), Just(600), Just(3600)];
     let maximum = prop_oneof![2 => Just(None), 1 => (3..7_i32).prop_map(Some)];
-    (1..4_i32, prop_oneof![Just(0), Just(5)], limits, maximum).prop_map(|(max_surge, min_ready, limit, maximum)| {
-        Config { max_surge, min_ready, deadline_seconds: limit, maximum, starts_on_node_removal: false }
-    })
+    (1..4_i32, prop_oneof![Just(0), Just(5)], limits, maximum).prop_map(
+        |(max_surge, min_ready, limit, maximum)| Config {
+            max_surge,
+            min_ready,
+            deadline_seconds: limit,
+            maximum,
+            starts_on_node_removal: false,
+        },
+    )
 }
 
 /// Generates configs with enough time for every handover and enough capacity for a surge pod.
@@ -213,7 +246,8 @@ fn lags() -> impl Strategy<Value = Lag> {
 }
 
 fn faults() -> impl Strategy<Value = Option<Fault>> {
-    let fault = (0..3_usize, any::<bool>()).prop_map(|(write, performed)| Some(Fault { write, performed }));
+    let fault =
+        (0..3_usize, any::<bool>()).prop_map(|(write, performed)| Some(Fault { write, performed }));
     prop_oneof![3 => Just(None), 1 => fault]
 }
 
@@ -417,11 +451,16 @@ proptest! {
 #[test]
 fn histories_cover_every_outcome_and_response() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
-    let strategy = (configs(), prop::option::weighted(0.9, 0..10_i64), vec(any_step(), 60..150));
+    let strategy = (
+        configs(),
+        prop::option::weighted(0.9, 0..10_i64),
+        vec(any_step(), 60..150),
+    );
     let mut reasons = std::collections::BTreeSet::new();
     let mut counts = [0; 3];
     for _ in 0..400 {
-        let (config, startup, history) = strategy.new_tree(&mut runner).expect("a history").current();
+        let (config, startup, history) =
+            strategy.new_tree(&mut runner).expect("a history").current();
         let mut world = World::new(config, startup);
         world.invariants.disrupted = startup.is_none();
         for step in history {
@@ -450,7 +489,13 @@ fn histories_cover_every_outcome_and_response() {
         "Reverted",
         "VictimGone",
     ];
-    let missing: Vec<_> = expected.iter().filter(|reason| !reasons.contains(**reason)).collect();
+    let missing: Vec<_> = expected
+        .iter()
+        .filter(|reason| !reasons.contains(**reason))
+        .collect();
     assert_eq!(missing, [&""; 0], "reached: {reasons:?}");
-    assert!(counts.iter().all(|count| *count > 20), "raised, restored, renewed: {counts:?}");
+    assert!(
+        counts.iter().all(|count| *count > 20),
+        "raised, restored, renewed: {counts:?}"
+    );
 }

@@ -48,7 +48,12 @@ impl Invariants {
 
 /// Checks an update of a hold's status.
 pub(super) fn watch_hold(before: &HoldStatus, after: &HoldStatus) {
-    assert!(before.phase <= after.phase, "a hold went back from {:?} to {:?}", before.phase, after.phase);
+    assert!(
+        before.phase <= after.phase,
+        "a hold went back from {:?} to {:?}",
+        before.phase,
+        after.phase
+    );
     if before.phase.is_released() {
         assert_eq!(
             (before.outcome, before.released_at),
@@ -68,24 +73,52 @@ impl World {
         is_cache_current: bool,
     ) {
         let current_value = self.cluster.scaled_field();
-        assert_ne!(new_value, current_value, "the write does not change the replica count");
+        assert_ne!(
+            new_value, current_value,
+            "the write does not change the replica count"
+        );
         self.watch_record(before, record);
         let surge = record.map_or(0, |record| record.surge);
-        assert!((0..=self.config.max_surge).contains(&surge), "a surge of {surge} is outside 0..=surgeReplicas");
+        assert!(
+            (0..=self.config.max_surge).contains(&surge),
+            "a surge of {surge} is outside 0..=surgeReplicas"
+        );
         if let Some(record) = record.filter(|record| record.surge > 0) {
-            assert_eq!(new_value, Some(record.raised()), "the record must match the written value");
+            assert_eq!(
+                new_value,
+                Some(record.raised()),
+                "the record must match the written value"
+            );
             let maximum = self.config.maximum.unwrap_or(i32::MAX);
-            assert!(record.raised() <= maximum, "{} replicas exceed the autoscaler's maximum", record.raised());
+            assert!(
+                record.raised() <= maximum,
+                "{} replicas exceed the autoscaler's maximum",
+                record.raised()
+            );
         } else {
-            assert_eq!(new_value, before.and_then(|before| before.original), "the original value must be restored");
-            assert!(self.invariants.raised, "the replica count was restored twice");
+            assert_eq!(
+                new_value,
+                before.and_then(|before| before.original),
+                "the original value must be restored"
+            );
+            assert!(
+                self.invariants.raised,
+                "the replica count was restored twice"
+            );
             self.invariants.raised = false;
             self.invariants.counts[1] += 1;
         }
-        let is_new_surge = record.is_some_and(|record| before.is_none_or(|before| before.since != record.since));
-        if let Some(record) = record.filter(|_| is_new_surge && is_cache_current && !self.invariants.disrupted) {
+        let is_new_surge =
+            record.is_some_and(|record| before.is_none_or(|before| before.since != record.since));
+        if let Some(record) =
+            record.filter(|_| is_new_surge && is_cache_current && !self.invariants.disrupted)
+        {
             let available = self.cluster.available(self.now());
-            assert_eq!(record.floor, available.min(record.base).max(1), "the floor covers all available pods");
+            assert_eq!(
+                record.floor,
+                available.min(record.base).max(1),
+                "the floor covers all available pods"
+            );
         }
         if surge > 0 && !self.invariants.raised {
             self.invariants.raised = true;
@@ -93,8 +126,17 @@ impl World {
         }
         let lowered = new_value < current_value;
         if lowered && is_cache_current && !self.invariants.costs && !self.invariants.disrupted {
-            let is_running = |uid: &&str| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
-            let victims = self.cluster.holds.iter().map(|hold| hold.spec.victim_uid.as_str()).filter(is_running);
+            let is_running = |uid: &&str| {
+                self.cluster
+                    .find(uid)
+                    .is_some_and(|at| self.cluster.is_active(at))
+            };
+            let victims = self
+                .cluster
+                .holds
+                .iter()
+                .map(|hold| hold.spec.victim_uid.as_str())
+                .filter(is_running);
             let victims: BTreeSet<String> = victims.map(str::to_owned).collect();
             self.invariants.removable_pods =
                 (!victims.is_empty() && self.cluster.autoscaler.is_none()).then_some(victims);
@@ -102,7 +144,11 @@ impl World {
     }
 
     /// Checks a write of the surge record.
-    pub(super) fn watch_record(&mut self, before: Option<&SurgeRecord>, record: Option<&SurgeRecord>) {
+    pub(super) fn watch_record(
+        &mut self,
+        before: Option<&SurgeRecord>,
+        record: Option<&SurgeRecord>,
+    ) {
         if let Some(record) = record {
             self.invariants.floor = record.floor;
         }
@@ -110,11 +156,15 @@ impl World {
             && before.since == record.since
         {
             let renews = (before.base, before.original) != (record.base, record.original);
-            assert!(!renews || (record.renewed && !before.renewed), "renewed more than once");
+            assert!(
+                !renews || (record.renewed && !before.renewed),
+                "renewed more than once"
+            );
             self.invariants.counts[2] += u32::from(renews);
         }
         let is_still_raised = record.is_some_and(|record| record.surge > 0);
-        let was_changed_externally = before.is_some_and(|before| self.cluster.scaled_field() != before.field_value());
+        let was_changed_externally =
+            before.is_some_and(|before| self.cluster.scaled_field() != before.field_value());
         if !is_still_raised && was_changed_externally {
             self.invariants.raised = false;
         }
@@ -122,13 +172,28 @@ impl World {
 
     /// Checks the pods that the ReplicaSet is about to remove.
     pub(super) fn watch_removal(&mut self, removed: &[usize]) {
-        let is_running = |uid: &String| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
-        let expected_uids = self.invariants.removable_pods.take().filter(|takes| takes.iter().all(is_running));
-        let expected_uids = expected_uids.filter(|_| !self.invariants.disrupted && !self.invariants.costs);
+        let is_running = |uid: &String| {
+            self.cluster
+                .find(uid)
+                .is_some_and(|at| self.cluster.is_active(at))
+        };
+        let expected_uids = self
+            .invariants
+            .removable_pods
+            .take()
+            .filter(|takes| takes.iter().all(is_running));
+        let expected_uids =
+            expected_uids.filter(|_| !self.invariants.disrupted && !self.invariants.costs);
         for &index in removed {
             let pod = &self.cluster.pods[index];
-            let is_victim = expected_uids.as_ref().is_none_or(|takes| takes.contains(&*pod.view.uid));
-            assert!(is_victim, "a scale-down removes {} while a held pod is running", pod.view.name);
+            let is_victim = expected_uids
+                .as_ref()
+                .is_none_or(|takes| takes.contains(&*pod.view.uid));
+            assert!(
+                is_victim,
+                "a scale-down removes {} while a held pod is running",
+                pod.view.name
+            );
         }
     }
 
@@ -137,33 +202,56 @@ impl World {
         self.invariants.reasons.insert(answer.reason().to_owned());
         let victim = &self.cluster.pods[pod_index].view;
         // A stale cache can show a pod that just became ready as not serving.
-        let is_allowed_as_not_serving =
-            matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
+        let is_allowed_as_not_serving = matches!(
+            answer,
+            Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady)
+        );
         self.invariants.disrupted |= is_allowed_as_not_serving && victim.ready_since.is_some();
-        let last = self.invariants.last_requested_at.insert(victim.uid.to_string(), self.time);
-        if last.is_some_and(|last| self.time - last >= crate::drain::DEFAULT_ABANDON_AFTER.as_secs()) {
+        let last = self
+            .invariants
+            .last_requested_at
+            .insert(victim.uid.to_string(), self.time);
+        if last
+            .is_some_and(|last| self.time - last >= crate::drain::DEFAULT_ABANDON_AFTER.as_secs())
+        {
             self.invariants.drain_started_at.remove(&*victim.uid);
         }
         let Answer::Hold(held) = answer else { return };
         self.invariants.held.insert(victim.uid.to_string());
-        let drain_start = *self.invariants.drain_started_at.entry(victim.uid.to_string()).or_insert(self.time);
+        let drain_start = *self
+            .invariants
+            .drain_started_at
+            .entry(victim.uid.to_string())
+            .or_insert(self.time);
         if lag == [0; 3] {
-            assert!(self.now() < self.limit(self.turn_start(drain_start)), "the pod is held beyond its turn's timeout");
+            assert!(
+                self.now() < self.limit(self.turn_start(drain_start)),
+                "the pod is held beyond its turn's timeout"
+            );
             assert!(held.deadline <= self.limit(self.turn_start(drain_start)));
         }
     }
 
     /// Returns the latest time from which the timeout of a drain that started at `drain_start` can count.
     pub(super) fn turn_start(&self, drain_start: i64) -> i64 {
-        let next_turn = self.invariants.handed_over_at.map(|at| at + i64::from(TURN_OVERHEAD_SECONDS));
+        let next_turn = self
+            .invariants
+            .handed_over_at
+            .map(|at| at + i64::from(TURN_OVERHEAD_SECONDS));
         next_turn.into_iter().fold(drain_start, i64::max)
     }
 
     /// Records an allowed eviction. A release lasts for the whole drain, so a pod that was released before this surge
     /// started is evicted without a surge pod.
     pub(super) fn watch_allowed_eviction(&mut self, uid: &str) {
-        let hold = self.cluster.holds.iter().find(|hold| hold.spec.victim_uid == uid);
-        let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else { return };
+        let hold = self
+            .cluster
+            .holds
+            .iter()
+            .find(|hold| hold.spec.victim_uid == uid);
+        let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else {
+            return;
+        };
         let is_released_by_this_surge = self.record().as_ref().is_some_and(|record| {
             released_at >= record.since || record.released.iter().any(|released| released == uid)
         });
@@ -172,11 +260,21 @@ impl World {
 
     /// Checks availability. Called after each step.
     pub(super) fn check(&mut self) {
-        let outcomes = self.cluster.holds.iter().filter_map(|hold| hold.status.outcome);
-        self.invariants.reasons.extend(outcomes.map(|outcome| outcome.as_str().to_owned()));
+        let outcomes = self
+            .cluster
+            .holds
+            .iter()
+            .filter_map(|hold| hold.status.outcome);
+        self.invariants
+            .reasons
+            .extend(outcomes.map(|outcome| outcome.as_str().to_owned()));
         let available = self.cluster.available(self.now());
         if !self.invariants.disrupted && self.invariants.floor > 0 {
-            assert!(available >= self.invariants.floor, "{available} available, {} required", self.invariants.floor);
+            assert!(
+                available >= self.invariants.floor,
+                "{available} available, {} required",
+                self.invariants.floor
+            );
         }
     }
 }
