@@ -77,7 +77,7 @@ fn check_snapshot(cluster: Cluster) {
     let has_configuration = !cluster.info.configurations.is_empty();
     match cluster.anonymised() {
         Ok(anonymized) => {
-            drop(read(&written(&anonymized)).expect("an anonymized snapshot can be read"))
+            drop(read(&written(&anonymized)).expect("an anonymized snapshot can be read"));
         }
         Err(error) => assert!(has_configuration, "{error}"),
     }

@@ -33,6 +33,10 @@ use belay_controllers::{
     probe, standby, unprotected,
 };
 
+#[expect(
+    clippy::too_many_lines,
+    reason = "it starts and joins each control loop"
+)]
 pub(crate) async fn run(
     options: Options,
     standby_pods: Option<String>,

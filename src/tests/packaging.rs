@@ -105,7 +105,7 @@ fn damaged_and_stale_files_get_no_checksums() {
                     release.archive(TARGET),
                     release.archive("aarch64-apple-darwin"),
                 )
-                .unwrap()
+                .unwrap();
             },
             "lacks belay-",
             true,

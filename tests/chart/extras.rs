@@ -62,7 +62,7 @@ fn invalid_image_or_log_level_is_rejected() {
         ) {
             (Ok(_), None) => {}
             (Err(error), Some(expected_text)) => {
-                assert!(error.contains(expected_text), "{values}: {error}")
+                assert!(error.contains(expected_text), "{values}: {error}");
             }
             (result, _) => panic!("{values}: {:?}", result.err()),
         }

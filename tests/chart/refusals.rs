@@ -865,6 +865,7 @@ fn unknown_or_invalid_presets_are_rejected() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn schema_rejects_invalid_busy_rules() {
     let states =
         |state: &str, when: Value| rule(&json!({ "states": [{ "state": state, "when": when }] }));

@@ -134,7 +134,7 @@ const CASES: &[Case] = &[
         "a do-not-disrupt node",
         |s| {
             s.object_mut("Node", "node-a")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] =
-                "true".into()
+                "true".into();
         },
         "delete node-b",
     ),
@@ -142,7 +142,7 @@ const CASES: &[Case] = &[
         "a destination that is not initialized",
         |s| {
             s.object_mut("Node", "node-b")["metadata"]["labels"]["karpenter.sh/initialized"] =
-                "false".into()
+                "false".into();
         },
         "nothing",
     ),

@@ -60,7 +60,7 @@ const FAULTS: &[Fault] = &[
     ("pod disruption budgets", |snapshot| {
         snapshot
             .objects
-            .retain(|object| object["kind"] != "PodDisruptionBudget")
+            .retain(|object| object["kind"] != "PodDisruptionBudget");
     }),
     ("zonal volumes", |snapshot| {
         for volume in snapshot.of_kind_mut("PersistentVolume") {

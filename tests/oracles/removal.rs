@@ -227,7 +227,7 @@ fn predicted_removal_order_matches_kubernetes() {
         }
         assert_eq!(order.next(), None, "case {number}");
         let mut count_case = |kind: &'static str, applies: bool| {
-            *case_counts.entry(kind).or_default() += usize::from(applies)
+            *case_counts.entry(kind).or_default() += usize::from(applies);
         };
         count_case("cyclic", predicted.iter().any(|batch| batch.len() > 1));
         count_case(

@@ -111,7 +111,7 @@ fn claim(name: &str, class: &str, size: usize, chance: &mut SeededRng) -> Value 
         1 | 2 => claim["spec"]["selector"] = json!({"matchLabels": {"tier": "gold"}}),
         3 => {
             claim["metadata"]["annotations"] =
-                json!({"volume.kubernetes.io/selected-node": "node-b"})
+                json!({"volume.kubernetes.io/selected-node": "node-b"});
         }
         _ => {}
     }

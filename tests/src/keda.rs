@@ -114,7 +114,7 @@ async fn operate(objects: Api<DynamicObject>, autoscalers: Api<HorizontalPodAuto
         {
             Ok(_) => drop(applied.insert(object.name_any(), desired)),
             Err(error) => {
-                tracing::warn!(%error, name, "simulated KEDA failed to apply a HorizontalPodAutoscaler")
+                tracing::warn!(%error, name, "simulated KEDA failed to apply a HorizontalPodAutoscaler");
             }
         }
     }

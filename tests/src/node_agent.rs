@@ -274,7 +274,7 @@ impl State {
                             self.nodes.insert(name.clone(), worker);
                         }
                         Err(error) => {
-                            tracing::error!(node = name, "cannot simulate the node: {error:#}")
+                            tracing::error!(node = name, "cannot simulate the node: {error:#}");
                         }
                     },
                 }

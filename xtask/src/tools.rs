@@ -87,7 +87,7 @@ impl Tool {
             match install(command.arg(&root).arg(format!("{name}={version}")), &root) {
                 Ok(()) => return Ok(binary),
                 Err(error) => {
-                    eprintln!("building {name} from source, because conda-forge failed: {error:#}")
+                    eprintln!("building {name} from source, because conda-forge failed: {error:#}");
                 }
             }
         }

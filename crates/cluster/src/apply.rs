@@ -157,6 +157,7 @@ impl Applier {
         (superseded, Ok(()))
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each action")]
     async fn perform_action(&self, action: &Action) -> Result<Option<Superseded>, ApplyError> {
         match action {
             Action::UpdateHold { hold, status } => {

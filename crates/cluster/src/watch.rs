@@ -407,7 +407,7 @@ pub async fn run<K, V>(
                     }
                     match event {
                         Event::Init => {
-                            (listed, health.state.lock().is_listing) = (Vec::new(), true)
+                            (listed, health.state.lock().is_listing) = (Vec::new(), true);
                         }
                         Event::InitApply(object) => listed.extend(project(&object)),
                         Event::InitDone => {

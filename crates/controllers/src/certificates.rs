@@ -270,7 +270,7 @@ impl Controller {
         match &step {
             Step::Wait { .. } => return Ok(false),
             Step::PatchBundles { ca_bundle, targets } => {
-                self.patch(&live, ca_bundle, targets).await?
+                self.patch(&live, ca_bundle, targets).await?;
             }
             _ => {
                 if let Some(new_secret) = step.apply(parsed.as_ref(), "belay-ca", now)? {

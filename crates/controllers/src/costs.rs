@@ -223,10 +223,10 @@ impl Controller {
             let is_new_leader = self.state.is_new_leader.swap(false, Ordering::Relaxed);
             match ranked {
                 Some(ranked) if is_new_leader => {
-                    metrics.cost_ranking(seconds, 0, ranked.renumbered)
+                    metrics.cost_ranking(seconds, 0, ranked.renumbered);
                 }
                 Some(ranked) => {
-                    metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered)
+                    metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered);
                 }
                 None => metrics.cost_pass_unchanged(),
             }

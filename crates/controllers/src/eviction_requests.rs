@@ -178,7 +178,7 @@ impl Controller {
         match &result {
             Ok(()) => self.log_decision(key, sequence, evictions),
             Err(error) if error.is_benign() => {
-                tracing::debug!(pod = %key, %error, "write skipped; requeueing")
+                tracing::debug!(pod = %key, %error, "write skipped; requeueing");
             }
             Err(error) => tracing::warn!(
                 pod = %key,

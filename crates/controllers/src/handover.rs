@@ -523,7 +523,7 @@ impl Controller {
                 }
                 // The rejection was that of the previous method's write.
                 Action::UpdateHold { status, .. } if status.reason == method::SWITCHING => {
-                    self.refusals.forget(key)
+                    self.refusals.forget(key);
                 }
                 Action::MarkPod {
                     pod,

@@ -369,7 +369,7 @@ impl Controller {
                     ApplyError::Gone { .. } => {}
                     // The conflicting change triggers another reconcile, or the new leader takes over.
                     ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => {
-                        succeeded = false
+                        succeeded = false;
                     }
                     _ => {
                         tracing::warn!(

@@ -385,24 +385,13 @@ fn hold_or_release(
         .map(|status| &*status.message);
     let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
     let mut denial = denial.with_blocker(victim, unsupported, refusal, now.wall);
-    if let Some(wait) = hold
-        .and_then(|hold| hold.status.wait)
-        .filter(|wait| wait.reason != wait::WaitReason::Progress)
-    {
-        denial.message = format!(
-            "{}; the hold continues because {}",
-            denial.message,
-            wait.reason.describe()
-        );
-    }
-    if mode != Mode::Detach
-        && !protection.settings.is_auto
-        && method::shortens_grace_period(workload, request.grace_period_seconds)
-    {
-        denial
-            .message
-            .push_str("; note: only handover: Detach or Auto applies the eviction's grace period");
-    }
+    append_notes(
+        &mut denial.message,
+        request,
+        workload,
+        &protection.settings,
+        hold,
+    );
     let answer = Answer::Hold(Held {
         template: Some(workload.deployment.template),
         ..denial
@@ -433,6 +422,28 @@ fn hold_or_release(
             ..memory
         }),
         record: spec,
+    }
+}
+
+/// Adds to a denial why a stalled hold continues, and whether the eviction's grace period is ignored.
+fn append_notes(
+    message: &mut String,
+    request: &Request<'_>,
+    workload: &Workload<'_>,
+    settings: &policy::Settings,
+    hold: Option<&HoldView>,
+) {
+    if let Some(wait) = hold.and_then(|hold| hold.status.wait)
+        && wait.reason != wait::WaitReason::Progress
+    {
+        message.push_str("; the hold continues because ");
+        message.push_str(wait.reason.describe());
+    }
+
+    let may_detach = settings.mode == Mode::Detach || settings.is_auto;
+    if !may_detach && method::shortens_grace_period(workload, request.grace_period_seconds) {
+        message
+            .push_str("; note: only handover: Detach or Auto applies the eviction's grace period");
     }
 }
 

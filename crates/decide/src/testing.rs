@@ -425,7 +425,7 @@ impl Scene {
                     self.named(&pod.name).hold_mark = detached.or(Some(HoldMark::Labeled));
                 }
                 Action::SetDoNotDisrupt { pod, seconds } => {
-                    self.set_do_not_disrupt(&pod.name, seconds)
+                    self.set_do_not_disrupt(&pod.name, seconds);
                 }
                 Action::UnmarkPod { pod } => {
                     self.set_do_not_disrupt(&pod.name, None);

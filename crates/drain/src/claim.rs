@@ -221,7 +221,7 @@ impl Claimant {
                     Ok(Written::Taken) => return lost.cancel(),
                     Ok(Written::Done(_) | Written::NodeDeleted) => {}
                     Err(error) => {
-                        tracing::debug!(%error, "failed to renew the claim on a node; retrying")
+                        tracing::debug!(%error, "failed to renew the claim on a node; retrying");
                     }
                 }
             }

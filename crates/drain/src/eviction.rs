@@ -112,7 +112,7 @@ impl Removal {
                     ));
                 }
                 Step::Wait(order::Wait::Handovers) => {
-                    queued.push(wait("it is evicted after the handovers"))
+                    queued.push(wait("it is evicted after the handovers"));
                 }
                 Step::Wait(order::Wait::Neighbor(other)) => {
                     queued.push(wait(&format!(

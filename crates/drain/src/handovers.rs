@@ -263,7 +263,7 @@ impl Handover {
                         Err(error)
                             if error.is_missing_permission() && session.is_transient(&error) => {}
                         Err(error) if session.is_transient(&error) => {
-                            self.refused = Some(cause(error))
+                            self.refused = Some(cause(error));
                         }
                         Err(error) => return Err(stop(name, &cause(error))),
                     }

@@ -48,7 +48,7 @@ impl LiveView {
     pub(crate) fn observe(&mut self, event: &Event) -> bool {
         match (event.kind, &event.node) {
             (EventKind::Deleted, Some(node)) => {
-                self.active.entry(node.clone()).or_default().removed += 1
+                self.active.entry(node.clone()).or_default().removed += 1;
             }
             (EventKind::NodeFinished | EventKind::NodeSkipped, Some(node)) => {
                 self.finished += usize::from(event.kind == EventKind::NodeFinished);

@@ -262,7 +262,7 @@ impl<'a> Session<'a> {
                 // The kubelet also updates its Node, so one conflict is not worth a message.
                 Err(ApplyError::Conflict { .. }) if is_first => is_first = false,
                 Err(error) if self.is_transient(&error) => {
-                    self.pause(Wait::only(error.for_user())).await?
+                    self.pause(Wait::only(error.for_user())).await?;
                 }
                 result => return Ok(result?),
             }

@@ -63,7 +63,7 @@ impl Field {
         let value = |count: u32| Some(IntOrText::Int(i32::try_from(count).unwrap_or(i32::MAX)));
         match self {
             Self::MaxUnavailable(count) => {
-                (spec.max_unavailable, spec.min_available) = (value(count), None)
+                (spec.max_unavailable, spec.min_available) = (value(count), None);
             }
             Self::MinAvailable(count) => spec.min_available = value(count),
             Self::AlwaysAllow => "AlwaysAllow".clone_into(&mut spec.unhealthy_pod_eviction_policy),

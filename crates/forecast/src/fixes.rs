@@ -65,7 +65,7 @@ pub(crate) fn comment(text: &str) -> String {
     {
         match lines.last_mut() {
             Some(line) if line.len() == 1 || line.len() + 1 + word.len() <= COMMENT_WIDTH => {
-                line.extend([" ", word])
+                line.extend([" ", word]);
             }
             _ => lines.push(format!("# {word}")),
         }

@@ -75,7 +75,7 @@ impl ForecastInput {
         let related = cluster.related.clone();
         let mut builder = FactsBuilder::new(&related, installation, client);
         let mut input = Input::with_builder(Builder::for_evictions(), cluster, &mut |object| {
-            builder.add_object(object)
+            builder.add_object(object);
         })?;
         input.now = at.unwrap_or(input.now);
         for pod in std::mem::take(&mut builder.finalizing) {
@@ -200,7 +200,7 @@ impl<'a> FactsBuilder<'a> {
         self.claims.add_object(object);
         match object {
             Object::Pod(pod) if !PodPhase::parse(Some(&pod.status.phase)).is_finished() => {
-                self.add_pod(pod)
+                self.add_pod(pod);
             }
             // The kubelet sets a final phase once the containers have stopped, but a drain still waits for the pod.
             Object::Pod(pod) if terminations::is_finalizing(pod) => {

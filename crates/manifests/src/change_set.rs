@@ -78,7 +78,7 @@ impl ChangeSet {
             manifests.items.iter().find_map(validate::error),
         );
         set.manifests = select(manifests, &mut |why, place, _| {
-            why.record(place, &mut set.account)
+            why.record(place, &mut set.account);
         });
         if present.iter().all(|id| id.kind.is_empty()) {
             set.account

@@ -329,7 +329,7 @@ impl<'a> State<'a> {
         while self.log.len() > checkpoint {
             match self.log.pop() {
                 Some(Undo::Destination(pod, destination)) => {
-                    self.apply_destination(widen(pod), destination.map(widen))
+                    self.apply_destination(widen(pod), destination.map(widen));
                 }
                 Some(Undo::Removal(node, step)) => self.apply_removal(widen(node), step.map(widen)),
                 Some(Undo::Launch(bin, launch)) => {

@@ -51,7 +51,7 @@ impl SpareCapacity {
                 if pod.is_movable {
                     let requests = &cluster.shape(pod).requests;
                     requests.iter().for_each(|(resource, amount)| {
-                        lost[resource.0 as usize] += i128::from(*amount)
+                        lost[resource.0 as usize] += i128::from(*amount);
                     });
                 }
             }

@@ -349,7 +349,7 @@ impl Strategy {
                     set.retain(|candidate| context.candidates[*candidate].node != node);
                 }
                 SetResult::Stuck(_) | SetResult::NotWorthIt => {
-                    set.truncate(set.len() - 1 - set.len() / SHRINK_DIVISOR)
+                    set.truncate(set.len() - 1 - set.len() / SHRINK_DIVISOR);
                 }
             },
             Self::Growing(growing) => growing.record(context, result),

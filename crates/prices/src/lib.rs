@@ -179,7 +179,7 @@ impl From<InstanceType> for belay_objects::InstanceType {
                     }
                 }
                 None => {
-                    requirements.push(Requirement::one_of(&offered.key, offered.values.clone()))
+                    requirements.push(Requirement::one_of(&offered.key, offered.values.clone()));
                 }
             }
         }

@@ -136,11 +136,11 @@ impl Builder {
             Object::NodeClaim(claim) => drop(self.claims.insert(name, *claim)),
             Object::CapacityBuffer(_) => self.capacity_buffers.extend([full_name]),
             Object::PodDisruptionBudget(budget) => {
-                drop(self.budgets.insert(namespaced_key, budget.into()))
+                drop(self.budgets.insert(namespaced_key, budget.into()));
             }
             Object::DaemonSet(set) => drop(self.daemon_sets.insert(namespaced_key, *set)),
             Object::PersistentVolumeClaim(claim) => {
-                drop(self.storage.claims.insert(full_name, *claim))
+                drop(self.storage.claims.insert(full_name, *claim));
             }
             Object::PersistentVolume(volume) => drop(self.storage.volumes.insert(name, *volume)),
             Object::StorageClass(class) => drop(self.storage.classes.insert(name, *class)),
@@ -148,7 +148,7 @@ impl Builder {
             Object::CsiDriver(driver) => drop(self.storage.csi_drivers.insert(name, *driver)),
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
             Object::CsiStorageCapacity(capacity) => {
-                drop(self.storage.capacities.insert(full_name, *capacity))
+                drop(self.storage.capacities.insert(full_name, *capacity));
             }
             Object::Event(event) => self.nominations.push(*event),
             Object::LimitRange(range) => {
@@ -170,10 +170,10 @@ impl Builder {
                 );
             }
             Object::RuntimeClass(class) => {
-                drop(self.admission.runtime_classes.insert(name, *class))
+                drop(self.admission.runtime_classes.insert(name, *class));
             }
             Object::PriorityClass(class) => {
-                drop(self.admission.priority_classes.insert(name, *class))
+                drop(self.admission.priority_classes.insert(name, *class));
             }
             Object::ResourceSlice(slice) => drop(
                 self.devices
@@ -181,10 +181,10 @@ impl Builder {
                     .insert(name, self.device_interner.intern(*slice)),
             ),
             Object::ResourceClaim(claim) => {
-                drop(self.devices.claims.insert(namespaced_key, *claim))
+                drop(self.devices.claims.insert(namespaced_key, *claim));
             }
             Object::ResourceClaimTemplate(template) => {
-                drop(self.devices.templates.insert(namespaced_key, *template))
+                drop(self.devices.templates.insert(namespaced_key, *template));
             }
             Object::DeviceClass(class) => drop(self.devices.classes.insert(name, *class)),
             Object::DeviceTaintRule(rule) => drop(self.devices.taint_rules.insert(name, *rule)),

@@ -109,9 +109,9 @@ fn read_part(text: &str, items: &[Item]) -> Vec<Decoded> {
     for decoded in &mut all {
         if let Decoded::Object(_, references @ Some(_)) = decoded {
             if *references == latest {
-                *references = None
+                *references = None;
             } else {
-                latest.clone_from(references)
+                latest.clone_from(references);
             }
         }
     }

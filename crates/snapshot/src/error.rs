@@ -121,7 +121,6 @@ impl fmt::Display for Cause {
 
 impl Cause {
     /// Returns what is wrong with the input, and what to do about it.
-    #[expect(clippy::too_many_lines, reason = "one arm for each cause")]
     pub(super) fn problem_and_advice(&self) -> (String, &'static str) {
         match self {
             Self::Io(error) => (error.to_string(), "check the path"),

@@ -243,7 +243,7 @@ fn check_policy(
                 Some(spec) => {
                     handlers
                         .recorder
-                        .replace(namespace, facts.hold.map(HoldView::object), spec)
+                        .replace(namespace, facts.hold.map(HoldView::object), spec);
                 }
                 None => extend_drain(handlers, settings, request, facts, &mut memory, now),
             }

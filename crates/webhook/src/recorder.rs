@@ -287,7 +287,7 @@ impl Writer {
             match &entry.operation {
                 Operation::CreateHold(spec, _) => log_hold_write(&entry.namespace, spec, &result),
                 Operation::SetLastRequestedAt { name, .. } => {
-                    log_request_write(&entry.namespace, name, &result)
+                    log_request_write(&entry.namespace, name, &result);
                 }
             }
             self.queued.lock().remove(&entry.key());

@@ -45,7 +45,7 @@ pub(super) async fn complete_forecasts(
                 bail!("cannot check {cause} {}", warnings.join(" "));
             }
             Some(Gap::Suspected(signs)) => {
-                tracing::warn!(signs, "the forecast's input may be incomplete")
+                tracing::warn!(signs, "the forecast's input may be incomplete");
             }
             None => {}
         }

@@ -190,6 +190,7 @@ fn certificate(role: &str, lifetime_hours: i64, remaining_hours: i64) -> [String
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn counters() -> Vec<Firing> {
     // An API server counter's series starts with its first increment.
     let first_increment = "_x125 2x5";
@@ -733,6 +734,7 @@ fn scrape_gaps() -> Vec<(&'static str, Vec<String>)> {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn no_alert_fires_on_harmless_scenes() {
     let single_series =
         |metric: &str, labels: &str, values: &str| vec![series(metric, labels, values)];

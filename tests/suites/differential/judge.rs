@@ -49,7 +49,7 @@ pub(super) fn violations(case: &Case, Pair { plain, belay }: &Pair) -> Vec<Strin
         .zip(plain.workloads.iter().zip(&belay.workloads))
     {
         let mut check = |is_ok: bool, problem: &str| {
-            found.extend((!is_ok).then(|| format!("{} {problem}", workload.name)))
+            found.extend((!is_ok).then(|| format!("{} {problem}", workload.name)));
         };
         check(
             belay.fewest_ready >= plain.fewest_ready,

@@ -169,7 +169,7 @@ impl<'a> Scene<'a> {
                         .push(third_parties::mutate_pods(self.ns, workload, *mutation).await?);
                 }
                 Trait::BrokenScaledObject => {
-                    third_parties::fail_scaled_object(self.ns, &workload.name).await?
+                    third_parties::fail_scaled_object(self.ns, &workload.name).await?;
                 }
                 Trait::Paused => drop(deployment.patch(json!({"spec": {"paused": true}})).await?),
                 Trait::StuckRollout => self.start_bad_rollout(workload).await?,
@@ -303,7 +303,7 @@ pub(super) async fn poll<T>(
     loop {
         match check().await {
             Err(_) if started.elapsed() < within => {
-                tokio::time::sleep(Duration::from_secs(1)).await
+                tokio::time::sleep(Duration::from_secs(1)).await;
             }
             result => return result,
         }

@@ -267,7 +267,7 @@ async fn write_during_drain(scene: &Scene<'_>, is_first_step: bool) -> anyhow::R
         Some(Interference::Cordon(node)) => {
             scene
                 .patch_node(node, json!({"spec": {"unschedulable": true}}))
-                .await?
+                .await?;
         }
         None => {}
     }

@@ -88,7 +88,7 @@ fn pod_with_a_sibling_waits_for_the_scheduler_and_again_if_it_becomes_the_last_r
                 .template
                 .spec
                 .get_or_insert_default()
-                .scheduling_gates = gates
+                .scheduling_gates = gates;
         });
         let (scene, ()) = tokio::try_join!(Scene::on_only_node(builder), open_scheduling_gate(ns))?;
         let (api, [pod, sibling]) = start_pair(web(ns, "api")).await?;

@@ -346,23 +346,11 @@ async fn compare_drains(
                 .map(|occurrence| (occurrence.workload, occurrence.reason)),
         );
     }
-    let certain = forecasts
-        .iter()
-        .flat_map(|forecast| &forecast.findings)
-        .filter(|finding| finding.certain);
-    let certain: BTreeSet<(&str, &str)> = certain
-        .map(|finding| (workload_name(&finding.workload), finding.reason.as_str()))
-        .collect();
     let occurred: BTreeSet<(&str, &str)> = occurred
         .iter()
         .map(|(name, reason)| (name.as_str(), *reason))
         .collect();
-    totals.count("certain findings", certain.len());
-    for (workload, reason) in certain.difference(&occurred) {
-        totals.disagreements.push(format!(
-            "the certain finding {reason} for {workload} did not occur"
-        ));
-    }
+    check_certain_findings(&forecasts, &occurred, totals);
     for (workload, reason) in &fixed {
         totals.count("verified fixes", 1_usize);
         totals.count("workload outages fixed", reason == "NoReplicaLeft");
@@ -373,6 +361,27 @@ async fn compare_drains(
         }
     }
     Ok(())
+}
+
+/// Records a disagreement for each certain finding whose workload and reason are not in `occurred`.
+fn check_certain_findings(
+    forecasts: &[Forecast],
+    occurred: &BTreeSet<(&str, &str)>,
+    totals: &mut Totals,
+) {
+    let certain: BTreeSet<(&str, &str)> = forecasts
+        .iter()
+        .flat_map(|forecast| &forecast.findings)
+        .filter(|finding| finding.certain)
+        .map(|finding| (workload_name(&finding.workload), finding.reason.as_str()))
+        .collect();
+    totals.count("certain findings", certain.len());
+
+    for (workload, reason) in certain.difference(occurred) {
+        totals.disagreements.push(format!(
+            "the certain finding {reason} for {workload} did not occur"
+        ));
+    }
 }
 
 /// Returns whether a node has as many pods of each workload as forecast.

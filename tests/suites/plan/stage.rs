@@ -100,7 +100,7 @@ pub(crate) async fn wait_for_matching_plan(
 fn remove_advice_on_settings(value: &mut Value) {
     match value {
         Value::String(text) if text.contains("--") || text.contains("consolidation.") => {
-            text.clear()
+            text.clear();
         }
         Value::Array(items) => items.iter_mut().for_each(remove_advice_on_settings),
         Value::Object(fields) => fields.values_mut().for_each(remove_advice_on_settings),

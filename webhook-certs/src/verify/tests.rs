@@ -205,7 +205,7 @@ fn directly_trusted_leaf_needs_no_ca_and_can_be_one() {
             match (found, expected) {
                 (Ok(()), Ok(())) => {}
                 (Err(error), Err(fragment)) => {
-                    assert!(error.to_string().contains(fragment), "{case}: {error}")
+                    assert!(error.to_string().contains(fragment), "{case}: {error}");
                 }
                 (found, _) => panic!("{case}: {found:?}"),
             }

@@ -52,7 +52,7 @@ fn status() -> anyhow::Result<()> {
                 println!("{}", describe(&record, &health));
             }
             Running::Temporary(octet) => {
-                println!("cluster {octet}: owned by a test run or demo, and stops with it")
+                println!("cluster {octet}: owned by a test run or demo, and stops with it");
             }
         }
     }

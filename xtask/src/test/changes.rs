@@ -14,6 +14,7 @@ const BELAY: &str = "belay";
 
 /// The prefixes of the files that only `format`, `lint` and `unit` read.
 const QUICK_FILES: [&str; 11] = [
+    ".git-blame-ignore-revs",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
@@ -22,7 +23,6 @@ const QUICK_FILES: [&str; 11] = [
     "contributing/",
     "fuzz/",
     "release/",
-    "rustfmt.toml",
     "tests/benches/",
     "tests/oracles/benches/",
 ];

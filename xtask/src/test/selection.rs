@@ -82,7 +82,7 @@ impl Selected {
             }
             // The default stages stay on the prebuilt control plane, so the release run covers both versions.
             Some(_) if self.is_release && self.stage.tier != Tier::Default => {
-                needs.push(Need::NewestKubernetes)
+                needs.push(Need::NewestKubernetes);
             }
             _ => {}
         }

@@ -115,7 +115,7 @@ fn for_stage<'a>(selected: &'a Selected, binaries: &Binaries) -> anyhow::Result<
                     "--",
                     "--deny=warnings",
                 ],
-            )
+            );
         }
         Work::Doc => steps = cargo(BACKGROUND, &["test", "--workspace", "--doc"]),
         Work::Tool(tool, args) => steps = check(BACKGROUND, tool.binary()?.as_os_str(), args),

@@ -53,6 +53,7 @@ fn probe_runs_only_if_evictions_can_be_held() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn invalid_file_error_includes_key_and_fix() {
     let table: &[(&str, &str, &[&str])] = &[
         (

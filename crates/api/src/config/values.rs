@@ -292,7 +292,7 @@ fn expand_presets(busy: &mut Map<String, Value>) -> Result<(), String> {
             for (key, value) in overrides[name].as_object().into_iter().flatten() {
                 match (&mut rule[key], value) {
                     (Value::Object(fields), Value::Object(changed)) => {
-                        fields.extend(changed.clone())
+                        fields.extend(changed.clone());
                     }
                     (field, _) => field.clone_from(value),
                 }

@@ -95,7 +95,7 @@ pub async fn update_held_pod(
         };
         match patch_held_pod(client, &object_ref(&meta), &changes).await {
             Err(kube::Error::Api(status)) if status.code == 409 && attempt < ATTEMPTS => {
-                attempt += 1
+                attempt += 1;
             }
             result => return result,
         }

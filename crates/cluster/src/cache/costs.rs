@@ -159,7 +159,7 @@ impl Sink<KnownPod> for CostSink {
             .filter(|(namespace, name)| !listed.contains(&(namespace, name)))
             .collect();
         costs.write_each(deleted, |cluster, (namespace, name): PodName| {
-            cluster.remove_pod(&namespace, &name)
+            cluster.remove_pod(&namespace, &name);
         });
         // If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         if listed.len() == pods.len() {

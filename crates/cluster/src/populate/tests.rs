@@ -303,6 +303,7 @@ const RANKED: &[&str] = &["pods", "nodes", "replicasets"];
 const BUSY: &[&str] = &["pods", "evictionholds"];
 
 #[tokio::test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 async fn each_needed_kind_is_listed_exactly_once() {
     // Columns: [eviction hold, busy hints, deletion costs], the listed kinds, and the kinds that decisions wait for.
     let table: [([bool; 3], &[&str], &[&str]); 8] = [

@@ -22,7 +22,7 @@ async fn task_runs_on_configured_runtime() {
         Tasks::new(CancellationToken::new()).with_runtimes(background.handle().clone(), None);
     let (sender, receiver) = tokio::sync::oneshot::channel();
     drop(tasks.spawn("listing", async {
-        sender.send(std::thread::current().id()).unwrap()
+        sender.send(std::thread::current().id()).unwrap();
     }));
     assert_ne!(receiver.await.unwrap(), std::thread::current().id());
     assert_eq!(

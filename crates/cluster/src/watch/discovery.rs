@@ -349,7 +349,7 @@ impl KindDiscovery {
                     }
                 }
                 Err(problem) => {
-                    tracing::debug!(kind = %self.kind, %problem, "API discovery failed; keeping the watch")
+                    tracing::debug!(kind = %self.kind, %problem, "API discovery failed; keeping the watch");
                 }
             }
         }

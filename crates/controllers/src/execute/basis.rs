@@ -30,7 +30,7 @@ impl ValidationInputs {
     pub(super) fn record(&mut self, request: &ValidationRequest, object: &Object) {
         match object {
             Object::Node(node) if request.nodes.contains(&node.metadata.name) => {
-                self.nodes.push(node_view(node))
+                self.nodes.push(node_view(node));
             }
             Object::NodePool(pool) if request.node_pools.contains(&pool.metadata.name) => {
                 self.pools.push(NodePool::clone(pool));

@@ -124,7 +124,7 @@ async fn perform(shared: &Shared, action: &Action) {
         Ok(_) => {}
         Err(error) if error.is_benign() => tracing::debug!(%error, "write skipped; retrying"),
         Err(error) => {
-            tracing::warn!(%error, "failed to evict or steer a pod during consolidation; retrying")
+            tracing::warn!(%error, "failed to evict or steer a pod during consolidation; retrying");
         }
     }
 }

@@ -198,7 +198,7 @@ impl Cache {
             header.unread.push(Unread {
                 kind: kind.to_owned(),
                 message,
-            })
+            });
         };
         let types = self.types.as_ref().map(|(sink, _)| sink.types());
         let types =

@@ -90,7 +90,7 @@ impl Fields {
                     .add(rest, leaf);
             }
             Some((PathSegment::Element, rest)) => {
-                selection.elements.get_or_insert_default().add(rest, leaf)
+                selection.elements.get_or_insert_default().add(rest, leaf);
             }
             None if leaf == Self::All => *self = Self::All,
             None => {}

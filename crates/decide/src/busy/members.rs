@@ -186,7 +186,7 @@ pub(super) fn check(
             Condition::Ready if min_ready_seconds == 0 || now >= available_at => continue,
             Condition::NeedsSameNode => {}
             condition if now >= overdue_at => {
-                overdue.push(unavailable(ordinal, condition, Some(overdue_at)))
+                overdue.push(unavailable(ordinal, condition, Some(overdue_at)));
             }
             condition => {
                 let until = saturating_add(

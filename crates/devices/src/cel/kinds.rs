@@ -167,7 +167,7 @@ impl Kinds {
         }
         match similar.filter(|(like, _)| like.capacity == device.capacity) {
             Some((like, kind)) => {
-                fields.extend_from_slice(&self.all[kind as usize].fields[like.attributes.len()..])
+                fields.extend_from_slice(&self.all[kind as usize].fields[like.attributes.len()..]);
             }
             None => fields.extend(
                 device

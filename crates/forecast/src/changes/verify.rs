@@ -176,7 +176,7 @@ impl<'a> Search<'a> {
                 match (self.failure(&attempt), side_effect) {
                     (Some(failure), _) => retries.extend(self.fail(attempt, &failure)),
                     (None, Some(failure)) if size == 1 => {
-                        retries.extend(self.fail(attempt, failure))
+                        retries.extend(self.fail(attempt, failure));
                     }
                     (None, Some(_)) => undecided.push(attempt),
                     (None, None) => self.passed.push(attempt),

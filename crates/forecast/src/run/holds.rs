@@ -60,7 +60,7 @@ impl Run<'_> {
             .take_if(|second| *second <= now);
         match self.denied.get(pod) {
             Some(Denial::Handover { .. }) if wait::reason(&self.evidence(pod)).is_none() => {
-                self.release_handover(pod)
+                self.release_handover(pod);
             }
             Some(Denial::Members) => self.check_budgets(pod),
             Some(Denial::Pinned) if !self.is_evicted_later(pod) => self.check_policy(pod),

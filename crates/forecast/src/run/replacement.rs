@@ -70,7 +70,7 @@ impl Run<'_> {
         self.denied.remove(pod);
         let row = before.row.filter(|_| cause != Cause::Assumed);
         self.update_row(row, |row, seconds| {
-            row.evicted_seconds = row.evicted_seconds.or(Some(seconds))
+            row.evicted_seconds = row.evicted_seconds.or(Some(seconds));
         });
         let second = self.now;
         if !matches!(cause, Cause::Assumed | Cause::Preempted { .. }) {

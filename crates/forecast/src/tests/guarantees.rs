@@ -114,7 +114,7 @@ fn workload_is_safe_only_if_something_keeps_enough_pods() {
         lucky(Deployment, &[1, 3]).with(|facts| {
             facts.pods[..2]
                 .iter_mut()
-                .for_each(|pod| pod.handover = handover)
+                .for_each(|pod| pod.handover = handover);
         })
     };
     let table = vec![

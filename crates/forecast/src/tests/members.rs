@@ -70,7 +70,7 @@ fn member_waits_for_the_previous_replacement_and_a_retry() {
             facts
                 .pods
                 .iter_mut()
-                .for_each(|pod| pod.needs_own_node = true)
+                .for_each(|pod| pod.needs_own_node = true);
         })
     };
     let table = vec![

@@ -36,7 +36,7 @@ fn members_leave_one_at_a_time() {
         facts
             .pods
             .iter_mut()
-            .for_each(|pod| pod.needs_own_node = true)
+            .for_each(|pod| pod.needs_own_node = true);
     });
     for (name, cluster, evicted, expected) in vec![
         ("two of three", set(&[1, 1, 2]), vec![0, 40], vec![]),

@@ -52,7 +52,7 @@ fn pin_all(cluster: Cluster) -> Cluster {
         facts
             .pods
             .iter_mut()
-            .for_each(|pod| pod.needs_own_node = true)
+            .for_each(|pod| pod.needs_own_node = true);
     })
 }
 

@@ -249,7 +249,7 @@ impl Dump {
                 Object::PodDisruptionBudget(budget) => budgets.push(subset::budget(&budget)),
                 Object::ResourceQuota(quota) => quotas.push(*quota),
                 Object::PersistentVolumeClaim(claim) => {
-                    claims.push(project::claim(&(&*claim).into()))
+                    claims.push(project::claim(&(&*claim).into()));
                 }
                 Object::Node(node) => nodes.push(ObservedNode {
                     view: project::node(&(&*node).into()),

@@ -102,7 +102,7 @@ impl Search<'_> {
                 for (name, field) in fields.iter().filter(|(name, _)| name.as_str() != STATUS) {
                     match schema.field(name) {
                         Some(field_schema) => {
-                            self.visit_child(Step::Key(name.clone()), field, field_schema)
+                            self.visit_child(Step::Key(name.clone()), field, field_schema);
                         }
                         None => self.record(name, schema),
                     }

@@ -149,7 +149,7 @@ fn add_advice(reasons: &mut Vec<Because>, advice: &Because) {
     match reasons.iter_mut().find(|other| is_affected(other)) {
         Some(other) if other.message.contains(&advice.message) => {}
         Some(other) if advice.message.contains(&other.message) => {
-            other.message.clone_from(&advice.message)
+            other.message.clone_from(&advice.message);
         }
         Some(other) => other.message = format!("{}; {}", other.message, advice.message),
         None => reasons.push(advice.clone()),

@@ -226,7 +226,7 @@ impl Filter {
             Self::NodeAffinity => node_affinity::narrow(cycle, open),
             Self::VolumeAffinity => volumes::narrow(cycle, open),
             Self::TopologySpread | Self::PodAffinity | Self::PodAntiAffinity => {
-                topology::narrow(self, cycle, open)
+                topology::narrow(self, cycle, open);
             }
             Self::Devices => devices::narrow(cycle, open),
         }

@@ -384,7 +384,7 @@ impl<'a> Simulator<'a> {
             match self.place(pod) {
                 Ok(()) => {}
                 Err(Cause::NoPlace) if may_fit_later(self.cluster, pod) => {
-                    queue.push_back((pod, queue.len() + 1))
+                    queue.push_back((pod, queue.len() + 1));
                 }
                 Err(Cause::NoPlace) if self.may_wait(pod) => {}
                 Err(cause) => return Err(Failure { pod, cause }),

@@ -189,9 +189,9 @@ impl<'a> State<'a> {
     /// Adds or removes a node. This is not logged.
     pub(super) fn set_present(&mut self, node: NodeId, is_present: bool) {
         if is_present {
-            self.present.insert(node)
+            self.present.insert(node);
         } else {
-            self.present.remove(node)
+            self.present.remove(node);
         }
     }
 

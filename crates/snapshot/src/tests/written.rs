@@ -110,7 +110,7 @@ fn collect_strings(value: &Value, path: &str, strings: &mut BTreeMap<String, Str
         Value::String(text) => drop(strings.insert(path.to_owned(), text.clone())),
         Value::Array(items) => {
             items.iter().enumerate().for_each(|(index, item)| {
-                collect_strings(item, &format!("{path}/{index}"), strings)
+                collect_strings(item, &format!("{path}/{index}"), strings);
             });
         }
         Value::Object(map) => {

@@ -128,7 +128,7 @@ async fn replica_with_a_failing_watch_fails_the_probe() {
     health.mark_absent();
     health.report_error("connection timed out", false);
     let webhook = Webhook::with_setup(&testing::config(""), |handlers| {
-        handlers.health = vec![health]
+        handlers.health = vec![health];
     });
     let response = webhook
         .review(CANARY_PATH, probe(&json!({ ANNOTATION: NONCE })))

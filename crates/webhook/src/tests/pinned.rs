@@ -234,11 +234,11 @@ async fn pod_without_a_reason_to_wait_costs_no_read() {
     let table: [(_, _, fn(&Drain)); 5] = [
         ("disabled", "evictionHold: {pinnedPodsLast: false}", |_| {}),
         ("the namespace is ignored", "", |drain| {
-            drain.sink().apply(IgnoredNamespace("default".into()))
+            drain.sink().apply(IgnoredNamespace("default".into()));
         }),
         ("the StatefulSet opted out", "", opt_out_stateful_set),
         ("the other hold timed out", "", |drain| {
-            drain.webhook.cache_handover_hold()
+            drain.webhook.cache_handover_hold();
         }),
         ("the other policy ignores the client", "", |drain| {
             drain

@@ -126,13 +126,13 @@ async fn other_pods_get_no_responder_entry() {
         request["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     };
     let grouped = |request: &mut Value| {
-        request["object"]["spec"]["schedulingGroup"] = json!({"podGroupName": "g"})
+        request["object"]["spec"]["schedulingGroup"] = json!({"podGroupName": "g"});
     };
     let ten_responders: Value = (0..10)
         .map(|number| json!({"name": format!("a.io/{number}"), "priority": 2000}))
         .collect();
     let full = move |request: &mut Value| {
-        request["object"]["spec"]["evictionResponders"] = ten_responders.clone()
+        request["object"]["spec"]["evictionResponders"] = ten_responders.clone();
     };
     let elsewhere = |request: &mut Value| request["namespace"] = json!("other");
     let excluded = "evictionHold: {excludedNamespaces: [default]}\n";
@@ -158,7 +158,7 @@ async fn other_pods_get_no_responder_entry() {
             "a pod of no Deployment",
             "",
             web_pod_creation(|request| {
-                request["object"]["metadata"]["ownerReferences"] = json!([])
+                request["object"]["metadata"]["ownerReferences"] = json!([]);
             }),
         ),
         (

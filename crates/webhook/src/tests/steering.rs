@@ -73,7 +73,7 @@ impl Fixture {
         let mut state = SteeringState::new(cache, api.client.clone());
         state.read_timeout = read_timeout;
         let webhook = Webhook::with_setup(&testing::config(""), |handlers| {
-            handlers.steering = Some(state)
+            handlers.steering = Some(state);
         });
         Self {
             webhook,

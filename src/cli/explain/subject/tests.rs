@@ -75,7 +75,7 @@ fn name_and_namespace_are_parsed_in_every_form() {
                 assert_eq!(object, Object { namespace, name }, "{subject} {name}");
             }
             (Err(error), Err(expected_text)) => {
-                assert!(error.to_string().contains(expected_text), "{error}")
+                assert!(error.to_string().contains(expected_text), "{error}");
             }
             (actual, _) => panic!("{subject} {name:?}: {actual:?}"),
         }

@@ -71,7 +71,7 @@ pub(super) fn deletion_costs(snapshot: &mut Snapshot, chance: &mut SeededRng) {
         match chance.below(6) {
             0 => {
                 pod["metadata"]["annotations"]["controller.kubernetes.io/pod-deletion-cost"] =
-                    value.into()
+                    value.into();
             }
             1 => pod["metadata"]["annotations"]["karpenter.sh/disruption-cost"] = value.into(),
             _ => {}

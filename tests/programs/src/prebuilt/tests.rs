@@ -125,12 +125,12 @@ fn releases_are_downloaded_checked_and_unpacked() {
 #[test]
 fn corrupt_or_unverifiable_download_is_discarded() {
     let (damaged, installed) = fetch_all("damaged", |files, all| {
-        files.get_mut(&all[1].url).unwrap().push(b'\n')
+        files.get_mut(&all[1].url).unwrap().push(b'\n');
     });
     assert!(damaged.unwrap_err().contains("checksum mismatch"));
     assert_eq!(installed, ["kube-apiserver"]);
     let (unchecked, installed) = fetch_all("unchecked", |files, all| {
-        drop(files.remove(&all[0].checksum_url))
+        drop(files.remove(&all[0].checksum_url));
     });
     assert!(unchecked.unwrap_err().contains("404"));
     assert_eq!(installed, [""; 0]);

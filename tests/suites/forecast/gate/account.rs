@@ -9,6 +9,7 @@ fn object(api_version: &str, kind: &str) -> String {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn each_entry_of_a_directory_is_accounted_for() {
     let known = deployment("known", 1).to_string();
     let table = [

@@ -87,10 +87,10 @@ impl Narrator {
         let node = &evicted_pod.node;
         match command {
             DrainCommand::Kubectl => {
-                narrator.print_event(Actor::Kubectl, &format!("kubectl drain {node}"))
+                narrator.print_event(Actor::Kubectl, &format!("kubectl drain {node}"));
             }
             DrainCommand::Belay => {
-                narrator.print_event(Actor::Belay, &format!("belay drain {node} --yes"))
+                narrator.print_event(Actor::Belay, &format!("belay drain {node} --yes"));
             }
         }
         Ok(narrator)
@@ -200,7 +200,7 @@ impl Narrator {
             let message = hold["status"]["message"].as_str().unwrap_or_default();
             match phase.as_str() {
                 "Released" => {
-                    self.print_event(Actor::Belay, &format!("released the hold: {message}"))
+                    self.print_event(Actor::Belay, &format!("released the hold: {message}"));
                 }
                 "Completed" => self.print_event(Actor::Belay, "the handover is complete"),
                 _ => {}

@@ -284,6 +284,7 @@ fn every_chart_preset_parses_and_compiles() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn invalid_rule_error_includes_key_and_fix() {
     let valid_states = "states: [{state: Busy, when: 'true'}]";
     let with = |rest: &str| busy_when("true", &format!(", {rest}"));

@@ -641,7 +641,7 @@ async fn writes_are_rate_limited_and_decided_after_waiting() {
     );
     let started = Instant::now();
     let (outcome, ()) = tokio::join!(stage.reconcile("web-3"), async {
-        stage.annotate("web-3", &json!({COST: "5"}))
+        stage.annotate("web-3", &json!({COST: "5"}));
     });
     assert_eq!(outcome, (0, None), "a user set the cost during the wait");
     assert_eq!(stage.reconcile("web-4").await, (1, None));

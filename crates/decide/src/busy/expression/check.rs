@@ -221,7 +221,9 @@ impl<'a> TypeChecker<'a> {
         match (call.func_name.as_str(), call.args.as_slice()) {
             (op::LOGICAL_OR, alternatives) => self.alternatives(alternatives),
             (op::LOGICAL_AND | op::LOGICAL_NOT, operands) => {
-                operands.iter().for_each(|part| self.condition(part))
+                for operand in operands {
+                    self.condition(operand);
+                }
             }
             (op::CONDITIONAL, [test, if_true, if_false]) => {
                 self.condition(test);

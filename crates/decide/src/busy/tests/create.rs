@@ -91,7 +91,7 @@ fn value_in_create_request_is_not_managed() {
                 .pod
                 .marks
                 .insert(Key::annotation(SAFE_TO_EVICT), "false".into()),
-        )
+        );
     });
     assert_eq!(
         initial_hints(&all_keys_set),
@@ -115,7 +115,7 @@ fn pod_that_needs_no_hints_gets_none() {
         (
             "no hint is enabled for idle pods",
             new_pod("Idle").with(|scene| {
-                scene.rule.hints.cluster_autoscaler = crate::busy::AutoscalerHint::None
+                scene.rule.hints.cluster_autoscaler = crate::busy::AutoscalerHint::None;
             }),
         ),
     ] {

@@ -690,17 +690,17 @@ fn only_the_actual_owner_is_deleted() {
             (|scene| scene.holds[0].spec.workload.uid = "runner-2".into()) as Bend,
         ),
         ("another kind", |scene| {
-            scene.holds[0].spec.workload.kind = "RunnerSet".into()
+            scene.holds[0].spec.workload.kind = "RunnerSet".into();
         }),
         ("another group", |scene| {
-            scene.holds[0].spec.workload.group = "apps".into()
+            scene.holds[0].spec.workload.group = "apps".into();
         }),
         ("the hold has no workload", |scene| {
-            scene.holds[0].spec.workload = crate::view::hold::WorkloadRef::default()
+            scene.holds[0].spec.workload = crate::view::hold::WorkloadRef::default();
         }),
         ("the pod's owner is missing", |scene| scene.owner = None),
         ("a cluster-scoped owner", |scene| {
-            scene.owner.as_mut().unwrap().namespace = "".into()
+            scene.owner.as_mut().unwrap().namespace = "".into();
         }),
     ] {
         let scene = retired().with(modify);

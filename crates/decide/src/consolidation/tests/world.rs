@@ -371,7 +371,7 @@ impl World {
         match self.fault {
             Fault::ApiServerUnavailable => self.unavailable_until = self.second + 400,
             Fault::BudgetCloses => {
-                self.api.clearance = Clearance::Revoked(Reason::NoBudget.because("closed"))
+                self.api.clearance = Clearance::Revoked(Reason::NoBudget.because("closed"));
             }
             Fault::DriftUsesBudget => {
                 (self.api.clearance, self.api.paused_since) =
@@ -380,7 +380,7 @@ impl World {
             Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
             Fault::TaintRemoved => self.update_node("n1", |node| node.is_tainted = false),
             Fault::AnnotatedAndNeverInitialized => {
-                self.update_node("n2", |node| node.do_not_disrupt = true)
+                self.update_node("n2", |node| node.do_not_disrupt = true);
             }
             Fault::SourceRecreated => {
                 if let Some(claim) = self
@@ -425,11 +425,11 @@ impl World {
             Action::Taint { node, .. } => self.update_node(&node, |node| node.is_tainted = true),
             Action::Untaint { node } => {
                 self.update_node(&node, |node| {
-                    (node.is_tainted, node.is_excluded) = (false, false)
+                    (node.is_tainted, node.is_excluded) = (false, false);
                 });
             }
             Action::UnlabelNode(node) => {
-                self.update_node(&node, |node| node.is_replacement = false)
+                self.update_node(&node, |node| node.is_replacement = false);
             }
             Action::CreateNodeClaim(name) => {
                 self.created += 1;

@@ -83,7 +83,7 @@ impl ForeignWrites {
             Some(last)
                 if is_within(last.to, max_gap, now) && is_within(last.from, max_length, now) =>
             {
-                last.to = now
+                last.to = now;
             }
             _ => self.bursts.push(WriteBurst { from: now, to: now }),
         }

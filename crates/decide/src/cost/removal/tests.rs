@@ -22,14 +22,14 @@ fn each_rule_breaks_ties_of_earlier_rules() {
         ("not ready", |pod| pod.readiness = Readiness::NotReady(None)),
         ("on a fuller node", |pod| pod.node = Some("full".into())),
         ("ready for a shorter time", |pod| {
-            pod.readiness = serving_since(60)
+            pod.readiness = serving_since(60);
         }),
         ("restarted", |pod| pod.restarts = 1),
         ("with a sidecar that restarted", |pod| {
-            pod.sidecar_restarts = 1
+            pod.sidecar_restarts = 1;
         }),
         ("younger", |pod| {
-            pod.created = START - SignedDuration::from_mins(1)
+            pod.created = START - SignedDuration::from_mins(1);
         }),
     ];
     for (name, mutate) in table {

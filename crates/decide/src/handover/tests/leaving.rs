@@ -268,7 +268,7 @@ fn notice_period_skips_stability_wait() {
             case.node = Some(NodeRemoval {
                 notice,
                 ..removal_since(since)
-            })
+            });
         })
     };
     assert_eq!(

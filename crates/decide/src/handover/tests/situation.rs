@@ -182,7 +182,7 @@ fn reason_describes_most_advanced_replacement() {
         candidate("available-soon", |pod| pod.ready_since = Some(after(-1))),
         candidate("not-ready", |pod| pod.ready_since = None),
         candidate("starting", |pod| {
-            (pod.ready_since, pod.phase) = (None, PodPhase::Pending)
+            (pod.ready_since, pod.phase) = (None, PodPhase::Pending);
         }),
         candidate("nowhere", |pod| {
             (pod.ready_since, pod.phase, pod.node, pod.unschedulable) =

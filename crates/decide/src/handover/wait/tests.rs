@@ -189,6 +189,7 @@ fn end_of_hold(replicas: i32, change: Change) -> (i64, WaitReason) {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn hold_lasts_as_long_as_its_reason() {
     use WaitReason::{Budget, LastPod, Policy, Progress};
     let table: [(&str, i32, Change, (i64, WaitReason)); 22] = [
@@ -238,7 +239,7 @@ fn hold_lasts_as_long_as_its_reason() {
             "minReadySeconds",
             2,
             |it, _| {
-                (it.deployment.min_ready_seconds, it.named("new").ready_since) = (200, Some(START))
+                (it.deployment.min_ready_seconds, it.named("new").ready_since) = (200, Some(START));
             },
             (200, Progress),
         ),

@@ -68,6 +68,7 @@ fn transient_allow_reasons_may_be_stale() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn protected_pod_ahead_of_cache_is_held_for_30_seconds() {
     let (rule, policy) = (
         PodProtection {

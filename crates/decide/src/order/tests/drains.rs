@@ -184,7 +184,7 @@ impl World {
                 }
                 Step::Evict => self.evict(position),
                 Step::Wait(Wait::Neighbor(other)) => {
-                    assert!(!pods[other].rules.is_pinned, "a pinned pod is awaited")
+                    assert!(!pods[other].rules.is_pinned, "a pinned pod is awaited");
                 }
                 Step::Wait(_) => {}
                 Step::Stop(harm) => panic!("the drain stopped for {harm:?}"),

@@ -109,7 +109,7 @@ impl Drain {
                             .first()
                             .is_none_or(|pod| *pod.view.uid != *victim) => {}
                     Step::Evict(attempt) if no_rollout => {
-                        world.request_eviction_checked(*attempt, true)
+                        world.request_eviction_checked(*attempt, true);
                     }
                     Step::Evict(attempt) => {
                         world.request_eviction_checked(

@@ -279,7 +279,7 @@ fn scale(api: &mut Api, newest: Option<usize>) {
         .filter(|index| api.sets[*index].desired > 0)
         .collect();
     let resize = |set: &mut ReplicaSet, desired: i32| {
-        (set.desired, set.desired_replicas_annotation) = (desired, replicas)
+        (set.desired, set.desired_replicas_annotation) = (desired, replicas);
     };
     if let [only] = active[..] {
         return resize(&mut api.sets[only], replicas);

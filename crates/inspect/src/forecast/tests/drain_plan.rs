@@ -82,13 +82,14 @@ impl Case {
 
     fn draining(self, nodes: &[&str]) -> Self {
         self.change(|case| {
-            case.query.nodes = NodeSelection::Named(nodes.iter().map(ToString::to_string).collect())
+            case.query.nodes =
+                NodeSelection::Named(nodes.iter().map(ToString::to_string).collect());
         })
     }
 
     fn rebooting_all(self) -> Self {
         self.change(|case| {
-            (case.query.nodes, case.query.returns_nodes) = (NodeSelection::All, true)
+            (case.query.nodes, case.query.returns_nodes) = (NodeSelection::All, true);
         })
     }
 
@@ -112,7 +113,7 @@ impl Case {
         self.change(|case| {
             case.query
                 .skipped
-                .push(WorkloadId::deployment("shop", "web"))
+                .push(WorkloadId::deployment("shop", "web"));
         })
     }
 

@@ -114,7 +114,7 @@ fn expander_chooses_the_group_and_doubt_is_reported() {
 #[test]
 fn group_in_backoff_is_skipped() {
     let report = run(&groups(&[]), None, |group| {
-        group.backoff = (group.name == "medium").then(String::new)
+        group.backoff = (group.name == "medium").then(String::new);
     });
     assert_eq!(fresh(&report), [("small", 10)]);
 }
@@ -122,7 +122,7 @@ fn group_in_backoff_is_skipped() {
 #[test]
 fn next_group_takes_the_pods_beyond_a_maximum() {
     let report = run(&groups(&[]), None, |group| {
-        group.max_size = Some(if group.name == "medium" { 2 } else { 20 })
+        group.max_size = Some(if group.name == "medium" { 2 } else { 20 });
     });
     assert_eq!(fresh(&report), [("medium", 1), ("small", 5)]);
 }
@@ -132,7 +132,7 @@ fn higher_priority_gets_the_last_node() {
     let urgent = spec(json!({"priority": 9, "preemptionPolicy": "Never"}));
     let scene = groups(&[]).pending("urgent", 1, "1", &urgent);
     let report = run(&scene, None, |group| {
-        group.max_size = Some(1 + usize::from(group.name == "small"))
+        group.max_size = Some(1 + usize::from(group.name == "small"));
     });
     assert_eq!(places(&report)[..2], ["small (new 1)", "-"]);
 }
@@ -141,7 +141,7 @@ fn higher_priority_gets_the_last_node() {
 fn skipped_group_with_a_higher_priority_is_named() {
     let scene = groups(&["--expander=priority,least-waste".to_owned()]);
     let report = run(&scene, Some("large"), |group| {
-        group.backoff = (group.name == "large").then(String::new)
+        group.backoff = (group.name == "large").then(String::new);
     });
     assert!(
         format!("{:?}", report.warnings).contains("prefers node group large to medium"),

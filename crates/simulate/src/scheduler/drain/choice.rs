@@ -163,7 +163,7 @@ impl<'a> Placer<'a> {
                 &[]
             };
             self.excluding_cordoned(excluding, |scheduler| {
-                scheduler.cycle(pod, level).narrow_by(*group, &mut open)
+                scheduler.cycle(pod, level).narrow_by(*group, &mut open);
             });
         }
         open

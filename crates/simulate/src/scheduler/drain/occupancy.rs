@@ -129,7 +129,7 @@ impl Placer<'_> {
             Origin::OnlyChoice | Origin::Choice => {
                 self.scheduler
                     .state
-                    .unbind_tracked(pod, node, occupant.grant)
+                    .unbind_tracked(pod, node, occupant.grant);
             }
         }
         self.record_change(node);

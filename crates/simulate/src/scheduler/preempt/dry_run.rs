@@ -51,7 +51,7 @@ impl<'a> DryRun<'a> {
                     max_counts.push((group, cycle.max_domain_count(group, max_skew)));
                 }
                 GroupKind::AntiAffinity { .. } | GroupKind::InverseAntiAffinity => {
-                    max_counts.push((group, 0))
+                    max_counts.push((group, 0));
                 }
             }
         }
@@ -136,7 +136,7 @@ impl<'a> DryRun<'a> {
                             Limit::Resource(resource),
                             state.free().get(node, resource).saturating_sub(amount),
                         )
-                    }))
+                    }));
                 }
                 Scope::Neighbors if shape.can_conflict() => {
                     let conflicts = state

@@ -128,10 +128,10 @@ impl Claims {
     fn update_usage(&mut self, cluster: &Cluster, held: &AllocatedClaim, is_taken: bool) {
         match &held.devices {
             AllocatedDevices::Live(allocation) if is_taken => {
-                self.usage.take(&cluster.devices.inventory, allocation)
+                self.usage.take(&cluster.devices.inventory, allocation);
             }
             AllocatedDevices::Live(allocation) => {
-                self.usage.release(&cluster.devices.inventory, allocation)
+                self.usage.release(&cluster.devices.inventory, allocation);
             }
             // A new node's devices are tracked with that node.
             AllocatedDevices::OnNewNode { .. } => {}

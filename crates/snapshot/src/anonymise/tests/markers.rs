@@ -29,7 +29,7 @@ fn marked(value: &Value) -> Vec<Value> {
     match value {
         Value::String(text) => copies.extend(texts(text).into_iter().map(Value::from)),
         Value::Array(items) => {
-            copies.extend(items.iter().flat_map(marked).map(|item| json!([item])))
+            copies.extend(items.iter().flat_map(marked).map(|item| json!([item])));
         }
         Value::Object(map) => {
             for (key, item) in map {

@@ -94,7 +94,7 @@ impl Scan {
         while let Some(byte) = bytes.get(self.offset) {
             match (self.state, byte) {
                 (State::Escape, _) | (State::Begin | State::Between, b'"') => {
-                    self.state = State::Text
+                    self.state = State::Text;
                 }
                 (State::Text, b'\\') => self.state = State::Escape,
                 (State::Text, b'"') if self.depth == 0 => {

@@ -4,6 +4,7 @@ use super::*;
 use belay_cluster::watch::discovery::Resources;
 
 #[tokio::test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 async fn idle_pod_is_rechecked_live_before_eviction() {
     let owner = |status: Value| (OWNER, Reply::Json(runner("r-1", &status)));
     let online = || owner(json!({"phase": "Online"}));
@@ -195,7 +196,7 @@ async fn denial_explains_why_live_read_failed() {
         ),
         (
             webhook_with_rules_and("", None, |handlers| {
-                handlers.live = Some(short_timeout_reader)
+                handlers.live = Some(short_timeout_reader);
             })
             .await,
             "the API server did not respond in time",

@@ -41,7 +41,7 @@ fn retry_for_the_previous_pod_does_not_hold_or_evict_the_new_pod() {
 #[test]
 fn request_for_the_new_pod_is_held() {
     let old_hold = |case: &mut Case| {
-        case.predecessor.as_mut().unwrap().status.completed_at = Some(after(-500))
+        case.predecessor.as_mut().unwrap().status.completed_at = Some(after(-500));
     };
     for (name, mut case) in [
         (

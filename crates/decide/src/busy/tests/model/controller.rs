@@ -133,7 +133,7 @@ impl World {
                 match plan.wake_at.filter(|at| *at <= soon) {
                     // Advance to the wake time, by at least one second.
                     Some(at) => {
-                        self.time = (at.duration_since(after(0)).as_secs()).max(self.time + 1)
+                        self.time = (at.duration_since(after(0)).as_secs()).max(self.time + 1);
                     }
                     None => return,
                 }

@@ -30,7 +30,7 @@ impl World {
         let key = |index: usize| hints::keys()[index].clone();
         match action {
             UserAction::Set(index, value) => {
-                drop(self.pod.marks.insert(key(index), value.to_owned()))
+                drop(self.pod.marks.insert(key(index), value.to_owned()));
             }
             UserAction::Remove(index) => drop(self.pod.marks.remove(&key(index))),
             UserAction::Strip => self.pod.marks.clear(),

@@ -328,7 +328,7 @@ impl Api {
             }
         }
         self.change(name, |known| {
-            annotate(known, present.as_deref(), managed.as_deref())
+            annotate(known, present.as_deref(), managed.as_deref());
         });
         true
     }

@@ -22,7 +22,7 @@ fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
         api.budgets.insert(shop(name), budget);
     };
     let change_pod = |api: &mut Api, mutate: fn(&mut CostPod)| {
-        api.change(&shop("web-001"), |known| mutate(&mut known.pod))
+        api.change(&shop("web-001"), |known| mutate(&mut known.pod));
     };
     let table: [(&str, Option<i64>, Mutation<'_>); 14] = [
         ("no budget", None, &|_| {}),
@@ -46,7 +46,7 @@ fn pod_is_blocked_when_kubernetes_would_deny_eviction() {
                 .insert(("far".into(), "web".into()), other_namespace);
         }),
         ("an exhausted budget", Some(-900), &|api| {
-            add_exhausted_budget(api, "web")
+            add_exhausted_budget(api, "web");
         }),
         ("a pod created later", Some(-60), &|api| {
             add_exhausted_budget(api, "web");
@@ -132,7 +132,7 @@ fn changed_budget_is_reevaluated() {
         .with_nodes(&[("a1", "a")])
         .with_set("web", &[("a1", 1)]);
     api.change(&shop("web-001"), |known| {
-        known.pod.readiness = Readiness::NotReady(None)
+        known.pod.readiness = Readiness::NotReady(None);
     });
     let mut cluster = api.cluster();
     let one = Budget {
@@ -251,7 +251,7 @@ fn changed_selector_applies_to_newly_selected_pods() {
     }
     // A pod gains the label.
     api.change(&shop("web-001"), |known| {
-        known.labels = labels(&[("app", "api")])
+        known.labels = labels(&[("app", "api")]);
     });
     api.sync_pod(&mut cluster, &shop("web-001"));
     assert_eq!(protected(&mut cluster), ["a1", "b1"]);

@@ -127,12 +127,12 @@ impl History {
             | Step::Replace { .. } => self.apply_pod_step(step),
             Step::Own { pod, set } => {
                 self.on_pod(pod, |known| {
-                    known.pod.set = set.map(|at| format!("{}-set", set_name(at)).into())
+                    known.pod.set = set.map(|at| format!("{}-set", set_name(at)).into());
                 });
             }
             Step::Relabel { pod, app } => {
                 self.on_pod(pod, |known| {
-                    known.labels = labels(&[("app", &set_name(app))])
+                    known.labels = labels(&[("app", &set_name(app))]);
                 });
             }
             Step::Hold { pod, hold, minutes } => self.on_pod(pod, |known| {
@@ -149,12 +149,12 @@ impl History {
                 annotate(known, None, managed.as_deref());
             }),
             Step::SetPriority { pod, priority } => {
-                self.on_pod(pod, |known| known.pod.priority = priority)
+                self.on_pod(pod, |known| known.pod.priority = priority);
             }
             Step::Touch { pod } => self.on_pod(pod, |_| {}),
             Step::Write { which } => self.write(which),
             Step::WriteAll => {
-                (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at))
+                (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at));
             }
             Step::Tick { seconds } => {
                 let seconds_left = SETTLE - 1 - now.as_second().rem_euclid(SETTLE);
@@ -265,17 +265,19 @@ impl History {
                 self.undelivered.push(Object::Node(node_name(node)));
             }
             Step::Cordon { node, cordoned } => {
-                self.on_node(node, |facts| facts.node.unschedulable = cordoned)
+                self.on_node(node, |facts| facts.node.unschedulable = cordoned);
             }
             Step::Keep { node, keep } => self.on_node(node, |facts| facts.keep = keep),
             Step::Zone { node, zone } => self.on_node(node, |facts| match zone {
                 Some(zone) => {
-                    drop(Arc::make_mut(&mut facts.topology).insert(ZONE.into(), ZONES[zone].into()))
+                    drop(
+                        Arc::make_mut(&mut facts.topology).insert(ZONE.into(), ZONES[zone].into()),
+                    );
                 }
                 None => drop(Arc::make_mut(&mut facts.topology).remove(ZONE)),
             }),
             Step::Pool { node, pool } => {
-                self.on_node(node, |facts| *facts = pooled(facts.clone(), pool))
+                self.on_node(node, |facts| *facts = pooled(facts.clone(), pool));
             }
             Step::Claim {
                 claim,
@@ -330,7 +332,7 @@ impl History {
             }
             Step::Scale { set, replicas } => self.on_set(set, |set| set.replicas = replicas),
             Step::Constrain { set, constraints } => {
-                self.on_set(set, |set| set.constraints = constraints)
+                self.on_set(set, |set| set.constraints = constraints);
             }
             Step::RemoveSet { set } => {
                 let uid: Arc<str> = format!("{}-set", set_name(set)).into();

@@ -424,7 +424,7 @@ fn writes_by_other_belay_features_do_not_extend_pause() {
     for value in [0, 100, 0, 200] {
         api.now += SignedDuration::from_secs(60);
         api.change(&name, |known| {
-            known.pod.cost_owner = CostOwner::Handover(value)
+            known.pod.cost_owner = CostOwner::Handover(value);
         });
         api.sync_pod(&mut cluster, &name);
         cluster.reconcile(api.now);

@@ -125,7 +125,7 @@ fn blocking_pod_keeps_planned_node_unranked() {
     let (mut api, mut cluster) = three_nodes();
     let runner = api.run("web", "full");
     api.change(&runner, |known| {
-        known.pod.hold = Some(PodHold::DoNotDisrupt)
+        known.pod.hold = Some(PodHold::DoNotDisrupt);
     });
     api.sync_pod(&mut cluster, &runner);
     publish_plans(&mut api, &mut cluster, 11, &[&["full"]]);

@@ -221,15 +221,15 @@ fn irrelevant_changes_do_not_trigger_ranking() {
     let changes: [Change<'_>; 7] = [
         ("no change", &|_| {}),
         ("a new resource version", &|api| {
-            api.change(&shop("web-001"), |_| {})
+            api.change(&shop("web-001"), |_| {});
         }),
         ("labels that no budget selects by", &|api| {
             api.change(&shop("web-001"), |known| {
-                known.labels = labels(&[("app", "web"), ("x", "y")])
+                known.labels = labels(&[("app", "web"), ("x", "y")]);
             });
         }),
         ("a restart", &|api| {
-            api.change(&shop("web-001"), |known| known.pod.restarts += 1)
+            api.change(&shop("web-001"), |known| known.pod.restarts += 1);
         }),
         ("time passes within the settle period", &|api| {
             api.now += SignedDuration::from_secs(200);

@@ -196,7 +196,7 @@ fn overwritten_replica_count_is_raised_again_only_once() {
             "the record was removed a second time",
             waiting(&["a"]).with(|stage| {
                 (stage.deployment.surge, stage.holds[0].status.reverted_at) =
-                    (None, Some(stage.now))
+                    (None, Some(stage.now));
             }),
             &[
                 &["a: patch"],
@@ -236,7 +236,7 @@ fn surge_ends_immediately_when_protection_is_disabled() {
                 .as_mut()
                 .expect("protection should be set")
                 .settings
-                .mode = Mode::Restart
+                .mode = Mode::Restart;
         })
     };
     check(vec![

@@ -39,6 +39,7 @@ fn settled() -> Cluster {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table of cases")]
 fn change_enqueues_only_affected_pods() {
     type Change = fn(&Cluster);
     let table: &[(&str, Change, &[&str])] = &[
@@ -73,7 +74,7 @@ fn change_enqueues_only_affected_pods() {
                 c.owners(runner()).apply(Owner {
                     object: json!({"status": {}}),
                     ..owner("ci", "r", "r-1")
-                })
+                });
             },
             &["ci/own"],
         ),
@@ -98,7 +99,7 @@ fn change_enqueues_only_affected_pods() {
                 c.owners(pool()).apply(Owner {
                     terminating: true,
                     ..owner("", "p", "pool-1")
-                })
+                });
             },
             &["ci/far", "ci/wide"],
         ),
@@ -123,7 +124,7 @@ fn change_enqueues_only_affected_pods() {
                 c.linked("job-of").apply(LinkedPod {
                     finished: true,
                     ..linked("job", "own", 10)
-                })
+                });
             },
             &["ci/own"],
         ),
@@ -136,7 +137,7 @@ fn change_enqueues_only_affected_pods() {
             "a hold",
             |c| {
                 c.views()
-                    .apply(hold("far-busy", HoldReason::Busy, "far", "p"))
+                    .apply(hold("far-busy", HoldReason::Busy, "far", "p"));
             },
             &["ci/far"],
         ),
@@ -149,7 +150,7 @@ fn change_enqueues_only_affected_pods() {
             "a deleted hold",
             |c| {
                 c.views()
-                    .delete(hold("own-busy", HoldReason::Busy, "own", "r"))
+                    .delete(hold("own-busy", HoldReason::Busy, "own", "r"));
             },
             &["ci/own"],
         ),
@@ -157,7 +158,7 @@ fn change_enqueues_only_affected_pods() {
             "a hold for a handover",
             |c| {
                 c.views()
-                    .apply(hold("more", HoldReason::Handover, "own", "web"))
+                    .apply(hold("more", HoldReason::Handover, "own", "web"));
             },
             &[],
         ),
@@ -187,7 +188,7 @@ fn change_enqueues_only_affected_pods() {
                 c.views().apply(PodView {
                     terminating: true,
                     ..view("own", false)
-                })
+                });
             },
             &["ci/own"],
         ),
@@ -197,7 +198,7 @@ fn change_enqueues_only_affected_pods() {
                 c.views().apply(PodView {
                     uid: "p-9".into(),
                     ..view("own", false)
-                })
+                });
             },
             &["ci/own"],
         ),

@@ -454,7 +454,7 @@ impl World {
                 for (key, value) in changes {
                     match key {
                         key if key == Key::annotation(COST_ANNOTATION) => {
-                            target.deletion_cost = value.map(Into::into)
+                            target.deletion_cost = value.map(Into::into);
                         }
                         key if key == Key::annotation(MANAGED_ANNOTATION) => {
                             target.record = Record::parse(value.as_deref());
