@@ -8,11 +8,12 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::ByteString;
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+
 use serde_json::{Value, json};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::pki;
 use crate::world::Namespace;
 
 /// A webhook server behind a Service in the test's namespace. It stops when dropped.
@@ -54,12 +55,7 @@ impl Webhook {
     ) -> anyhow::Result<Self> {
         let certified =
             rcgen::generate_simple_self_signed([format!("{service}.{}.svc", ns.name())])?;
-        let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(
-            certified.signing_key.serialize_der(),
-        ));
-        let config = rustls::ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![certified.cert.der().clone()], key)?;
+        let config = pki::server_config(&certified)?;
         let (acceptor, listener) = (
             TlsAcceptor::from(Arc::new(config)),
             ns.endpoint(service, 443).await?,

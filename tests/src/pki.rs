@@ -2,12 +2,16 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, SanType,
+    BasicConstraints, CertificateParams, CertifiedIssuer, CertifiedKey, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, SanType,
 };
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::PrivateKeyDer;
 
 /// Paths of a certificate and its key, both in PEM format.
 #[derive(Debug, Clone)]
@@ -161,4 +165,15 @@ fn new_ca(name: &str) -> anyhow::Result<CertifiedIssuer<'static, KeyPair>> {
 
 fn write(path: &Path, text: &str) -> anyhow::Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Returns the TLS configuration of a server that the harness runs with this certificate.
+pub(crate) fn server_config(
+    certified: &CertifiedKey<KeyPair>,
+) -> Result<ServerConfig, rustls::Error> {
+    let key = PrivateKeyDer::Pkcs8(certified.signing_key.serialize_der().into());
+    ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(vec![certified.cert.der().clone()], key)
 }

@@ -21,7 +21,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
 use tokio::net::TcpListener;
@@ -85,13 +85,8 @@ impl Drop for WriterGuard {
 /// If the certificate cannot be generated.
 pub(super) fn tls() -> anyhow::Result<Arc<ServerConfig>> {
     let certified = rcgen::generate_simple_self_signed(["simulated-kubelet".to_owned()])?;
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(
-        certified.signing_key.serialize_der(),
-    ));
-    let config = ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(vec![certified.cert.der().clone()], key)
-        .context("no certificate for simulated kubelets")?;
+    let config =
+        crate::pki::server_config(&certified).context("no certificate for simulated kubelets")?;
     Ok(Arc::new(config))
 }
 

@@ -48,7 +48,9 @@ impl ReplicaClient {
         for certificate in CertificateDer::pem_slice_iter(&bundle.0) {
             roots.add(certificate.context("a certificate of the caBundle")?)?;
         }
-        let config = rustls::ClientConfig::builder()
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = rustls::ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Self(TlsConnector::from(Arc::new(config))))

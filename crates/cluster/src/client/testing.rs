@@ -212,7 +212,9 @@ impl Mock {
         // `main` does this for the binary. It fails if another test was first.
         let _ = aws_lc_rs::default_provider().install_default();
         let key = PrivateKeyDer::Pkcs8(IDENTITY.signing_key.serialize_der().into());
-        let tls = ServerConfig::builder()
+        let tls = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_no_client_auth()
             .with_single_cert(vec![IDENTITY.cert.der().clone()], key);
         let tls = TlsAcceptor::from(Arc::new(tls.unwrap()));
