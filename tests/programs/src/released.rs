@@ -23,13 +23,16 @@ pub const THIRD: Release = Release("c7fbec59");
 /// The last release without `belay drain`.
 pub const FOURTH: Release = Release("8eace780");
 
+/// The last release whose `belay drain` drains one node at a time.
+pub const FIFTH: Release = Release("d054c16e");
+
 /// The most recent release. CI builds only this one.
-pub const LATEST: Release = Release("d054c16e");
+pub const LATEST: Release = Release("f7c871e8");
 
 /// The releases before [`LATEST`].
-pub(super) const EARLIER: [Release; 4] = [FIRST, SECOND, THIRD, FOURTH];
+pub(super) const EARLIER: [Release; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 
-/// The dev profile of today's `Cargo.toml`, with which Cargo can reuse the dependencies that it has already built.
+/// One dev profile for all releases, so that they share the compiled dependencies that their lock files have in common.
 const PROFILE: [&str; 4] = [
     r#"profile.dev.package."*".opt-level=0"#,
     "profile.dev.package.memchr.opt-level=1",
@@ -92,16 +95,16 @@ impl Release {
             .into_iter()
             .find_map(std::env::var_os);
         let shared_build_dir = repository().join(build_dir.unwrap_or_else(|| "target".into()));
-        // This is how xtask builds today's binary, so the dependencies have the same features and are not compiled again.
-        let build: &[&str] = if [FOURTH, LATEST].contains(&self) {
-            &["test", "--no-run", "--workspace", "--test=seeds"]
-        } else {
-            &["build", "--bin=belay"]
-        };
+
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
             .current_dir(&source)
-            .args(build)
-            .args(["--quiet", "--locked", "--target-dir=output"])
+            .args([
+                "build",
+                "--bin=belay",
+                "--quiet",
+                "--locked",
+                "--target-dir=output",
+            ])
             .args(PROFILE.map(|setting| format!("--config={setting}")))
             .env("CARGO_BUILD_BUILD_DIR", shared_build_dir)
             .env("CARGO_INCREMENTAL", "0")

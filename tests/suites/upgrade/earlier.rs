@@ -1,6 +1,6 @@
 //! The upgrades from the releases before the latest one. Only the release run builds these commits.
 
-use belay_e2e::programs::released::{FIRST, FOURTH, SECOND, THIRD};
+use belay_e2e::programs::released::{FIFTH, FIRST, FOURTH, SECOND, THIRD};
 
 use super::{
     commands, detach, ensure_workload_is_read, exchange_plans_and_snapshots,
@@ -77,4 +77,29 @@ fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_fourth_release(
 #[test]
 fn detached_pods_survive_upgrade_and_rollback_from_fourth_release() {
     detach::upgrade_and_roll_back(FOURTH);
+}
+
+#[test]
+fn holds_and_surges_survive_upgrade_and_rollback_from_fifth_release() {
+    upgrade_and_roll_back(FIFTH, "is unschedulable");
+}
+
+#[test]
+fn plans_snapshots_and_baselines_are_compatible_with_fifth_release() {
+    exchange_plans_snapshots_and_baselines(FIFTH);
+}
+
+#[test]
+fn concurrent_commands_with_several_nodes_survive_upgrade_and_rollback_from_fifth_release() {
+    commands::upgrade_and_roll_back_concurrent_commands(FIFTH);
+}
+
+#[test]
+fn min_ready_seconds_is_restored_after_upgrade_and_rollback_from_fifth_release() {
+    restarts::upgrade_and_roll_back(FIFTH);
+}
+
+#[test]
+fn detached_pods_survive_upgrade_and_rollback_from_fifth_release() {
+    detach::upgrade_and_roll_back(FIFTH);
 }
