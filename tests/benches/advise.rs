@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 use belay_e2e::metrics;
 use belay_e2e::node_agent::SIMULATED;
-use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace, policy, test_alone};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Expected, Namespace, policy, test_alone};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::Api;
@@ -168,7 +168,8 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
         for (mode, times) in [("Off", &mut off), ("Advise", &mut advise)] {
             belay.upgrade(values(mode)).await?;
             belay.wait_until_available(TIMEOUT).await?;
-            belay.held_by_all(ns, &victim.name, TIMEOUT).await?;
+            ns.wait_for_dry_runs(&victim.name, Expected::Held, TIMEOUT)
+                .await?;
             ns.eventually("the first plan is computed", TIMEOUT, async || {
                 ensure!(mode == "Off" || plans(&belay).await? > 0.0);
                 Ok(())

@@ -25,6 +25,7 @@
 
 mod belay;
 mod cluster;
+mod eviction;
 mod handover;
 mod namespace;
 mod objects;
@@ -41,6 +42,7 @@ use std::panic::AssertUnwindSafe;
 
 pub use belay::{ADMIN_PORT, BELAY_USER_PREFIX, Belay, binary as belay_binary};
 pub use cluster::Cluster;
+pub use eviction::{Denial, Expected, Response, SLOW_READ};
 pub use handover::policy;
 pub use namespace::Namespace;
 pub use obstacles::FROZEN;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context as _, bail, ensure};
-use belay_e2e::world::{Namespace, PodInfo, merge};
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Expected, Namespace, PodInfo, merge};
 use belay_e2e::{arc, clock};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{EvictParams, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use crate::support::SOON;
@@ -71,12 +71,30 @@ pub(crate) const WORKING: &[(&str, &str)] = &[
 /// No hints.
 pub(crate) const NOTHING: &[(&str, &str)] = &[];
 
+/// The denial for a pod that runs a job. The text is common to all releases.
+pub(crate) const HELD_AS_BUSY: Expected<'_> = Expected::HeldAs {
+    reason: "PodBusy",
+    text: " is busy (",
+};
+
+/// The denial for an idle pod whose owner Belay deletes.
+pub(crate) const HELD_AS_RETIRING: Expected<'_> = Expected::HeldAs {
+    reason: "OwnerRetiring",
+    text: "waiting for the deletion of the pod's owner",
+};
+
+/// The `maxBusy` of the rule `soon-too-long`. Only tests of an expiry use that rule.
+pub(crate) const SHORT_MAX_BUSY: SignedDuration = SignedDuration::from_secs(20);
+
+/// The `startupGrace` of the rule `short-grace`. Only tests of an expiry use that rule.
+pub(crate) const SHORT_STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(10);
+
 /// Returns chart values with all presets and the test rules.
 pub(crate) fn values() -> anyhow::Result<Value> {
     Ok(json!({ "busyHints": {
         "enabled": true,
         "presets": PRESETS,
-        // Avoids a wait in every test. The `arc-grace` rule covers startupGrace.
+        // Avoids a wait in every test. The rules `long-grace` and `short-grace` cover startupGrace.
         "presetOverrides": { "arc": { "startupGrace": "0s" } },
         "rules": rules()?,
     } }))
@@ -108,12 +126,19 @@ fn rules() -> anyhow::Result<Value> {
             "on-completion",
             &json!({ "hints": { "clusterAutoscaler": "OnCompletion" } })
         ),
-        by_label("soon-too-long", &json!({ "maxBusy": "20s" })),
+        by_label(
+            "soon-too-long",
+            &json!({ "maxBusy": format!("{SHORT_MAX_BUSY:#}") })
+        ),
         late,
         like_arc("allow", &json!({ "eviction": { "idle": "Allow" } }))?,
         like_arc(
-            "grace",
-            &json!({ "startupGrace": "20s", "eviction": { "idle": "Allow" } })
+            "long-grace",
+            &json!({ "startupGrace": "10m", "eviction": { "idle": "Allow" } })
+        )?,
+        like_arc(
+            "short-grace",
+            &json!({ "startupGrace": format!("{SHORT_STARTUP_GRACE:#}"), "eviction": { "idle": "Allow" } })
         )?,
     ]))
 }
@@ -296,68 +321,4 @@ pub(crate) fn successfully_written_pods(ns: &Namespace) -> anyhow::Result<Vec<St
         .into_iter()
         .filter(|write| write.code < 300 && !write.dry_run);
     Ok(writes.map(|write| write.name).collect())
-}
-
-/// The text with which Belay reports that a live read took too long. It then treats the pod as busy.
-pub(crate) const SLOW_READ: &str = "the API server did not respond in time";
-
-/// A denied eviction.
-#[derive(Debug)]
-pub(crate) struct Denial {
-    /// The reason in the status details.
-    pub(crate) cause: String,
-    /// The message that an eviction client prints.
-    pub(crate) message: String,
-}
-
-/// Requests a pod's eviction without cordoning its node. Returns `None` if the eviction is allowed.
-///
-/// Retries only if the webhook replica does not know the pod's state yet: its cache is out of date, or a read was slow.
-pub(crate) async fn try_evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<Denial>> {
-    ns.eventually("the webhook knows the pod's state", SOON, async || {
-        let denial = match ns.api::<Pod>().evict(pod, &EvictParams::default()).await {
-            Ok(_) => return Ok(Ok(None)),
-            Err(kube::Error::Api(status)) if status.code == 429 => {
-                let cause = status
-                    .details
-                    .as_ref()
-                    .and_then(|details| details.causes.first());
-                let cause = cause.map(|cause| cause.reason.clone()).unwrap_or_default();
-                Denial {
-                    cause,
-                    message: status.message.clone(),
-                }
-            }
-            Err(error) => return Ok(Err(error.into())),
-        };
-        ensure!(
-            denial.cause != "NotSeenYet" && !denial.message.contains(SLOW_READ),
-            "{denial:?}"
-        );
-        Ok(Ok(Some(denial)))
-    })
-    .await?
-}
-
-/// Requests a pod's eviction, and checks that it is denied with the reason `cause`.
-///
-/// A webhook replica can still see the pod as starting after the test has seen it start, so that denial is retried.
-pub(crate) async fn ensure_held(ns: &Namespace, pod: &str, cause: &str) -> anyhow::Result<Denial> {
-    let outcome =
-        ns.eventually(
-            "the webhook has seen the pod start",
-            SOON,
-            async || match try_evict(ns, pod).await {
-                Ok(Some(denial)) if denial.cause == "PodStarting" && denial.cause != cause => {
-                    bail!("{denial:?}")
-                }
-                outcome => Ok(outcome),
-            },
-        );
-    match outcome.await?? {
-        Some(denial) if denial.cause == cause => Ok(denial),
-        other => {
-            bail!("expected the eviction of {pod} to be denied with reason {cause}, got {other:?}")
-        }
-    }
 }

@@ -8,7 +8,7 @@ mod target;
 use std::time::Duration;
 
 use anyhow::ensure;
-use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Namespace, policy, test_alone};
+use belay_e2e::world::{BELAY_USER_PREFIX, Belay, Expected, Namespace, policy, test_alone};
 use serde_json::json;
 
 use stage::{SOON, advise, published, transfer_leadership, wait_for_matching_plan, writes};
@@ -218,7 +218,8 @@ async fn forbidden_kind_is_reported_and_holds_still_work(
     web.available(SOON).await?;
     ns.apply(&policy("web", "")).await?;
     let victim = web.only_pod().await?;
-    belay.held_by_all(ns, &victim.name, SOON).await?;
+    ns.wait_for_dry_runs(&victim.name, Expected::Held, SOON)
+        .await?;
     let exit = ns
         .drain(&victim.node, &["--pod-selector=app=web"])
         .await?

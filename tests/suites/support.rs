@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use belay_e2e::clock;
 pub(crate) use belay_e2e::world::policy;
-use belay_e2e::world::{Namespace, PodInfo, Web, Workload, test};
+use belay_e2e::world::{Expected, Namespace, PodInfo, Web, Workload, test};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
-use kube::Api;
-use kube::api::EvictParams;
+
 use serde_json::{Value, json};
 
 use crate::busy_support;
@@ -130,30 +130,38 @@ pub(crate) async fn events_with(
     .await
 }
 
-/// Requests a pod's eviction once, without cordoning its node.
-///
-/// Returns the denial message, or `None` if the eviction is allowed or the pod is gone.
-pub(crate) async fn evict(ns: &Namespace, pod: &str) -> anyhow::Result<Option<String>> {
-    let pods: Api<Pod> = ns.api();
-    match pods.evict(pod, &EvictParams::default()).await {
-        Ok(_) => Ok(None),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-        Err(kube::Error::Api(status)) if status.code == 429 => Ok(Some(status.message.clone())),
-        Err(error) => Err(error.into()),
-    }
+/// Retries a pod's eviction, as an eviction client does, until it is allowed or the pod is gone.
+pub(crate) async fn evict_until_allowed(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
+    let what = format!("the eviction of {} succeeds", pod.name);
+    ns.eventually(&what, SOON, async || {
+        let response = ns.request_eviction(&pod.name).await?;
+        response.check(Expected::AllowedOrNotFound)
+    })
+    .await
 }
 
-/// Retries a pod's eviction until it is allowed.
-pub(crate) async fn evict_until_allowed(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
-    ns.eventually(
-        &format!("the eviction of {} succeeds", pod.name),
-        SOON,
-        async || match evict(ns, &pod.name).await? {
-            None => Ok(()),
-            Some(denial) => bail!("{denial}"),
-        },
-    )
+/// Moves the deadline of a pod's handover to the present, as the controller does for a node that terminates.
+///
+/// With this, a test of what follows an expiry can use a long timer, and first wait for the state in which it expires.
+pub(crate) async fn expire_hold(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+    let hold = hold_of(ns, victim).await?;
+    let name = hold["metadata"]["name"]
+        .as_str()
+        .context("the hold has no name")?;
+
+    let patch = json!({"status": {"deadline": clock::time()}}).to_string();
+    ns.kubectl([
+        "patch",
+        "evictionhold",
+        name,
+        "--subresource=status",
+        "--type=merge",
+        "--patch",
+        &patch,
+    ])
+    .ok()
     .await
+    .map(drop)
 }
 
 /// Waits until Belay reports that the policy protects its workload, so that the next eviction is held.
@@ -171,6 +179,11 @@ pub(crate) async fn condition(
 ) -> anyhow::Result<()> {
     ns.policy_condition(policy, [kind, status, reason], SOON)
         .await
+}
+
+/// Parses a time field of an object.
+pub(crate) fn timestamp(field: &Value) -> anyhow::Result<Timestamp> {
+    serde_json::from_value(field.clone()).with_context(|| format!("{field} is not a time"))
 }
 
 /// Returns when a pod became ready, with one-second precision.

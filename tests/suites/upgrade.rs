@@ -10,12 +10,12 @@ use std::path::Path;
 
 use anyhow::ensure;
 use belay_e2e::programs::released::{self, Release};
-use belay_e2e::world::{Belay, Namespace, PodInfo, test_alone};
+use belay_e2e::world::{Belay, Expected, Namespace, PodInfo, test_alone};
 use belay_testing::TempDir;
 use serde_json::{Value, json};
 
-use crate::busy_support::{self, WORKING, ensure_held, wait_for_hints, worker};
-use crate::support::{SOON, awaiting_capacity, evict, hold_in_phase, protected_web};
+use crate::busy_support::{self, HELD_AS_BUSY, WORKING, wait_for_hints, worker};
+use crate::support::{SOON, awaiting_capacity, hold_in_phase, protected_web};
 
 async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     helm_with_values(ns, args, &busy_support::values()?).await
@@ -56,27 +56,15 @@ async fn start_blocked_surge(
     expected: &str,
 ) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
-    ns.eventually("the surge pod is unschedulable", SOON, async || {
-        let denial = evict(ns, &victim.name).await?;
-        ensure!(
-            denial
-                .as_ref()
-                .is_some_and(|denial| denial.contains(expected)),
-            "{denial:?}"
-        );
-        Ok(())
-    })
-    .await
+    ns.evict(&victim.name, Expected::Held).await?;
+    ns.evict(&victim.name, Expected::HeldWith(expected)).await
 }
 
 /// Checks that the existing holds continue, and that the handover completes once a node is added.
 async fn ensure_holds_continue(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
-    ensure_held(ns, "worker", "PodBusy").await?;
+    ns.evict("worker", HELD_AS_BUSY).await?;
     wait_for_hints(ns, "worker", WORKING, &[]).await?;
-    ensure!(
-        evict(ns, &victim.name).await?.is_some(),
-        "the eviction was allowed"
-    );
+    ns.evict(&victim.name, Expected::Held).await?;
     ns.nodes(1).await?;
     let hold = hold_in_phase(ns, victim, "Completed").await?;
     ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");

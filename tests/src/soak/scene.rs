@@ -16,7 +16,7 @@ use super::setback::ActiveSetback;
 use crate::availability::Availability;
 use crate::clock;
 use crate::load::{Load, LoadStats};
-use crate::world::{Belay, Cluster, Namespace, PodInfo, Web, Workload, policy};
+use crate::world::{Belay, Cluster, Expected, Namespace, PodInfo, Web, Workload, policy};
 
 /// Nodes per scene: one more than the Deployment `set` has pods, because one node can be cordoned.
 const NODES: usize = 4;
@@ -224,8 +224,8 @@ impl Scene {
         // Restart cannot protect a paused Deployment, and a fault can keep a replica from seeing that it was resumed.
         if plan.target == Target::Single && plan.setback == Some(plan::Setback::Pause) {
             let pod = self.choose_pod(turn, plan).await?;
-            Belay::in_cluster(self.ns.cluster())
-                .held_by_all(&self.ns, &pod.name, SETUP_WITHIN)
+            self.ns
+                .wait_for_dry_runs(&pod.name, Expected::Held, SETUP_WITHIN)
                 .await?;
         }
         Ok(drained)
@@ -625,8 +625,7 @@ async fn create_protected(web: Web<'_>, spec: &str) -> anyhow::Result<Workload> 
     ns.protected(web.name(), SETUP_WITHIN).await?;
     let pods = web.pods().await?;
     let pod = pods.first().context("the Deployment has no pods")?;
-    Belay::in_cluster(ns.cluster())
-        .held_by_all(ns, &pod.name, SETUP_WITHIN)
+    ns.wait_for_dry_runs(&pod.name, Expected::Held, SETUP_WITHIN)
         .await?;
     Ok(web)
 }

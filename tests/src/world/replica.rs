@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
@@ -18,7 +17,6 @@ use tokio_rustls::client::TlsStream;
 
 use super::belay::{Belay, WEBHOOK_PORT};
 use super::namespace::Namespace;
-use super::waiting::eventually;
 
 /// The DNS name in the webhook's certificate.
 const NAME: &str = "belay-webhook.belay-system.svc";
@@ -115,30 +113,5 @@ impl Belay {
         pods.iter()
             .map(|pod| ns.cluster().resolve(&pod.address, WEBHOOK_PORT))
             .collect()
-    }
-
-    /// Waits until every webhook replica would hold this pod's eviction. Each replica watches policies independently.
-    ///
-    /// # Errors
-    /// If a replica would not hold it `within` the timeout.
-    pub async fn held_by_all(
-        &self,
-        ns: &Namespace,
-        pod: &str,
-        within: Duration,
-    ) -> anyhow::Result<()> {
-        eventually(
-            &format!("every replica would hold {pod}"),
-            within,
-            async || {
-                let client = ReplicaClient::from_ca_bundle(ns).await?;
-                for address in self.replicas(ns).await? {
-                    let response = client.review_eviction(address, ns, pod, true).await?;
-                    ensure!(response.contains("would be held"), "{address}: {response}");
-                }
-                Ok(())
-            },
-        )
-        .await
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::arc::{ArcSimulator, Listener};
-use belay_e2e::world::{Belay, Namespace, PodInfo};
+use belay_e2e::world::{Belay, Expected, Namespace, PodInfo};
 use serde_json::json;
 
 use crate::busy::stage::{PATIENCE, lifecycle, off};
@@ -217,9 +217,9 @@ impl<'a> Scene<'a> {
         }
         let new_runner = runners.first().context("no runner")?;
         self.arc.assign(new_runner, Listener::Old).await?;
-        let denial = crate::support::evict(ns, new_runner).await?;
-        ensure!(denial.is_none(), "{denial:?}");
-        Ok(())
+        ns.request_eviction(new_runner)
+            .await?
+            .check(Expected::Allowed)
     }
 }
 

@@ -1,11 +1,11 @@
 //! Drains of a node that has a protected pod and a pod that must leave after it.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::Namespace;
+use belay_e2e::world::{Expected, Namespace};
 use serde_json::json;
 
 use crate::detach::stage::detach;
-use crate::support::{SOON, daemon_pod, evict, evict_until_allowed, holds, protected_web};
+use crate::support::{SOON, daemon_pod, evict_until_allowed, holds, protected_web};
 
 #[test]
 fn pod_with_a_local_volume_is_evicted_after_the_handover() {
@@ -39,16 +39,8 @@ fn pod_with_a_local_volume_is_evicted_after_the_handover() {
         let gate = web.block_readiness();
         let drain = ns.drain(&node, &["--timeout=120s"]).await?;
         web.unready_pod(SOON).await?;
-        let denial = evict(ns, &pinned.name)
-            .await?
-            .context("the pinned pod's eviction was allowed")?;
-        ensure!(
-            denial.contains(&format!(
-                "waiting for the handover of pod {name}/{}",
-                victim.name
-            )),
-            "{denial}"
-        );
+        let awaited = format!("waiting for the handover of pod {name}/{}", victim.name);
+        ns.evict(&pinned.name, Expected::HeldWith(&awaited)).await?;
         let holds = holds(ns).await?;
         ensure!(
             holds
@@ -86,27 +78,12 @@ fn cluster_autoscaler_evicts_a_daemon_set_pod_after_the_held_pod_is_gone() {
         ns.nodes(1).await?;
         let gate = web.block_readiness();
         let waits_for = async |event: &str| {
-            ns.eventually(
-                &format!("the DaemonSet's pod waits for the {event}"),
-                SOON,
-                async || {
-                    let denial = evict(ns, &daemon.name)
-                        .await?
-                        .context("the eviction was allowed")?;
-                    ensure!(
-                        denial.contains(&format!("{event} of pod {}/{}", ns.name(), victim.name)),
-                        "{denial}"
-                    );
-                    Ok(())
-                },
-            )
-            .await
+            let awaited = format!("{event} of pod {}/{}", ns.name(), victim.name);
+            ns.evict(&daemon.name, Expected::HeldWith(&awaited)).await
         };
 
         waits_for("eviction").await?;
-        evict(ns, &victim.name)
-            .await?
-            .context("the eviction was allowed")?;
+        ns.evict(&victim.name, Expected::Held).await?;
         waits_for("handover").await?;
         gate.open();
         waits_for("termination").await?;

@@ -1,10 +1,10 @@
 //! The shared Belay installation and helpers for these tests.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Cluster, Namespace, PodInfo, Workload, test_on};
+use belay_e2e::world::{Cluster, Expected, Namespace, PodInfo, Workload, test_on};
 use serde_json::json;
 
-use crate::support::{SOON, awaiting_capacity, evict, protected_web};
+use crate::support::{SOON, awaiting_capacity, protected_web};
 
 /// Runs a test in its own namespace with the shared Belay installation.
 pub(crate) fn detach(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
@@ -28,9 +28,7 @@ fn controller_kind(pod: &PodInfo) -> Option<&str> {
 /// Requests the pod's eviction once, and waits until it is detached and its replacement exists.
 pub(crate) async fn evict_once(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
-    evict(ns, &victim.name)
-        .await?
-        .context("the eviction was allowed")?;
+    ns.evict(&victim.name, Expected::Held).await?;
     detached(ns, victim).await
 }
 

@@ -48,6 +48,32 @@ fn flags_for_a_restart_do_not_accept_a_pool_without_a_successor() {
 }
 
 #[test]
+fn run_waits_for_a_restart_to_end() {
+    test("restart", async |ns: &Namespace| {
+        let node = add_node(ns).await?;
+        start_database(ns, json!({})).await?;
+        ns.nodes(1).await?;
+        let gate = Workload::named(ns, "db").block_readiness();
+
+        let run = Operator::create(ns)
+            .await?
+            .drain(&[&node, "--accept=restarts"])
+            .await?;
+        run.event("Waiting", &format!("StatefulSet/{}/db", ns.name()))
+            .await?;
+        gate.open();
+
+        run.exits_with(0).await?;
+        let summary = run.summary().await?;
+        ensure!(
+            summary["finished"] == json!([node]) && summary["workloads"][0]["ongoing"] != true,
+            "{run}"
+        );
+        Ok(())
+    });
+}
+
+#[test]
 fn restart_that_does_not_end_fails_the_run() {
     test("endless", async |ns: &Namespace| {
         let node = add_node(ns).await?;
@@ -55,10 +81,15 @@ fn restart_that_does_not_end_fails_the_run() {
         ns.nodes(1).await?;
         let _gate = Workload::named(ns, "db").block_readiness();
 
-        let run = Operator::create(ns)
-            .await?
-            .drain(&[&node, "--accept=restarts", "--timeout=45s"])
-            .await?;
+        // The timeout also limits the drain. Without a grace period, the eviction itself removes the pod, so the drain
+        // does not wait for the cluster.
+        let args = [
+            &node,
+            "--accept=restarts",
+            "--grace-period=0",
+            "--timeout=45s",
+        ];
+        let run = Operator::create(ns).await?.drain(&args).await?;
         run.exits_with(5).await?;
         let summary = run.summary().await?;
         ensure!(

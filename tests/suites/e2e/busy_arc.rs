@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_e2e::arc::{ArcSimulator, Listener, ephemeral_runners};
 use belay_e2e::clock;
-use belay_e2e::world::Namespace;
+use belay_e2e::world::{Expected, Namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
@@ -14,8 +14,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use crate::busy_support::{
-    IDLE, RULE, WORKING, ensure_held, ensure_hints, patch_metadata, set_activity, try_evict,
-    wait_for_hints, worker, written_pods,
+    HELD_AS_BUSY, HELD_AS_RETIRING, IDLE, RULE, WORKING, ensure_hints, patch_metadata,
+    set_activity, wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, test_with_belay};
 
@@ -174,14 +174,7 @@ fn job_of_an_earlier_pod_with_the_same_name_is_ignored() {
             runner.data["status"]
         );
         // The webhook's live read also finds the pod idle, so Belay retires it.
-        ns.eventually("the pod is being retired", SOON, async || {
-            // If the first denial says that the pod is starting, the retirement can end before the next attempt.
-            if arc.runner(name).await?.is_some() {
-                ensure_held(ns, name, "OwnerRetiring").await?;
-            }
-            Ok(())
-        })
-        .await?;
+        ns.evict(name, HELD_AS_RETIRING).await?;
         ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
         Ok(())
     });
@@ -205,7 +198,7 @@ fn workflow_pod_makes_its_runner_busy_without_a_reported_job() {
         ensure_hints(&ns.pod_info(idle_runner).await?, IDLE, &[])?;
         ns.ready(&linked.name, SOON).await?;
         for pod in [busy_runner, &linked.name] {
-            ensure_held(ns, pod, "PodBusy").await?;
+            ns.evict(pod, HELD_AS_BUSY).await?;
         }
         let written = written_pods(ns)?;
         ensure!(written == [busy_runner.as_str()], "{written:?}");
@@ -218,17 +211,36 @@ fn workflow_pod_makes_its_runner_busy_without_a_reported_job() {
 
 #[test]
 fn runner_without_an_owner_is_treated_as_busy() {
+    /// How long after a pod's creation Belay waits for its owner.
+    const OWNER_WATCH_GRACE: Duration = Duration::from_secs(30);
+
     test_with_belay("no-owner", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let metadata =
             json!({ "name": "orphan", "labels": { "actions-ephemeral-runner": "True" } });
-        ensure_hints(&ns.pod(json!({ "metadata": metadata })).await?, IDLE, &[])?;
+        let orphan = ns.pod(json!({ "metadata": metadata })).await?;
+        ensure_hints(&orphan, IDLE, &[])?;
+        let created = orphan
+            .pod
+            .creation_timestamp()
+            .context("no creationTimestamp")?;
         ns.ready("orphan", SOON).await?;
-        // At first, Belay treats the pod as starting, because its cache may not have the owner yet.
-        ensure_held(ns, "orphan", "PodStarting").await?;
+
+        // At first, Belay treats the pod as starting, because its cache may not have the owner yet. That time cannot be
+        // configured, so the expected reason depends on when the response arrived.
+        let without_owner = Expected::HeldWith("owner was not found");
+        ns.wait_for_dry_runs("orphan", without_owner, SOON).await?;
+        let denial = ns.request_eviction("orphan").await?.into_denial()?;
+        if clock::now() < created.0 + OWNER_WATCH_GRACE {
+            ensure!(denial.reason == "PodStarting", "{denial:?}");
+        }
+
         wait_for_hints(ns, "orphan", WORKING, &[]).await?;
-        ensure_held(ns, "orphan", "PodStateUnknown").await?;
-        Ok(())
+        let unknown = Expected::HeldAs {
+            reason: "PodStateUnknown",
+            text: "the pod's owner was not found",
+        };
+        ns.evict("orphan", unknown).await
     });
 }
 
@@ -273,11 +285,7 @@ fn kind_installed_after_belay_is_found_within_a_minute() {
             async || {
                 ensure_hints(&ns.pod_info("late").await?, WORKING, &[])?;
                 // The reason must not be a missing owner.
-                let denial = try_evict(ns, "late")
-                    .await?
-                    .context("the eviction was allowed")?;
-                ensure!(denial.cause == "PodBusy", "{denial:?}");
-                Ok(())
+                ns.request_eviction("late").await?.check(HELD_AS_BUSY)
             },
         )
         .await?;
@@ -303,15 +311,14 @@ fn runner_deleted_by_another_client_keeps_its_job() {
         let name = names.first().context("no runner")?;
         arc.assign(name, Listener::Old).await?;
         wait_for_hints(ns, name, WORKING, &[]).await?;
+        ns.wait_for_dry_runs(name, HELD_AS_BUSY, SOON).await?;
         ns.custom(&ephemeral_runners())
             .delete(name, &DeleteParams::default())
             .await?;
         // GitHub does not remove a runner that has a job. The pod keeps running, so Belay denies its eviction.
-        let denial = try_evict(ns, name)
-            .await?
-            .context("the eviction was allowed")?;
+        let denial = ns.request_eviction(name).await?.into_denial()?;
         ensure!(
-            ["PodBusy", "OwnerRetiring"].contains(&denial.cause.as_str()),
+            ["PodBusy", "OwnerRetiring"].contains(&denial.reason.as_str()),
             "{denial:?}"
         );
         ensure_hints(&ns.pod_info(name).await?, WORKING, &[])?;

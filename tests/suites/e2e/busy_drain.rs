@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::arc::{ArcSimulator, Listener};
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::clock;
+use belay_e2e::world::{Expected, Namespace, PodInfo, SLOW_READ};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    IDLE, SLOW_READ, WORKING, ensure_held, ensure_hints, governed_by, try_evict, wait_for_hints,
-    worker,
+    HELD_AS_BUSY, HELD_AS_RETIRING, IDLE, SHORT_STARTUP_GRACE, WORKING, ensure_hints, governed_by,
+    set_activity, wait_for_hints, worker,
 };
 use crate::support::{
-    SOON, events, evict, evict_until_allowed, hold_in_phase, holds, test_with_belay,
+    SOON, events, evict_until_allowed, hold_in_phase, holds, ready_since, test_with_belay,
 };
 
 /// Waits until the pod's hold with the reason `Retire` is completed, and returns it. The pod also has a hold with the
@@ -62,6 +63,10 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
         let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &governed_by("allow")).await?;
         ensure!(idle.node == busy.node, "the runners are on different nodes");
+        ns.wait_for_dry_runs(&idle.name, Expected::Allowed, SOON)
+            .await?;
+        ns.wait_for_dry_runs(&busy.name, HELD_AS_BUSY, SOON).await?;
+
         let drain = ns.drain(&busy.node, &["--timeout=180s"]).await?;
         drain
             .line(
@@ -94,15 +99,14 @@ fn drain_evicts_idle_runner_and_waits_for_busy_runner() {
             text.contains("at the latest") && text.contains("rule arc-allow, states["),
             "{exit}"
         );
-        // Belay holds any pod whose state it cannot read in time, or that its cache still shows as starting.
+        // Belay holds any pod whose state it cannot read in time.
         let idle_denials: Vec<&str> = text
             .lines()
             .filter(|line| line.contains(&format!("holding {}", idle.name)))
             .collect();
-        let is_state_unknown =
-            |line: &&str| line.contains(SLOW_READ) || line.contains("the pod is starting");
+
         ensure!(
-            idle_denials.iter().all(is_state_unknown),
+            idle_denials.iter().all(|line| line.contains(SLOW_READ)),
             "the idle runner was held: {exit}"
         );
         ensure!(arc.lost().is_empty(), "{:?}", arc.lost());
@@ -171,6 +175,8 @@ fn drain_retires_an_idle_runner_by_deleting_its_owner() {
     test_with_belay("retire", async |ns: &Namespace| {
         let arc = ArcSimulator::start(ns).await?;
         let (idle, busy) = idle_and_busy(ns, &arc, &json!({})).await?;
+        ns.wait_for_dry_runs(&idle.name, HELD_AS_RETIRING, SOON)
+            .await?;
         let owner = arc.runner(&idle.name).await?.context("no runner")?;
         let drain = ns.drain(&idle.node, &["--timeout=180s"]).await?;
         drain
@@ -302,9 +308,10 @@ fn live_read_sees_a_job_reported_just_before_the_eviction() {
             .iter()
             .zip([Listener::Old, Listener::New].into_iter().cycle())
         {
+            ns.wait_for_dry_runs(name, Expected::Allowed, SOON).await?;
             arc.assign(name, listener).await?;
             // The eviction arrives before any watch event.
-            ensure_held(ns, name, "PodBusy").await?;
+            ns.request_eviction(name).await?.check(HELD_AS_BUSY)?;
         }
         for name in &names {
             wait_for_hints(ns, name, WORKING, &[]).await?;
@@ -371,19 +378,37 @@ fn new_runner_is_held_during_its_startup_grace() {
     test_with_belay("grace", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let arc = ArcSimulator::start(ns).await?;
-        let set = arc.create_set("linux", &governed_by("grace")).await?;
+        let set = arc.create_set("linux", &governed_by("long-grace")).await?;
         let names = arc.create_runners(&set, 1, SOON).await?;
         let name = names.first().context("no runner")?;
-        let pod = ns.pod_info(name).await?;
-        ensure_hints(&pod, IDLE, &[])?;
-        // Until the webhook's cache shows that the runner is online, another condition of the rule holds the pod.
-        ns.eventually("the startup grace holds the pod", SOON, async || {
-            let denial = ensure_held(ns, name, "PodStarting").await?;
-            ensure!(denial.message.contains("startupGrace"), "{denial:?}");
-            Ok(())
-        })
-        .await?;
-        evict_until_allowed(ns, &pod).await
+        ensure_hints(&ns.pod_info(name).await?, IDLE, &[])?;
+
+        let in_grace = Expected::HeldAs {
+            reason: "PodStarting",
+            text: "startupGrace",
+        };
+        ns.evict(name, in_grace).await
+    });
+}
+
+#[test]
+fn new_runner_is_evicted_after_its_startup_grace() {
+    test_with_belay("grace-over", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let arc = ArcSimulator::start(ns).await?;
+        let set = arc.create_set("linux", &governed_by("short-grace")).await?;
+        let names = arc.create_runners(&set, 1, SOON).await?;
+        let runner = ns.ready(names.first().context("no runner")?, SOON).await?;
+
+        evict_until_allowed(ns, &runner).await?;
+
+        let ready_at = ready_since(&runner.pod).context("the runner is not ready")?;
+        let ready_for = clock::now().duration_since(ready_at);
+        ensure!(
+            ready_for >= SHORT_STARTUP_GRACE,
+            "the runner was evicted after {ready_for:#}"
+        );
+        Ok(())
     });
 }
 
@@ -407,7 +432,7 @@ fn dry_run_drain_reports_holds_and_changes_nothing() {
         }
         ensure!(!exit.text().contains("will retry"), "{exit}");
         // A real eviction creates a hold, which the dry runs did not.
-        ensure_held(ns, &busy.name, "PodBusy").await?;
+        ns.evict(&busy.name, HELD_AS_BUSY).await?;
         hold_in_phase(ns, &busy, "Active").await?;
         ensure!(holds(ns).await?.len() == 1, "{:#?}", holds(ns).await?);
         let owner = arc
@@ -423,27 +448,32 @@ fn dry_run_drain_reports_holds_and_changes_nothing() {
 }
 
 #[test]
-fn done_or_overdue_pod_is_evicted() {
-    test_with_belay("let-go", async |ns: &Namespace| {
+fn done_pod_is_evicted() {
+    test_with_belay("done", async |ns: &Namespace| {
         ns.nodes(1).await?;
         worker(ns, "done", "patient", "ending").await?;
         ns.ready("done", SOON).await?;
-        ensure!(
-            evict(ns, "done").await?.is_none(),
-            "the eviction of the Done pod was denied"
-        );
-        // Create this pod late, because its short maxBusy starts at its creation.
-        worker(ns, "hung", "soon-too-long", "working").await?;
+        ns.evict("done", Expected::Allowed).await
+    });
+}
+
+#[test]
+fn hold_of_a_busy_pod_expires_and_the_pod_is_evicted() {
+    test_with_belay("overdue", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        // The short maxBusy would start with the job. For a starting pod, it starts only with the first request.
+        worker(ns, "hung", "soon-too-long", "starting").await?;
         let hung = ns.ready("hung", SOON).await?;
-        ensure_held(ns, "hung", "PodBusy").await?;
+        ns.evict("hung", Expected::HeldWith("the pod is starting"))
+            .await?;
+        set_activity(ns, "hung", "working").await?;
+
         evict_until_allowed(ns, &hung).await?;
+
         let hold = hold_in_phase(ns, &hung, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        let outcome = try_evict(ns, "hung").await;
-        ensure!(
-            !matches!(outcome, Ok(Some(_))),
-            "the eviction was denied again: {outcome:?}"
-        );
-        Ok(())
+        ns.request_eviction("hung")
+            .await?
+            .check(Expected::AllowedOrNotFound)
     });
 }

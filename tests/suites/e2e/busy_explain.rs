@@ -6,7 +6,7 @@ use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    BUSY, DESCHEDULER, IDLE, KARPENTER, SAFE, SINCE, SLOW_READ, WORKING, ensure_held, governed_by,
+    BUSY, DESCHEDULER, HELD_AS_BUSY, IDLE, KARPENTER, SAFE, SINCE, SLOW_READ, WORKING, governed_by,
     patch_metadata, set_activity, wait_for_hints, worker,
 };
 use crate::support::{SOON, events, hold_in_phase, test_with_belay};
@@ -23,7 +23,7 @@ fn explain_shows_state_expression_and_eviction_clients() {
         };
         arc.assign(busy, Listener::Old).await?;
         wait_for_hints(ns, busy, WORKING, &[]).await?;
-        ensure_held(ns, busy, "PodBusy").await?;
+        ns.evict(busy, HELD_AS_BUSY).await?;
         hold_in_phase(ns, &ns.pod_info(busy).await?, "Active").await?;
 
         let report = explain_json(ns, busy).await?;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::clock;
-use belay_e2e::world::Namespace;
+use belay_e2e::world::{Expected, Namespace};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use crate::busy_support::{
-    ANY_TIME, BUSY, CAST, COST, DESCHEDULER, IDLE, KARPENTER, OCEAN, SAFE, SINCE, WORKING,
-    ensure_held, ensure_hints, mark, set_activity, try_evict, wait_for_hints, worker, written_pods,
+    ANY_TIME, BUSY, CAST, COST, DESCHEDULER, HELD_AS_BUSY, IDLE, KARPENTER, OCEAN, SAFE, SINCE,
+    WORKING, ensure_hints, mark, set_activity, wait_for_hints, worker, written_pods,
 };
 use crate::support::{SOON, events, test_with_belay};
 
@@ -153,6 +153,20 @@ fn on_completion_is_set_only_after_a_minute_of_false() {
 }
 
 #[test]
+fn pod_within_max_busy_is_held() {
+    test_with_belay("in-time", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        ensure_hints(
+            &worker(ns, "worker", "steady", "working").await?,
+            WORKING,
+            &[],
+        )?;
+        ns.ready("worker", SOON).await?;
+        ns.evict("worker", HELD_AS_BUSY).await
+    });
+}
+
+#[test]
 fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
     test_with_belay("too-long", async |ns: &Namespace| {
         ns.nodes(1).await?;
@@ -162,7 +176,7 @@ fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
             &[],
         )?;
         ns.ready("hung", SOON).await?;
-        ensure_held(ns, "hung", "PodBusy").await?;
+
         // The busy-since annotation remains, so that the pod does not become busy again.
         wait_for_hints(ns, "hung", &[(SAFE, "true"), (SINCE, ANY_TIME)], &[]).await?;
         ns.eventually("a BusyTooLong Event is emitted", SOON, async || {
@@ -175,9 +189,7 @@ fn pod_past_max_busy_is_treated_as_idle_with_an_event() {
             Ok(())
         })
         .await?;
-        let denial = try_evict(ns, "hung").await?;
-        ensure!(denial.is_none(), "{denial:?}");
-        Ok(())
+        ns.evict("hung", Expected::Allowed).await
     });
 }
 
@@ -193,8 +205,6 @@ fn unselected_pods_get_no_hints() {
         set_activity(ns, "marker", "ending").await?;
         wait_for_hints(ns, "marker", IDLE, &[]).await?;
         ensure_hints(&ns.pod_info("other").await?, &[], &[])?;
-        let denial = try_evict(ns, "other").await?;
-        ensure!(denial.is_none(), "{denial:?}");
-        Ok(())
+        ns.evict("other", Expected::Allowed).await
     });
 }

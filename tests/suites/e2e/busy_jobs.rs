@@ -3,17 +3,16 @@
 use std::cell::Cell;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Belay, Namespace, PodInfo};
+use belay_e2e::world::{Belay, Expected, Namespace, PodInfo};
 use jiff::Timestamp;
 use serde_json::json;
 
 use crate::busy_support::{
-    COST, DOING, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, WORKING, ensure_held, ensure_hints,
-    mark, patch_metadata, set_activity, wait_for_hints, worker,
+    COST, DOING, HELD_AS_BUSY, IDLE, KARPENTER, NOTHING, RULE, SAFE, SHORT_MAX_BUSY, SINCE,
+    WORKING, ensure_hints, mark, patch_metadata, set_activity, wait_for_hints, worker,
 };
 use crate::support::{
-    SOON, condition, events, events_with, evict, hold_in_phase, protected, protected_web,
-    test_with_belay,
+    SOON, condition, events, events_with, hold_in_phase, protected, protected_web, test_with_belay,
 };
 
 /// Ends the job of a pod under the `queue` rule and starts the next job. Returns the pod with its updated hints.
@@ -44,7 +43,7 @@ fn max_busy_resets_per_job_except_during_a_drain() {
             .exit(SOON)
             .await?;
         ensure!(!drain.success(), "{drain}");
-        ensure_held(ns, "worker", "PodBusy").await?;
+        ns.evict("worker", HELD_AS_BUSY).await?;
         hold_in_phase(ns, &pod, "Active").await?;
         ensure!(
             mark(&next_job(ns, "worker").await?, SINCE) == next_since,
@@ -65,8 +64,9 @@ fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
                     .parse::<Timestamp>()?,
             )
         };
-        worker(ns, "worker", "soon-too-long", "working").await?;
-        let first_job_start = busy_since(&wait_for_hints(ns, "worker", WORKING, &[]).await?)?;
+        let first_job = worker(ns, "worker", "soon-too-long", "working").await?;
+        ensure_hints(&first_job, WORKING, &[])?;
+        let first_job_start = busy_since(&first_job)?;
         let is_working = Cell::new(true);
         // Each poll ends or starts a job.
         let toggle_job = async || {
@@ -88,7 +88,7 @@ fn short_jobs_outlast_max_busy_until_the_node_is_being_removed() {
             async || {
                 let pod = toggle_job().await?;
                 ensure!(
-                    busy_since(&pod)?.duration_since(first_job_start).as_secs() > 20,
+                    busy_since(&pod)?.duration_since(first_job_start) > SHORT_MAX_BUSY,
                     "the pod is busy since {}",
                     busy_since(&pod)?
                 );
@@ -186,7 +186,7 @@ fn held_pod_loses_its_hints_when_no_rule_selects_it() {
         ns.nodes(1).await?;
         worker(ns, "worker", "steady", "working").await?;
         let pod = ns.ready("worker", SOON).await?;
-        ensure_held(ns, "worker", "PodBusy").await?;
+        ns.evict("worker", HELD_AS_BUSY).await?;
         hold_in_phase(ns, &pod, "Active").await?;
         patch_metadata(ns, "worker", json!({ "labels": { RULE: null } })).await?;
         wait_for_hints(ns, "worker", NOTHING, &[]).await.map(drop)
@@ -279,10 +279,7 @@ fn ignored_namespace_has_no_hints_or_holds() {
             .ok()
             .await?;
         ensure!(explain.contains("allowed (ExcludedNamespace)"), "{explain}");
-        ensure!(
-            evict(ns, &victim.name).await?.is_none(),
-            "the eviction was denied"
-        );
+        ns.evict(&victim.name, Expected::Allowed).await?;
         label("belay.dev/ignore-").await?;
         wait_for_hints(ns, "worker", WORKING, &[]).await?;
         protected(ns, "web").await

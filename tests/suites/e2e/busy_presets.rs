@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::node_agent::IDLE_IMAGE;
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{Expected, Namespace, PodInfo};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::PodSpec;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
@@ -15,8 +15,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    ANY_TIME, BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, WORKING, ensure_held,
-    ensure_hints, patch_metadata, record, try_evict, wait_for_hints, written_pods,
+    ANY_TIME, BUSY, DESCHEDULER, HELD_AS_BUSY, IDLE, KARPENTER, NOTHING, SAFE, SINCE, WORKING,
+    ensure_hints, patch_metadata, record, wait_for_hints, written_pods,
 };
 use crate::support::{SOON, test_with_belay};
 
@@ -73,12 +73,6 @@ impl Custom {
     }
 }
 
-async fn ensure_eviction_allowed(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
-    let denial = try_evict(ns, pod).await?;
-    ensure!(denial.is_none(), "{denial:?}");
-    Ok(())
-}
-
 /// Waits until a finished pod has no busy hints and its eviction is allowed.
 async fn ensure_finished_pod_evicts(
     ns: &Namespace,
@@ -111,7 +105,7 @@ async fn ensure_finished_pod_evicts(
     )
     .await?;
     ns.eventually("the eviction is allowed", SOON, async || {
-        ensure_eviction_allowed(ns, &pod.name).await
+        ns.evict(&pod.name, Expected::Allowed).await
     })
     .await
 }
@@ -164,11 +158,11 @@ fn a_game_server_is_busy_while_it_is_allocated_or_reserved() {
                 .await
                 .with_context(|| state.to_owned())?;
             if expected == ALL_BUT_SAFE {
-                ensure_held(ns, "arena", "PodBusy").await?;
+                ns.evict("arena", HELD_AS_BUSY).await?;
             }
         }
         ensure!(written_pods(ns)?.len() == 4, "{:?}", written_pods(ns)?);
-        ensure_eviction_allowed(ns, "arena").await
+        ns.evict("arena", Expected::Allowed).await
     });
 }
 
@@ -205,7 +199,7 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
             runs.patch_status(name, json!({ "podName": pod, "conditions": [running] }))
                 .await?;
             wait_for_hints(ns, &pod, WORKING, &[]).await?;
-            ensure_held(ns, &pod, "PodBusy").await?;
+            ns.evict(&pod, HELD_AS_BUSY).await?;
             // The step has ended; the sidecar runs on until Tekton stops it.
             ns.cluster()
                 .node_agent()
@@ -215,7 +209,7 @@ fn a_task_run_is_busy_until_it_has_succeeded_or_failed() {
                 .await?;
             wait_for_hints(ns, &pod, IDLE, &[]).await?;
             ensure!(!ns.pod_info(&pod).await?.terminating && !created_pod.terminating);
-            ensure_eviction_allowed(ns, &pod).await?;
+            ns.evict(&pod, Expected::Allowed).await?;
         }
         Ok(())
     });
@@ -250,7 +244,7 @@ fn a_pod_of_a_workflow_is_busy_until_it_is_marked_as_completed() {
             .await?;
         ensure_hints(&pod, WORKING, &[])?;
         ns.ready(&pod.name, SOON).await?;
-        ensure_held(ns, &pod.name, "PodBusy").await?;
+        ns.evict(&pod.name, HELD_AS_BUSY).await?;
         patch_metadata(
             ns,
             &pod.name,
@@ -259,7 +253,7 @@ fn a_pod_of_a_workflow_is_busy_until_it_is_marked_as_completed() {
         .await?;
         wait_for_hints(ns, &pod.name, IDLE, &[]).await?;
         ensure!(written_pods(ns)?.len() == 1, "{:?}", written_pods(ns)?);
-        ensure_eviction_allowed(ns, &pod.name).await
+        ns.evict(&pod.name, Expected::Allowed).await
     });
 }
 
@@ -289,7 +283,7 @@ fn a_job_pod_of_gitlab_runner_is_busy_until_it_ends() {
             .await?;
         ensure_hints(&pod, WORKING, &[])?;
         let pod = ns.ready(&pod.name, SOON).await?;
-        ensure_held(ns, &pod.name, "PodBusy").await?;
+        ns.evict(&pod.name, HELD_AS_BUSY).await?;
         ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;
         ensure_finished_pod_evicts(ns, &pod, "Succeeded").await
     });
@@ -326,11 +320,11 @@ fn a_job_pod_of_buildkite_is_busy_until_it_ends() {
             .await?;
         // Buildkite sets safe-to-evict itself.
         ensure_hints(&pod, ALL_BUT_SAFE, &[(SAFE, "false")])?;
-        ensure_held(ns, &pod.name, "PodBusy").await?;
+        ns.evict(&pod.name, HELD_AS_BUSY).await?;
         ns.throughout(
             "the eviction is denied",
             Duration::from_secs(1),
-            async || ensure_held(ns, &pod.name, "PodBusy").await.map(drop),
+            async || ns.request_eviction(&pod.name).await?.check(HELD_AS_BUSY),
         )
         .await?;
         ns.cluster().finish_pod(ns.name(), &pod.name, 0)?;

@@ -1,9 +1,9 @@
 //! The `kubectl get` columns and field selectors of Belay's resources.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::Namespace;
+use belay_e2e::world::{Expected, Namespace};
 
-use crate::support::{evict, hold_in_phase, protected_web, test_with_belay};
+use crate::support::{hold_in_phase, protected_web, test_with_belay};
 
 #[test]
 fn hold_shows_pod_node_and_deadline_and_can_be_selected() {
@@ -12,11 +12,7 @@ fn hold_shows_pod_node_and_deadline_and_can_be_selected() {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
         ns.kubectl(["cordon", &*victim.node]).ok().await?;
-        ensure!(
-            evict(ns, &victim.name).await?.is_some(),
-            "{} was not held",
-            victim.name
-        );
+        ns.evict(&victim.name, Expected::Held).await?;
         let hold = hold_in_phase(ns, &victim, "Active").await?;
         let get = async |node: &str, phase: &str| {
             let selector = format!("--field-selector=spec.victim.node={node},status.phase={phase}");

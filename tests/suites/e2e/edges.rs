@@ -3,16 +3,41 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::Namespace;
+use belay_e2e::clock;
+use belay_e2e::world::{Expected, Namespace, PodInfo};
+use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SOON, condition, events, events_with, evict, evict_until_allowed, hold_in_phase, hold_of,
-    holds, policy, protected, protected_web, restarts, test_with_belay,
+    SOON, awaiting_capacity, condition, events, events_with, evict_until_allowed, expire_hold,
+    hold_in_phase, hold_of, holds, policy, protected, protected_web, restarts, test_with_belay,
+    timestamp,
 };
+
+#[test]
+fn hold_expires_after_readiness_deadline_seconds() {
+    const DEADLINE: SignedDuration = SignedDuration::from_secs(8);
+
+    test_with_belay("timer", async |ns: &Namespace| {
+        // The only node is cordoned, so no replacement can start.
+        ns.nodes(1).await?;
+        let spec = format!("readinessDeadlineSeconds: {}", DEADLINE.as_secs());
+        let (_, victim) = protected_web(ns.web("web"), &spec).await?;
+        ns.cordon(&victim.node).await?;
+
+        let requested_at = clock::time().0;
+        ns.evict(&victim.name, Expected::Held).await?;
+        let hold = hold_in_phase(ns, &victim, "Released").await?;
+        ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
+
+        let released_at = timestamp(&hold["status"]["releasedAt"])?;
+        ensure!(released_at >= requested_at + DEADLINE, "{hold}");
+        ns.evict(&victim.name, Expected::Allowed).await
+    });
+}
 
 #[test]
 fn hold_is_released_at_its_deadline_and_stays_released() {
@@ -22,9 +47,7 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
-        // Belay denies kubectl's attempts at 0, 5 and 10 s. By the last one, the scheduler has marked the replacement
-        // as unschedulable, even on a loaded machine.
-        ns.apply(&policy("web", "readinessDeadlineSeconds: 14"))
+        ns.apply(&policy("web", &awaiting_capacity("Restart")))
             .await?;
         ns.apply(
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec: {minAvailable: 1, selector: \
@@ -35,6 +58,8 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
         let victim = web.only_pod().await?;
         let drain = ns.drain(&victim.node, &[]).await?;
         drain.line("is unschedulable", SOON).await?;
+
+        expire_hold(ns, &victim).await?;
         let first_pdb_denial = drain.line("disruption budget", SOON).await?;
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
@@ -84,13 +109,10 @@ fn hold_is_released_at_its_deadline_and_stays_released() {
 fn failed_handover_is_rolled_back_with_on_failure_roll_back() {
     test_with_belay("roll-back", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let (web, victim) = protected_web(
-            ns.web("web"),
-            "readinessDeadlineSeconds: 8\nonFailure: RollBack",
-        )
-        .await?;
-        ns.cordon(&victim.node).await?;
-        ensure!(evict(ns, &victim.name).await?.is_some());
+        let spec = format!("{}\nonFailure: RollBack", awaiting_capacity("Restart"));
+        let (web, victim) = protected_web(ns.web("web"), &spec).await?;
+        expire_unschedulable_restart(ns, &victim).await?;
+
         let hold = hold_in_phase(ns, &victim, "Released").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         ensure!(
@@ -121,6 +143,15 @@ fn failed_handover_is_rolled_back_with_on_failure_roll_back() {
         ensure!(restarts(ns, "web").await? == 1);
         Ok(())
     });
+}
+
+/// Cordons the only node, starts the pod's handover, and lets it expire once the replacement is unschedulable.
+async fn expire_unschedulable_restart(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+    ns.cordon(&victim.node).await?;
+    ns.evict(&victim.name, Expected::Held).await?;
+    ns.evict(&victim.name, Expected::HeldWith("is unschedulable"))
+        .await?;
+    expire_hold(ns, victim).await
 }
 
 /// Returns the pod template annotation that Belay uses to restart a Deployment.
@@ -221,17 +252,8 @@ fn rollout_completes_before_its_new_pod_is_handed_over() {
                 },
             )
             .await?;
-        ns.eventually("the new pod waits for its own rollout", SOON, async || {
-            let denial = evict(ns, &victim.name)
-                .await?
-                .context("the new pod's eviction was allowed")?;
-            ensure!(
-                denial.contains("waiting for the current rollout of Deployment web"),
-                "{denial}"
-            );
-            Ok(())
-        })
-        .await?;
+        let own_rollout = Expected::HeldWith("waiting for the current rollout of Deployment web");
+        ns.evict(&victim.name, own_rollout).await?;
         ns.reconcile("web").await?;
         ensure!(
             restarts(ns, "web").await? == 0,
@@ -316,10 +338,7 @@ fn pod_that_reuses_a_held_pods_name_is_not_held() {
         ns.nodes(1).await?;
         let (_, victim) = protected_web(ns.web("web"), "").await?;
         ns.cordon(&victim.node).await?;
-        ensure!(
-            evict(ns, &victim.name).await?.is_some(),
-            "the pod was not held"
-        );
+        ns.evict(&victim.name, Expected::Held).await?;
         ns.kubectl([
             "delete",
             "pod",
@@ -456,12 +475,9 @@ fn invalid_policy_is_rejected_or_reported_in_status() {
 fn unschedulable_restart_is_rolled_back_and_blocks_no_rollout() {
     test_with_belay("one-node", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
-        ns.cordon(&victim.node).await?;
-        ensure!(
-            evict(ns, &victim.name).await?.is_some(),
-            "the pod was not held"
-        );
+        let (web, victim) = protected_web(ns.web("web"), &awaiting_capacity("Restart")).await?;
+        expire_unschedulable_restart(ns, &victim).await?;
+
         evict_until_allowed(ns, &victim).await?;
         events_with(ns, "web", &["HandoverRolledBack"]).await?;
         ns.uncordon(&victim.node).await?;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{BELAY_USER_PREFIX, Namespace, PodInfo};
+use belay_e2e::world::{BELAY_USER_PREFIX, Expected, Namespace, PodInfo};
 use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::support::{
-    SOON, deletion_requested_at, events_with, evict, evict_until_allowed, hold_in_phase, holds,
-    policy, protected, protected_web, ready_since, restarts, test_with_belay,
+    SOON, deletion_requested_at, events_with, evict_until_allowed, hold_in_phase, holds, policy,
+    protected, protected_web, ready_since, restarts, test_with_belay,
 };
 
 #[test]
@@ -352,7 +352,7 @@ fn unprotected_pod_is_evicted_immediately() {
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
         let pod = web.only_pod().await?;
-        ensure!(evict(ns, &pod.name).await?.is_none());
+        ns.evict(&pod.name, Expected::Allowed).await?;
         ensure!(holds(ns).await?.is_empty());
         Ok(())
     });
@@ -368,7 +368,7 @@ fn ignored_eviction_client_is_not_held() {
         )
         .await?;
         // This client is the user `belay-admin`.
-        ensure!(evict(ns, &pod.name).await?.is_none());
+        ns.evict(&pod.name, Expected::Allowed).await?;
         ensure!(holds(ns).await?.is_empty() && restarts(ns, "web").await? == 0);
         Ok(())
     });

@@ -9,7 +9,7 @@ use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
 use crate::busy_support::{
-    IDLE, WORKING, ensure_held, ensure_hints, marks, successfully_written_pods, written_pods,
+    HELD_AS_BUSY, IDLE, WORKING, ensure_hints, marks, successfully_written_pods, written_pods,
 };
 use crate::faults::api_server::{kill_api_server, start_api_server};
 use crate::faults::stage::{PATIENCE, SYSTEM, fault, finally, scale};
@@ -97,7 +97,7 @@ fn hints_are_correct_after_an_api_server_outage() {
         wait_for_all_hints(ns, &jobs).await?;
         // Evictions also see the jobs that were reported after the outage.
         for runner in busy_after_outage {
-            ensure_held(ns, runner, "PodBusy").await?;
+            ns.evict(runner, HELD_AS_BUSY).await?;
         }
         let mut counts = BTreeMap::new();
         successfully_written_pods(ns)?
@@ -159,12 +159,12 @@ fn busy_pod_is_held_without_a_controller_and_gets_hints_later() {
         let body = async {
             scale(ns, belay, "controller", 0).await?;
             arc.assign(runner, Listener::New).await?;
-            ensure_held(ns, runner, "PodBusy").await?;
+            ns.evict(runner, HELD_AS_BUSY).await?;
             ns.throughout(
                 "the pod is held and has idle hints",
                 Duration::from_secs(5),
                 async || {
-                    ensure_held(ns, runner, "PodBusy").await?;
+                    ns.request_eviction(runner).await?.check(HELD_AS_BUSY)?;
                     ensure_hints(&ns.pod_info(runner).await?, IDLE, &[])
                 },
             )

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use belay_e2e::world::{Belay, Namespace};
+use belay_e2e::world::{Belay, Expected, Namespace};
 
 use crate::detach::stage::{detached, gone};
 use crate::faults::stage::{PATIENCE, RevokedPermission, Scene, fault, finally};
-use crate::support::{evict, hold_in_phase};
+use crate::support::hold_in_phase;
 
 async fn kill_leader(belay: &Belay) -> anyhow::Result<()> {
     belay.wait_until_available(PATIENCE).await?;
@@ -36,10 +36,7 @@ fn leader_killed_after_each_write_leaves_no_detached_pod() {
         }
         let to_detach = RevokedPermission::revoke(ns, "controller", "patch", "pods").await?;
         let after_hold_update = async {
-            ensure!(
-                evict(ns, &scene.victim.name).await?.is_some(),
-                "the eviction was allowed"
-            );
+            ns.evict(&scene.victim.name, Expected::Held).await?;
             hold_in_phase(ns, &scene.victim, "Active").await?;
             kill_leader(belay).await
         };

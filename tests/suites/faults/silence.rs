@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use belay_e2e::world::{Belay, Namespace, Silenced};
+use belay_e2e::world::{Belay, Expected, Namespace, Silenced};
 
 use crate::faults::stage::{PATIENCE, fault, metric_sum};
-use crate::support::{SOON, evict, evict_until_allowed, hold_in_phase, policy};
+use crate::support::{SOON, evict_until_allowed, hold_in_phase, policy};
 
 /// How soon Belay must have closed its silent connections. The kernel closes them after 10 to 20 s, regardless of load.
 const CLOSED_WITHIN: Duration = Duration::from_secs(30);
@@ -16,10 +16,9 @@ fn workload_created_during_silence_is_handed_over() {
     fault("silence", async |ns: &Namespace, belay: &Belay| {
         ns.nodes(2).await?;
         // Leaves a connection in the pool for live reads.
-        ensure!(
-            evict(ns, "absent").await?.is_none(),
-            "a pod that does not exist is held"
-        );
+        ns.request_eviction("absent")
+            .await?
+            .check(Expected::AllowedOrNotFound)?;
         let pods = [belay.webhook_pods().await?, belay.controller_pods().await?].concat();
         let silenced = Silenced::connections_of(ns.cluster(), &pods)?;
 
@@ -48,10 +47,10 @@ fn workload_created_during_silence_is_handed_over() {
             web.available(SOON).await?;
             let victim = web.only_pod().await?;
             ns.cordon(&victim.node).await?;
-            ensure!(
-                evict(ns, &victim.name).await?.is_some(),
-                "the protected pod was evicted without a hold"
-            );
+            // The replicas cannot see the pod yet, and must still hold it.
+            ns.request_eviction(&victim.name)
+                .await?
+                .check(Expected::Held)?;
             evict_until_allowed(ns, &victim).await?;
             let hold = hold_in_phase(ns, &victim, "Completed").await?;
             ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");

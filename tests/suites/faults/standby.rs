@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Belay, Namespace, Paused};
+use belay_e2e::world::{Belay, Expected, Namespace, Paused};
 
 use crate::faults::stage::{PATIENCE, Scene, fault, finally, scale};
-use crate::support::{SOON, events_with, evict, evict_until_allowed, hold_in_phase, protected_web};
+use crate::support::{SOON, events_with, evict_until_allowed, hold_in_phase, protected_web};
 
 #[test]
 fn standby_entry_holds_eviction_when_a_replica_hangs() {
@@ -15,25 +15,19 @@ fn standby_entry_holds_eviction_when_a_replica_hangs() {
         let scene = Scene::create(ns, Duration::from_secs(1), "onBlocked: Wait").await?;
         ns.quota(1).await?;
         // The API server reuses its last connection, so one of the two requests below reaches the paused replica.
-        let mut denials = vec![
-            evict(ns, &scene.victim.name)
-                .await?
-                .context("an eviction was allowed")?,
-        ];
+        let victim = &scene.victim.name;
+        ns.wait_for_dry_runs(victim, Expected::Held, SOON).await?;
+        let mut denials = vec![ns.request_eviction(victim).await?.into_denial()?];
         for replica in belay.webhook_pods().await? {
             belay.wait_until_available(PATIENCE).await?;
             belay.wait_for_endpoints(SOON).await?;
             let _paused = Paused::stop(&replica)?;
-            denials.push(
-                evict(ns, &scene.victim.name)
-                    .await?
-                    .context("an eviction was allowed")?,
-            );
+            denials.push(ns.request_eviction(victim).await?.into_denial()?);
         }
         ensure!(
             denials
                 .iter()
-                .any(|refusal| refusal.contains(".eviction.hold")),
+                .any(|denial| denial.message.contains(".eviction.hold")),
             "no standby used: {denials:#?}"
         );
         ns.thaw().await?;
@@ -84,9 +78,7 @@ fn eviction_without_a_webhook_is_reported_with_and_without_a_hold() {
                 .await
         };
         let (before, _gate) = (counted().await?, web.block_readiness());
-        evict(ns, &held.name)
-            .await?
-            .context("the eviction was allowed")?;
+        ns.evict(&held.name, Expected::Held).await?;
         hold_in_phase(ns, &held, "Active").await?;
         ns.cordon(&held.node).await?;
         ns.cordon(&unheld.node).await?;

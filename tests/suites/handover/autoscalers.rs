@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use belay_e2e::keda::Keda;
-use belay_e2e::world::{Namespace, Workload};
+use belay_e2e::world::{Expected, Namespace, Workload};
 
 use crate::handover::scene::{Scene, handed_over, only_node, web};
 use crate::handover::stage::handover;
 use crate::handover::surge::{self, PATIENCE, written_by_belay};
-use crate::support::{SOON, condition, evict, evict_until_allowed, holds, policy, protected};
+use crate::support::{SOON, condition, evict_until_allowed, holds, policy, protected};
 
 /// Creates a HorizontalPodAutoscaler for Deployment `web`. There is no metrics server, so it only enforces its bounds.
 async fn create_hpa(ns: &Namespace, minimum: i32, maximum: i32) -> anyhow::Result<()> {
@@ -198,11 +198,7 @@ fn surge_is_capped_at_autoscaler_maximum() {
         ns.nodes(1).await?;
         ns.cordon(&node).await?;
         for pod in &scene.pods {
-            ensure!(
-                evict(ns, &pod.name).await?.is_some(),
-                "{} was not held",
-                pod.name
-            );
+            ns.evict(&pod.name, Expected::Held).await?;
         }
         scene.drained(&node, "--timeout=120s").await?;
         let written = written_by_belay(ns, "horizontalpodautoscalers", "minReplicas")?;

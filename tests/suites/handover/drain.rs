@@ -4,12 +4,16 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::Namespace;
+use belay_e2e::world::{Expected, Namespace};
+use jiff::SignedDuration;
+use serde_json::json;
 
 use crate::handover::scene::{Scene, handed_over, only_node, spread, web};
 use crate::handover::stage::handover;
 use crate::handover::surge::{PATIENCE, up_and_back, written_by_belay};
-use crate::support::{SOON, deletion_requested_at, events_with, holds, ready_since};
+use crate::support::{
+    SOON, deletion_requested_at, events_with, hold_in_phase, holds, ready_since, timestamp,
+};
 
 const SCALE: &str = "handover: Scale";
 
@@ -69,9 +73,7 @@ fn drained_pod_is_replaced_and_removed_by_scale_down() {
 fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
     handover("three-of-three", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        // Each replacement starts within the timeout, but the three together do not.
-        let spec = "handover: Scale\nreadinessDeadlineSeconds: 25";
-        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(10)), spec).await?;
+        let scene = Scene::create(web(ns, 3).ready_after(Duration::from_secs(2)), SCALE).await?;
         let node = only_node(&scene.pods)?;
         ns.nodes(2).await?;
         scene.drained(&node, "--timeout=180s").await?;
@@ -85,6 +87,61 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
         );
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3).repeat(3), "{written:?}");
+        scene.ensure_served().await
+    });
+}
+
+#[test]
+fn timeout_of_a_waiting_pod_starts_with_its_turn() {
+    /// The default `readinessDeadlineSeconds`, and the five seconds that Belay adds to each later turn.
+    const TURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(600 + 5);
+
+    handover("turns", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let scene = Scene::create(web(ns, 2), "handover: Scale\nonBlocked: Wait").await?;
+        ns.cordon(&only_node(&scene.pods)?).await?;
+        for pod in &scene.pods {
+            ns.evict(&pod.name, Expected::Held).await?;
+            hold_in_phase(ns, pod, "Active").await?;
+        }
+
+        // The new node fits only the first replacement, so the second turn starts and does not end.
+        ns.nodes_with(1, &json!({"status": {"capacity": {"pods": "1"}}}))
+            .await?;
+        let released_at = ns
+            .eventually("one pod is handed over", SOON, async || {
+                let holds = holds(ns).await?;
+                let first = holds
+                    .iter()
+                    .find(|hold| hold["status"]["outcome"] == "HandedOver");
+                timestamp(&first.context("no hold has ended")?["status"]["releasedAt"])
+            })
+            .await?;
+
+        let deadline = (released_at + TURN_TIMEOUT)
+            .strftime("released by %H:%M:%SZ")
+            .to_string();
+        ns.eventually(
+            "the second pod is held until its new deadline",
+            SOON,
+            async || {
+                let holds = holds(ns).await?;
+                let second = holds
+                    .iter()
+                    .find(|hold| hold["status"]["phase"] == "Active");
+                let name = &second.context("no hold is active")?["spec"]["victim"]["name"];
+                let response = ns
+                    .request_eviction(name.as_str().unwrap_or_default())
+                    .await?;
+                response.check(Expected::HeldWith(&deadline))
+            },
+        )
+        .await?;
+
+        ns.nodes(1).await?;
+        for pod in &scene.pods {
+            handed_over(ns, pod).await?;
+        }
         scene.ensure_served().await
     });
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use belay_e2e::keda::Keda;
-use belay_e2e::world::{Cluster, Namespace, Options, PodInfo, Workload, test_on};
+use belay_e2e::world::{Cluster, Expected, Namespace, Options, PodInfo, Workload, test_on};
 use kube::ResourceExt as _;
 
 use crate::handover::scene::web;
 use crate::handover::stage::values;
 use crate::handover::surge::{self, PATIENCE};
-use crate::support::{SOON, evict, policy, protected};
+use crate::support::{SOON, policy, protected};
 
 /// The annotation in which Belay records what it wrote to a pod.
 const MANAGED: &str = "belay.dev/managed";
@@ -97,10 +97,6 @@ async fn create_protected_workload(ns: &Namespace) -> anyhow::Result<Workload> {
 async fn start_held_eviction(ns: &Namespace, web: &Workload) -> anyhow::Result<PodInfo> {
     let victim = web.pods().await?.swap_remove(0);
     ns.cordon(&victim.node).await?;
-    ensure!(
-        evict(ns, &victim.name).await?.is_some(),
-        "{} was not held",
-        victim.name
-    );
+    ns.evict(&victim.name, Expected::Held).await?;
     Ok(victim)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use belay_e2e::tools::Tool;
-use belay_e2e::world::{Belay, Namespace};
+use belay_e2e::world::{Belay, Expected, Namespace};
 
 use crate::support::{SOON, protected_web};
 
@@ -28,7 +28,8 @@ pub(crate) async fn belay_works(ns: &Namespace) -> anyhow::Result<()> {
     .await?;
     ns.nodes(2).await?;
     let (_, victim) = protected_web(ns.web("web"), "").await?;
-    belay.held_by_all(ns, &victim.name, SOON).await?;
+    ns.wait_for_dry_runs(&victim.name, Expected::Held, SOON)
+        .await?;
     let exit = ns
         .drain(&victim.node, &["--pod-selector=app=web"])
         .await?

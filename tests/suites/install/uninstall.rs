@@ -2,12 +2,12 @@
 
 use anyhow::ensure;
 use belay_e2e::tools::Tool;
-use belay_e2e::world::{Belay, Namespace, test_alone};
+use belay_e2e::world::{Belay, Expected, Namespace, test_alone};
 use serde_json::json;
 
 use crate::busy_support::{self, WORKING, wait_for_hints, worker};
 use crate::install::stage::{PATIENCE, SYSTEM, belay_is_stopped, belay_works, kubectl};
-use crate::support::{SOON, evict};
+use crate::support::SOON;
 
 const DENIAL_MESSAGE: &str = "every change needs a ticket";
 
@@ -76,10 +76,7 @@ fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
         .await?;
         ensure_uninstall_fails(ns, "Belay is stopped and no longer denies evictions").await?;
         belay_is_stopped(ns).await?;
-        ensure!(
-            evict(ns, "worker").await?.is_none(),
-            "the eviction was denied although Belay is stopped"
-        );
+        ns.evict("worker", Expected::Allowed).await?;
 
         ns.kubectl(["delete", "validatingadmissionpolicybinding/tickets"])
             .ok()

@@ -74,8 +74,9 @@ fn with_karpenter(
 }
 
 /// Emits the Event and then deletes the NodeClaim, as the AWS provider does. Returns the time of the notice.
-async fn interrupt(ns: &Namespace, node: &str, seconds_ago: i64) -> anyhow::Result<Timestamp> {
-    let noticed_at = Timestamp::from_second(clock::now().as_second() - seconds_ago)?;
+async fn interrupt(ns: &Namespace, node: &str) -> anyhow::Result<Timestamp> {
+    // A notice in the past shows that Belay uses the Event's time. An older one would leave little time for the hold.
+    let noticed_at = clock::time().0 - SignedDuration::from_secs(5);
     let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "spot", "namespace": "default"},
         "reason": "SpotInterrupted", "type": "Warning", "firstTimestamp": noticed_at,
         "involvedObject": {"kind": "Node", "name": node}});
@@ -106,7 +107,7 @@ fn spot_interruption_leaves_time_for_the_groups_that_karpenter_evicts_later() {
         let dns = dns.create().await?;
         dns.available(SOON).await?;
         let critical = dns.only_pod().await?;
-        let noticed_at = interrupt(ns, &pod.node, 25).await?;
+        let noticed_at = interrupt(ns, &pod.node).await?;
 
         let deadline = noticed_at + SignedDuration::from_secs(120 - 30 - 10 - 20);
         wait_for_deadline(ns, &pod, deadline).await?;
@@ -141,8 +142,8 @@ fn spot_interruption_ends_holds_and_hints_while_pods_still_have_their_grace_peri
             "the pods are on different nodes"
         );
         wait_for_hints(ns, "worker", WORKING, &[]).await?;
-        // Most of the two minutes have passed, which keeps the test short.
-        let noticed_at = interrupt(ns, &pod.node, 55).await?;
+
+        let noticed_at = interrupt(ns, &pod.node).await?;
 
         wait_for_deadline(ns, &pod, noticed_at + SignedDuration::from_secs(120 - 40)).await?;
         ns.eventually("both pods are evicted", PATIENCE, async || {

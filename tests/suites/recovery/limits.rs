@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use belay_e2e::clock;
-use belay_e2e::world::{Belay, Namespace, Workload};
+use belay_e2e::world::{Belay, Expected, Namespace, Workload};
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
 
@@ -13,11 +13,19 @@ use super::stage::{
     MEDIUM_RULE, PATIENCE, SHORT_RULE, WAITING_FOR_MEMBER, WITH_PRESET, test,
     test_without_controller,
 };
-use crate::busy_support::{ensure_held, try_evict};
-use crate::support::{SOON, events, evict, hold_in_phase, hold_of};
+
+use crate::support::{SOON, events, hold_in_phase, hold_of};
 
 /// The interval between a test's eviction requests.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// Returns the denial for a member that waits for another one.
+fn held_for(text: &str) -> Expected<'_> {
+    Expected::HeldAs {
+        reason: "PodBusy",
+        text,
+    }
+}
 
 #[test]
 fn unready_member_is_evicted_without_a_hold() {
@@ -28,10 +36,8 @@ fn unready_member_is_evicted_without_a_hold() {
         let unready = database.replace(&database.members[0]).await?;
         database.replace(&database.members[1]).await?;
 
-        let denial = try_evict(ns, &unready.name).await?;
-        ensure!(denial.is_none(), "{denial:?}");
-        let denial = ensure_held(ns, "db-2", "PodBusy").await?;
-        ensure!(denial.message.contains(WAITING_FOR_MEMBER), "{denial:?}");
+        ns.evict(&unready.name, Expected::Allowed).await?;
+        ns.evict("db-2", held_for(WAITING_FOR_MEMBER)).await?;
         hold_in_phase(ns, &database.members[2], "Active").await?;
         let holds = ns.holds().await?;
         ensure!(holds.len() == 1, "{holds:#?}");
@@ -47,24 +53,14 @@ fn member_that_has_no_other_node_is_not_awaited() {
         for node in &database.all_nodes {
             ns.cordon(node).await?;
         }
-        ensure!(evict(ns, "db-0").await?.is_none());
-        ns.eventually("the unscheduled member is awaited", SOON, async || {
-            let denial = ensure_held(ns, &held.name, "PodBusy").await?;
-            ensure!(denial.message.contains("has no node"), "{denial:?}");
-            Ok(())
-        })
-        .await?;
+        ns.evict("db-0", Expected::Allowed).await?;
+        ns.evict(&held.name, held_for("has no node")).await?;
 
         let nodes = Api::<Node>::all(ns.cluster().client().clone());
         for node in database.all_nodes.iter().filter(|node| **node != held.node) {
             nodes.delete(node, &<_>::default()).await?;
         }
-        ns.eventually("the held member is evicted", SOON, async || {
-            let denial = evict(ns, &held.name).await?;
-            ensure!(denial.is_none(), "{denial:?}");
-            Ok(())
-        })
-        .await
+        ns.evict(&held.name, Expected::Allowed).await
     });
 }
 
@@ -79,7 +75,7 @@ fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
         );
 
         let started = clock::time().0;
-        ensure_held(ns, &held.name, "PodBusy").await?;
+        ns.evict(&held.name, held_for(WAITING_FOR_MEMBER)).await?;
         ns.eventually("the hold is recorded", SOON, async || {
             hold_of(ns, held).await
         })
@@ -88,9 +84,9 @@ fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
         ns.eventually("the hold expires", PATIENCE, async || {
             tokio::time::sleep(RETRY).await;
             flapping = database.replace(&flapping).await?;
-            let denial = evict(ns, &held.name).await?;
-            ensure!(denial.is_none(), "{denial:?}");
-            Ok(())
+            ns.request_eviction(&held.name)
+                .await?
+                .check(Expected::Allowed)
         })
         .await?;
         let seconds = clock::now().duration_since(started).as_secs();
@@ -124,9 +120,9 @@ fn three_recoveries_that_together_exceed_max_busy_cause_no_expiry() {
                     PATIENCE,
                     async || {
                         tokio::time::sleep(RETRY).await;
-                        let denial = evict(ns, &member.name).await?;
-                        ensure!(denial.is_none(), "{denial:?}");
-                        Ok(())
+                        ns.request_eviction(&member.name)
+                            .await?
+                            .check(Expected::Allowed)
                     },
                 )
                 .await?;

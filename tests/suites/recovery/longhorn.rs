@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use belay_e2e::evictions;
 use belay_e2e::longhorn::{Volumes, start_instance_manager};
-use belay_e2e::world::{Belay, Namespace};
+use belay_e2e::world::{Belay, Expected, Namespace};
 
 use super::stage::{PATIENCE, test};
 use crate::support::{SOON, hold_in_phase};
@@ -12,13 +12,14 @@ const VOLUMES: usize = 2000;
 
 #[test]
 fn one_degraded_volume_among_2000_holds_the_drain_until_it_recovers() {
-    test("volumes", async |ns: &Namespace, belay: &Belay| {
+    test("volumes", async |ns: &Namespace, _: &Belay| {
         // This namespace is not deleted, which saves the CPU time for deleting the Volumes.
         let ns = &ns.cluster().namespace("longhorn-system").await?;
         let pod = start_instance_manager(ns, SOON).await?;
         let volumes = Volumes::create(ns, VOLUMES).await?;
         volumes.degrade(VOLUMES - 1).await?;
-        belay.held_by_all(ns, &pod.name, PATIENCE).await?;
+        ns.wait_for_dry_runs(&pod.name, Expected::Held, PATIENCE)
+            .await?;
 
         let drain = ns.drain(&pod.node, &["--force"]).await?;
         drain

@@ -3,7 +3,7 @@
 
 use anyhow::ensure;
 use belay_e2e::admission::Webhook;
-use belay_e2e::world::{Namespace, Workload, test_alone};
+use belay_e2e::world::{Expected, Namespace, Workload, test_alone};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use super::stage::{
     POLICY, RBAC, create_targets, ensure_denied, grant_hook_permissions, install_crds, send,
 };
 use crate::detach::stage::gone;
-use crate::support::{SOON, evict};
+use crate::support::SOON;
 
 const CONTROLLER: Option<&str> = Some("controller");
 
@@ -185,12 +185,8 @@ async fn webhook_rewrites_pods_and_blocks_evictions(
         .await?;
     }
     ns.eventually("an eviction is denied", SOON, async || {
-        let denial = evict(ns, &web.only_pod().await?.name).await?;
-        ensure!(
-            denial.as_ref().is_some_and(|text| text.contains("forever")),
-            "{denial:?}"
-        );
-        Ok(())
+        let response = ns.request_eviction(&web.only_pod().await?.name).await?;
+        response.check(Expected::HeldWith("forever"))
     })
     .await?;
     let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "a", "uid": "a"});

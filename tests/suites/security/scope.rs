@@ -1,14 +1,14 @@
 //! `scope.namespaces`.
 
 use anyhow::ensure;
-use belay_e2e::world::{Namespace, policy, test_alone};
+use belay_e2e::world::{Expected, Namespace, policy, test_alone};
 use serde_json::{Value, json};
 
 use super::stage::{ACCOUNTS, RBAC, ensure_denied, grant_hook_permissions};
 use crate::detach::stage::{detached_without_capacity, returned};
 use crate::handover::scene::handed_over;
 use crate::handover::surge;
-use crate::support::{SOON, awaiting_capacity, evict, hold_in_phase, holds, protected_web};
+use crate::support::{SOON, awaiting_capacity, hold_in_phase, holds, protected_web};
 
 const WORKLOADS: [&str; 8] = [
     "/apis/apps/v1/~/deployments",
@@ -97,10 +97,10 @@ fn scoped_detach_writes_only_pods_in_the_scope() {
                 Ok(())
             })
             .await?;
-        ensure!(
-            evict(outside, &web.only_pod().await?.name).await?.is_none()
-                && holds(outside).await?.is_empty()
-        );
+        outside
+            .evict(&web.only_pod().await?.name, Expected::Allowed)
+            .await?;
+        ensure!(holds(outside).await?.is_empty());
         // A record that the Job has no permission to remove must not fail the uninstall.
         outside
             .kubectl(["label", "deployment/web", "belay.dev/min-ready-seconds=0"])
@@ -128,7 +128,7 @@ fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
             ns.nodes(1).await?;
             let (_, victim) = protected_web(ns.web("web"), &awaiting_capacity("Scale")).await?;
             ns.cordon(&victim.node).await?;
-            evict(ns, &victim.name).await?;
+            ns.evict(&victim.name, Expected::Held).await?;
             surge::begun(ns, "deployment", "web")
                 .await
                 .map(|record| (victim, record))
@@ -144,11 +144,7 @@ fn upgrade_undoes_handovers_only_in_namespaces_that_leave_the_scope() {
         ensure!(surged.get("deployment", "web").await?["spec"]["replicas"] == 1);
         for (ns, pod) in [(detached, &original), (surged, &surged_pod)] {
             ensure_read_only(ns, &ACCOUNTS, &["/api/v1/~/pods", WORKLOADS[0]]).await?;
-            ensure!(
-                evict(ns, &pod.name).await?.is_none(),
-                "{} is still held",
-                pod.name
-            );
+            ns.evict(&pod.name, Expected::Allowed).await?;
             ns.nodes(1).await?;
             hold_in_phase(ns, pod, "Completed").await?;
         }

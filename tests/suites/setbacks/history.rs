@@ -9,7 +9,7 @@ use crate::setbacks::stage::{
     A_WHILE, at_rest, ends_as, handed_over_to_new_node, held_with, roll_out_version, rollout,
     setback, stays_held,
 };
-use crate::support::{SOON, protected_web};
+use crate::support::{SOON, awaiting_capacity, expire_hold, protected_web};
 
 /// Checks that the versions `first`, `good` and `bad` have one revision each, and that an undo restores `good`.
 async fn undo_restores_good_version(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
@@ -66,11 +66,12 @@ fn undo_after_drain_restores_previous_version() {
 fn undo_after_rolled_back_restart_restores_previous_version() {
     setback("undo-withdrawn", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let (web, _) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
+        let (web, _) = protected_web(ns.web("web"), &awaiting_capacity("Restart")).await?;
         roll_out_version(&web, "good").await?;
         let victim = roll_out_version(&web, "bad").await?;
         ns.cordon(&victim.node).await?;
-        held_with(ns, &victim, "belay: holding").await?;
+        held_with(ns, &victim, "is unschedulable").await?;
+        expire_hold(ns, &victim).await?;
         ends_as(ns, &victim, "Expired").await?;
         web.available(SOON).await?;
         ns.uncordon(&victim.node).await?;

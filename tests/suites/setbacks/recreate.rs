@@ -1,10 +1,10 @@
 //! Workloads with the Recreate strategy, which must never run two pods concurrently.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, PodInfo, Workload};
+use belay_e2e::world::{Expected, Namespace, PodInfo, Workload};
 
 use crate::setbacks::stage::{A_WHILE, ends_as, explained, held_with, setback};
-use crate::support::{SOON, evict, holds, policy, protected, protected_web};
+use crate::support::{SOON, holds, policy, protected, protected_web};
 
 async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
     ns.nodes(2).await?;
@@ -72,8 +72,7 @@ fn eviction_from_unreachable_node_is_allowed() {
         .ok()
         .await?;
         ensure!(explained(ns, &victim).await?["eviction"]["reason"] == "NotReady");
-        ensure!(evict(ns, &victim.name).await?.is_none());
-        Ok(())
+        ns.evict(&victim.name, Expected::Allowed).await
     });
 }
 

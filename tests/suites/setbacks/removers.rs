@@ -1,7 +1,7 @@
 //! The behavior of AKS, kured and Karpenter, reproduced from their sources.
 
 use anyhow::{Context as _, bail, ensure};
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{Expected, Namespace, PodInfo};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 use kube::api::EvictParams;
@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::setbacks::stage::{
     explained, held_with, policy_status_contains, setback, without_capacity,
 };
-use crate::support::{SOON, hold_in_phase};
+use crate::support::{SOON, hold_in_phase, timestamp};
 
 async fn set_preemption_condition(ns: &Namespace, node: &str, message: &str) -> anyhow::Result<()> {
     let status = json!({"status": {"conditions": [{"type": "PreemptionScheduled", "status": "True", "message": message}]}});
@@ -39,7 +39,7 @@ fn aks_preemption_shortens_hold_but_advisory_does_not() {
         .await?;
         held_with(ns, &victim, "is unschedulable").await?;
         let hold = hold_in_phase(ns, &victim, "Active").await?;
-        let time = |field: &str| serde_json::from_value::<Timestamp>(hold["spec"][field].clone());
+        let time = |field: &str| timestamp(&hold["spec"][field]);
         ensure!(
             time("deadline")?
                 .duration_since(time("requestedAt")?)
@@ -80,6 +80,8 @@ async fn retry_after(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<u32> {
 fn client_that_retries_immediately_gets_retry_after() {
     setback("hasty", async |ns: &Namespace| {
         let (_, victim) = without_capacity(ns.web("web"), "").await?;
+        ns.wait_for_dry_runs(&victim.name, Expected::Held, SOON)
+            .await?;
         ensure!(retry_after(ns, &victim).await? == 0);
         ns.eventually("the denial sets Retry-After", SOON, async || {
             ensure!(retry_after(ns, &victim).await? == 5);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Cluster, Namespace, PodInfo, Web, Workload, test_on};
+use anyhow::ensure;
+use belay_e2e::world::{Cluster, Expected, Namespace, PodInfo, Response, Web, Workload, test_on};
 use serde_json::{Value, json};
 
-use crate::support::{SOON, evict, hold_of, protected_web};
+use crate::support::{SOON, hold_of, protected_web};
 
 /// `abandonAfter` in these tests, plus a margin for a loaded machine.
 pub(crate) const ABANDONED_WITHIN: Duration = Duration::from_secs(270 + 120);
@@ -49,29 +49,25 @@ pub(crate) async fn held_with(
     victim: &PodInfo,
     expected: &str,
 ) -> anyhow::Result<()> {
+    ns.wait_for_dry_runs(&victim.name, Expected::Held, SOON)
+        .await?;
+
     let label = format!("the denial contains {expected:?}");
-    let refusal = ns.eventually(&label, SOON, async || {
-        let refusal = evict(ns, &victim.name).await?;
-        ensure!(
-            refusal
-                .as_ref()
-                .is_none_or(|refusal| refusal.contains(expected)),
-            "{refusal:?}"
-        );
-        Ok(refusal)
+    let response = ns.eventually(&label, SOON, async || {
+        let response = ns.request_eviction(&victim.name).await?;
+        if let Response::Denied(denial) = &response {
+            ensure!(denial.message.contains(expected), "{denial:?}");
+        }
+        Ok(response)
     });
-    refusal
-        .await?
-        .map(drop)
-        .with_context(|| format!("the eviction of {} was allowed", victim.name))
+    response.await?.check(Expected::Held)
 }
 
 pub(crate) async fn stays_held(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     ns.throughout("the pod is held", A_WHILE, async || {
-        evict(ns, &victim.name)
+        ns.request_eviction(&victim.name)
             .await?
-            .map(drop)
-            .context("the eviction was allowed")
+            .check(Expected::Held)
     })
     .await
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::setbacks::stage::{
     at_rest, dry_run_reports, ends_as, held_with, policy_status_contains, setback, without_capacity,
 };
-use crate::support::{SOON, events_with, evict_until_allowed, protected_web};
+use crate::support::{SOON, events_with, evict_until_allowed, expire_hold, protected_web};
 
 async fn reported_everywhere(
     ns: &Namespace,
@@ -122,7 +122,7 @@ fn replica_set_quota_is_reported_and_restart_is_rolled_back() {
             } else {
                 ns.web("web")
             };
-            let (web, victim) = protected_web(web, "readinessDeadlineSeconds: 10").await?;
+            let (web, victim) = protected_web(web, "").await?;
             ns.kubectl(["create", "quota", "sets", "--hard=count/replicasets.apps=1"])
                 .ok()
                 .await?;
@@ -135,6 +135,8 @@ fn replica_set_quota_is_reported_and_restart_is_rolled_back() {
             .ok()
             .await?;
             held_with(ns, &victim, "belay: holding").await?;
+            events_with(ns, "web", &["HandoverStarted"]).await?;
+            expire_hold(ns, &victim).await?;
             events_with(ns, "web", &["HandoverRolledBack"]).await?;
             policy_status_contains(ns, "quota: sets").await?;
             at_rest(ns, &web, 1).await

@@ -1,14 +1,14 @@
 //! Upgrades, rolls back and uninstalls while a pod is detached.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, policy, test_alone};
+use belay_e2e::world::{Belay, Expected, Namespace, PodInfo, Workload, policy, test_alone};
 use belay_test_programs::released;
 use serde_json::json;
 
 use super::{helm, helm_with_values, start_blocked_surge, upgrade};
 use crate::detach::stage::{detached, detached_without_capacity, evict_once, gone, returned};
 use crate::handover::scene::handed_over;
-use crate::support::{SOON, awaiting_capacity, evict, evict_until_allowed, protected_web};
+use crate::support::{SOON, awaiting_capacity, evict_until_allowed, protected_web};
 
 #[test]
 fn detached_pods_survive_upgrade_and_rollback_from_latest_release() {
@@ -39,9 +39,6 @@ pub(super) fn upgrade_and_roll_back(release: released::Release) {
         let (web, victim) =
             protected_web(ns.web("web"), "handover: Detach\nonBlocked: Wait").await?;
 
-        Belay::in_cluster(ns.cluster())
-            .held_by_all(ns, &victim.name, SOON)
-            .await?;
         evict_once(ns, &victim).await?;
         upgrade(ns).await?;
         let victim = complete_handover(ns, &web, &victim).await?;
@@ -49,17 +46,13 @@ pub(super) fn upgrade_and_roll_back(release: released::Release) {
         // After a rollback to 0.3.0, `Auto` would choose a restart, but must finish the handover that has detached the pod.
         ns.apply(&policy("web", "handover: Auto\nonBlocked: Wait"))
             .await?;
-        Belay::in_cluster(ns.cluster())
-            .held_by_all(ns, &victim.name, SOON)
-            .await?;
+
         evict_once(ns, &victim).await?;
         helm_with_values(ns, &["rollback", "belay", "1"], &json!({})).await?;
         let victim = complete_handover(ns, &web, &victim).await?;
 
         helm_with_values(ns, &["rollback", "belay", "2"], &json!({})).await?;
-        Belay::in_cluster(ns.cluster())
-            .held_by_all(ns, &victim.name, SOON)
-            .await?;
+
         evict_once(ns, &victim).await?;
         Belay::in_cluster(ns.cluster()).uninstall().await?;
         returned(ns, &web, &victim).await
@@ -72,9 +65,7 @@ async fn complete_handover(
     web: &Workload,
     victim: &PodInfo,
 ) -> anyhow::Result<PodInfo> {
-    evict(ns, &victim.name)
-        .await?
-        .context("the eviction was allowed")?;
+    ns.evict(&victim.name, Expected::Held).await?;
     detached(ns, victim).await?;
     ns.nodes(1).await?;
     evict_until_allowed(ns, victim).await?;

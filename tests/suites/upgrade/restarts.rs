@@ -2,12 +2,10 @@
 
 use anyhow::ensure;
 use belay_e2e::programs::released::{self, Release};
-use belay_e2e::world::{Belay, Namespace, PodInfo, Workload, test_alone};
+use belay_e2e::world::{Belay, Expected, Namespace, PodInfo, Workload, test_alone};
 use serde_json::json;
 
-use crate::support::{
-    SOON, awaiting_capacity, evict, hold_in_phase, policy, protected, protected_web,
-};
+use crate::support::{SOON, awaiting_capacity, hold_in_phase, policy, protected, protected_web};
 use crate::upgrade::{helm_with_values, upgrade};
 
 /// The label with the original `minReadySeconds`.
@@ -67,11 +65,11 @@ pub(super) fn upgrade_and_roll_back(release: Release) {
 /// Starts a restart whose new pod is unschedulable.
 async fn start_blocked_restart(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
     ns.cordon(&victim.node).await?;
+    ns.evict(&victim.name, Expected::Held).await?;
     ns.eventually("the restart has raised minReadySeconds", SOON, async || {
-        ensure!(
-            evict(ns, &victim.name).await?.is_some(),
-            "the eviction was allowed"
-        );
+        ns.request_eviction(&victim.name)
+            .await?
+            .check(Expected::Held)?;
         ensure_raised(ns).await
     })
     .await
@@ -95,10 +93,7 @@ async fn complete_restart(
     web: &Workload,
     victim: &PodInfo,
 ) -> anyhow::Result<PodInfo> {
-    ensure!(
-        evict(ns, &victim.name).await?.is_some(),
-        "the eviction was allowed"
-    );
+    ns.evict(&victim.name, Expected::Held).await?;
     ensure_raised(ns).await?;
     ns.nodes(1).await?;
     let hold = hold_in_phase(ns, victim, "Completed").await?;
