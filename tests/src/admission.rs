@@ -8,7 +8,6 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::ByteString;
-
 use serde_json::{Value, json};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;

@@ -83,6 +83,9 @@ pub(crate) const HELD_AS_RETIRING: Expected<'_> = Expected::HeldAs {
     text: "waiting for the deletion of the pod's owner",
 };
 
+/// The `maxBusy` of the rule `steady`, which no test reaches.
+pub(crate) const LONG_MAX_BUSY: SignedDuration = SignedDuration::from_hours(120);
+
 /// The `maxBusy` of the rule `soon-too-long`. Only tests of an expiry use that rule.
 pub(crate) const SHORT_MAX_BUSY: SignedDuration = SignedDuration::from_secs(20);
 
@@ -116,7 +119,7 @@ fn rules() -> anyhow::Result<Value> {
         by_label("patient", &json!({ "idleDebounce": "4s" })),
         by_label(
             "steady",
-            &json!({ "idleDebounce": "1h", "maxBusy": "120h" })
+            &json!({ "idleDebounce": "1h", "maxBusy": format!("{LONG_MAX_BUSY:#}") })
         ),
         by_label(
             "queue",

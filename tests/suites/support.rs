@@ -8,7 +8,6 @@ pub(crate) use belay_e2e::world::policy;
 use belay_e2e::world::{Expected, Namespace, PodInfo, Web, Workload, test};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
-
 use serde_json::{Value, json};
 
 use crate::busy_support;
@@ -140,7 +139,7 @@ pub(crate) async fn evict_until_allowed(ns: &Namespace, pod: &PodInfo) -> anyhow
     .await
 }
 
-/// Moves the deadline of a pod's handover to the present, as the controller does for a node that terminates.
+/// Moves the deadline of a pod's hold to the present, as the controller does for a node that terminates.
 ///
 /// With this, a test of what follows an expiry can use a long timer, and first wait for the state in which it expires.
 pub(crate) async fn expire_hold(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {

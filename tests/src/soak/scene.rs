@@ -16,7 +16,7 @@ use super::setback::ActiveSetback;
 use crate::availability::Availability;
 use crate::clock;
 use crate::load::{Load, LoadStats};
-use crate::world::{Belay, Cluster, Expected, Namespace, PodInfo, Web, Workload, policy};
+use crate::world::{Cluster, Expected, Namespace, PodInfo, Web, Workload, policy};
 
 /// Nodes per scene: one more than the Deployment `set` has pods, because one node can be cordoned.
 const NODES: usize = 4;

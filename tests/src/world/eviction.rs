@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::EvictParams;
 
-use super::belay::{Belay, WEBHOOK_PORT};
+use super::belay::Belay;
 use super::namespace::Namespace;
 use super::replica::ReplicaClient;
 
@@ -19,10 +19,16 @@ const SEEN_WITHIN: Duration = Duration::from_mins(1);
 /// The text with which Belay reports that a live read took too long. It then treats the pod as busy.
 pub const SLOW_READ: &str = "the API server did not respond in time";
 
-/// The text with which Belay reports that its cache is out of date, or that it could not confirm the cached state.
-const STALE_CACHE: &str = "waiting for the webhook's cache to sync";
+/// The texts with which Belay reports that it does not know a pod's state: a read was slow, or its cache is out of date.
+const INCONCLUSIVE: [&str; 4] = [
+    SLOW_READ,
+    "waiting for the webhook's cache to sync",
+    // The same in the first two releases, which the upgrade tests run.
+    "the API server did not answer in time",
+    "this replica is about to see it",
+];
 
-/// The text of a dry run's warning that precedes what the hold would wait for.
+/// The text with which a dry run's warning reports that the real eviction would be denied.
 const WOULD_BE_HELD: &str = "would be held: ";
 
 /// The response that a test expects to an eviction.
@@ -30,6 +36,8 @@ const WOULD_BE_HELD: &str = "would be held: ";
 pub enum Expected<'a> {
     /// The pod is evicted.
     Allowed,
+    /// The pod is evicted, and the warning of a dry run contains this text, such as the reason `(Paused)`.
+    AllowedWith(&'a str),
     /// The pod is evicted, or it does not exist. A handover can remove a pod without an eviction.
     AllowedOrNotFound,
     /// The eviction is denied, for any reason.
@@ -91,20 +99,12 @@ impl Namespace {
     }
 
     async fn check_dry_runs(&self, pod: &str, expected: Expected<'_>) -> anyhow::Result<()> {
-        let replicas = Belay::in_cluster(self.cluster()).webhook_pods().await?;
-        if replicas.is_empty() {
-            return expected
-                .check_dry_run(None)
-                .context("no webhook replica runs");
-        }
-
         let client = ReplicaClient::from_ca_bundle(self).await?;
-        for replica in replicas {
-            let address = self.cluster().resolve(&replica.address, WEBHOOK_PORT)?;
-            let review = client.review_eviction(address, self, pod, true).await?;
-            awaited_in(&review)
-                .and_then(|awaited| expected.check_dry_run(awaited))
-                .with_context(|| format!("{} responded: {review}", replica.name))?;
+        for replica in Belay::in_cluster(self.cluster()).replicas(self).await? {
+            let review = client.review_eviction(replica, self, pod, true).await?;
+            expected
+                .check_dry_run(&review)
+                .with_context(|| format!("{replica} responded: {review}"))?;
         }
         Ok(())
     }
@@ -153,7 +153,10 @@ impl Response {
     /// If it is not.
     pub fn check(&self, expected: Expected<'_>) -> anyhow::Result<()> {
         let is_expected = match (self, expected) {
-            (Self::Allowed, Expected::Allowed | Expected::AllowedOrNotFound)
+            (
+                Self::Allowed,
+                Expected::Allowed | Expected::AllowedWith(_) | Expected::AllowedOrNotFound,
+            )
             | (Self::NotFound, Expected::AllowedOrNotFound)
             | (Self::Denied(_), Expected::Held) => true,
             (Self::Denied(denial), Expected::HeldWith(text)) => denial.message.contains(text),
@@ -179,34 +182,30 @@ impl Response {
 }
 
 impl Expected<'_> {
-    /// Checks the result of a dry run. `awaited` describes the hold, and is `None` if the pod would not be held.
-    fn check_dry_run(self, awaited: Option<&str>) -> anyhow::Result<()> {
-        let text = match self {
-            Self::Allowed | Self::AllowedOrNotFound => {
-                ensure!(awaited.is_none(), "the pod would be held");
-                return Ok(());
-            }
-            Self::Held => "",
-            Self::HeldWith(text) | Self::HeldAs { text, .. } => text,
-        };
+    /// Checks a replica's HTTP response to a dry run.
+    fn check_dry_run(self, review: &str) -> anyhow::Result<()> {
+        // Belay allows every dry run, so any other response is a failure and says nothing about the pod.
+        ensure!(review.contains(r#""allowed":true"#), "the review failed");
+        ensure!(is_conclusive(review), "the pod's state is unknown");
 
-        let awaited = awaited.context("the pod would not be held")?;
-        ensure!(is_conclusive(awaited), "the pod's state is unknown");
-        ensure!(awaited.contains(text), "the hold has another reason");
+        let (is_held, text) = match self {
+            Self::Allowed | Self::AllowedOrNotFound => (false, ""),
+            Self::AllowedWith(text) => (false, text),
+            Self::Held => (true, ""),
+            Self::HeldWith(text) | Self::HeldAs { text, .. } => (true, text),
+        };
+        ensure!(
+            review.contains(WOULD_BE_HELD) == is_held,
+            "the result differs"
+        );
+        ensure!(review.contains(text), "the warning differs");
         Ok(())
     }
 }
 
-/// Returns what the hold would wait for, given a replica's HTTP response to a dry run.
-fn awaited_in(review: &str) -> anyhow::Result<Option<&str>> {
-    // Belay allows every dry run, so any other response is a failure and says nothing about the pod.
-    ensure!(review.contains(r#""allowed":true"#), "the review failed");
-    Ok(review.split_once(WOULD_BE_HELD).map(|(_, awaited)| awaited))
-}
-
-/// Returns whether a hold is based on the pod's state, as opposed to Belay not knowing that state.
+/// Returns whether a response is based on the pod's state, as opposed to Belay not knowing that state.
 fn is_conclusive(message: &str) -> bool {
-    !message.contains(SLOW_READ) && !message.contains(STALE_CACHE)
+    !INCONCLUSIVE.iter().any(|text| message.contains(text))
 }
 
 #[cfg(test)]

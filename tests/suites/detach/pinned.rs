@@ -1,6 +1,6 @@
 //! Drains of a node that has a protected pod and a pod that must leave after it.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use belay_e2e::world::{Expected, Namespace};
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! The shared Belay installation and helpers for these tests.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use belay_e2e::world::{Cluster, Expected, Namespace, PodInfo, Workload, test_on};
 use serde_json::json;
 

@@ -231,9 +231,11 @@ fn runner_without_an_owner_is_treated_as_busy() {
         let without_owner = Expected::HeldWith("owner was not found");
         ns.wait_for_dry_runs("orphan", without_owner, SOON).await?;
         let denial = ns.request_eviction("orphan").await?.into_denial()?;
-        if clock::now() < created.0 + OWNER_WATCH_GRACE {
-            ensure!(denial.reason == "PodStarting", "{denial:?}");
-        }
+        let is_grace_over = clock::now() >= created.0 + OWNER_WATCH_GRACE;
+        ensure!(
+            denial.reason == "PodStarting" || (is_grace_over && denial.reason == "PodStateUnknown"),
+            "{denial:?}"
+        );
 
         wait_for_hints(ns, "orphan", WORKING, &[]).await?;
         let unknown = Expected::HeldAs {

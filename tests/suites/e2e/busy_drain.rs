@@ -11,11 +11,12 @@ use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    HELD_AS_BUSY, HELD_AS_RETIRING, IDLE, SHORT_STARTUP_GRACE, WORKING, ensure_hints, governed_by,
-    set_activity, wait_for_hints, worker,
+    HELD_AS_BUSY, HELD_AS_RETIRING, IDLE, LONG_MAX_BUSY, SHORT_STARTUP_GRACE, SINCE, WORKING,
+    ensure_hints, governed_by, mark, wait_for_hints, worker,
 };
 use crate::support::{
-    SOON, events, evict_until_allowed, hold_in_phase, holds, ready_since, test_with_belay,
+    SOON, events, evict_until_allowed, expire_hold, hold_in_phase, holds, ready_since,
+    test_with_belay, timestamp,
 };
 
 /// Waits until the pod's hold with the reason `Retire` is completed, and returns it. The pod also has a hold with the
@@ -461,19 +462,43 @@ fn done_pod_is_evicted() {
 fn hold_of_a_busy_pod_expires_and_the_pod_is_evicted() {
     test_with_belay("overdue", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        // The short maxBusy would start with the job. For a starting pod, it starts only with the first request.
+        worker(ns, "hung", "steady", "working").await?;
+        let hung = ns.ready("hung", SOON).await?;
+        ns.evict("hung", HELD_AS_BUSY).await?;
+
+        let hold = hold_in_phase(ns, &hung, "Active").await?;
+        let busy_since = timestamp(&json!(mark(&hung, SINCE)))?;
+        ensure!(
+            timestamp(&hold["spec"]["deadline"])? == busy_since + LONG_MAX_BUSY,
+            "busy since {busy_since}: {hold}"
+        );
+
+        expire_hold(ns, &hung).await?;
+        ensure_evicted_after_expiry(ns, &hung).await
+    });
+}
+
+#[test]
+fn hold_expires_after_max_busy() {
+    test_with_belay("max-busy", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        // For a starting pod, maxBusy counts from the first request, so that request is held however late it is.
         worker(ns, "hung", "soon-too-long", "starting").await?;
         let hung = ns.ready("hung", SOON).await?;
         ns.evict("hung", Expected::HeldWith("the pod is starting"))
             .await?;
-        set_activity(ns, "hung", "working").await?;
 
-        evict_until_allowed(ns, &hung).await?;
-
-        let hold = hold_in_phase(ns, &hung, "Completed").await?;
-        ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
-        ns.request_eviction("hung")
-            .await?
-            .check(Expected::AllowedOrNotFound)
+        ensure_evicted_after_expiry(ns, &hung).await
     });
+}
+
+async fn ensure_evicted_after_expiry(ns: &Namespace, pod: &PodInfo) -> anyhow::Result<()> {
+    hold_in_phase(ns, pod, "Released").await?;
+    ns.evict(&pod.name, Expected::Allowed).await?;
+
+    let hold = hold_in_phase(ns, pod, "Completed").await?;
+    ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
+    ns.request_eviction(&pod.name)
+        .await?
+        .check(Expected::AllowedOrNotFound)
 }

@@ -2,11 +2,11 @@
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::arc::{ArcSimulator, Listener};
-use belay_e2e::world::Namespace;
+use belay_e2e::world::{Namespace, SLOW_READ};
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    BUSY, DESCHEDULER, HELD_AS_BUSY, IDLE, KARPENTER, SAFE, SINCE, SLOW_READ, WORKING, governed_by,
+    BUSY, DESCHEDULER, HELD_AS_BUSY, IDLE, KARPENTER, SAFE, SINCE, WORKING, governed_by,
     patch_metadata, set_activity, wait_for_hints, worker,
 };
 use crate::support::{SOON, events, hold_in_phase, test_with_belay};

@@ -104,10 +104,7 @@ async fn ensure_finished_pod_evicts(
         },
     )
     .await?;
-    ns.eventually("the eviction is allowed", SOON, async || {
-        ns.evict(&pod.name, Expected::Allowed).await
-    })
-    .await
+    ns.evict(&pod.name, Expected::Allowed).await
 }
 
 #[test]

@@ -281,6 +281,8 @@ fn paused_deployment_is_evicted_with_a_warning() {
         web.patch(json!({"spec": {"paused": true}})).await?;
         condition(ns, "web", "Protected", "False", "Paused").await?;
         let victim = web.only_pod().await?;
+        ns.wait_for_dry_runs(&victim.name, Expected::AllowedWith("(Paused)"), SOON)
+            .await?;
         let exit = ns
             .drain(&victim.node, &["--timeout=120s"])
             .await?
@@ -313,10 +315,15 @@ fn restart_policy_on_three_replicas_reports_not_protected() {
         let expected =
             "web: the Deployment has 3 replicas, but handover: Restart supports only one";
         ensure!(described.contains(expected), "{described}");
-        let pods = web.pods().await?;
-        let node = &pods.first().context("no pod")?.node;
+        let pod = web.pods().await?.pop().context("no pod")?;
+        ns.wait_for_dry_runs(
+            &pod.name,
+            Expected::AllowedWith("(MoreThanOneReplica)"),
+            SOON,
+        )
+        .await?;
         let exit = ns
-            .drain(node, &["--timeout=120s"])
+            .drain(&pod.node, &["--timeout=120s"])
             .await?
             .exit(SOON)
             .await?;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use belay_e2e::world::{Belay, Expected, Namespace, Paused};
 
 use crate::faults::stage::{PATIENCE, Scene, fault, finally, scale};

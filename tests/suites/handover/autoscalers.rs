@@ -160,6 +160,12 @@ fn eviction_at_autoscaler_maximum_is_allowed_with_warning() {
         let pods = web.pods().await?;
         let node = only_node(&pods)?;
         ns.nodes(1).await?;
+        ns.wait_for_dry_runs(
+            &pods[0].name,
+            Expected::AllowedWith("(AutoscalerAtMaximum)"),
+            SOON,
+        )
+        .await?;
         let exit = ns
             .drain(&node, &["--timeout=120s"])
             .await?

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Expected, Namespace};
+use belay_e2e::clock;
+use belay_e2e::world::{Expected, Namespace, policy};
 use jiff::SignedDuration;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::handover::scene::{Scene, handed_over, only_node, spread, web};
 use crate::handover::stage::handover;
@@ -95,48 +96,41 @@ fn pods_on_one_node_move_in_turn_with_one_surge_replica() {
 fn timeout_of_a_waiting_pod_starts_with_its_turn() {
     /// The default `readinessDeadlineSeconds`, and the five seconds that Belay adds to each later turn.
     const TURN_TIMEOUT: SignedDuration = SignedDuration::from_secs(600 + 5);
+    const WAITING: &str = "handover: Scale\nonBlocked: Wait";
 
     handover("turns", async |ns: &Namespace| {
+        // The first turn gets as long as any other wait of a test. The second turn gets the default timeout.
         ns.nodes(1).await?;
-        let scene = Scene::create(web(ns, 2), "handover: Scale\nonBlocked: Wait").await?;
+        let spec = format!("{WAITING}\nreadinessDeadlineSeconds: {}", SOON.as_secs());
+        let scene = Scene::create(web(ns, 2), &spec).await?;
         ns.cordon(&only_node(&scene.pods)?).await?;
         for pod in &scene.pods {
             ns.evict(&pod.name, Expected::Held).await?;
             hold_in_phase(ns, pod, "Active").await?;
         }
+        ns.apply(&policy("web", WAITING)).await?;
 
         // The new node fits only the first replacement, so the second turn starts and does not end.
         ns.nodes_with(1, &json!({"status": {"capacity": {"pods": "1"}}}))
             .await?;
-        let released_at = ns
-            .eventually("one pod is handed over", SOON, async || {
-                let holds = holds(ns).await?;
-                let first = holds
-                    .iter()
-                    .find(|hold| hold["status"]["outcome"] == "HandedOver");
-                timestamp(&first.context("no hold has ended")?["status"]["releasedAt"])
-            })
-            .await?;
-
-        let deadline = (released_at + TURN_TIMEOUT)
-            .strftime("released by %H:%M:%SZ")
-            .to_string();
-        ns.eventually(
-            "the second pod is held until its new deadline",
-            SOON,
-            async || {
-                let holds = holds(ns).await?;
-                let second = holds
-                    .iter()
-                    .find(|hold| hold["status"]["phase"] == "Active");
-                let name = &second.context("no hold is active")?["spec"]["victim"]["name"];
-                let response = ns
-                    .request_eviction(name.as_str().unwrap_or_default())
-                    .await?;
-                response.check(Expected::HeldWith(&deadline))
-            },
-        )
+        let (first, second) = first_and_second_turn(ns).await?;
+        let original_deadline = timestamp(&second["spec"]["deadline"])?;
+        ns.eventually("the original deadline has passed", PATIENCE, async || {
+            ensure!(clock::now() > original_deadline);
+            Ok(())
+        })
         .await?;
+        ns.reconcile("web").await?;
+
+        let pod = second["spec"]["victim"]["name"]
+            .as_str()
+            .context("no pod")?;
+        let deadline = timestamp(&first["status"]["releasedAt"])? + TURN_TIMEOUT;
+        let released_by = deadline.strftime("released by %H:%M:%SZ").to_string();
+        ns.wait_for_dry_runs(pod, Expected::Held, SOON).await?;
+        ns.request_eviction(pod)
+            .await?
+            .check(Expected::HeldWith(&released_by))?;
 
         ns.nodes(1).await?;
         for pod in &scene.pods {
@@ -144,6 +138,19 @@ fn timeout_of_a_waiting_pod_starts_with_its_turn() {
         }
         scene.ensure_served().await
     });
+}
+
+/// Waits until one of two pods is handed over. Returns its hold, and then the other hold.
+async fn first_and_second_turn(ns: &Namespace) -> anyhow::Result<(Value, Value)> {
+    ns.eventually("one pod is handed over", SOON, async || {
+        let (mut ended, mut open): (Vec<Value>, Vec<Value>) = holds(ns)
+            .await?
+            .into_iter()
+            .partition(|hold| hold["status"]["outcome"] == "HandedOver");
+        ensure!(ended.len() == 1 && open.len() == 1, "{ended:?} {open:?}");
+        Ok((ended.remove(0), open.remove(0)))
+    })
+    .await
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use belay_e2e::admission::Webhook;
-use belay_e2e::world::{BELAY_USER_PREFIX, Namespace};
+use belay_e2e::world::{BELAY_USER_PREFIX, Expected, Namespace};
 use k8s_openapi::ByteString;
 use serde_json::json;
 
@@ -28,10 +28,12 @@ fn recreate_strategy_is_unsupported_with_scale() {
             .await?;
         ensure!(described.contains("Recreate"), "{described}");
 
-        let node = only_node(&web.pods().await?)?;
+        let pod = web.only_pod().await?;
         ns.nodes(1).await?;
+        ns.wait_for_dry_runs(&pod.name, Expected::AllowedWith("(Recreate)"), SOON)
+            .await?;
         let exit = ns
-            .drain(&node, &["--timeout=120s"])
+            .drain(&pod.node, &["--timeout=120s"])
             .await?
             .exit(SOON)
             .await?;

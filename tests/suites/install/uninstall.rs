@@ -76,7 +76,10 @@ fn failed_pod_cleanup_stops_belay_and_rollback_restores_it() {
         .await?;
         ensure_uninstall_fails(ns, "Belay is stopped and no longer denies evictions").await?;
         belay_is_stopped(ns).await?;
-        ns.evict("worker", Expected::Allowed).await?;
+        // The replicas still run, but the API server no longer calls them.
+        ns.request_eviction("worker")
+            .await?
+            .check(Expected::Allowed)?;
 
         ns.kubectl(["delete", "validatingadmissionpolicybinding/tickets"])
             .ok()

@@ -5,16 +5,16 @@ use std::time::Duration;
 use anyhow::ensure;
 use belay_e2e::clock;
 use belay_e2e::world::{Belay, Expected, Namespace, Workload};
+use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::Node;
-use kube::Api;
+use kube::{Api, ResourceExt as _};
 
 use super::database::{Database, NAME};
 use super::stage::{
-    MEDIUM_RULE, PATIENCE, SHORT_RULE, WAITING_FOR_MEMBER, WITH_PRESET, test,
+    LONG_RULE, MEDIUM_RULE, PATIENCE, WAITING_FOR_MEMBER, WITH_PRESET, test,
     test_without_controller,
 };
-
-use crate::support::{SOON, events, hold_in_phase, hold_of};
+use crate::support::{SOON, events, expire_hold, hold_in_phase, hold_of, timestamp};
 
 /// The interval between a test's eviction requests.
 const RETRY: Duration = Duration::from_secs(1);
@@ -67,34 +67,50 @@ fn member_that_has_no_other_node_is_not_awaited() {
 #[test]
 fn hold_starts_and_expires_without_the_controller_while_a_member_flaps() {
     test_without_controller("flapping", async |ns: &Namespace, belay: &Belay| {
-        let database = Database::start(ns, 2, 0, Some(&SHORT_RULE)).await?;
+        let database = Database::start(ns, 2, 0, Some(&LONG_RULE)).await?;
         let _gate = Workload::named(ns, NAME).block_readiness();
-        let (mut flapping, held) = (
-            database.replace(&database.members[0]).await?,
-            &database.members[1],
+        let mut flapping = database.replace(&database.members[0]).await?;
+        let held = &database.members[1];
+
+        ns.evict(&held.name, held_for(WAITING_FOR_MEMBER)).await?;
+        let record = ns
+            .eventually("the hold is recorded", SOON, async || {
+                hold_of(ns, held).await
+            })
+            .await?;
+        let requested_at = timestamp(&record["spec"]["requestedAt"])?;
+        let deadline = requested_at + SignedDuration::from_secs(LONG_RULE.max_busy_seconds);
+        ensure!(
+            timestamp(&record["spec"]["deadline"])? == deadline,
+            "{record}"
         );
 
-        let started = clock::time().0;
-        ns.evict(&held.name, held_for(WAITING_FOR_MEMBER)).await?;
-        ns.eventually("the hold is recorded", SOON, async || {
-            hold_of(ns, held).await
-        })
+        // Times are in whole seconds, so only a later pod could visibly extend the deadline.
+        ns.eventually(
+            "the member fails again in a later second",
+            SOON,
+            async || {
+                flapping = database.replace(&flapping).await?;
+                ensure!(flapping.pod.creation_timestamp().map(|time| time.0) > Some(requested_at));
+                Ok(())
+            },
+        )
         .await?;
-        // No single pod is down for maxBusy, so only the hold's deadline can allow the eviction.
-        ns.eventually("the hold expires", PATIENCE, async || {
-            tokio::time::sleep(RETRY).await;
-            flapping = database.replace(&flapping).await?;
-            ns.request_eviction(&held.name)
-                .await?
-                .check(Expected::Allowed)
-        })
+        let released_by = deadline.strftime("released by %H:%M:%SZ").to_string();
+        ns.eventually(
+            "the pod is held until the same deadline",
+            SOON,
+            async || {
+                ns.request_eviction(&held.name)
+                    .await?
+                    .check(held_for(&released_by))
+            },
+        )
         .await?;
-        let seconds = clock::now().duration_since(started).as_secs();
-        eprintln!("{}: the hold expired after {seconds}s", ns.name());
-        ensure!(
-            seconds >= SHORT_RULE.max_busy_seconds,
-            "the hold lasted only {seconds}s"
-        );
+
+        // No pod has been down for maxBusy, so only the hold's deadline can allow the eviction.
+        expire_hold(ns, held).await?;
+        ns.evict(&held.name, Expected::Allowed).await?;
         let webhooks = belay.webhook_pods().await?;
         let expired = belay
             .metric_sum(&webhooks, "belay_eviction_reviews_total", "DeadlinePassed")

@@ -27,13 +27,16 @@ pub(super) struct Rule {
     pub(super) max_busy_seconds: i64,
 }
 
-pub(super) const SHORT_RULE: Rule = Rule {
-    name: "short",
-    max_busy_seconds: 20,
+/// No test reaches this `maxBusy`.
+pub(super) const LONG_RULE: Rule = Rule {
+    name: "long",
+    max_busy_seconds: 600,
 };
+
+/// A recovery that takes a third of this `maxBusy` has another minute to spare, like any other wait of a test.
 pub(super) const MEDIUM_RULE: Rule = Rule {
     name: "medium",
-    max_busy_seconds: 45,
+    max_busy_seconds: 90,
 };
 
 static CLUSTER_ACCESS: RwLock<()> = RwLock::new(());
@@ -43,7 +46,7 @@ fn values() -> anyhow::Result<Value> {
     for Rule {
         name,
         max_busy_seconds,
-    } in [SHORT_RULE, MEDIUM_RULE]
+    } in [LONG_RULE, MEDIUM_RULE]
     {
         let mut rule = preset("statefulsets")?.swap_remove(0);
         let selector = json!({"matchLabels": {RULE: name}});

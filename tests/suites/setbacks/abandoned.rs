@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use belay_e2e::node_agent::SIMULATED;
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{Expected, Namespace, PodInfo};
 use serde_json::json;
 
 use crate::setbacks::stage::{
@@ -143,6 +143,12 @@ fn pod_with_read_write_once_volume_is_not_held() {
         condition(ns, "web", "Protected", "False", "ReadWriteOnceVolume").await?;
         let victim = web.only_pod().await?;
         dry_run_reports(ns, &victim, "mount a ReadWriteOnce volume").await?;
+        ns.wait_for_dry_runs(
+            &victim.name,
+            Expected::AllowedWith("(ReadWriteOnceVolume)"),
+            SOON,
+        )
+        .await?;
         let exit = ns
             .drain(&victim.node, &["--timeout=60s"])
             .await?

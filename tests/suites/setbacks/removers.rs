@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::world::{Expected, Namespace, PodInfo};
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Pod, Toleration};
 use kube::api::EvictParams;
 use serde_json::json;

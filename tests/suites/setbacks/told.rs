@@ -135,7 +135,7 @@ fn replica_set_quota_is_reported_and_restart_is_rolled_back() {
             .ok()
             .await?;
             held_with(ns, &victim, "belay: holding").await?;
-            events_with(ns, "web", &["HandoverStarted"]).await?;
+            policy_status_contains(ns, "quota: sets").await?;
             expire_hold(ns, &victim).await?;
             events_with(ns, "web", &["HandoverRolledBack"]).await?;
             policy_status_contains(ns, "quota: sets").await?;

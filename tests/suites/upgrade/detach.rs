@@ -1,6 +1,6 @@
 //! Upgrades, rolls back and uninstalls while a pod is detached.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use belay_e2e::world::{Belay, Expected, Namespace, PodInfo, Workload, policy, test_alone};
 use belay_test_programs::released;
 use serde_json::json;

@@ -23,9 +23,7 @@ fn would_hold(awaited: &str) -> String {
 }
 
 fn dry_run_matches(review: &str, expected: Expected<'_>) -> bool {
-    awaited_in(review)
-        .and_then(|awaited| expected.check_dry_run(awaited))
-        .is_ok()
+    expected.check_dry_run(review).is_ok()
 }
 
 #[test]
@@ -38,6 +36,14 @@ fn dry_run_must_have_the_expected_result_and_text() {
 
     let released = review("belay: dry run: eviction would not be held (Released)");
     assert!(dry_run_matches(&released, Expected::Allowed));
+    assert!(dry_run_matches(
+        &released,
+        Expected::AllowedWith("(Released)")
+    ));
+    assert!(!dry_run_matches(
+        &released,
+        Expected::AllowedWith("(Paused)")
+    ));
     assert!(!dry_run_matches(&released, Expected::Held));
 }
 
@@ -45,7 +51,7 @@ fn dry_run_must_have_the_expected_result_and_text() {
 fn inconclusive_or_failed_dry_run_matches_nothing() {
     let reviews = [
         would_hold(SLOW_READ),
-        would_hold(STALE_CACHE),
+        would_hold("waiting for the webhook's cache to sync"),
         "HTTP/1.1 503 Service Unavailable".to_owned(),
     ];
     for review in reviews {
