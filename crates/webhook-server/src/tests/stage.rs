@@ -23,14 +23,17 @@ use tokio_util::sync::CancellationToken;
 use webhook_certs::crypto::provider;
 use webhook_certs::{CaSecret, CertResolver, Jitter, Leaf, LeafRequest, Step};
 
-use webhook_server::{ShutdownReport, Options, Server, Telemetry, UnservedReason, Unserved};
+use webhook_server::{Options, Server, ShutdownReport, Telemetry, Unserved, UnservedReason};
 
 const NAME: &str = "webhook.example.svc";
 
 /// A timeout that is long enough for any step on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-#[expect(clippy::disallowed_methods, reason = "a client checks certificates by the real time")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "a client checks certificates by the real time"
+)]
 fn now() -> jiff::Timestamp {
     jiff::Timestamp::now()
 }
@@ -45,15 +48,23 @@ impl Authority {
     fn new() -> Self {
         let create = Step::Create { keep: Vec::new() };
         let secret = create.apply(None, "example", now()).unwrap().unwrap();
-        let authority = Self { secret, resolver: CertResolver::new() };
+        let authority = Self {
+            secret,
+            resolver: CertResolver::new(),
+        };
         authority.swap();
         authority
     }
 
     /// Signs a new leaf certificate and starts serving it.
     fn swap(&self) {
-        let request = LeafRequest { dns_names: vec![NAME.into()], ips: Vec::new(), jitter: Jitter::NONE };
-        self.resolver.set(&Leaf::sign(self.secret.active(), &request, now()).unwrap());
+        let request = LeafRequest {
+            dns_names: vec![NAME.into()],
+            ips: Vec::new(),
+            jitter: Jitter::NONE,
+        };
+        self.resolver
+            .set(&Leaf::sign(self.secret.active(), &request, now()).unwrap());
     }
 
     /// Returns a connector that trusts only this CA and does not resume sessions.
@@ -101,16 +112,30 @@ async fn start(router: Router, options: Options) -> Running {
     start_with(router, options, |server| server).await
 }
 
-async fn start_with(router: Router, options: Options, set_up: impl FnOnce(Server) -> Server) -> Running {
+async fn start_with(
+    router: Router,
+    options: Options,
+    set_up: impl FnOnce(Server) -> Server,
+) -> Running {
     let authority = Authority::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let telemetry = Telemetry::default();
     let tls = Arc::clone(&authority.resolver).server_config(None).unwrap();
-    let server = set_up(Server::https(tls, router).options(options).telemetry(telemetry.clone()));
+    let server = set_up(
+        Server::https(tls, router)
+            .options(options)
+            .telemetry(telemetry.clone()),
+    );
     let terminate = CancellationToken::new();
     let task = tokio::spawn(server.serve(listener, terminate.clone()));
-    Running { authority, address, terminate, telemetry, task }
+    Running {
+        authority,
+        address,
+        terminate,
+        telemetry,
+        task,
+    }
 }
 
 impl Running {
@@ -132,17 +157,27 @@ impl Running {
     }
 
     async fn ended(self) -> ShutdownReport {
-        tokio::time::timeout(PATIENCE, self.task).await.expect("the server did not shut down").unwrap()
+        tokio::time::timeout(PATIENCE, self.task)
+            .await
+            .expect("the server did not shut down")
+            .unwrap()
     }
 }
 
-async fn connect(address: SocketAddr, connector: &TlsConnector) -> std::io::Result<TlsStream<TcpStream>> {
+async fn connect(
+    address: SocketAddr,
+    connector: &TlsConnector,
+) -> std::io::Result<TlsStream<TcpStream>> {
     let connected = async {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        connector.connect(ServerName::try_from(NAME).unwrap(), stream).await
+        connector
+            .connect(ServerName::try_from(NAME).unwrap(), stream)
+            .await
     };
-    tokio::time::timeout(PATIENCE, connected).await.expect("timed out connecting to the server")
+    tokio::time::timeout(PATIENCE, connected)
+        .await
+        .expect("timed out connecting to the server")
 }
 
 async fn client_over(stream: TlsStream<TcpStream>, protocol: &str) -> Client {
@@ -194,7 +229,9 @@ impl Client {
             };
             read(response).await
         };
-        tokio::time::timeout(PATIENCE, answered).await.expect("timed out waiting for a response")
+        tokio::time::timeout(PATIENCE, answered)
+            .await
+            .expect("timed out waiting for a response")
     }
 
     /// Returns whether the connection accepts another request, as a connection pool checks before reusing it.
@@ -205,7 +242,9 @@ impl Client {
                 Self::Http2(sender) => sender.ready().await.is_ok(),
             }
         };
-        tokio::time::timeout(PATIENCE, ready).await.expect("the connection neither became ready nor closed")
+        tokio::time::timeout(PATIENCE, ready)
+            .await
+            .expect("the connection neither became ready nor closed")
     }
 
     /// Returns another sender on the same HTTP/2 connection.
@@ -221,7 +260,12 @@ async fn read(response: Response<hyper::body::Incoming>) -> hyper::Result<Got> {
     let (parts, body) = response.into_parts();
     let body = body.collect().await?.to_bytes();
     let text = String::from_utf8(body.to_vec()).unwrap();
-    Ok(Got { status: parts.status, version: parts.version, headers: parts.headers, text })
+    Ok(Got {
+        status: parts.status,
+        version: parts.version,
+        headers: parts.headers,
+        text,
+    })
 }
 
 /// Returns a router that responds with the size of the request body.
@@ -232,8 +276,16 @@ fn sizes() -> Router {
 /// Responds to an unserved request with HTTP 200, echoing the reason, path, content type and body.
 fn fallback_answer(unserved: Unserved<'_>) -> axum::response::Response {
     let body = String::from_utf8_lossy(unserved.body);
-    let kind = unserved.content_type.map(|kind| kind.to_str().unwrap()).unwrap_or_default();
-    format!("{} {} {kind} {body}", unserved.reason.name(), unserved.uri.path()).into_response()
+    let kind = unserved
+        .content_type
+        .map(|kind| kind.to_str().unwrap())
+        .unwrap_or_default();
+    format!(
+        "{} {} {kind} {body}",
+        unserved.reason.name(),
+        unserved.uri.path()
+    )
+    .into_response()
 }
 
 /// Waits until `check` returns true.
@@ -243,5 +295,7 @@ async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("timed out waiting until: {what}"));
+    tokio::time::timeout(PATIENCE, waited)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until: {what}"));
 }
