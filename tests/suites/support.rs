@@ -143,7 +143,11 @@ pub(crate) async fn evict_until_allowed(ns: &Namespace, pod: &PodInfo) -> anyhow
 ///
 /// With this, a test of what follows an expiry can use a long timer, and first wait for the state in which it expires.
 pub(crate) async fn expire_hold(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
-    let hold = hold_of(ns, victim).await?;
+    let hold = ns
+        .eventually("the hold is recorded", SOON, async || {
+            hold_of(ns, victim).await
+        })
+        .await?;
     let name = hold["metadata"]["name"]
         .as_str()
         .context("the hold has no name")?;
