@@ -154,6 +154,25 @@ const CERTIFICATES: &[&str] = &[
     "tests/suites/certificates",
 ];
 
+/// The code that executes a consolidation plan, and its tests.
+const EXECUTION: &[&str] = &[
+    "crates/cleanup/src/commands.rs",
+    "crates/cluster/src/apply/commands",
+    "crates/controllers/src/execute",
+    "crates/decide/src/consolidation",
+    "crates/planner/src/execute",
+    "crates/webhook/src/steering.rs",
+    "tests/suites/execute",
+];
+
+/// The tests that compare plans, forecasts and deletion costs with what Karpenter does.
+const KARPENTER_COMPARISONS: &[&str] = &[
+    "karpenter::drift::",
+    "karpenter::empty::",
+    "karpenter::plan::",
+    "karpenter::writes::",
+];
+
 const fn stage(
     name: &'static str,
     tier: Tier,
@@ -274,10 +293,25 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .needs(&[Need::KedaCrd])
     .subject(&["tests/suites/differential/situations.rs"]),
-    suite("execute", Tier::Extended, 500, &["execute::"], [1, 4, 100])
+    suite(
+        "execute-leader",
+        Tier::Extended,
+        200,
+        &["execute::leader::"],
+        [1, 2, 60],
+    )
+    .with_simulation()
+    .needs(&[Need::Karpenter]),
+    suite("execute", Tier::Release, 300, &["execute::"], [1, 4, 100])
         .with_simulation()
-        .needs(&[Need::Karpenter]),
-    suite("cost", Tier::Extended, 300, &["cost::"], [2, 1, 50]),
+        .needs(&[Need::Karpenter])
+        .subject(EXECUTION),
+    suite("cost", Tier::Release, 300, &["cost::"], [2, 1, 50]).subject(&[
+        "crates/cluster/src/cache/costs",
+        "crates/controllers/src/costs",
+        "crates/decide/src/cost",
+        "tests/suites/cost",
+    ]),
     suite(
         "karpenter",
         Tier::Extended,
@@ -287,6 +321,21 @@ pub(super) static STAGES: &[Stage] = &[
     )
     .with_simulation()
     .needs(&[Need::Karpenter]),
+    suite(
+        "karpenter-comparisons",
+        Tier::Release,
+        260,
+        KARPENTER_COMPARISONS,
+        [1, 3, 80],
+    )
+    .with_simulation()
+    .needs(&[Need::Karpenter])
+    .subject(&[
+        "crates/decide/src/cost",
+        "crates/forecast/src/node_pools.rs",
+        "crates/planner/src/plan",
+        "tests/suites/karpenter",
+    ]),
     suite(
         "karpenter-launches",
         Tier::Release,
@@ -304,13 +353,14 @@ pub(super) static STAGES: &[Stage] = &[
         .needs(&[Need::Karpenter, Need::LatestRelease]),
     suite(
         "steering",
-        Tier::Extended,
+        Tier::Release,
         110,
         &["execute::several::"],
         [1, 1, 60],
     )
     .with_simulation()
-    .needs(&[Need::Karpenter]),
+    .needs(&[Need::Karpenter])
+    .subject(EXECUTION),
     suite(
         "upgrade-earlier",
         Tier::Release,
@@ -372,9 +422,17 @@ pub(super) static STAGES: &[Stage] = &[
         ]),
     suite("recovery", Tier::Extended, 120, &["recovery::"], [1, 7, 60]).with_drain(),
     suite("detach", Tier::Extended, 110, &["detach::"], [1, 5, 60]),
-    suite("busy", Tier::Extended, 200, &["busy::"], [1, 1, 50]),
+    suite("busy", Tier::Release, 200, &["busy::"], [1, 1, 50]).subject(&[
+        "crates/cleanup/",
+        "crates/controllers/src/busy",
+        "tests/suites/busy/",
+    ]),
     suite("setbacks", Tier::Extended, 160, &["setbacks::"], [1, 4, 70]),
-    suite("install", Tier::Extended, 140, &["install::"], [1, 3, 120]),
+    suite("install", Tier::Release, 140, &["install::"], [1, 3, 120]).subject(&[
+        "charts/belay/templates/",
+        "crates/cleanup/",
+        "tests/suites/install",
+    ]),
     suite("rollouts", Tier::Release, 100, &["rollouts::"], [1, 3, 40])
         .needs(&[Need::ArgoRollouts])
         .subject(&["tests/go/argo-rollouts/", "tests/suites/rollouts"]),

@@ -58,8 +58,9 @@ fn release_run_has_each_stage_of_ci_and_the_remaining_ones() {
         default.len() + extended.len() + remaining.len(),
         STAGES.len()
     );
-    let expected = "image certificate-modes certificates drain-upgrades situations karpenter-launches \
-                    upgrade-earlier timeouts soak prometheus rollouts argo-cd descheduler kustomize requests harness \
+    let expected = "image certificate-modes certificates drain-upgrades situations execute cost \
+                    karpenter-comparisons karpenter-launches steering upgrade-earlier timeouts soak prometheus \
+                    busy install rollouts argo-cd descheduler kustomize requests harness \
                     chart-keys chart-oracles cost-large doc";
     assert_eq!(remaining.join(" "), expected);
 }
