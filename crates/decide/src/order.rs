@@ -10,10 +10,13 @@
 //! 1. Handovers start.
 //! 2. Pods whose eviction causes no outage leave when the handovers' replacements are scheduled.
 //! 3. The other pods leave when the handed-over pods, which may need them, are gone.
-//! 4. Pinned pods leave when all others are gone, because they are down until their node returns.
+//! 4. Pinned pods leave when all others are gone, because they are down until their node returns. Before a
+//!    maintenance, they also wait for the [`load_balancers`].
 
 mod last;
+pub mod load_balancers;
 pub mod nodes;
+pub mod recheck;
 mod recovery;
 mod state;
 #[cfg(test)]
@@ -22,7 +25,7 @@ mod tests;
 use belay_core::quorum;
 
 pub use self::last::{Activity, Cause, LastPod, Neighbor};
-pub use self::recovery::{Observation, RecoveryWatch};
+pub use self::recovery::{Observation, Patience, Prospect, RecoveryWatch, Shortage};
 pub use self::state::{Consent, Handover, Pod, PodRules, Readiness, Recovery, State, Workload};
 pub use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 
@@ -42,6 +45,8 @@ pub enum Step {
 pub enum Wait {
     /// Its own termination.
     Termination,
+    /// The end of its task.
+    Completion,
     /// It was ready a moment ago, and can be ready again.
     Readiness,
     /// A handover's replacement has no node yet, and this pod's replacement could take its capacity.
@@ -89,7 +94,7 @@ pub fn next_steps(pods: &[Pod], workloads: &[Workload]) -> Vec<Step> {
             }
             State::Replaced => (true, true),
             State::Terminating { was_handed_over } => (was_handed_over, true),
-            State::Overdue => (false, true),
+            State::Finishing | State::Overdue => (false, true),
         };
         node.has_handover |= is_handed_over;
         node.has_unscheduled_handover |= is_handed_over && !is_scheduled;
@@ -110,6 +115,7 @@ fn own_step(pod: &Pod, counts: &Counts<'_>) -> Option<Step> {
     };
     match (pod.state, pod.readiness) {
         (State::Terminating { .. } | State::Overdue, _) => Some(Step::Wait(Wait::Termination)),
+        (State::Finishing, _) => Some(Step::Wait(Wait::Completion)),
         // The webhook would also allow the next request if its handover had failed.
         (State::Held { .. }, _) if is_last => Some(counts.wait_or_stop(Harm::NoReadyPod)),
         (State::Held { .. } | State::Replaced, _) if !is_last => Some(Step::Evict),
@@ -172,6 +178,7 @@ fn awaited_neighbor(pods: &[Pod]) -> Option<usize> {
         let activity = match pod.state {
             State::Running | State::Replaced => Activity::Queued(None),
             State::HandingOver { .. } | State::Held { .. } => Activity::Held(Cause::Handover),
+            State::Finishing => Activity::Held(Cause::Busy),
             State::Terminating { .. } => Activity::Terminating,
             State::Overdue => return false,
         };

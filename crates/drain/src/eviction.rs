@@ -99,7 +99,7 @@ impl Removal {
                     }
                 }
                 Step::HandOver | Step::Evict => due.push(pod),
-                Step::Wait(order::Wait::Termination) => waits.push(wait(&terminating(pod))),
+                Step::Wait(order::Wait::Termination | order::Wait::Completion) => waits.push(wait(&terminating(pod))),
                 Step::Wait(order::Wait::Readiness) => {
                     waits.push(wait("it was ready a moment ago, and may be ready again"));
                 }

@@ -1,9 +1,13 @@
-//! Derives a workload's [`Recovery`] from the pods that a real drain observes.
+//! Follows a workload from its first eviction until it has its pods back. Its next eviction depends on its [`Recovery`],
+//! and the next node on its [`Shortage`].
+
+#[cfg(test)]
+mod tests;
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::state::Recovery;
-use crate::view::{MAX_PENDING, PodPhase, PodView};
+use crate::view::{MAX_PENDING, PodPhase, PodView, STALL_WAIT};
 
 /// The current state of a workload.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,14 +29,126 @@ pub struct Observation<'a> {
 /// What a drain remembers about a workload.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RecoveryWatch {
-    /// The highest number of ready pods. A pod that was broken before the drain is not awaited.
+    /// The highest number of ready pods before a drain. A pod that was broken before the drain is not awaited.
+    most_serving: u32,
+    /// The highest number of ready and newly starting pods during the current drain.
     most_ready: u32,
     started_at: Option<Timestamp>,
     /// The latest number of ready pods, and when it changed or a pod made progress.
     latest: Option<(u32, Timestamp)>,
 }
 
+/// How long a run has waited for a workload, and what the user expects.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    /// The time since the nodes that lost its pods were finished. `None` while one is in progress.
+    pub waited: Option<SignedDuration>,
+    /// The user has accepted that a replacement cannot be created or scheduled.
+    pub may_fail: bool,
+    /// A finished node is uncordoned.
+    pub returns_nodes: bool,
+}
+
+/// A workload's lack of pods.
+#[derive(Clone, Copy, Debug)]
+pub struct Shortage<'a> {
+    pub available: u32,
+    pub needed: u32,
+    /// The newest pod that is not available. Older ones can have been unready before the drain.
+    pub newest: Option<&'a PodView>,
+    pub prospect: Prospect,
+}
+
+/// Whether a shortage is going to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prospect {
+    /// It delays only the nodes with pods of the same workload.
+    Expected,
+    /// Nothing shows that the replacement starts normally. The cause could affect any pod, so no node starts.
+    Failing,
+    /// The run no longer waits for it.
+    Abandoned,
+}
+
+/// The state of a replacement that is not available.
+#[derive(Clone, Copy, Debug)]
+enum Replacement {
+    /// It has a node, or the scheduler has not rejected it.
+    Starting,
+    /// It has a node, but reports a problem, such as a crash or a failed image pull.
+    Broken,
+    /// It is unschedulable, or is missing although the replica count requires it.
+    Stuck,
+    /// It is missing, but its controller may not need it any more.
+    Unknown,
+}
+
+impl Replacement {
+    fn prospect(self, patience: Patience) -> Prospect {
+        let Patience {
+            waited,
+            may_fail,
+            returns_nodes,
+        } = patience;
+        // The controller and the scheduler have had time to react.
+        let has_waited = waited >= Some(STALL_WAIT);
+
+        match self {
+            Self::Starting if waited <= Some(MAX_PENDING) => Prospect::Expected,
+            // The pod can be waiting for the node in progress, or for its old pod's termination.
+            Self::Stuck if waited.is_none() => Prospect::Expected,
+            // A pod that is pinned to the drained node starts once that node is uncordoned.
+            Self::Stuck if may_fail && (has_waited || !returns_nodes) => Prospect::Abandoned,
+            Self::Unknown if has_waited => Prospect::Abandoned,
+            Self::Unknown => Prospect::Expected,
+            Self::Starting | Self::Stuck | Self::Broken => Prospect::Failing,
+        }
+    }
+}
+
 impl RecoveryWatch {
+    /// Starts the drain of another node, before which the workload has this many ready pods.
+    pub fn start_node(&mut self, ready: u32) {
+        *self = Self {
+            most_serving: self.most_serving.max(ready),
+            ..Self::default()
+        };
+    }
+
+    /// Returns what the workload lacks without the pods that the drain removes, or `None` if it has recovered.
+    pub fn shortage<'a>(
+        &self,
+        seen: &Observation<'a>,
+        patience: Patience,
+        now: Timestamp,
+    ) -> Option<Shortage<'a>> {
+        let (available, unavailable): (Vec<&PodView>, Vec<&PodView>) = seen
+            .others
+            .iter()
+            .partition(|pod| pod.is_available(seen.min_ready_seconds, now));
+        let available = available.len() as u32;
+        let needed = self.most_serving.min(seen.replicas.unwrap_or(u32::MAX));
+        if available >= needed {
+            return None;
+        }
+
+        let newest = unavailable
+            .into_iter()
+            .max_by_key(|pod| (pod.created_at, !pod.unschedulable));
+        let replacement = match newest {
+            Some(pod) if pod.node.is_some() && pod.problem.is_some() => Replacement::Broken,
+            Some(pod) if !pod.unschedulable => Replacement::Starting,
+            None if seen.replicas.is_none() => Replacement::Unknown,
+            _ => Replacement::Stuck,
+        };
+        Some(Shortage {
+            available,
+            needed,
+            newest,
+            prospect: replacement.prospect(patience),
+        })
+    }
+
     /// Records an observation. The workload is stalled if it has made no progress for `patience`.
     pub fn observe(
         &mut self,

@@ -52,7 +52,7 @@ pub enum Readiness {
     /// The pod was ready less than [`crate::view::STALL_WAIT`] ago.
     Interrupted,
     Unready,
-    /// The pod runs a task that ends by itself, so it needs no replacement.
+    /// The pod runs a task that ends by itself, so it needs no replacement. This lasts until its phase is terminal.
     Working,
 }
 
@@ -70,6 +70,8 @@ pub enum State {
     },
     /// The handover's replacement is available.
     Replaced,
+    /// The pod runs a task that must end without an eviction.
+    Finishing,
     Terminating {
         was_handed_over: bool,
     },
