@@ -1,9 +1,10 @@
 //! An HTTP proxy in front of the API server that stops responding after a chosen write, so that a test can kill the
-//! client at exactly that point. It can also reject writes.
+//! client at exactly that point. It can also reject writes, and count requests.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::{Method, Request, Response, header};
 use http_body_util::BodyExt as _;
@@ -22,8 +23,8 @@ use crate::world::Cluster;
 
 /// A running proxy. Dropping it closes its connections.
 ///
-/// It counts only the writes whose number does not depend on timing. That excludes rejected writes, dry runs, access
-/// reviews, and heartbeats, which change only the value of an annotation.
+/// Of the writes, it counts only those whose number does not depend on timing. That excludes rejected writes, dry runs,
+/// access reviews, and heartbeats, which change only the value of an annotation.
 pub struct ApiProxy {
     kubeconfig: PathBuf,
     state: Arc<State>,
@@ -34,6 +35,7 @@ struct State {
     upstream: kube::Client,
     write_limit: Option<usize>,
     rejection: Mutex<Option<Value>>,
+    requests: AtomicUsize,
     writes: Mutex<Vec<String>>,
     /// Whether the latest patch removed an annotation, by path and key. The lock also serializes the writes.
     annotations: tokio::sync::Mutex<HashMap<(String, String), bool>>,
@@ -72,6 +74,7 @@ impl ApiProxy {
             upstream,
             write_limit,
             rejection: Mutex::default(),
+            requests: AtomicUsize::new(0),
             writes: Mutex::default(),
             annotations,
         });
@@ -93,6 +96,11 @@ impl ApiProxy {
         *self.state.rejection.lock() = status;
     }
 
+    /// Returns the number of all requests so far, including reads and every write. A watch is one request.
+    pub fn requests(&self) -> usize {
+        self.state.requests.load(Ordering::Relaxed)
+    }
+
     /// Returns the method, path and body of each counted write so far.
     pub fn writes(&self) -> Vec<String> {
         self.state.writes.lock().clone()
@@ -102,6 +110,8 @@ impl ApiProxy {
 async fn serve(listener: TcpListener, state: Arc<State>) {
     let mut connections = JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
+        // Nagle's algorithm can delay a streamed response by 40 ms.
+        let _ = stream.set_nodelay(true);
         let state = state.clone();
         connections.spawn(async move {
             let service = service_fn(|request| state.forward(request));
@@ -114,6 +124,8 @@ async fn serve(listener: TcpListener, state: Arc<State>) {
 
 impl State {
     async fn forward(&self, request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+
         let (mut head, body) = request.into_parts();
         head.headers.remove(header::HOST);
         head.headers.remove(header::ACCEPT_ENCODING);

@@ -169,6 +169,9 @@ fn main() {
             outcome.duration.as_secs()
         );
         table.note(&label, figures);
+        if let Some(requests) = outcome.requests {
+            table.note("… API requests, including reads", requests.to_string());
+        }
         if let Some((limit, reference)) = limit.zip(outcomes[0].as_ref().ok()) {
             add_rows(&mut table, workloads, outcome, reference, limit);
         }

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use belay_e2e::api_proxy::ApiProxy;
 use belay_e2e::availability::Availability;
 use belay_e2e::clock;
 use belay_e2e::world::{Cluster, Namespace, Options};
@@ -42,6 +43,8 @@ pub(crate) struct Effect {
 
 pub(crate) struct Outcome {
     pub(crate) duration: Duration,
+    /// The number of API requests that `belay drain` sent, including reads. Those of kubectl are not counted.
+    pub(crate) requests: Option<usize>,
     /// In the order of the workloads.
     pub(crate) effects: Vec<Effect>,
 }
@@ -53,10 +56,12 @@ pub(crate) fn measure(tool: Tool, workloads: &[Workload]) -> anyhow::Result<Outc
         let (nodes, watches) = create(&ns, workloads).await?;
         let mut seen = vec![HashSet::new(); workloads.len()];
         let started = Instant::now();
-        let duration = tokio::select! {
-            result = upgrade(&ns, tool, &nodes) => result.map(|()| started.elapsed())?,
+        let requests = tokio::select! {
+            result = upgrade(&ns, tool, &nodes) => result?,
             never = record_pods(&watches, &mut seen) => match never {},
         };
+        let duration = started.elapsed();
+
         await_ready(&ns, workloads, &watches).await?;
         let effects =
             workloads
@@ -84,6 +89,7 @@ pub(crate) fn measure(tool: Tool, workloads: &[Workload]) -> anyhow::Result<Outc
                 });
         Ok(Outcome {
             duration,
+            requests,
             effects: effects.collect(),
         })
     }))
@@ -177,7 +183,8 @@ async fn record_pods(watches: &[Availability], seen: &mut [HashSet<String>]) -> 
     }
 }
 
-async fn upgrade(ns: &Namespace, tool: Tool, nodes: &[String]) -> anyhow::Result<()> {
+/// Upgrades the nodes. For Belay, returns the number of its API requests.
+async fn upgrade(ns: &Namespace, tool: Tool, nodes: &[String]) -> anyhow::Result<Option<usize>> {
     match tool {
         Tool::Kubectl(at_once) => {
             let steps = stream::iter(nodes).map(async |node| {
@@ -186,9 +193,10 @@ async fn upgrade(ns: &Namespace, tool: Tool, nodes: &[String]) -> anyhow::Result
                 tokio::time::sleep(MAINTENANCE).await;
                 ns.uncordon(node).await
             });
-            steps.buffer_unordered(at_once).try_collect().await
+            steps.buffer_unordered(at_once).try_collect::<()>().await?;
+            Ok(None)
         }
-        Tool::Belay(parallel) => upgrade_with_belay(ns, parallel, nodes).await,
+        Tool::Belay(parallel) => upgrade_with_belay(ns, parallel, nodes).await.map(Some),
     }
 }
 
@@ -196,7 +204,7 @@ async fn upgrade_with_belay(
     ns: &Namespace,
     parallel: &str,
     nodes: &[String],
-) -> anyhow::Result<()> {
+) -> anyhow::Result<usize> {
     let selector = format!("{OPEN}=true");
     let exec = format!("sleep {}", MAINTENANCE.as_secs());
     let args = [
@@ -211,11 +219,14 @@ async fn upgrade_with_belay(
         "--accept",
         "restarts",
     ];
+    let proxy = ApiProxy::start(ns.cluster(), &ns.cluster().kubeconfig(), None).await?;
     let running = ns
         .cluster()
         .tool(&ns.cluster().belay_binary().await?, args)
+        .env("KUBECONFIG", proxy.kubeconfig())
         .start()
         .await?;
+
     let leases = Api::<Lease>::namespaced(ns.client(), "kube-node-lease");
     let started = Instant::now();
     while running.is_running() && started.elapsed() < UPGRADE_WITHIN {
@@ -226,17 +237,19 @@ async fn upgrade_with_belay(
                 .any(|line| line.text.ends_with(&format!(" {node} {event}")))
         };
         // A kubelet renews its Lease as soon as it starts. The simulated one does that only every 10 seconds.
+        // The uncordon shows that Belay has seen this renewal. Later ones arrive at the usual interval.
         for node in nodes
             .iter()
-            .filter(|node| has(node, "ExecFinished") && !has(node, "NodeFinished"))
+            .filter(|node| has(node, "ExecFinished") && !has(node, "Uncordoned"))
         {
             let patch = Patch::Merge(json!({"spec": {"renewTime": clock::micro_time()}}));
             leases.patch(node, &PatchParams::default(), &patch).await?;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     let exit = running.exit(POLL_INTERVAL * 40).await?;
     eprintln!("{exit}");
     ensure!(exit.success(), "belay drain failed");
-    Ok(())
+    Ok(proxy.requests())
 }
