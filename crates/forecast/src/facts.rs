@@ -33,6 +33,7 @@ pub struct Facts {
     /// The admission webhooks that the creation or the eviction of a pod depends on, except Belay's.
     pub webhooks: Vec<Webhook>,
     pub control_plane: ControlPlane,
+    pub load_balancers: LoadBalancers,
     /// The minor version of Karpenter 1.x, if the input has its pod.
     pub karpenter_minor: Option<u16>,
     /// The nodes whose kubelet has stopped reporting.
@@ -76,6 +77,19 @@ pub struct ControlPlane {
     pub nodes: Vec<String>,
     /// The input has no pods of the control plane, so each control plane node is assumed to run both.
     pub is_inferred: bool,
+}
+
+/// How external traffic reaches the nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadBalancers {
+    /// A Service has the type `LoadBalancer` or `NodePort`.
+    pub has_node_ports: bool,
+    /// The nodes that are Ready, and are not excluded from load balancers.
+    pub target_nodes: BTreeSet<String>,
+    /// The nodes that a client other than `belay drain` has excluded.
+    pub excluded_nodes: BTreeSet<String>,
+    /// For each Service whose node ports forward only to local pods, its workloads as indexes into [`Facts::workloads`].
+    pub local_services: BTreeMap<ServiceRef, BTreeSet<usize>>,
 }
 
 /// The top-level controller of a set of pods, or a pod without a controller.

@@ -80,6 +80,8 @@ pub(crate) struct Findings {
     rejections: BTreeMap<usize, Rejection>,
     /// For each workload with replacements that end without a node, whether all of them only wait for their own node.
     awaits_own_nodes: BTreeMap<usize, bool>,
+    /// The downtimes include the maintenance of the nodes.
+    pub(crate) is_maintenance_counted: bool,
 }
 
 impl Findings {
@@ -92,6 +94,7 @@ impl Findings {
             obstacles: BTreeMap::new(),
             rejections: BTreeMap::new(),
             awaits_own_nodes: BTreeMap::new(),
+            is_maintenance_counted: false,
         }
     }
 
@@ -257,6 +260,7 @@ impl Findings {
                     .map(|manager| manager.name),
                 impact: Impact {
                     course: self.course(inventory, (index, reason), entry),
+                    awaits_node: outage.is_none() && self.awaits_node((index, reason), entry),
                     is_immediate: entry.is_immediate,
                     total_seconds: entry.total_seconds,
                     times: entry.times_in_one_run(inventory, outage),
@@ -266,6 +270,15 @@ impl Findings {
             });
         }
         findings
+    }
+
+    /// Returns the value of [`Impact::awaits_node`].
+    fn awaits_node(&self, (workload, reason): Key, entry: &Entry) -> bool {
+        if entry.never_recovers || reason == FindingReason::NoNodeForReplacement {
+            self.awaits_own_nodes.get(&workload) == Some(&true)
+        } else {
+            entry.awaits_node || reason == FindingReason::PodLeftOnNode
+        }
     }
 
     fn course(&self, inventory: &Inventory<'_>, (workload, reason): Key, entry: &Entry) -> Course {
@@ -363,7 +376,10 @@ impl Findings {
             FindingReason::JobInterrupted => {
                 let fix =
                     fixes::job_interrupted(workload, outage.is_some(), inventory.is_standalone);
-                return (messages::job_interrupted(workload), fix);
+                return (
+                    messages::job_interrupted(workload, inventory.is_standalone),
+                    fix,
+                );
             }
             // Only shortages remain, whose duration is not known when they start.
             _ => {
@@ -375,7 +391,7 @@ impl Findings {
                     times: entry.times_in_one_run(inventory, outage),
                     is_unguarded: entry.guaranteed.is_some(),
                     is_certain: entry.is_certain,
-                    awaits_node: entry.awaits_node,
+                    awaits_node: entry.awaits_node && !self.is_maintenance_counted,
                     budget: entry.budget,
                 };
                 let message = shortage.describe(inventory, index);

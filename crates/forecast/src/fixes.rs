@@ -153,9 +153,7 @@ pub(crate) fn min_ready_ignored(has_rule: bool) -> String {
 pub(crate) fn job_interrupted(workload: &Workload, is_outage: bool, is_standalone: bool) -> String {
     comment(match workload.kind {
         _ if is_outage => "Make the run save its progress, so that a new pod can resume the work.",
-        _ if is_standalone => {
-            "Run the command again when the work is done. To delay each node, use --until."
-        }
+        _ if is_standalone => "If the work needs more time, raise --timeout.",
         WorkloadKind::Job => {
             "Wait for the Job before the drain, or protect its pods with the busy rule preset jobs."
         }

@@ -16,7 +16,9 @@ use belay_simulate::{NotRecreated, Recreation};
 use jiff::Timestamp;
 
 use crate::budgets::Budgets;
-use crate::facts::{ControlPlane, Facts, PodFacts, Storage, Webhook, Workload, WorkloadKind};
+use crate::facts::{
+    ControlPlane, Facts, LoadBalancers, PodFacts, Storage, Webhook, Workload, WorkloadKind,
+};
 use crate::report::{BelayState, FindingReason, PodOutcome};
 
 /// The assumed startup time if no pod of the workload shows one.
@@ -38,6 +40,7 @@ pub(crate) struct Inventory<'a> {
     pub(crate) workloads: Vec<Workload>,
     pub(crate) webhooks: Vec<Webhook>,
     pub(crate) control_plane: ControlPlane,
+    pub(crate) load_balancers: LoadBalancers,
     pub(crate) karpenter_minor: Option<u16>,
     /// The start of every suggested command.
     pub(crate) kubectl: String,
@@ -68,6 +71,7 @@ impl<'a> Inventory<'a> {
             pods: facts,
             webhooks,
             control_plane,
+            load_balancers,
             karpenter_minor,
             kubectl_flags,
             setbacks,
@@ -105,6 +109,7 @@ impl<'a> Inventory<'a> {
             workloads,
             webhooks,
             control_plane,
+            load_balancers,
             karpenter_minor,
             setbacks,
             kubectl: format!("kubectl{kubectl_flags}"),

@@ -38,8 +38,8 @@ pub use belay_simulate::drain::{NotFound, label_matcher};
 pub use clients::clients_of_nodes;
 pub use engine::forecast;
 pub use facts::{
-    ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, Handover, OPT_IN, PodFacts, Storage,
-    Termination, Webhook, Workload, WorkloadKind,
+    ActiveHold, Autoscaler, BusyHold, ControlPlane, Facts, Handover, LoadBalancers, OPT_IN,
+    PodFacts, Storage, Termination, Webhook, Workload, WorkloadKind,
 };
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};

@@ -206,7 +206,7 @@ pub(crate) fn min_ready_ignored(workload: &Workload) -> String {
     )
 }
 
-pub(crate) fn job_interrupted(workload: &Workload) -> String {
+pub(crate) fn job_interrupted(workload: &Workload, is_standalone: bool) -> String {
     let consequence = match workload.kind {
         WorkloadKind::Job => {
             "This counts against the Job's backoffLimit, unless a podFailurePolicy ignores it. \
@@ -214,7 +214,13 @@ pub(crate) fn job_interrupted(workload: &Workload) -> String {
         }
         _ => "The run fails, unless its controller is configured to retry",
     };
-    format!("A running pod is terminated, and its work is lost. {consequence}.")
+    let interruption = if is_standalone {
+        "Belay waits up to --timeout for the running pod to finish, and interrupts it only if this finding is accepted. \
+         An interrupted pod loses its work"
+    } else {
+        "A running pod is terminated, and its work is lost"
+    };
+    format!("{interruption}. {consequence}.")
 }
 
 pub(crate) fn tolerates_cordon(is_blocking: bool) -> String {

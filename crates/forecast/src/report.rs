@@ -112,7 +112,7 @@ impl Forecast {
         self.findings.iter().filter(|finding| !finding.accepted)
     }
 
-    /// Returns the nodes whose drain and maintenance can take longer than the client's timeout.
+    /// Returns the nodes whose drain or maintenance can take longer than the client's timeout, which limits each separately.
     pub fn slow_nodes(&self, maintenance_seconds: u64) -> impl Iterator<Item = &str> {
         let timeout = self
             .evictor
@@ -124,7 +124,7 @@ impl Forecast {
                 timeout.is_some()
                     && node
                         .estimated_seconds
-                        .map(|drain| drain + maintenance_seconds)
+                        .map(|drain| drain.max(maintenance_seconds))
                         > timeout
             })
             .map(|node| &*node.name)

@@ -35,6 +35,7 @@ use eviction::Denials;
 use health::{Health, Replica, Row};
 use operators::Operators;
 use queue::{Event, EventKind, Queue};
+use standalone::Maintenance;
 pub(crate) use standalone::NodeOrder;
 
 use crate::findings::{Findings, Key};
@@ -58,6 +59,8 @@ pub(crate) struct Run<'a> {
     fast_clock: FastClock,
     /// The drains in progress.
     drains: BTreeMap<NodeIndex, ActiveDrain>,
+    /// The nodes in progress of `belay drain --exec`.
+    maintenances: BTreeMap<NodeIndex, Maintenance>,
     /// Several nodes are drained concurrently, so the order of their events is not known.
     is_racing: bool,
     /// A drain was blocked, and its pods are assumed to be deleted.
@@ -113,6 +116,7 @@ impl<'a> Run<'a> {
             now: 0,
             fast_clock: FastClock::default(),
             drains: BTreeMap::new(),
+            maintenances: BTreeMap::new(),
             is_racing: false,
             has_assumed_deletion: false,
             is_control_plane_lost: false,

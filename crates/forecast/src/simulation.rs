@@ -107,7 +107,8 @@ pub(crate) fn forecast_drains(
         (Some(_), Some(progress)) => run
             .drain_next(&client, progress, drain.maintenance_seconds)
             .unwrap_or_else(|delay| {
-                schedule.delay = Some(delay);
+                schedule.delay = Some(delay.description);
+                schedule.awaited_workloads = delay.workloads;
                 (0, None)
             }),
         (Some(order), None) => run.drain_standalone(&client, order, drain.maintenance_seconds),

@@ -21,7 +21,7 @@ pub struct DrainQuery {
     /// Each node is uncordoned after its drain (`--exec`). Otherwise all are cordoned first, and remain so.
     pub returns_nodes: bool,
     pub scale_up: bool,
-    /// The limit for one node. 0 waits indefinitely.
+    /// The limit for each phase of a node, such as its drain. 0 waits indefinitely.
     pub timeout_seconds: u64,
     /// The Deployments that are not handed over.
     pub skipped: Vec<WorkloadId>,

@@ -10,6 +10,7 @@ mod handovers;
 mod holds;
 mod indexes;
 pub mod installation;
+pub mod load_balancers;
 pub(crate) mod manifests;
 mod members;
 mod pinned;
@@ -29,7 +30,9 @@ use belay_core::PodPhase;
 use belay_core::duration::{grace_period, saturating_seconds};
 use belay_decide::policy::evictor_matches;
 use belay_decide::view::MAX_PENDING;
-use belay_forecast::{BelayState, BusyHold, EvictionClient, Facts, PodFacts, Storage, Termination};
+use belay_forecast::{
+    BelayState, BusyHold, EvictionClient, Facts, LoadBalancers, PodFacts, Storage, Termination,
+};
 use belay_objects::autoscaler_flags::karpenter_minor;
 use belay_objects::{EvictionHold, Object, Pod, ServiceRef};
 use belay_plan_types::Warning;
@@ -108,6 +111,7 @@ struct FactsBuilder<'a> {
     workloads: Workloads,
     claims: Claims,
     control_planes: ControlPlanes,
+    load_balancers: LoadBalancers,
     karpenter_minor: Option<u16>,
     terminations: Terminations,
     webhooks: Webhooks,
@@ -175,6 +179,7 @@ impl<'a> FactsBuilder<'a> {
             workloads,
             claims: Claims::default(),
             control_planes: ControlPlanes::default(),
+            load_balancers: load_balancers::from_services(related),
             karpenter_minor: None,
             terminations: Terminations::default(),
             webhooks,
@@ -220,6 +225,7 @@ impl<'a> FactsBuilder<'a> {
                 self.control_planes.add_node(node);
                 self.terminations.add_node(node);
                 self.pinned.add_node(node);
+                load_balancers::add_node(&mut self.load_balancers, node);
             }
             Object::VolumeAttachment(attachment) => self.terminations.add_attachment(attachment),
             Object::PersistentVolume(volume) => self.pinned.add_volume(volume),
@@ -300,6 +306,7 @@ impl<'a> FactsBuilder<'a> {
         }
         self.claims.add_pod(pod, index, position, &tracked.workload);
         self.control_planes.add_pod(pod);
+        load_balancers::add_backend(&mut self.load_balancers, position, &tracked.services);
         let karpenter_minors = pod
             .spec
             .containers
@@ -331,6 +338,7 @@ impl<'a> FactsBuilder<'a> {
             mut workloads,
             claims,
             control_planes,
+            load_balancers,
             karpenter_minor,
             terminations,
             webhooks,
@@ -367,6 +375,7 @@ impl<'a> FactsBuilder<'a> {
             pods,
             warnings,
             control_plane,
+            load_balancers,
             karpenter_minor,
             service_clients,
             lacks_pods,

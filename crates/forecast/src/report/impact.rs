@@ -2,6 +2,7 @@
 
 /// How much a finding matters among those of its severity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Impact {
     pub harm: Harm,
     pub course: Course,
@@ -11,6 +12,8 @@ pub struct Impact {
     pub times: u32,
     /// The sum of those downtimes.
     pub total_seconds: u64,
+    /// The outage lasts until a drained node returns, so a longer maintenance lengthens it.
+    pub awaits_node: bool,
     pub fold: Fold,
     /// With a handover, the workload would have no `Blocked` or `Downtime` finding.
     pub is_preventable: bool,

@@ -1,5 +1,7 @@
 //! When the nodes of `belay drain` start.
 
+use super::WorkloadId;
+
 /// What `belay drain` must know to start its nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeSchedule {
@@ -14,4 +16,6 @@ pub struct NodeSchedule {
     pub faster: Option<(u32, u64)>,
     /// Why no node can start now, as a clause. It is set only for a query with [`crate::Progress`].
     pub delay: Option<String>,
+    /// The workloads that `delay` refers to. For a budget, they are the workloads of its pods.
+    pub awaited_workloads: Vec<WorkloadId>,
 }

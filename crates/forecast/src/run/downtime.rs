@@ -162,7 +162,7 @@ impl Run<'_> {
         }
     }
 
-    /// Marks the downtimes that can only end on a node that has just returned. `waiting` had no node until then.
+    /// Marks the downtimes that can only end on a node that has just returned. `waiting` could not run until then.
     pub(super) fn mark_awaiting_node(
         &mut self,
         waiting: &[PodIndex],
@@ -171,22 +171,32 @@ impl Run<'_> {
         let inventory = self.inventory;
         for pod in waiting {
             let workload = inventory.pod(*pod).workload;
-            let mut keys = SHORTAGES.into_iter().map(|reason| (workload, reason));
-            let Some(key) = keys.find(|key| self.shortages.contains_key(key)) else {
-                continue;
-            };
-            let starts_elsewhere = || {
-                inventory.members(workload).iter().any(|member| {
-                    inventory.becomes_ready(*member)
-                        && matches!(self.replica(*member).stage, Stage::Bound(node) if !returned.contains(&node))
-                })
-            };
-            if matches!(self.replica(*pod).stage, Stage::Bound(node) if returned.contains(&node))
-                && !starts_elsewhere()
-            {
-                self.findings.mark_awaiting_node(key);
+            let has_returned =
+                matches!(self.replica(*pod).stage, Stage::Bound(node) if returned.contains(&node));
+            for key in SHORTAGES.map(|reason| (workload, reason)) {
+                if has_returned
+                    && self.shortages.contains_key(&key)
+                    && !self.recovers_without(key, returned)
+                {
+                    self.findings.mark_awaiting_node(key);
+                }
             }
         }
+    }
+
+    /// Returns whether the pods that are starting on other nodes end a shortage.
+    fn recovers_without(&self, (workload, reason): Key, nodes: &BTreeSet<NodeIndex>) -> bool {
+        let inventory = self.inventory;
+        let required = match (reason, inventory.majority(workload)) {
+            (FindingReason::QuorumLost, Some(majority)) => majority,
+            _ => self.health.ready_pods(workload) + 1,
+        };
+
+        let elsewhere = inventory.members(workload).iter().filter(|member| {
+            inventory.becomes_ready(**member)
+                && matches!(self.replica(**member).stage, Stage::Bound(node) if !nodes.contains(&node))
+        });
+        elsewhere.count() >= required as usize
     }
 
     /// Reports what has not recovered after the last event. Returns whether a replacement is rejected or lacks a node.

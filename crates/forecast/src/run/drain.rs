@@ -112,7 +112,7 @@ impl Run<'_> {
                     self.report_control_plane(&[*node], false);
                 }
             }
-            self.release_nodes(&ended, afterward, false);
+            self.release_nodes(&ended, afterward);
             for surge_node in surge_nodes
                 .by_ref()
                 .take(if afterward == Afterward::Deleted {
@@ -477,12 +477,7 @@ impl Run<'_> {
     }
 
     /// Uncordons or deletes the drained nodes, and retries the replacements that have no node.
-    pub(super) fn release_nodes(
-        &mut self,
-        nodes: &[NodeIndex],
-        afterward: Afterward,
-        is_maintenance_counted: bool,
-    ) {
+    pub(super) fn release_nodes(&mut self, nodes: &[NodeIndex], afterward: Afterward) {
         for pod in &self.unplaced {
             self.findings
                 .add_obstacle(self.inventory.pod(*pod).workload, || {
@@ -496,7 +491,7 @@ impl Run<'_> {
         self.backlog.append(&mut self.unplaced);
         let waiting = self.backlog.clone();
         self.retry_backlog(afterward == Afterward::Returns);
-        if afterward == Afterward::Returns && !is_maintenance_counted {
+        if afterward == Afterward::Returns {
             self.mark_awaiting_node(&waiting, &nodes.iter().copied().collect());
         }
         // The replacements of the other drains are retried after every event.

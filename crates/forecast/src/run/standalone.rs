@@ -1,6 +1,8 @@
 //! Simulates `belay drain`. [`order::next_steps`] decides each step, as it does for the real command.
 
 mod input;
+mod load_balancers;
+mod maintenance;
 mod nodes;
 mod resumed;
 mod rules;
@@ -11,6 +13,7 @@ use std::collections::BTreeMap;
 use belay_decide::order::{self, Step};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
+pub(super) use self::maintenance::Maintenance;
 pub(crate) use self::nodes::NodeOrder;
 use super::Run;
 use super::eviction::Denial;
@@ -30,6 +33,11 @@ impl Run<'_> {
 
     fn departure(&self, pod: PodIndex) -> Option<Departure> {
         self.drain_of(pod)?.departures.get(&pod).copied()
+    }
+
+    fn is_pinned(&self, pod: PodIndex) -> bool {
+        self.departure(pod)
+            .is_some_and(|departure| departure.rules.is_pinned)
     }
 
     fn phase(&self, pod: PodIndex) -> Option<Phase> {
@@ -75,16 +83,23 @@ impl Run<'_> {
     pub(super) fn advance_standalone(&mut self, node: NodeIndex, mut is_stalled: bool) -> bool {
         loop {
             self.omit_failed_handovers(node);
+            self.decide_exclusion(node);
+
             let mut steps = self.next_steps(node, None, std::mem::take(&mut is_stalled));
             steps.retain(|(pod, _)| {
                 self.is_running_on(*pod, node) && self.denied.get(*pod).is_none()
             });
+            let has_queued_pods = !steps.is_empty();
+            if self.awaits_load_balancers(node) {
+                steps.retain(|(pod, step)| *step != Step::Evict || !self.is_pinned(*pod));
+            }
             if steps
                 .iter()
                 .all(|(_, step)| matches!(step, Step::Wait(_) | Step::Stop(_)))
             {
-                return !steps.is_empty();
+                return has_queued_pods;
             }
+
             for (pod, step) in steps {
                 self.take_step(node, pod, step);
             }

@@ -117,7 +117,7 @@ fn pods_leave_in_stages_and_the_pinned_pod_is_down_only_for_the_maintenance() {
         .unwrap();
     assert_eq!(
         (database.impact.seconds, forecast.estimated_seconds),
-        (30 + 300 + 10, Some(400))
+        (30 + 300 + 10, Some(100 + 300 + 10))
     );
 }
 
@@ -158,8 +158,8 @@ fn cluster_autoscaler_checks_the_pods_first_and_limits_only_the_evictions() {
 }
 
 #[test]
-fn maintenance_counts_toward_the_timeout() {
-    for (seconds, expected) in [(1770, false), (1771, true)] {
+fn maintenance_has_its_own_timeout() {
+    for (seconds, expected) in [(1800, false), (1801, true)] {
         let warnings = reboot(Cluster::new(2).web(&[1, 2]), seconds).warnings;
         assert_eq!(
             warnings
@@ -167,6 +167,26 @@ fn maintenance_counts_toward_the_timeout() {
                 .any(|warning| warning.message.contains("--timeout")),
             expected,
             "{seconds}"
+        );
+    }
+}
+
+#[test]
+fn running_job_leaves_after_the_handovers_even_if_it_is_unready() {
+    for is_ready in [true, false] {
+        let mut cluster = Cluster::new(2)
+            .web(&[1])
+            .workload(WorkloadKind::Job, "backup", &[1]);
+        cluster.facts.workloads[0].standalone = Some(Ok(DETACH));
+        cluster.facts.pods[1].is_ready = is_ready;
+
+        let forecast = reboot(cluster, 0);
+        assert_eq!(evictions(&forecast), [40, 10], "backup and web");
+        assert_eq!(reasons(&forecast), [JobInterrupted]);
+        assert!(
+            forecast.findings[0]
+                .message
+                .starts_with("Belay waits up to --timeout")
         );
     }
 }

@@ -1,6 +1,7 @@
 //! Whole upgrades with `belay drain`: the order of the nodes, and which of them overlap.
 
 mod generated;
+mod waits;
 
 use belay_core::IntOrPercent;
 
@@ -75,6 +76,15 @@ fn pinned_members(mut cluster: Cluster, nodes: &[usize]) -> Cluster {
     cluster
 }
 
+/// Pins three members to the first nodes. Each is still starting when its node is finished.
+fn slow_quorum(nodes: usize) -> Cluster {
+    let mut cluster = pinned_members(Cluster::new(nodes), &[1, 2, 3]);
+    for pod in &mut cluster.facts.pods {
+        pod.startup_seconds = Some(20);
+    }
+    cluster
+}
+
 fn control_plane(cluster: Cluster, members: &[&str], unready: &[&str]) -> Cluster {
     cluster.with(|facts| {
         facts.control_plane = ControlPlane {
@@ -96,11 +106,7 @@ fn nodes_overlap_only_if_that_is_no_worse() {
             Cluster::new(4),
             "n1 n2+n3+n4",
         ),
-        (
-            "members of a quorum",
-            pinned_members(Cluster::new(5), &[1, 2, 3]),
-            "n1 n4+n5+n2 n3",
-        ),
+        ("members of a quorum", slow_quorum(5), "n1 n4+n5+n2 n3"),
         (
             "the control plane",
             control_plane(Cluster::new(5), &["n3", "n4", "n5"], &[]),
@@ -120,10 +126,7 @@ fn nodes_overlap_only_if_that_is_no_worse() {
         nodes: NodeSelection::Named(strings(&["n1", "n2", "n3", "n4"])),
         ..upgrade(4)
     };
-    assert_eq!(
-        overlaps(&run(pinned_members(Cluster::new(4), &[1, 2, 3]), named)),
-        "n1 n2 n3+n4"
-    );
+    assert_eq!(overlaps(&run(slow_quorum(4), named)), "n1 n2 n3+n4");
 }
 
 #[test]
@@ -399,7 +402,7 @@ fn maintenance_loses_etcd_only_if_a_member_is_already_down() {
 
 #[test]
 fn overtaken_node_keeps_its_position_in_the_queue() {
-    let cluster = pinned_members(Cluster::new(4), &[1, 2, 3]).web(&[4]);
+    let cluster = slow_quorum(4).web(&[4]);
     let queue = |limit| {
         run(cluster.clone(), upgrade(limit))
             .schedule

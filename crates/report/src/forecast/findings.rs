@@ -87,6 +87,7 @@ pub(crate) fn sections(forecast: &Forecast, detail: Detail) -> Vec<Section<'_>> 
                         } else {
                             Nodes::InTitle
                         },
+                        detail,
                     )
                 })
                 .collect(),
@@ -192,7 +193,7 @@ fn collapse<'a>(
                 ),
                 Some(first),
             ),
-            _ if members.len() == 1 => single(first, Nodes::InMessage),
+            _ if members.len() == 1 => single(first, Nodes::InMessage, Detail::Collapsed),
             Group::Listed(_) | Group::Reason(_) => {
                 let doubt = if first.certain { "" } else { " (uncertain)" };
                 let title = format!(
@@ -239,7 +240,7 @@ fn titled(title: String, finding: Option<&Finding>) -> Entry<'_> {
 }
 
 /// Describes one finding. The summary omits the nodes from the title, which must also make sense without the message.
-fn single(finding: &Finding, place: Nodes) -> Entry<'_> {
+fn single(finding: &Finding, place: Nodes, detail: Detail) -> Entry<'_> {
     let Finding {
         reason,
         workload,
@@ -251,7 +252,14 @@ fn single(finding: &Finding, place: Nodes) -> Entry<'_> {
         ..
     } = finding;
     let names = abbreviated_list(nodes.iter().map(String::as_str).collect());
-    let notes: Vec<String> = extent(finding)
+
+    // `belay drain` does not know how long a maintenance takes, so a duration would understate the outage.
+    let outage = if detail == Detail::CollapsedWarnings && finding.impact.awaits_node {
+        Some("until its node returns".to_owned())
+    } else {
+        extent(finding)
+    };
+    let notes: Vec<String> = outage
         .into_iter()
         .chain((!certain).then(|| "uncertain".to_owned()))
         .collect();
@@ -260,6 +268,7 @@ fn single(finding: &Finding, place: Nodes) -> Entry<'_> {
     } else {
         format!(" ({})", notes.join(", "))
     };
+
     let (location, message) = match (names.is_empty(), place) {
         _ if !zones.is_empty() => (
             format!(

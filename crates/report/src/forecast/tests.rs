@@ -446,3 +446,19 @@ fn drain_shows_every_finding_above_warning_and_no_flag_of_forecast() {
         );
     }
 }
+
+#[test]
+fn drain_shows_no_duration_for_an_outage_that_awaits_the_node() {
+    for (awaits_node, expected) in [(false, "(about 40 s"), (true, "(until its node returns")] {
+        let mut outage = finding(Severity::Downtime, FindingReason::NoReplicaLeft, "db");
+        outage.impact.seconds = 40;
+        outage.impact.awaits_node = awaits_node;
+        let forecast = Forecast {
+            findings: vec![outage],
+            ..complete()
+        };
+
+        let text = rendered(write_for_drain, &forecast, None);
+        assert!(text.contains(expected), "{text}");
+    }
+}

@@ -31,8 +31,8 @@ impl Run<'_> {
                     workloads.len() - 1
                 });
             let readiness = match self.replica(pod).is_ready {
+                _ if self.inventory.runs_to_completion(pod) => Readiness::Working,
                 false => Readiness::Unready,
-                true if self.inventory.runs_to_completion(pod) => Readiness::Working,
                 true => Readiness::Ready,
             };
             pods.push((

@@ -1,15 +1,14 @@
-//! Starts the nodes of `belay drain` as [`nodes::next_node`] decides, and simulates their maintenance.
+//! Starts the nodes of `belay drain` as [`nodes::next_node`] decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_decide::order::nodes::{self, Delay, Misplaced, Window};
 use belay_simulate::drain::NodeIndex;
 
+use super::Maintenance;
 use super::upgrade::{Group, View};
 use crate::query::Progress;
-use crate::report::{ClientSettings, FindingReason, LongestWait};
-use crate::run::health::{Cause, Removal, Stage};
-use crate::run::queue::EventKind;
+use crate::report::{ClientSettings, LongestWait, WorkloadId};
 use crate::run::{Afterward, Run};
 
 /// The order in which the selected nodes are considered.
@@ -18,6 +17,12 @@ pub(crate) struct NodeOrder {
     pub(crate) queue: Vec<NodeIndex>,
     /// A node can overtake one that must wait.
     pub(crate) can_reorder: bool,
+}
+
+/// Why no node can start now.
+pub(crate) struct NodeDelay {
+    pub(crate) description: String,
+    pub(crate) workloads: Vec<WorkloadId>,
 }
 
 impl Run<'_> {
@@ -40,7 +45,7 @@ impl Run<'_> {
         client: &ClientSettings,
         progress: &Progress,
         maintenance: Option<u64>,
-    ) -> Result<(u64, Option<LongestWait>), String> {
+    ) -> Result<(u64, Option<LongestWait>), NodeDelay> {
         self.prepare_standalone(client, maintenance);
         let inventory = self.inventory;
         let (in_progress, queue): (Vec<NodeIndex>, Vec<NodeIndex>) = inventory
@@ -77,7 +82,30 @@ impl Run<'_> {
                 self.drain_in_order(client, &order, maintenance);
                 Ok(self.finish_drains())
             }
-            Err(delay) => Err(self.describe_delay(delay)),
+            Err(delay) => Err(NodeDelay {
+                description: self.describe_delay(delay),
+                workloads: self.awaited_workloads(delay),
+            }),
+        }
+    }
+
+    fn awaited_workloads(&self, delay: Delay<Group>) -> Vec<WorkloadId> {
+        let group = match delay {
+            Delay::Window | Delay::ControlPlane => return Vec::new(),
+            Delay::Dependency(group)
+            | Delay::Unavailable(group)
+            | Delay::Placement(Misplaced::QueuedNode(group) | Misplaced::NoNode(group)) => group,
+        };
+
+        let inventory = self.inventory;
+        match group {
+            Group::Workload(index) => vec![inventory.workloads[index].id()],
+            Group::Budget(budget) => {
+                let pods = inventory.budget_pods(budget);
+                let distinct: BTreeSet<_> =
+                    pods.map(|pod| inventory.workload_of(pod).id()).collect();
+                distinct.into_iter().collect()
+            }
         }
     }
 
@@ -120,6 +148,7 @@ impl Run<'_> {
     /// The command forecasts again after its own cordons, so the pods that those strand are not reported.
     fn prepare_standalone(&mut self, client: &ClientSettings, maintenance: Option<u64>) {
         self.is_racing = client.parallel > 1;
+        self.findings.is_maintenance_counted = maintenance.is_some_and(|seconds| seconds > 0);
         self.continue_input();
         if maintenance.is_none() {
             self.inventory
@@ -137,31 +166,18 @@ impl Run<'_> {
         maintenance: Option<u64>,
     ) {
         let mut queue = order.queue.clone();
-        let mut returns: BTreeMap<NodeIndex, u64> = BTreeMap::new();
         let mut is_unproven = maintenance.is_some();
         let mut is_idle = false;
-        while !(queue.is_empty() && self.drains.is_empty() && returns.is_empty()) {
-            let mut ended = self.ended_drains();
-            if is_idle {
-                ended = self.drains.keys().copied().collect();
-            }
-            for node in &ended {
-                self.finish_drain(*node);
-                returns.insert(*node, self.now + maintenance.unwrap_or(0));
-                if maintenance.is_some() {
-                    self.start_maintenance(*node);
-                }
-            }
-            let due: Vec<NodeIndex> = returns
-                .extract_if(.., |_, at| *at <= self.now)
-                .map(|(node, _)| node)
-                .collect();
-            if !due.is_empty() {
-                is_unproven = false;
-                self.finish_nodes(&due, maintenance);
-            }
-            let in_progress: Vec<NodeIndex> =
-                self.drains.keys().chain(returns.keys()).copied().collect();
+        while !(queue.is_empty() && self.drains.is_empty() && self.maintenances.is_empty()) {
+            let has_drain_ended = self.end_drains(is_idle, maintenance);
+            let has_node_returned = self.return_nodes();
+            let has_node_finished = self.finish_nodes();
+            is_unproven &= !has_node_finished;
+
+            let in_progress: Vec<NodeIndex> = match maintenance {
+                Some(_) => self.maintenances.keys().copied().collect(),
+                None => self.drains.keys().copied().collect(),
+            };
             let window = Window {
                 limit: client.parallel as usize,
                 in_progress: in_progress.len(),
@@ -175,63 +191,48 @@ impl Run<'_> {
                 BTreeMap::new(),
             );
             let next = nodes::next_node(&mut view, window, queue.len(), order.can_reorder).ok();
+
             // A replacement that never becomes available stops the real run, but the forecast shows the later nodes too.
-            if let Some(position) = next.or((is_idle && ended.is_empty()).then_some(0)) {
+            if let Some(position) = next.or((is_idle && !has_drain_ended).then_some(0)) {
                 // The command observes readiness, so fast terminations cannot make this drain overlap earlier startups.
                 self.fast_clock.advance_to(self.now);
-                self.start_drains(&[queue.remove(position)], client);
+                let node = queue.remove(position);
+                if maintenance.is_some() {
+                    self.maintenances.insert(node, Maintenance::Serving);
+                }
+                self.start_drains(&[node], client);
                 is_idle = false;
             } else {
-                is_idle = ended.is_empty()
-                    && due.is_empty()
-                    && !self.advance(returns.values().min().copied());
+                let has_changed = has_drain_ended || has_node_returned || has_node_finished;
+                is_idle = !has_changed && !self.advance(self.next_maintenance_change());
             }
         }
     }
 
-    /// Stops the pods that `--pod-selector` has left on the node.
-    fn start_maintenance(&mut self, node: NodeIndex) {
-        let inventory = self.inventory;
-        self.report_control_plane(&[node], false);
-        for pod in self.state.pods_on(node) {
-            let replica = self.replica(pod);
-            if !inventory.pod(pod).is_unselected || replica.stage != Stage::Bound(node) {
-                continue;
-            }
-            self.report(pod, FindingReason::PodLeftOnNode, node, true);
-            let removal = Removal {
-                node,
-                second: self.now,
-                cause: Cause::Forced,
-                is_certain: true,
-                row: None,
-            };
-            self.replica_mut(pod).removal = Some(removal);
-            self.health.set_ready(inventory, pod, false);
-            if replica.is_ready {
-                self.check_downtime(pod);
-            }
+    /// Takes the steps that are due, and returns whether a drain has ended. If the run `is_idle`, all drains end.
+    fn end_drains(&mut self, is_idle: bool, maintenance: Option<u64>) -> bool {
+        let mut ended = self.ended_drains();
+        let draining: Vec<NodeIndex> = self.drains.keys().copied().collect();
+        for node in &draining {
+            self.decide_exclusion(*node);
         }
-    }
+        ended.retain(|node| !self.awaits_load_balancers(*node));
+        if is_idle {
+            ended = draining;
+        }
+        if ended.is_empty() {
+            return false;
+        }
 
-    fn finish_nodes(&mut self, nodes: &[NodeIndex], maintenance: Option<u64>) {
-        let Some(seconds) = maintenance else {
-            return self.release_nodes(nodes, Afterward::Cordoned, false);
-        };
-        let inventory = self.inventory;
-        for pod in nodes
-            .iter()
-            .flat_map(|node| self.state.pods_on(*node))
-            .collect::<Vec<_>>()
-        {
-            if inventory.pod(pod).is_unselected && inventory.becomes_ready(pod) {
-                self.schedule(
-                    self.now + inventory.startup_seconds(pod),
-                    pod,
-                    EventKind::Ready,
-                );
+        for node in &ended {
+            self.finish_drain(*node);
+            if let Some(seconds) = maintenance {
+                self.start_maintenance(*node, seconds);
             }
         }
-        self.release_nodes(nodes, Afterward::Returns, seconds > 0);
+        if maintenance.is_none() {
+            self.release_nodes(&ended, Afterward::Cordoned);
+        }
+        true
     }
 }

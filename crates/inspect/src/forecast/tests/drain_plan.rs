@@ -352,9 +352,9 @@ fn next_node_waits_for_its_own_workloads_and_downtime_adds_up() {
         .change(|case| case.cordoned = &["n3"]);
     // The start of the second drain, and the downtime.
     let table = [
-        (moving.clone(), 30, Some(24)),
+        (moving.clone(), 30 + 10, Some(24)),
         (moving.spec(0, "minReadySeconds", json!(100)), 112, Some(24)),
-        (on(&["n1"]).pinned().rebooting_in_order(), 30, Some(42)),
+        (on(&["n1"]).pinned().rebooting_in_order(), 30 + 10, Some(42)),
         (on(&["n1"]).pinned().draining(&["n1", "n2"]), 30, None),
     ];
     for (case, start, downtime) in table {
@@ -506,5 +506,74 @@ fn handover_does_not_lengthen_the_outage_of_a_pod_whose_volume_matches_one_node(
                 .seconds
         });
         assert_eq!(outages, [30 + 12; 3], "{key}");
+    }
+}
+
+#[test]
+fn services_and_node_labels_decide_the_wait_for_load_balancers() {
+    struct Row {
+        spec: Value,
+        exclusion: Option<&'static str>,
+        wait: u64,
+    }
+    let table = [
+        Row {
+            spec: json!({"type": "ClusterIP"}),
+            exclusion: None,
+            wait: 0,
+        },
+        Row {
+            spec: json!({"type": "NodePort"}),
+            exclusion: None,
+            wait: 30,
+        },
+        Row {
+            spec: json!({"type": "LoadBalancer"}),
+            exclusion: Some("belay-drain"),
+            wait: 30,
+        },
+        Row {
+            spec: json!({"type": "LoadBalancer"}),
+            exclusion: Some(""),
+            wait: 0,
+        },
+        Row {
+            spec: json!({"type": "NodePort", "externalTrafficPolicy": "Local"}),
+            exclusion: None,
+            wait: 0,
+        },
+        Row {
+            spec: json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "targetsPods": true}),
+            exclusion: None,
+            wait: 30,
+        },
+    ];
+
+    for Row {
+        mut spec,
+        exclusion,
+        wait,
+    } in table
+    {
+        spec["selector"] = json!({"app": "web"});
+        let mut node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n4", "labels": {"zone": "b"}},
+            "status": {"allocatable": {"cpu": "4", "memory": "4Gi", "pods": "10"},
+                "conditions": [{"type": "Ready", "status": "True"}]}});
+        if let Some(value) = exclusion {
+            node["metadata"]["labels"][belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS] =
+                json!(value);
+        }
+        let case = on(&["n4"])
+            .spec(2, "nodeSelector", json!({"zone": "b"}))
+            .with(node)
+            .with(object("v1", "Service", "web", &spec));
+
+        let eviction = |case: &Case| case.plan().forecast.nodes[0].pods[0].evicted_seconds;
+        assert_eq!(eviction(&case.clone().draining(&["n4"])), Some(0));
+        assert_eq!(
+            eviction(&case.rebooting_all().draining(&["n4"])),
+            Some(wait),
+            "{spec} {exclusion:?}"
+        );
     }
 }

@@ -1,0 +1,128 @@
+//! Simulates the `--exec` of `belay drain`, and the return of the node.
+
+use belay_simulate::drain::NodeIndex;
+
+use crate::report::FindingReason;
+use crate::run::health::{Cause, Removal, Stage};
+use crate::run::queue::EventKind;
+use crate::run::{Afterward, Run};
+
+/// The interval in which a kubelet renews its Lease. Without a reboot, `belay drain` waits for a second renewal.
+const LEASE_RENEWAL_SECONDS: u64 = 10;
+
+/// The phase of a node in progress. `until` is a second of the forecast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::run) enum Maintenance {
+    /// The node is draining, and its exclusion from load balancers is not decided yet.
+    Serving,
+    /// The node is draining. Its pinned pods and its command wait for the load balancers.
+    Deregistering { until: u64 },
+    /// The command is running.
+    Running { until: u64 },
+    /// The node is uncordoned, and its DaemonSet and static pods are starting.
+    Recovering { until: u64 },
+}
+
+impl Maintenance {
+    fn end(self) -> Option<u64> {
+        match self {
+            Self::Serving => None,
+            Self::Deregistering { until }
+            | Self::Running { until }
+            | Self::Recovering { until } => Some(until),
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Returns the next second in which a node's wait ends.
+    pub(super) fn next_maintenance_change(&self) -> Option<u64> {
+        let ends = self.maintenances.values().filter_map(|phase| phase.end());
+        ends.filter(|end| *end > self.now).min()
+    }
+
+    /// Starts the command, which stops the pods that `--pod-selector` has left on the node.
+    pub(super) fn start_maintenance(&mut self, node: NodeIndex, seconds: u64) {
+        let inventory = self.inventory;
+        let until = self.now + seconds;
+        self.maintenances
+            .insert(node, Maintenance::Running { until });
+        self.report_control_plane(&[node], false);
+
+        for pod in self.state.pods_on(node) {
+            let replica = self.replica(pod);
+            if !inventory.pod(pod).is_unselected || replica.stage != Stage::Bound(node) {
+                continue;
+            }
+            self.report(pod, FindingReason::PodLeftOnNode, node, true);
+            let removal = Removal {
+                node,
+                second: self.now,
+                cause: Cause::Forced,
+                is_certain: true,
+                row: None,
+            };
+            self.replica_mut(pod).removal = Some(removal);
+            self.health.set_ready(inventory, pod, false);
+            if replica.is_ready {
+                self.check_downtime(pod);
+            }
+        }
+    }
+
+    /// Uncordons the nodes whose command has ended. Returns whether there is one.
+    pub(super) fn return_nodes(&mut self) -> bool {
+        let inventory = self.inventory;
+        let nodes: Vec<NodeIndex> = self
+            .maintenances
+            .iter()
+            .filter(
+                |(_, phase)| matches!(phase, Maintenance::Running { until } if *until <= self.now),
+            )
+            .map(|(node, _)| *node)
+            .collect();
+        if nodes.is_empty() {
+            return false;
+        }
+
+        let mut residents = Vec::new();
+        for node in &nodes {
+            let until = self.now + self.recovery_seconds(*node);
+            self.maintenances
+                .insert(*node, Maintenance::Recovering { until });
+            residents.extend(self.state.pods_on(*node));
+        }
+
+        residents.retain(|pod| inventory.has_facts(*pod));
+        for &pod in &residents {
+            if inventory.pod(pod).is_unselected && inventory.becomes_ready(pod) {
+                let ready = self.now + inventory.startup_seconds(pod);
+                self.schedule(ready, pod, EventKind::Ready);
+            }
+        }
+
+        self.release_nodes(&nodes, Afterward::Returns);
+        self.mark_awaiting_node(&residents, &nodes.into_iter().collect());
+        true
+    }
+
+    /// Returns how long a node remains in progress after its uncordon.
+    fn recovery_seconds(&self, node: NodeIndex) -> u64 {
+        let inventory = self.inventory;
+        self.state
+            .pods_on(node)
+            .into_iter()
+            .filter(|pod| inventory.is_active_daemon(*pod) && inventory.is_healthy(*pod))
+            .map(|pod| inventory.startup_seconds(pod))
+            .fold(LEASE_RENEWAL_SECONDS, u64::max)
+    }
+
+    /// Finishes the nodes that have recovered. Returns whether there is one.
+    pub(super) fn finish_nodes(&mut self) -> bool {
+        let before = self.maintenances.len();
+        self.maintenances.retain(
+            |_, phase| !matches!(phase, Maintenance::Recovering { until } if *until <= self.now),
+        );
+        self.maintenances.len() < before
+    }
+}

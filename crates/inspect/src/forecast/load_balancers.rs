@@ -1,0 +1,53 @@
+//! Collects the Services and nodes that receive external traffic.
+
+use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
+use belay_forecast::LoadBalancers;
+use belay_objects::{Condition, Node, Service, ServiceRef};
+use belay_snapshot::Related;
+
+use super::indexes::WorkloadIndex;
+
+/// The value of [`EXCLUDE_FROM_LOAD_BALANCERS`] that shows that `belay drain` set the label.
+pub const EXCLUDED_BY_DRAIN: &str = "belay-drain";
+
+pub(super) fn from_services(related: &Related) -> LoadBalancers {
+    let mut facts = LoadBalancers::default();
+    for Service { metadata, spec } in related.services() {
+        if !matches!(spec.type_.as_str(), "LoadBalancer" | "NodePort") {
+            continue;
+        }
+
+        facts.has_node_ports = true;
+        if spec.external_traffic_policy == "Local" && !spec.targets_pods {
+            let service = ServiceRef {
+                namespace: metadata.namespace,
+                name: metadata.name,
+            };
+            facts.local_services.entry(service).or_default();
+        }
+    }
+    facts
+}
+
+pub(super) fn add_node(facts: &mut LoadBalancers, node: &Node) {
+    let is_ready = Condition::find_true(&node.status.conditions, "Ready").is_some();
+    let nodes = match node.metadata.label(EXCLUDE_FROM_LOAD_BALANCERS) {
+        None if is_ready => &mut facts.target_nodes,
+        None | Some(EXCLUDED_BY_DRAIN) => return,
+        Some(_) => &mut facts.excluded_nodes,
+    };
+    nodes.insert(node.metadata.name.clone());
+}
+
+/// Records that the Services select a workload's pods.
+pub(super) fn add_backend(
+    facts: &mut LoadBalancers,
+    workload: WorkloadIndex,
+    services: &[ServiceRef],
+) {
+    for service in services {
+        if let Some(backends) = facts.local_services.get_mut(service) {
+            backends.insert(workload.0);
+        }
+    }
+}
