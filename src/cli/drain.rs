@@ -6,6 +6,7 @@ mod tests;
 
 use std::io::{IsTerminal as _, Write as _, stderr, stdin, stdout};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -37,7 +38,7 @@ Exit codes:
   1  The command failed or was not confirmed. Nothing was changed.
   2  Invalid arguments.
   4  Refused because of a finding. Nothing was changed.
-  5  Stopped partway, skipped a node, or left an outage that was not accepted. Detached pods were returned.
+  5  Stopped partway, skipped a node, or left an unhealthy node or an outage that was not accepted. Detached pods were returned.
   130  Interrupted, and otherwise like 5.";
 
 pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
@@ -63,19 +64,18 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
     let baseline = args.baseline.as_deref().map(baseline::load).transpose()?;
     let (client, cluster_name) = args.connect.connect_and_describe().await?;
     let options = Options {
-        client,
         cluster_name,
         request_timeout: args.connect.request_timeout,
         query: args.query(),
         consent: args.consent(),
         belay_namespace: args.belay.belay_namespace,
-        baseline,
+        baseline: baseline.map(Arc::new),
         exec: args.exec,
         until: args.until,
         skip_blocked: args.skip_blocked,
         restart: args.restart,
     };
-    let proposal = Box::pin(Proposal::new(options, mode, &reporter)).await?;
+    let proposal = Box::pin(Proposal::new(&client, &options, mode, &reporter)).await?;
     proposal.show(&reporter);
     if let Some(refusal) = proposal.refusal(mode, &reporter) {
         write_err(refusal);
@@ -85,12 +85,12 @@ pub(super) async fn run(args: DrainArgs) -> anyhow::Result<ExitCode> {
         write_err("This is a dry run, so nothing was changed.");
         return Ok(ExitCode::SUCCESS);
     }
-    Box::pin(proposal.check(&reporter)).await?;
+    Box::pin(proposal.check(&client, &reporter)).await?;
     if mode == Mode::Prompt {
         confirm(&proposal, format != Format::Json && stdout().is_terminal())?;
     }
     let signals = on_signal().context("cannot handle signals")?;
-    let Err(stop) = Box::pin(belay_drain::run(&proposal, &reporter, signals)).await else {
+    let Err(stop) = Box::pin(belay_drain::run(&client, &proposal, &reporter, signals)).await else {
         return Ok(ExitCode::SUCCESS);
     };
     let code = match &stop {

@@ -3,6 +3,9 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
+use belay_core::wording::list_at_most;
 use belay_forecast::{
     Course, Finding, FindingReason, Forecast, Harm, Severity, WorkloadId, identity,
 };
@@ -46,6 +49,22 @@ pub(crate) fn argument(workload: &WorkloadId) -> &str {
     }
 }
 
+/// Returns the flags that accept these workloads.
+pub(crate) fn accept_flags<'a>(workloads: impl Iterator<Item = &'a WorkloadId>) -> String {
+    let flags: BTreeSet<String> = workloads
+        .map(|workload| format!("--accept {}", argument(workload)))
+        .collect();
+    Vec::from_iter(flags).join(" ")
+}
+
+/// Describes the wait for a Job.
+pub(crate) fn describe_job(job: &WorkloadId) -> String {
+    format!(
+        "{job} is running. To accept JobInterrupted instead, add --accept {}",
+        argument(job)
+    )
+}
+
 fn is_restart(finding: &Finding) -> bool {
     matches!(finding.impact.course, Course::Restart | Course::AwaitsNode)
 }
@@ -79,12 +98,22 @@ impl Consent {
         self.covers(&finding.workload) || (is_tolerated && finding.severity != Severity::Blocked)
     }
 
+    /// Returns whether the finding is about a Job that the run lets finish.
+    pub(crate) fn awaits_job(&self, finding: &Finding) -> bool {
+        finding.reason == FindingReason::JobInterrupted && !self.accepts(finding)
+    }
+
+    /// Returns whether a flag accepts the interruption of a Job.
+    pub(crate) fn covers_job(&self, job: &WorkloadId) -> bool {
+        self.covers(job) || FindingReason::JobInterrupted.severity() > self.fail_on
+    }
+
     /// Returns the findings that prevent a drain.
     pub(crate) fn obstacles<'a>(&self, forecast: &'a Forecast) -> Vec<&'a Finding> {
         forecast
             .findings
             .iter()
-            .filter(|finding| !self.accepts(finding))
+            .filter(|finding| !self.accepts(finding) && !self.awaits_job(finding))
             .collect()
     }
 
@@ -134,4 +163,14 @@ pub(crate) fn flags(findings: &[&Finding]) -> Vec<String> {
         }
     }
     flags
+}
+
+/// Lists findings by their reasons and workloads.
+pub(crate) fn list(findings: &[&Finding]) -> String {
+    list_at_most(
+        findings
+            .iter()
+            .map(|one| format!("{:?} for {}", one.reason, one.workload)),
+        3,
+    )
 }

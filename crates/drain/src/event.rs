@@ -2,13 +2,9 @@
 
 use std::fmt;
 
-use belay_objects::Pod;
 use serde::Serialize;
 
-/// Returns `NAMESPACE/NAME`.
-pub(crate) fn name_of(pod: &Pod) -> String {
-    format!("{}/{}", pod.metadata.namespace, pod.metadata.name)
-}
+use crate::pod::Pod;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum EventKind {
@@ -75,7 +71,7 @@ impl fmt::Display for Event {
 }
 
 /// Something that a node's drain is waiting for.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wait {
     /// `NAMESPACE/NAME`.
     pub(crate) pod: Option<String>,
@@ -83,6 +79,13 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
+    pub(crate) fn for_pod(pod: &Pod, message: impl Into<String>) -> Self {
+        Self {
+            pod: Some(pod.name()),
+            message: message.into(),
+        }
+    }
+
     /// Returns a single wait that is not about a pod.
     pub(crate) fn only(message: impl Into<String>) -> Vec<Self> {
         vec![Self {

@@ -3,10 +3,11 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use belay_core::wording::{and_more, counted};
+use belay_forecast::duration;
 use belay_report::page::escape_invisible;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -24,6 +25,9 @@ pub(crate) struct LiveView {
     nodes: Vec<String>,
     total: usize,
     finished: usize,
+    /// The elapsed time at which the last of them was finished.
+    last_finished_after: Duration,
+    cordoned: BTreeSet<String>,
     /// The nodes that are in progress, or are waiting to start.
     active: BTreeMap<String, Activity>,
 }
@@ -45,13 +49,22 @@ impl LiveView {
     }
 
     /// Updates the counts. Returns whether the event also gets a permanent line.
-    pub(crate) fn observe(&mut self, event: &Event) -> bool {
+    pub(crate) fn observe(&mut self, event: &Event, elapsed: Duration) -> bool {
         match (event.kind, &event.node) {
             (EventKind::Deleted, Some(node)) => {
                 self.active.entry(node.clone()).or_default().removed += 1;
             }
+            (EventKind::Cordoned, Some(node)) => {
+                self.cordoned.insert(node.clone());
+            }
+            (EventKind::Uncordoned, Some(node)) => {
+                self.cordoned.remove(node);
+            }
             (EventKind::NodeFinished | EventKind::NodeSkipped, Some(node)) => {
-                self.finished += usize::from(event.kind == EventKind::NodeFinished);
+                if event.kind == EventKind::NodeFinished {
+                    self.finished += 1;
+                    self.last_finished_after = elapsed;
+                }
                 self.nodes.retain(|name| name != node);
                 self.active.remove(node);
             }
@@ -72,30 +85,65 @@ impl LiveView {
         }
     }
 
-    pub(crate) fn draw(&mut self) {
-        let text = self.lines().join("\n");
+    pub(crate) fn draw(&mut self, elapsed: Duration) {
+        let text = self.lines(elapsed).join("\n");
         let bar = self.bar.get_or_insert_with(|| {
             let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout())
                 .with_style(ProgressStyle::default_spinner());
             bar.enable_steady_tick(Duration::from_millis(200));
             bar
         });
-        bar.set_message(text);
+        if bar.message() != text {
+            bar.set_message(text);
+        }
     }
 
-    fn lines(&self) -> Vec<String> {
-        let mut lines = vec![format!(
-            "{} of {} finished",
+    /// Estimates the rest of the run from the average time per finished node.
+    fn headline(&self, elapsed: Duration) -> String {
+        let seconds = elapsed.as_secs();
+        let clock = format!(
+            "{:02}:{:02}:{:02}",
+            seconds / 3600,
+            seconds / 60 % 60,
+            seconds % 60
+        );
+        let progress = format!(
+            "{} of {} finished, {clock} elapsed",
             self.finished,
             counted(self.total, "node")
-        )];
-        let active: Vec<_> = self
-            .nodes
-            .iter()
-            .filter_map(|node| self.active.get_key_value(node))
-            .collect();
+        );
+
+        let Some(per_node) = self.last_finished_after.checked_div(self.finished as u32) else {
+            return progress;
+        };
+        // A slow node does not make the later ones faster.
+        let current = elapsed
+            .saturating_sub(self.last_finished_after)
+            .min(per_node);
+        match (per_node * self.nodes.len() as u32)
+            .saturating_sub(current)
+            .as_secs()
+        {
+            0 => progress,
+            rest => format!("{progress}, about {} left", duration(rest)),
+        }
+    }
+
+    fn describe_idle(&self, node: &str) -> String {
+        let state = if self.cordoned.contains(node) {
+            "cordoned"
+        } else {
+            "queued"
+        };
+        format!("  {node}: {state}")
+    }
+
+    fn lines(&self, elapsed: Duration) -> Vec<String> {
+        let mut lines = vec![self.headline(elapsed)];
+
+        let active = &self.active;
         let shown = MAX_WAITS / active.len().max(1);
-        for (node, Activity { removed, waits }) in &active {
+        for (node, Activity { removed, waits }) in active {
             let describe = |wait: &Wait| escape_invisible(&wait.to_string());
             let title = format!("  {node}: {} removed", counted(*removed, "pod"));
             if shown < 2 {
@@ -118,6 +166,7 @@ impl LiveView {
                 (waits.len() > shown).then(|| format!("    {}", and_more(waits.len() - shown))),
             );
         }
+
         let queued: Vec<&String> = self
             .nodes
             .iter()
@@ -127,7 +176,7 @@ impl LiveView {
             queued
                 .iter()
                 .take(MAX_QUEUED_NODES)
-                .map(|node| format!("  {node}: queued")),
+                .map(|node| self.describe_idle(node)),
         );
         lines.extend(
             (queued.len() > MAX_QUEUED_NODES)

@@ -1,17 +1,17 @@
 //! The settings of one run.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use belay_forecast::Baseline;
 use belay_inspect::drain_plan::DrainQuery;
-use kube::Client;
 
 use crate::consent::Consent;
 use crate::progress;
 
 /// The settings of one run. The flags of `belay drain` describe the fields.
+#[derive(Clone)]
 pub struct Options {
-    pub client: Client,
     /// Describes the cluster to the user.
     pub cluster_name: String,
     /// How long the client waits for data. Zero means no limit.
@@ -19,7 +19,7 @@ pub struct Options {
     pub belay_namespace: String,
     pub query: DrainQuery,
     pub consent: Consent,
-    pub baseline: Option<Baseline>,
+    pub baseline: Option<Arc<Baseline>>,
     pub exec: Option<String>,
     pub until: Option<String>,
     pub skip_blocked: bool,

@@ -2,23 +2,22 @@
 
 use anyhow::{Context as _, bail, ensure};
 use belay_cluster::live::snapshot::add_karpenter_metrics;
-use belay_core::wording::list_at_most;
-use belay_forecast::Finding;
 use belay_inspect::drain_plan::{self, DrainPlan, DrainQuery};
 use belay_inspect::forecast::busy;
 use belay_inspect::forecast::installation::Installation;
 use belay_inspect::input::{Kinds, Progress, read_with_progress};
 use belay_objects::{Kind, RelatedKind};
+use kube::Client;
 
 use crate::options::Options;
 
 /// Reads the cluster and plans the drains. Fails if the input is incomplete.
 pub(crate) async fn plan(
+    client: &Client,
     options: &Options,
     query: DrainQuery,
     progress: &Progress,
 ) -> anyhow::Result<DrainPlan> {
-    let client = &options.client;
     let mut cluster = Box::pin(read_with_progress(
         client,
         &options.belay_namespace,
@@ -74,14 +73,4 @@ pub(crate) async fn plan(
         plan.forecast.accept(baseline);
     }
     Ok(plan)
-}
-
-/// Lists findings by their reasons and workloads.
-pub(crate) fn list(findings: &[&Finding]) -> String {
-    list_at_most(
-        findings
-            .iter()
-            .map(|one| format!("{:?} for {}", one.reason, one.workload)),
-        3,
-    )
 }

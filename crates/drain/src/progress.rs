@@ -8,14 +8,14 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_forecast::NodeSelection;
+use belay_forecast::{NodeSelection, WorkloadId};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::node::PROGRESS_ANNOTATION;
-use crate::node_return::Residents;
+use crate::residents::Residents;
 
 /// After this time without progress, the same command is another maintenance, which must not skip any node.
 pub(crate) const RESUMABLE_FOR: SignedDuration = SignedDuration::from_hours(24);
@@ -64,6 +64,9 @@ pub(crate) struct Series {
     /// Set once `--exec` has deleted a Node. A Node that was created after this time is a replacement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replaced_after: Option<Timestamp>,
+    /// The control plane nodes that were Ready before the first attempt. Empty if the run selects only workers.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) control_plane: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,20 +79,27 @@ pub(crate) struct Record {
     /// The PersistentVolumes of the evicted pods.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) volumes: BTreeSet<String>,
+    /// The workloads with an evicted pod that cannot start until this node is uncordoned.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) stranded: BTreeSet<WorkloadId>,
+    /// The start of each ongoing outage that the node's drain has caused.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) down_since: BTreeMap<WorkloadId, Timestamp>,
+    /// Set directly before `--exec` starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) residents: Option<Residents>,
 }
 
 impl Record {
+    /// Returns whether `--exec` can have modified the node.
+    pub(crate) fn has_started_command(&self) -> bool {
+        self.residents.is_some()
+    }
+
     /// An annotation that cannot be parsed shows no progress.
     pub(crate) fn read(node: &ObjectMeta) -> Option<Self> {
         serde_json::from_str(node.annotations.as_ref()?.get(PROGRESS_ANNOTATION)?).ok()
     }
-}
-
-/// Returns the merge patch that sets or removes a node's record.
-pub(crate) fn patch(record: Option<&Record>) -> Value {
-    json!({"metadata": {"annotations": {PROGRESS_ANNOTATION: record.map(|record| json!(record).to_string())}}})
 }
 
 /// The progress of an unfinished run.
@@ -100,6 +110,8 @@ pub(crate) struct Earlier {
     pub(crate) unfinished: BTreeMap<String, Record>,
     /// The nodes that are finished, or that replace finished ones.
     pub(crate) finished: BTreeSet<String>,
+    /// The records of those nodes. A replacement has none.
+    pub(crate) finished_records: BTreeMap<String, Record>,
 }
 
 /// Returns the progress of the latest run of a command, unless it has expired.
@@ -133,11 +145,16 @@ pub(crate) fn find(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> Optio
         .filter(is_finished)
         .filter_map(|node| node.name.clone())
         .collect();
-    records.retain(|name, record| !finished.contains(name) && record.step != Step::Queued);
+
+    let finished_records = records
+        .extract_if(.., |name, _| finished.contains(name))
+        .collect();
+    records.retain(|_, record| record.step != Step::Queued);
     Some(Earlier {
         series: latest.series,
         unfinished: records,
         finished,
+        finished_records,
     })
 }
 

@@ -24,6 +24,7 @@ enum Kind {
     Lasting,
     Quorum,
     Data,
+    AwaitsNode,
     Downtime,
 }
 
@@ -33,8 +34,9 @@ impl Kind {
             FindingReason::ControlPlaneLost => Self::ControlPlane,
             _ if outlasts_run(finding) => Self::Lasting,
             _ if finding.severity == Severity::DataLoss => Self::Data,
-            FindingReason::PodLeftOnNode => Self::Downtime,
+            FindingReason::PodLeftOnNode => Self::AwaitsNode,
             _ if finding.impact.course == Course::Other => Self::Quorum,
+            _ if finding.impact.awaits_node => Self::AwaitsNode,
             _ => Self::Downtime,
         }
     }
@@ -45,6 +47,7 @@ impl Kind {
             Self::Lasting => "Pods do not return during the run",
             Self::Quorum => "A quorum is lost",
             Self::Data => "Data or work is lost",
+            Self::AwaitsNode => "Each is down until its node returns",
             Self::Downtime => "Down while they restart",
         }
     }
@@ -98,6 +101,26 @@ pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
     page.paragraph(0, &text);
 }
 
+pub(crate) fn write_jobs(page: &mut Page, awaited: &[&Finding]) {
+    let names: Vec<String> = awaited
+        .iter()
+        .map(|job| argument(&job.workload).to_owned())
+        .collect();
+    if !names.is_empty() {
+        let names = list_within(&names, &mut { LIST_CHARACTERS });
+        page.paragraph(0, &format!("Belay waits for these Jobs: {names}."));
+    }
+}
+
+/// The forecast does not know how long a maintenance takes, so an outage that includes one has no duration.
+fn describe(finding: &Finding) -> String {
+    let name = argument(&finding.workload);
+    if finding.impact.seconds == 0 || finding.impact.awaits_node {
+        return name.to_owned();
+    }
+    format!("{name} ({})", duration(finding.impact.seconds))
+}
+
 /// Lists the findings by their kind, and each workload only under its worst kind.
 pub(crate) fn write_findings(page: &mut Page, findings: &[&Finding]) {
     let mut sorted = findings.to_vec();
@@ -112,12 +135,8 @@ pub(crate) fn write_findings(page: &mut Page, findings: &[&Finding]) {
         if position == 0 {
             page.heading("Your confirmation accepts:", "");
         }
-        let describe = |finding: &&Finding| match finding.impact.seconds {
-            0 => argument(&finding.workload).to_owned(),
-            seconds => format!("{} ({})", argument(&finding.workload), duration(seconds)),
-        };
         let names = list_within(
-            &group.iter().map(describe).collect::<Vec<_>>(),
+            &group.iter().copied().map(describe).collect::<Vec<_>>(),
             &mut characters,
         );
         page.bullet(&format!("{}: {names}", Kind::of(group[0]).title()));

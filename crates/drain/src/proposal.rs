@@ -1,31 +1,26 @@
 //! What a run will do, as the user sees it before the first write.
 
+mod output;
+mod preflight;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use belay_cluster::clock::Clock;
+use anyhow::ensure;
 use belay_core::IntOrPercent;
-use belay_core::wording::{counted, list_at_most};
+use belay_core::wording::list_at_most;
 use belay_forecast::{
-    Course, Finding, FindingReason, NodeSelection, NotFound, Severity, WorkloadId, duration,
+    Course, Finding, FindingReason, NodeSelection, NotFound, Severity, WorkloadId,
 };
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
-use belay_inspect::input::progress::ProgressLine;
-use belay_report::forecast::write_for_drain;
-use belay_report::page::{HumanReadable, Page, Row};
 use jiff::Timestamp;
-use serde_json::json;
-use tokio::time::Instant;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::claim::{self, Claims};
-use crate::consent::{self, Consent, outlasts_run};
-use crate::event::{Event, EventKind};
+use crate::consent::outlasts_run;
+use crate::node::Node;
 use crate::options::Options;
 use crate::progress::{self, Earlier, Record, Step};
-use crate::reporter::Reporter;
-use crate::{command, node, permissions, planning, prompt, recheck};
 
 /// How the user consents to a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +28,7 @@ pub enum Mode {
     DryRun,
     /// Only the flags accept findings.
     Unattended,
-    /// A confirmation accepts every finding except a blocked drain.
+    /// A confirmation accepts every finding except a blocked drain and a running Job.
     Prompt,
 }
 
@@ -55,31 +50,15 @@ pub struct Proposal {
     /// The unfinished run of the same command.
     pub(crate) earlier: Option<Earlier>,
     /// The selected nodes that such a run has finished.
-    finished: Vec<String>,
+    pub(crate) finished: Vec<String>,
     /// The nodes that `--skip-blocked` leaves as they are.
     pub(crate) blocked: Vec<String>,
     /// The nodes that are cordoned before the run.
     pub(crate) cordoned: BTreeSet<String>,
     /// When the newest Node was created.
     pub(crate) newest_node: Option<Timestamp>,
-}
-
-async fn plan(
-    options: &Options,
-    nodes: NodeSelection,
-    parallel: Option<IntOrPercent>,
-) -> anyhow::Result<DrainPlan> {
-    let line = ProgressLine::on_stderr("Reading the cluster");
-    planning::plan(
-        options,
-        DrainQuery {
-            nodes,
-            parallel,
-            ..options.query.clone()
-        },
-        &line.progress,
-    )
-    .await
+    /// The control plane nodes that are Ready before the run.
+    pub(crate) ready_control_plane: BTreeSet<String>,
 }
 
 /// Returns whether the finding may disappear when a starting pod is ready.
@@ -87,50 +66,27 @@ fn awaits_pods(finding: &Finding) -> bool {
     finding.impact.course == Course::Transient
 }
 
-impl Proposal {
-    /// Reads the cluster and forecasts the drains. If only findings that starting pods can explain prevent the run, it
-    /// forecasts again, for at most `--timeout`.
-    pub async fn new(options: Options, mode: Mode, reporter: &Reporter) -> anyhow::Result<Self> {
-        options
-            .exec
-            .as_deref()
-            .map(command::check)
-            .transpose()
-            .context("cannot run the command of --exec")?;
-        options
-            .until
-            .as_deref()
-            .map(command::check)
-            .transpose()
-            .context("cannot run the command of --until")?;
-        let limit = Some(options.query.timeout_seconds)
-            .filter(|seconds| *seconds > 0)
-            .map(Duration::from_secs);
-        let started = Instant::now();
-        let mut proposal = Box::pin(Self::read(options)).await?;
-        let mut latest = String::new();
-        while mode != Mode::DryRun && limit.is_none_or(|limit| started.elapsed() < limit) {
-            let mut findings = proposal.options.consent.obstacles(&proposal.plan.forecast);
-            findings.retain(|finding| awaits_pods(finding) || mode.refuses(finding));
-            if findings.is_empty() || !findings.iter().all(|finding| awaits_pods(finding)) {
-                break;
-            }
-            let message = format!("starting pods may end {}", planning::list(&findings));
-            if message != latest {
-                reporter.emit(&Event::new(EventKind::Waiting, None).with(&message));
-                latest = message;
-            }
-            tokio::time::sleep(recheck::RETRY_INTERVAL).await;
-            proposal = Box::pin(Self::read(proposal.options)).await?;
-        }
-        Ok(proposal)
-    }
+fn names(nodes: &[Node], is_wanted: impl Fn(&Node) -> bool) -> BTreeSet<String> {
+    nodes
+        .iter()
+        .filter(|node| is_wanted(node))
+        .map(|node| node.name().to_owned())
+        .collect()
+}
 
-    async fn read(options: Options) -> anyhow::Result<Self> {
-        let nodes = claim::list_nodes(&options.client).await?;
+impl Proposal {
+    /// Proposes a run for a cluster with these nodes. `forecast` reads the cluster, and plans the drains of a query.
+    pub(crate) async fn build(
+        options: Options,
+        all_nodes: &[Node],
+        now: Timestamp,
+        forecast: &impl AsyncFn(DrainQuery) -> anyhow::Result<DrainPlan>,
+    ) -> anyhow::Result<Self> {
+        let nodes: Vec<ObjectMeta> = all_nodes.iter().map(|node| node.metadata.clone()).collect();
         let claims = claim::read_all(&nodes);
         let exec = options.exec.as_deref().filter(|_| !options.restart);
-        let earlier = exec.and_then(|_| progress::find(&nodes, &options.digest(), Clock::wall()));
+        let earlier = exec.and_then(|_| progress::find(&nodes, &options.digest(), now));
+
         let mut selection = options.query.nodes.clone();
         // The earlier run can have deleted a named node.
         if let NodeSelection::Named(names) = &mut selection
@@ -143,19 +99,19 @@ impl Proposal {
             .flat_map(|earlier| earlier.unfinished.keys())
             .cloned()
             .collect();
-        let plan = match plan(&options, selection, options.query.parallel).await {
+        let query = |nodes| DrainQuery {
+            nodes,
+            ..options.query.clone()
+        };
+        let plan = match forecast(query(selection)).await {
             // The maintenance can change the labels that select a node.
             Err(error) if error.is::<NotFound>() && !unfinished.is_empty() => {
-                plan(
-                    &options,
-                    NodeSelection::Named(unfinished),
-                    options.query.parallel,
-                )
-                .await?
+                forecast(query(NodeSelection::Named(unfinished))).await?
             }
             result => result?,
         };
         ensure!(!plan.nodes.is_empty(), "no node is selected");
+
         let finished = match (&earlier, exec) {
             (Some(earlier), _) => plan
                 .nodes
@@ -168,10 +124,11 @@ impl Proposal {
                 &options.query.nodes,
                 exec,
                 &plan.nodes,
-                Clock::wall(),
+                now,
             ),
             (None, None) => Vec::new(),
         };
+
         let mut proposal = Self {
             parallel: plan
                 .forecast
@@ -179,9 +136,8 @@ impl Proposal {
                 .as_ref()
                 .map_or(1, |client| client.parallel as usize),
             can_reorder: plan.forecast.schedule.can_reorder,
-            cordoned: node::cordoned(&options.client)
-                .await
-                .map_err(|error| anyhow::anyhow!(error.for_user()))?,
+            cordoned: names(all_nodes, |node| node.spec.unschedulable),
+            ready_control_plane: names(all_nodes, Node::is_ready_control_plane),
             newest_node: nodes
                 .iter()
                 .filter_map(|node| Some(node.creation_timestamp.as_ref()?.0))
@@ -193,12 +149,12 @@ impl Proposal {
             earlier,
             finished,
         };
-        Box::pin(proposal.omit_nodes()).await?;
+        Box::pin(proposal.omit_nodes(forecast)).await?;
         proposal.check_names()?;
         proposal.add_warnings(&progress::finished_by_other_commands(
             &nodes,
             &proposal.options.digest(),
-            Clock::wall(),
+            now,
         ));
         Ok(proposal)
     }
@@ -212,7 +168,10 @@ impl Proposal {
     }
 
     /// Plans again without the finished and the skipped nodes. The nodes that an earlier run has started are first.
-    async fn omit_nodes(&mut self) -> anyhow::Result<()> {
+    async fn omit_nodes(
+        &mut self,
+        forecast: &impl AsyncFn(DrainQuery) -> anyhow::Result<DrainPlan>,
+    ) -> anyhow::Result<()> {
         let mut nodes = self.plan.nodes.clone();
         nodes.retain(|node| !self.finished.contains(node));
         nodes.extend(
@@ -221,14 +180,24 @@ impl Proposal {
                 .filter(|node| !self.plan.nodes.contains(node))
                 .cloned(),
         );
-        nodes.sort_by_key(|node| Reverse(self.unfinished().get(node).map(|record| record.step)));
+        nodes.sort_by_key(|node| {
+            Reverse(
+                self.unfinished()
+                    .get(node)
+                    .map(|record| (record.step, record.has_started_command())),
+            )
+        });
+
         loop {
             if nodes.is_empty() {
                 self.plan.clear();
             } else if nodes != self.plan.nodes {
-                let parallel = Some(IntOrPercent::Int(self.parallel as u32));
-                self.plan =
-                    plan(&self.options, NodeSelection::Named(nodes.clone()), parallel).await?;
+                let query = DrainQuery {
+                    nodes: NodeSelection::Named(nodes.clone()),
+                    parallel: Some(IntOrPercent::Int(self.parallel as u32)),
+                    ..self.options.query.clone()
+                };
+                self.plan = forecast(query).await?;
             }
             // A member on a node that has yet to return is not ready. The forecast before the next node checks it again.
             if self
@@ -241,15 +210,52 @@ impl Proposal {
                     .findings
                     .retain(|finding| finding.reason != FindingReason::ControlPlaneLost);
             }
-            let mut obstacles = self.options.consent.obstacles(&self.plan.forecast);
-            obstacles.retain(|finding| !awaits_pods(finding));
-            let blocked = recheck::blocked_nodes(&self.plan, &obstacles, self.unfinished());
+
+            let blocked = self.blocked_nodes();
             if !self.options.skip_blocked || blocked.is_empty() {
                 return Ok(());
             }
             nodes.retain(|node| !blocked.contains(node));
             self.blocked.extend(blocked);
         }
+    }
+
+    /// Returns the nodes that `--skip-blocked` leaves as they are. An unfinished node can be unreachable because of its
+    /// maintenance, and must then return before another one starts.
+    fn blocked_nodes(&self) -> BTreeSet<String> {
+        let plan = &self.plan;
+        let obstacles = self.options.consent.obstacles(&plan.forecast);
+        let blocked = obstacles
+            .iter()
+            .filter(|one| one.severity == Severity::Blocked && !awaits_pods(one))
+            .flat_map(|one| &one.nodes);
+        let is_in_maintenance = |node: &String| {
+            self.unfinished().contains_key(node) && plan.unreachable_nodes.contains(node)
+        };
+
+        blocked
+            .chain(&plan.unreachable_nodes)
+            .filter(|node| plan.nodes.contains(node) && !is_in_maintenance(node))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the findings that prevent the run if starting pods can explain all of them, and otherwise none.
+    pub(crate) fn passing_obstacles(&self, mode: Mode) -> Vec<&Finding> {
+        let mut findings = self.options.consent.obstacles(&self.plan.forecast);
+        findings.retain(|finding| awaits_pods(finding) || mode.refuses(finding));
+        if !findings.iter().all(|finding| awaits_pods(finding)) {
+            findings.clear();
+        }
+        findings
+    }
+
+    /// Returns the findings of the running Jobs that the run waits for.
+    fn awaited_jobs(&self) -> Vec<&Finding> {
+        let findings = self.plan.forecast.findings.iter();
+        findings
+            .filter(|finding| self.options.consent.awaits_job(finding))
+            .collect()
     }
 
     /// A mistyped name would accept nothing. In a run that continues, the workload can have ended since.
@@ -343,225 +349,5 @@ impl Proposal {
             }));
         }
         self.plan.warnings.append(&mut warnings);
-    }
-
-    /// Reports the forecast and the handovers.
-    pub fn show(&self, reporter: &Reporter) {
-        let DrainPlan {
-            forecast,
-            handovers,
-            skipped,
-            ..
-        } = &self.plan;
-        let fields =
-            json!({"forecast": forecast, "handovers": handovers, "skippedHandovers": skipped});
-        reporter.document(EventKind::Forecast, &fields, self);
-        for warning in &self.plan.warnings {
-            reporter.emit(&Event::new(EventKind::Warning, None).with(warning));
-        }
-        if self.earlier.is_some() || !self.finished.is_empty() {
-            let nodes = if self.finished.is_empty() {
-                "no node".to_owned()
-            } else {
-                list_at_most(&self.finished, 50)
-            };
-            let message = format!(
-                "this continues an earlier run, and skips {nodes}; to start again, add --restart"
-            );
-            reporter.emit(&Event::new(EventKind::Resumed, None).with(message));
-        }
-        for node in &self.blocked {
-            reporter.emit(
-                &Event::new(EventKind::NodeSkipped, Some(node))
-                    .with("it is blocked or unreachable"),
-            );
-        }
-    }
-
-    /// Returns why the run must not start.
-    pub fn refusal(&self, mode: Mode, reporter: &Reporter) -> Option<String> {
-        let mut findings = self.options.consent.obstacles(&self.plan.forecast);
-        findings.retain(|finding| mode.refuses(finding));
-        // The next attempt waits for the starting pods, so it needs no flag for them.
-        if !findings.iter().all(|finding| awaits_pods(finding)) {
-            findings.retain(|finding| !awaits_pods(finding));
-        }
-        if findings.is_empty() {
-            return None;
-        }
-        let has =
-            |is_wanted: fn(&Finding) -> bool| findings.iter().any(|finding| is_wanted(finding));
-        let mut lines = vec![format!(
-            "Refusing to drain because of {}. Nothing was changed.",
-            planning::list(&findings)
-        )];
-        let lasting = findings
-            .iter()
-            .filter(|one| outlasts_run(one))
-            .map(|one| &one.workload)
-            .collect::<BTreeSet<_>>();
-        if !lasting.is_empty() {
-            lines.push(format!(
-                "The pods of {} would not return during the run.",
-                list_at_most(lasting, 5)
-            ));
-        }
-        let lacks_nodes = has(|one| {
-            one.reason == FindingReason::NoNodeForReplacement && one.impact.course == Course::Other
-        });
-        let notes = [
-            (
-                lacks_nodes && self.options.exec.is_none() && self.plan.nodes.len() > 1,
-                "All selected nodes would remain cordoned. Add nodes, select fewer, or use --exec to uncordon each one.",
-            ),
-            (
-                has(awaits_pods),
-                "Pods are starting. A run waits for them within --timeout, and then forecasts again.",
-            ),
-            (
-                has(|one| one.severity == Severity::Blocked),
-                "Belay tries an accepted blocked drain until --timeout, and never bypasses a budget. To drain only the \
-                 other nodes, add --skip-blocked.",
-            ),
-            (
-                !self.claims.is_empty(),
-                "If an earlier run crashed, run `belay cleanup` to return its detached pods.",
-            ),
-        ];
-        lines.extend(
-            notes
-                .into_iter()
-                .filter(|(applies, _)| *applies)
-                .map(|(_, note)| note.to_owned()),
-        );
-        let flags = consent::flags(&findings).join(" ");
-        lines.push(format!(
-            "Fix the findings, or accept them by adding: {flags}"
-        ));
-        let event = Event::new(EventKind::Refused, None).with(lines.join(" "));
-        reporter.record(
-            &event,
-            Some(&json!({"flags": flags.split(' ').collect::<Vec<_>>()})),
-        );
-        Some(lines.join("\n"))
-    }
-
-    /// Checks that the user has every permission, and that no other run is draining one of the nodes.
-    pub async fn check(&self, reporter: &Reporter) -> anyhow::Result<()> {
-        permissions::check(&self.options.client, self.options.exec.is_some()).await?;
-        for node in self.claims.keys() {
-            reporter.emit(
-                &Event::new(EventKind::Waiting, Some(node))
-                    .with("checking whether an earlier run is still active"),
-            );
-        }
-        claim::ensure_abandoned(&self.options.client, &self.claims).await
-    }
-
-    /// Writes what a confirmation accepts, and returns the question.
-    pub fn question(&self, page: &mut Page) -> String {
-        let strictest = Consent {
-            fail_on: Severity::DataLoss,
-            ..self.options.consent.clone()
-        };
-        prompt::write_control_plane(page, &self.plan.forecast.schedule.control_plane_nodes);
-        prompt::write_handovers(page, &self.plan.handovers);
-        let findings = strictest.obstacles(&self.plan.forecast);
-        prompt::write_findings(page, &findings);
-        let accepted = if findings.is_empty() {
-            String::new()
-        } else {
-            format!(", and accept {}", counted(findings.len(), "finding"))
-        };
-        format!(
-            "Drain {} of {}{accepted}?",
-            counted(self.plan.nodes.len(), "node"),
-            self.options.cluster_name
-        )
-    }
-
-    fn write_nodes(&self, page: &mut Page) {
-        let DrainPlan {
-            forecast, nodes, ..
-        } = &self.plan;
-        let (cordons, excluded) = match self.options.exec {
-            Some(_) => (
-                "Each node is uncordoned after --exec.",
-                ", without the maintenance",
-            ),
-            None => ("All are cordoned first, and remain cordoned.", ""),
-        };
-        page.paragraph(
-            0,
-            &format!("Nodes, in order: {}. {cordons}", list_at_most(nodes, 50)),
-        );
-        let Some(seconds) = forecast.estimated_seconds.filter(|_| nodes.len() > 1) else {
-            return;
-        };
-        let limit = counted(self.parallel, "node");
-        page.paragraph(
-            0,
-            &format!(
-                "With at most {limit} at a time, the run takes about {}{excluded}.",
-                duration(seconds)
-            ),
-        );
-        if let Some((parallel, faster)) = forecast.schedule.faster {
-            page.paragraph(
-                0,
-                &format!(
-                    "--parallel {parallel} is as safe, and saves about {}.",
-                    duration(seconds - faster)
-                ),
-            );
-        }
-    }
-}
-
-impl HumanReadable for Proposal {
-    fn write(&self, page: &mut Page) {
-        let DrainPlan {
-            forecast,
-            nodes,
-            handovers,
-            skipped,
-            ..
-        } = &self.plan;
-        if nodes.is_empty() {
-            return page.paragraph(0, "No node remains to be drained.");
-        }
-        write_for_drain(page, forecast);
-        if !handovers.is_empty() {
-            page.gap();
-            page.heading("Handovers", "");
-            page.paragraph(2, "Each of these pods keeps running until its replacement is available. A name is repeated if that replacement moves again.");
-            let rows = handovers.iter().map(|one| {
-                let by = if one.by_webhook {
-                    "installed Belay"
-                } else {
-                    "this command"
-                };
-                Row::new([
-                    &*one.node,
-                    &one.pod,
-                    by,
-                    if one.has_service { "yes" } else { "no" },
-                ])
-            });
-            page.table(
-                &["NODE", "POD", "BY", "SERVICE"],
-                "",
-                &rows.collect::<Vec<_>>(),
-            );
-        }
-        if !skipped.is_empty() {
-            page.gap();
-            page.heading("Not handed over", "");
-            for one in skipped {
-                page.bullet(&format!("{}: {}", one.workload, one.why));
-            }
-        }
-        page.gap();
-        self.write_nodes(page);
     }
 }

@@ -1,8 +1,9 @@
 //! Writes a run's events to standard output.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::time::{Duration, Instant};
 
 use belay_cluster::clock::Clock;
 use belay_report::page::{HumanReadable, Page, escape_invisible};
@@ -23,18 +24,43 @@ pub enum Format {
     Live,
 }
 
-/// A pod, and the message of its wait.
-type WaitKey = (Option<String>, String);
+/// A log has a line only for a wait that lasts this long. JSON has an event for each.
+const LOGGED_AFTER: Duration = Duration::from_secs(10);
 
-/// The writer of a run's output. Concurrent nodes share it.
+struct CurrentWait {
+    wait: Wait,
+    /// When it started, or `None` once it is reported.
+    unreported_since: Option<Instant>,
+}
+
+/// A denial can include a countdown.
+fn is_same_wait(one: &Wait, other: &Wait) -> bool {
+    let without_digits = |wait: &Wait| {
+        wait.message
+            .replace(|letter: char| letter.is_ascii_digit(), "")
+    };
+    one.pod == other.pod && without_digits(one) == without_digits(other)
+}
+
+/// Takes the terminal back when a command ends or is terminated.
+struct Loan<'a>(&'a Cell<bool>);
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        self.0.set(false);
+    }
+}
+
+/// The writer of a run's output. The running commands share it.
 pub struct Reporter {
     format: Format,
     new_page: Box<dyn Fn() -> Page>,
     view: RefCell<LiveView>,
     /// The user's command can use the terminal, so the view is not drawn.
     is_terminal_lent: Cell<bool>,
-    /// The waits of each node that were already reported.
-    waits: RefCell<HashMap<String, HashSet<WaitKey>>>,
+    /// By node.
+    waits: RefCell<BTreeMap<String, Vec<CurrentWait>>>,
+    started: Cell<Instant>,
 }
 
 #[derive(Serialize)]
@@ -54,10 +80,12 @@ impl Reporter {
             view: RefCell::default(),
             is_terminal_lent: Cell::new(false),
             waits: RefCell::default(),
+            started: Cell::new(Instant::now()),
         }
     }
 
     pub(crate) fn set_nodes(&self, nodes: &[String]) {
+        self.started.set(Instant::now());
         self.view.replace(LiveView::new(nodes.to_vec()));
     }
 
@@ -65,9 +93,8 @@ impl Reporter {
     pub(crate) async fn lend_terminal<T>(&self, work: impl Future<Output = T>) -> T {
         self.view.borrow_mut().hide();
         self.is_terminal_lent.set(true);
-        let result = work.await;
-        self.is_terminal_lent.set(false);
-        result
+        let _loan = Loan(&self.is_terminal_lent);
+        work.await
     }
 
     /// Writes a line of a command's output to standard error, after the name of its node.
@@ -81,7 +108,12 @@ impl Reporter {
     pub(crate) fn emit(&self, event: &Event) {
         match self.format {
             Format::Json => self.write_json(event, None),
-            Format::Live if !self.view.borrow_mut().observe(event) => {}
+            Format::Live
+                if !self
+                    .view
+                    .borrow_mut()
+                    .observe(event, self.started.get().elapsed()) => {}
+            Format::Lines if event.kind == EventKind::Deleted => {}
             Format::Live | Format::Lines => {
                 self.write(&format!(
                     "{} {}",
@@ -113,34 +145,57 @@ impl Reporter {
         ));
     }
 
-    /// Shows everything that a node's drain is waiting for now.
+    /// Sets everything that a node is waiting for now.
     pub(crate) fn waiting(&self, node: &str, waits: &[Wait]) {
         if self.format == Format::Live {
-            let mut view = self.view.borrow_mut();
-            view.set_waits(node, waits);
-            if !self.is_terminal_lent.get() {
-                view.draw();
-            }
-            return;
+            return self.view.borrow_mut().set_waits(node, waits);
         }
-        // A denial can include a countdown.
-        let key = |wait: &Wait| {
-            (
-                wait.pod.clone(),
-                wait.message
-                    .replace(|letter: char| letter.is_ascii_digit(), ""),
-            )
+
+        let mut by_node = self.waits.borrow_mut();
+        let previous = by_node.remove(node).unwrap_or_default();
+        for wait in waits {
+            let unreported_since = match previous
+                .iter()
+                .find(|known| is_same_wait(&known.wait, wait))
+            {
+                Some(known) => known.unreported_since,
+                None => Some(Instant::now()),
+            };
+            by_node
+                .entry(node.to_owned())
+                .or_default()
+                .push(CurrentWait {
+                    wait: wait.clone(),
+                    unreported_since,
+                });
+        }
+    }
+
+    /// Redraws the view, or reports the waits that are due.
+    pub(crate) fn refresh(&self) {
+        let delay = match self.format {
+            Format::Live if self.is_terminal_lent.get() => return,
+            Format::Live => return self.view.borrow_mut().draw(self.started.get().elapsed()),
+            Format::Lines => LOGGED_AFTER,
+            Format::Json => Duration::ZERO,
         };
-        let reported = self
-            .waits
-            .borrow_mut()
-            .insert(node.to_owned(), waits.iter().map(key).collect())
-            .unwrap_or_default();
-        for wait in waits.iter().filter(|wait| !reported.contains(&key(wait))) {
-            self.emit(&Event {
-                pod: wait.pod.clone(),
-                ..Event::new(EventKind::Waiting, Some(node)).with(&wait.message)
-            });
+
+        for (node, waits) in self.waits.borrow_mut().iter_mut() {
+            for CurrentWait {
+                wait,
+                unreported_since,
+            } in waits
+            {
+                if unreported_since
+                    .take_if(|since| since.elapsed() >= delay)
+                    .is_some()
+                {
+                    self.emit(&Event {
+                        pod: wait.pod.clone(),
+                        ..Event::new(EventKind::Waiting, Some(node)).with(&wait.message)
+                    });
+                }
+            }
         }
     }
 

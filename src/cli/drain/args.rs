@@ -45,7 +45,7 @@ pub(in crate::cli) struct DrainArgs {
     #[arg(short, long)]
     yes: bool,
     /// Shell command to run once a node is empty, with its name in BELAY_NODE. It must return only after the maintenance.
-    /// The node is uncordoned when it and its DaemonSet and static pods are Ready again. Without --exec, all nodes are cordoned first, and remain so.
+    /// The node is uncordoned when it is Ready again, and further nodes wait for its DaemonSet and static pods. Without --exec, all nodes are cordoned first, and remain so.
     #[arg(long, value_name = "COMMAND", value_parser = parse_command, value_hint = ValueHint::CommandString)]
     pub(super) exec: Option<String>,
     /// Shell command to repeat before each node until it succeeds.
@@ -57,7 +57,7 @@ pub(in crate::cli) struct DrainArgs {
     /// Forget the progress of an unfinished run with the same nodes and --exec, and start with the first node.
     #[arg(long)]
     pub(super) restart: bool,
-    /// Time limit for each node, including its commands, and for the wait before it. 0 waits indefinitely.
+    /// Separate time limit for the wait before a node, its drain, its command and its return. 0 waits indefinitely.
     #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = timeout)]
     timeout: Duration,
     /// Evict the pods of this Deployment without a handover. '*' selects all. Can be repeated.

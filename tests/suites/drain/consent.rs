@@ -134,11 +134,14 @@ fn copied_kubectl_command_works_and_the_summary_lists_the_job() {
             "--pod-selector=!keep",
         ];
         let args = [&[&*scene.node][..], &copied].concat();
-        let flags = scene.operator.refused_flags(&args).await?;
-        ensure!(
-            flags == ["--accept", &format!("{}/batch", ns.name())],
-            "{flags:?}"
-        );
+        let flags = ["--accept".to_owned(), format!("{}/batch", ns.name())];
+        let dry_run = scene
+            .operator
+            .drain_adding(&args, &["--dry-run".to_owned()])
+            .await?;
+        dry_run.exits_with(0).await?;
+        dry_run.event("Warning", &flags.join(" ")).await?;
+
         let run = scene.operator.drain_adding(&args, &flags).await?;
         run.exits_with(0).await?;
         ensure!(

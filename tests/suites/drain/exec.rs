@@ -230,7 +230,8 @@ fn crashed_run_continues_at_its_node() {
 fn node_leaves_its_load_balancers_for_the_maintenance_and_keeps_the_label_of_another_client() {
     // The load balancer would delay every other test's maintenance.
     test_alone("balanced", async |ns: &Namespace| {
-        let names = ns.nodes(2).await?;
+        // The third node takes the traffic.
+        let names = ns.nodes(3).await?;
         let _leases = renew_leases(ns, &names);
         let nodes = Api::<Node>::all(ns.client());
         patch(

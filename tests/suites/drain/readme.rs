@@ -115,13 +115,16 @@ fn readme_shows_a_real_run() {
     });
 }
 
-/// Returns what a terminal shows after this output, with a fixed time and one frame of the spinner.
+/// Returns what a terminal shows after this output, with fixed times and one frame of the spinner.
 fn screen(output: &str) -> vt100::Screen {
     let is_spinner = |letter: char| ('\u{2800}'..='\u{28ff}').contains(&letter);
     let mut bytes = output.replace(is_spinner, "⠙").into_bytes();
     for start in 0..bytes.len() {
         if let Some(time @ [_, _, b':', _, _, b':', _, _, b'Z']) = bytes.get_mut(start..start + 9) {
             time.copy_from_slice(b"09:30:00Z");
+        }
+        if let Some(time @ [_, _, b':', _, _, b':', _, _, b' ']) = bytes.get_mut(start..start + 9) {
+            time.copy_from_slice(b"00:00:04 ");
         }
     }
     let mut parser = vt100::Parser::new(ROWS, COLUMNS, 0);

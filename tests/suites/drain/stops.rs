@@ -69,7 +69,7 @@ fn interrupt_returns_every_detached_pod() {
 }
 
 #[test]
-fn budget_added_during_the_first_drain_stops_the_run_before_the_second_node() {
+fn budget_added_during_the_first_drain_delays_the_second_node() {
     test("new-budget", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;
         let second = add_node(ns).await?;
@@ -84,8 +84,9 @@ fn budget_added_during_the_first_drain_stops_the_run_before_the_second_node() {
 
         add_budget(ns, "queue").await?;
         gate.open();
-        let exit = run.exits_with(5).await?;
-        ensure!(exit.text().contains("BudgetAllowsNone"), "{exit}");
+        run.event("Waiting", "BudgetAllowsNone").await?;
+        run.process.interrupt();
+        run.exits_with(130).await?;
         let summary = run.summary().await?;
         ensure!(
             summary["cordoned"] == json!([scene.node, second])

@@ -8,7 +8,7 @@ fn view_shows_every_node_in_progress_within_24_rows() {
         for node in &nodes[..in_progress] {
             view.set_waits(node, &vec![Wait::only("terminating"); 30].concat());
         }
-        let lines = view.lines();
+        let lines = view.lines(Duration::ZERO);
         let shown = lines
             .iter()
             .filter(|line| line.contains("0 pods removed"))
@@ -19,4 +19,34 @@ fn view_shows_every_node_in_progress_within_24_rows() {
             lines.join("\n")
         );
     }
+}
+
+#[test]
+fn view_estimates_the_rest_from_the_finished_nodes() {
+    let mut view = LiveView::new(["a", "b", "c"].map(String::from).to_vec());
+    assert_eq!(
+        view.headline(Duration::from_secs(5)),
+        "0 of 3 nodes finished, 00:00:05 elapsed"
+    );
+
+    view.observe(
+        &Event::new(EventKind::NodeFinished, Some("a")),
+        Duration::from_secs(20),
+    );
+    view.observe(
+        &Event::new(EventKind::Cordoned, Some("b")),
+        Duration::from_secs(21),
+    );
+    assert_eq!(
+        view.lines(Duration::from_secs(25)),
+        [
+            "1 of 3 nodes finished, 00:00:25 elapsed, about 35 s left",
+            "  b: cordoned",
+            "  c: queued"
+        ]
+    );
+    assert_eq!(
+        view.headline(Duration::from_secs(3700)),
+        "1 of 3 nodes finished, 01:01:40 elapsed, about 20 s left"
+    );
 }

@@ -23,6 +23,7 @@ fn recorded(
         command: "c".into(),
         id: id.into(),
         replaced_after: replaced_after.map(hours),
+        ..Series::default()
     };
     node(
         name,

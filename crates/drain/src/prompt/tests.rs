@@ -87,3 +87,17 @@ fn prompt_with_any_number_of_findings_shows_each_kind_within_24_rows() {
         rows.len()
     );
 }
+
+#[test]
+fn pinned_pod_is_down_until_its_node_returns() {
+    let mut pinned = finding("StatefulSet/shop/db", NoReplicaLeft, Course::Restart);
+    pinned.impact.awaits_node = true;
+    let moving = finding("StatefulSet/shop/cache", NoReplicaLeft, Course::Restart);
+
+    let text = screen(&[moving, pinned]);
+    assert!(text.contains("until its node returns: shop/db\n"), "{text}");
+    assert!(
+        text.contains("while they restart: shop/cache (40 s)"),
+        "{text}"
+    );
+}

@@ -2,8 +2,8 @@ use super::*;
 
 #[test]
 fn denials_are_retried_for_a_minute_after_each_restart() {
-    let start = Instant::now();
-    let denials = AuthFailures::default();
+    let start = Timestamp::UNIX_EPOCH;
+    let mut denials = AuthFailures::default();
     let table = [
         (0, true),
         (10, true),
@@ -16,7 +16,7 @@ fn denials_are_retried_for_a_minute_after_each_restart() {
     ];
     for (second, expected) in table {
         assert_eq!(
-            denials.tolerates(start + Duration::from_secs(second)),
+            denials.tolerates(start + SignedDuration::from_secs(second)),
             expected,
             "{second}"
         );

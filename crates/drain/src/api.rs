@@ -1,0 +1,190 @@
+//! The requests to the API server.
+
+use std::time::Duration;
+
+use belay_cluster::apply::{
+    belay_patch_params, describe_pod, request_eviction, with_custom_timeout, with_timeout,
+};
+use belay_cluster::client::nodes;
+use belay_cluster::live;
+use belay_cluster::live::commands::read;
+use belay_decide::handover::plan::{Outlook, OutlookQuery};
+use belay_decide::view::ObjectRef;
+use belay_forecast::WorkloadId;
+use belay_objects::PersistentVolumeClaim;
+use jiff::Timestamp;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core;
+use kube::api::{ListParams, Patch};
+use kube::{Api, Client, Resource};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::node::{LEASE_NAMESPACE, Node};
+use crate::protocol::{ErrorKind, RequestError};
+
+/// The API server's own default limit for a request.
+const LIST_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Longer than the 30 seconds for which the API server can wait for an admission webhook.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// The reasons of the Events with which the Job controller reports a failed Job (`k8s.io/api/batch/v1/types.go`).
+const JOB_FAILURES: [&str; 5] = [
+    "BackoffLimitExceeded",
+    "DeadlineExceeded",
+    "PodFailurePolicy",
+    "MaxFailedIndexesExceeded",
+    "FailedIndexes",
+];
+
+/// Lists the objects of kind `K` that match a field selector, in all namespaces.
+pub(crate) async fn list<K: Resource<DynamicType = ()>, T: DeserializeOwned>(
+    client: &Client,
+    fields: &str,
+) -> Result<Vec<T>, RequestError> {
+    #[derive(Deserialize)]
+    struct List<T> {
+        items: Option<Vec<T>>,
+    }
+
+    let list = async {
+        let request = kube::core::Request::new(K::url_path(&(), None))
+            .list(&ListParams::default().fields(fields));
+        client
+            .request::<List<T>>(request.map_err(kube::Error::BuildRequest)?)
+            .await
+    };
+    let list = with_custom_timeout(LIST_TIMEOUT, format!("the {}", K::plural(&())), list).await?;
+    Ok(list.items.unwrap_or_default())
+}
+
+/// Reads one object by `NAMESPACE/NAME`, with only the permission to list its kind.
+pub(crate) async fn find<K: Resource<DynamicType = ()>, T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+) -> Result<Option<T>, RequestError> {
+    let (namespace, name) = path.split_once('/').unwrap_or_default();
+    let fields = format!("metadata.namespace={namespace},metadata.name={name}");
+    Ok(list::<K, T>(client, &fields).await?.pop())
+}
+
+pub(crate) async fn list_nodes(client: &Client) -> Result<Vec<Node>, RequestError> {
+    let mut nodes = list::<core::v1::Node, Node>(client, "").await?;
+    for node in &mut nodes {
+        // They are most of a Node's memory, and are needed only after a patch.
+        node.metadata.managed_fields = None;
+    }
+    Ok(nodes)
+}
+
+pub(crate) async fn get_node(client: &Client, name: &str) -> Result<Option<Node>, RequestError> {
+    let request = async {
+        nodes(client)
+            .get_opt(name)
+            .await?
+            .as_ref()
+            .map(read)
+            .transpose()
+    };
+    Ok(with_timeout(format!("Node {name}"), request).await?)
+}
+
+/// Applies a merge patch. Returns `None` if the node was deleted.
+pub(crate) async fn patch_node(
+    client: &Client,
+    name: &str,
+    patch: &Value,
+) -> Result<Option<Node>, RequestError> {
+    let request = async {
+        read(
+            &nodes(client)
+                .patch(name, &belay_patch_params(), &Patch::Merge(patch))
+                .await?,
+        )
+    };
+    match with_timeout(format!("Node {name}"), request)
+        .await
+        .map_err(RequestError::from)
+    {
+        Err(error) if error.kind == ErrorKind::Gone => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+pub(crate) async fn lease_renewal(
+    client: &Client,
+    node: &str,
+) -> Result<Option<Timestamp>, RequestError> {
+    let api = Api::<Lease>::namespaced(client.clone(), LEASE_NAMESPACE);
+    let lease = with_timeout(format!("Lease {LEASE_NAMESPACE}/{node}"), api.get_opt(node)).await?;
+    Ok(lease
+        .and_then(|lease| lease.spec?.renew_time)
+        .map(|time| time.0))
+}
+
+pub(crate) async fn volume_name(
+    client: &Client,
+    namespace: &str,
+    claim: &str,
+) -> Result<Option<String>, RequestError> {
+    let claim = find::<core::v1::PersistentVolumeClaim, PersistentVolumeClaim>(
+        client,
+        &format!("{namespace}/{claim}"),
+    )
+    .await?;
+    Ok(claim
+        .map(|claim| claim.spec.volume_name)
+        .filter(|name| !name.is_empty()))
+}
+
+pub(crate) async fn outlook(
+    client: &Client,
+    workload: &WorkloadId,
+    query: &OutlookQuery,
+    now: Timestamp,
+) -> Result<Outlook, RequestError> {
+    let namespace = workload.namespace().unwrap_or_default();
+    let is_launching = live::capacity::is_node_launching(client, query, now).await?;
+    Ok(live::handover::progress(client, namespace, query, is_launching, now).await?)
+}
+
+pub(crate) async fn has_job_failed(
+    client: &Client,
+    job: &WorkloadId,
+) -> Result<bool, RequestError> {
+    let (namespace, name) = job.path().split_once('/').unwrap_or_default();
+    let fields = format!(
+        "involvedObject.kind=Job,involvedObject.namespace={namespace},involvedObject.name={name}"
+    );
+    let events = list::<core::v1::Event, belay_objects::Event>(client, &fields).await?;
+    Ok(events
+        .iter()
+        .any(|event| JOB_FAILURES.contains(&event.reason.as_str())))
+}
+
+pub(crate) async fn evict(
+    client: &Client,
+    pod: &ObjectRef,
+    grace_period_seconds: Option<u32>,
+) -> Result<(), RequestError> {
+    let request = async {
+        match request_eviction(client, pod, grace_period_seconds.map(i64::from)).await {
+            Err(kube::Error::Api(status)) if status.code == 429 => Ok(Some(status.message.clone())),
+            result => result.map(|()| None),
+        }
+    };
+    let Some(message) = with_custom_timeout(EVICTION_TIMEOUT, describe_pod(pod), request).await?
+    else {
+        return Ok(());
+    };
+
+    // A budget and an overloaded API server also respond with 429, but without naming a webhook.
+    let kind = if message.contains("webhook") {
+        ErrorKind::Held
+    } else {
+        ErrorKind::Denied
+    };
+    Err(RequestError { kind, message })
+}

@@ -1,0 +1,222 @@
+//! The state machine that steers a run. It has no client, clock or randomness.
+//!
+//! Each [step](Machine::step) applies the observations, advances every node through its [`Phase`]s, and lets the
+//! [`Dispatcher`] start the next node. When no node can advance any more, [`Closing`] ends the run.
+//!
+//! A function whose name starts with `await_` checks a condition. If that does not hold, the function requests what it needs,
+//! and returns a [`pause::Pause`]. The next step calls it again.
+
+mod cache;
+mod closing;
+mod context;
+mod departures;
+mod dispatch;
+mod emptying;
+mod evictions;
+mod handovers;
+mod health;
+mod load_balancers;
+mod marks;
+mod node_return;
+mod node_run;
+mod nodes;
+mod outages;
+mod pause;
+mod recheck;
+mod replacements;
+mod requests;
+mod summarize;
+
+use std::collections::BTreeMap;
+
+use jiff::{SignedDuration, Timestamp};
+
+use self::closing::Closing;
+use self::context::Context;
+use self::dispatch::Dispatcher;
+use self::node_run::{NodeRun, Phase};
+use crate::event::Wait;
+use crate::proposal::Proposal;
+use crate::protocol::{Action, Observation, Stop};
+
+pub(crate) struct Machine<'a> {
+    cx: Context<'a>,
+    /// The selected nodes, in the order of the proposal.
+    nodes: Vec<NodeRun>,
+    dispatcher: Dispatcher,
+    closing: Option<Closing>,
+    /// What each node is shown to wait for.
+    shown: BTreeMap<String, Vec<Wait>>,
+}
+
+impl<'a> Machine<'a> {
+    /// `run_id` must differ from that of any other run.
+    pub(crate) fn new(proposal: &'a Proposal, run_id: String, now: Timestamp) -> Self {
+        let cx = Context::new(proposal, run_id, now);
+        Self {
+            nodes: proposal
+                .plan
+                .nodes
+                .iter()
+                .map(|name| NodeRun::new(&cx, name))
+                .collect(),
+            cx,
+            dispatcher: Dispatcher::new(now),
+            closing: None,
+            shown: BTreeMap::new(),
+        }
+    }
+
+    /// Returns what to do now. Call it after observations, and several times per second, until [`Action::Exit`].
+    pub(crate) fn step(&mut self, observations: Vec<Observation>, now: Timestamp) -> Vec<Action> {
+        // The times of requests show whether a response is from after an event, so they must increase.
+        self.cx.now = now.max(self.cx.now + SignedDuration::from_nanos(1));
+        for observation in observations {
+            self.cx.observe(observation);
+        }
+
+        if self.closing.is_none() {
+            self.advance_nodes();
+            self.update_replacements();
+            self.dispatcher.advance(&mut self.cx, &mut self.nodes);
+            self.update_in_progress();
+            self.pass_on_marks();
+            self.close_if_idle();
+        } else {
+            self.update_replacements();
+        }
+        let outcome = self
+            .closing
+            .as_mut()
+            .and_then(|closing| closing.advance(&mut self.cx, &mut self.nodes));
+        self.cx.write_marks();
+
+        let mut actions: Vec<Action> = self.cx.events.drain(..).map(Action::Report).collect();
+        actions.extend(self.changed_waits());
+        actions.extend(self.cx.requests.finish_step(self.cx.now));
+        actions.extend(outcome.map(|outcome| Action::Exit(Box::new(outcome))));
+        actions
+    }
+
+    /// A failed command must be noticed before another node evicts a pod or starts its own command.
+    fn advance_nodes(&mut self) {
+        let (executing, others): (Vec<_>, Vec<_>) = self
+            .nodes
+            .iter_mut()
+            .partition(|node| node.phase == Phase::Executing);
+        for node in executing.into_iter().chain(others) {
+            node.advance(&mut self.cx);
+        }
+        self.update_in_progress();
+    }
+
+    fn update_in_progress(&mut self) {
+        let in_progress = self.nodes.iter().filter(|node| node.phase.is_in_progress());
+        self.cx.in_progress = in_progress.map(|node| node.name.clone()).collect();
+    }
+
+    fn update_replacements(&mut self) {
+        let cx = &mut self.cx;
+        if cx.await_watches().is_ok() {
+            cx.replacements
+                .update(&cx.cache, cx.has_exec(), cx.server_time());
+        }
+    }
+
+    /// Keeps the run visible to other runs and to later attempts as its nodes change.
+    fn pass_on_marks(&mut self) {
+        let cx = &mut self.cx;
+
+        // A finished node keeps its claim until another node has one.
+        if self.nodes.iter().any(|node| node.phase == Phase::Draining) {
+            for node in self
+                .nodes
+                .iter_mut()
+                .filter(|node| matches!(node.phase, Phase::Finished | Phase::Skipped))
+            {
+                node.release_claim(cx);
+            }
+        }
+
+        // `--exec` can delete a Node with its record, so the node that starts last also has the series.
+        let needs_series =
+            cx.series.replaced_after.is_some() || !cx.series.control_plane.is_empty();
+        if needs_series
+            && cx.has_written
+            && let Some(last) = self.nodes.iter().rfind(|node| node.phase.is_queued())
+        {
+            last.store_record(cx);
+        }
+    }
+
+    fn close_if_idle(&mut self) {
+        let has_not_started = match &self.cx.stop {
+            None => false,
+            Some((_, Stop::Failed(_) | Stop::Refused(_))) => self.cx.is_untouched(),
+            // What an earlier attempt has left must still be undone.
+            Some(_) => self.cx.is_untouched() && self.cx.proposal.claims.is_empty(),
+        };
+
+        if self.cx.stop.is_some() {
+            // The stop can be from this step.
+            self.dispatcher.reset(&mut self.cx);
+            self.advance_nodes();
+        } else if self.nodes.iter().any(|node| node.phase.is_queued()) {
+            return;
+        }
+
+        if has_not_started || self.cx.in_progress.is_empty() {
+            self.closing = Some(Closing::new(&self.cx, has_not_started));
+        }
+    }
+
+    fn changed_waits(&mut self) -> Vec<Action> {
+        let timers = match &self.closing {
+            Some(closing) => {
+                let node = self
+                    .cx
+                    .summary
+                    .finished
+                    .last()
+                    .or(self.cx.proposal.plan.nodes.first())
+                    .or(self.cx.proposal.finished.last());
+                Vec::from_iter(node.map(|node| (node, &closing.timer)))
+            }
+            None => {
+                let nodes = self.nodes.iter().map(|node| (&node.name, &node.timer));
+                nodes
+                    .chain([(&self.dispatcher.node, &self.dispatcher.timer)])
+                    .collect()
+            }
+        };
+        let waiting = timers
+            .into_iter()
+            .filter(|(_, timer)| !timer.waits.is_empty());
+        let current: BTreeMap<String, Vec<Wait>> = waiting
+            .map(|(node, timer)| (node.clone(), timer.waits.clone()))
+            .collect();
+
+        let mut actions = Vec::new();
+        for node in self
+            .shown
+            .keys()
+            .filter(|node| !current.contains_key(*node))
+        {
+            actions.push(Action::ShowWaits {
+                node: node.clone(),
+                waits: Vec::new(),
+            });
+        }
+        for (node, waits) in current
+            .iter()
+            .filter(|(node, waits)| self.shown.get(*node) != Some(waits))
+        {
+            actions.push(Action::ShowWaits {
+                node: node.clone(),
+                waits: waits.clone(),
+            });
+        }
+        self.shown = current;
+        actions
+    }
+}

@@ -1,0 +1,224 @@
+//! The state that all nodes of a run share: what is known about the cluster, and what the run has done to it.
+
+mod observe;
+mod reads;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_forecast::WorkloadId;
+use jiff::{SignedDuration, Timestamp};
+
+use super::cache::Cache;
+use super::marks::Marks;
+use super::nodes::Nodes;
+use super::pause::{Flow, Pause, Timeout};
+use super::replacements::Replacements;
+use super::requests::Requests;
+use crate::claim::Claimant;
+use crate::event::{Event, EventKind};
+use crate::options::Options;
+use crate::progress::Series;
+use crate::proposal::Proposal;
+use crate::protocol::{Signal, Stop};
+use crate::residents::Residents;
+use crate::summary::Summary;
+
+pub(super) struct Context<'a> {
+    pub(super) proposal: &'a Proposal,
+    pub(super) options: &'a Options,
+    pub(super) timeout: Timeout,
+    claimant: Claimant,
+    pub(super) series: Series,
+
+    pub(super) started_at: Timestamp,
+    /// The time of this step. No two steps have the same one.
+    pub(super) now: Timestamp,
+    /// How far the API server's clock is ahead.
+    pub(super) skew: SignedDuration,
+
+    pub(super) cache: Cache,
+    watch_problem: Option<String>,
+    pub(super) nodes: Nodes,
+    pub(super) requests: Requests,
+
+    marks: BTreeMap<String, Marks>,
+    /// A write can have taken effect.
+    pub(super) has_written: bool,
+    /// The UIDs of the pods whose eviction can have taken effect, although the cache may not show it yet.
+    pub(super) evicted: BTreeSet<String>,
+    /// The latest of the events `Detached` and `Returned`, by the pod's UID.
+    pod_events: BTreeMap<String, EventKind>,
+    /// Whether admission lets the user detach the pods of each Deployment that was tried.
+    pub(super) detachable: BTreeMap<WorkloadId, bool>,
+    /// When admission last rejected one. An earlier forecast assumes that handover.
+    pub(super) rejected_at: Timestamp,
+    pub(super) replacements: Replacements,
+
+    /// The nodes that are draining or in maintenance. It is derived from their phases.
+    pub(super) in_progress: Vec<String>,
+    /// The nodes that are back from their maintenance, in this attempt or an earlier one.
+    pub(super) maintained: BTreeMap<String, Residents>,
+    /// `--exec` has succeeded for a node in this attempt, and that node is back.
+    pub(super) has_proven_command: bool,
+
+    pub(super) signal: Option<Signal>,
+    /// The first reason to stop, and its node.
+    pub(super) stop: Option<(Option<String>, Stop)>,
+    /// What the run could not undo.
+    pub(super) cleanup_problems: Vec<String>,
+    pub(super) events: Vec<Event>,
+    pub(super) summary: Summary,
+}
+
+/// Returns the series of the earlier attempt, or a new one.
+fn series(proposal: &Proposal, run_id: &str) -> Series {
+    let mut series = match &proposal.earlier {
+        Some(earlier) => earlier.series.clone(),
+        None => Series {
+            command: proposal.options.digest(),
+            id: run_id.to_owned(),
+            ..Series::default()
+        },
+    };
+
+    let selects_control_plane = !proposal
+        .plan
+        .forecast
+        .schedule
+        .control_plane_nodes
+        .is_empty();
+    if selects_control_plane && series.control_plane.is_empty() {
+        series
+            .control_plane
+            .clone_from(&proposal.ready_control_plane);
+    }
+    series
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(proposal: &'a Proposal, run_id: String, now: Timestamp) -> Self {
+        let options = &proposal.options;
+        let mut context = Self {
+            proposal,
+            options,
+            timeout: Timeout(options.query.timeout_seconds),
+            series: series(proposal, &run_id),
+            claimant: Claimant {
+                run: run_id,
+                command: options.digest(),
+                abandoned: proposal.claims.clone(),
+            },
+            started_at: now,
+            now,
+            skew: SignedDuration::ZERO,
+            cache: Cache::default(),
+            watch_problem: Some("reading the cluster".to_owned()),
+            nodes: Nodes::default(),
+            requests: Requests::default(),
+            marks: BTreeMap::new(),
+            has_written: false,
+            evicted: BTreeSet::new(),
+            pod_events: BTreeMap::new(),
+            detachable: BTreeMap::new(),
+            rejected_at: now,
+            replacements: Replacements::default(),
+            in_progress: Vec::new(),
+            maintained: BTreeMap::new(),
+            has_proven_command: false,
+            signal: None,
+            stop: None,
+            cleanup_problems: Vec::new(),
+            events: Vec::new(),
+            summary: Summary {
+                skipped: proposal.blocked.clone(),
+                ..Summary::default()
+            },
+        };
+        context.continue_earlier_attempt();
+        context
+    }
+
+    fn continue_earlier_attempt(&mut self) {
+        for name in &self.proposal.finished {
+            self.maintained.insert(name.clone(), Residents::default());
+        }
+        let Some(earlier) = &self.proposal.earlier else {
+            return;
+        };
+
+        for (name, record) in &earlier.finished_records {
+            self.maintained
+                .insert(name.clone(), record.residents.clone().unwrap_or_default());
+        }
+        for record in earlier
+            .finished_records
+            .values()
+            .chain(earlier.unfinished.values())
+        {
+            // A crash can have followed the eviction before the outage was recorded.
+            let stranded = record
+                .stranded
+                .iter()
+                .map(|workload| (workload.clone(), record.updated_at));
+            self.cache
+                .earlier_outages
+                .extend(stranded.chain(record.down_since.clone()));
+        }
+    }
+
+    pub(super) fn has_exec(&self) -> bool {
+        self.options.exec.is_some()
+    }
+
+    /// Returns the time to compare with timestamps from the cluster.
+    pub(super) fn server_time(&self) -> Timestamp {
+        self.now.saturating_add(self.skew).unwrap_or(self.now)
+    }
+
+    pub(super) fn elapsed(&self, since: Timestamp) -> SignedDuration {
+        self.now.duration_since(since)
+    }
+
+    /// No decision about pods is made while the cache can be out of date.
+    pub(super) fn await_watches(&self) -> Flow {
+        match &self.watch_problem {
+            Some(problem) => Err(Pause::waiting(problem)),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn emit(&mut self, kind: EventKind, node: &str) {
+        self.events.push(Event::new(kind, Some(node)));
+    }
+
+    pub(super) fn emit_for_pod(&mut self, kind: EventKind, node: &str, pod: String) {
+        self.events.push(Event {
+            pod: Some(pod),
+            ..Event::new(kind, Some(node))
+        });
+    }
+
+    pub(super) fn warn(&mut self, node: &str, message: String) {
+        self.events
+            .push(Event::new(EventKind::Warning, Some(node)).with(message));
+    }
+
+    /// Stops the run. No further node starts, and only the nodes in maintenance continue.
+    pub(super) fn stop(&mut self, node: &str, stop: Stop) {
+        if self.stop.is_some() {
+            if !matches!(stop, Stop::Interrupted) {
+                self.warn(node, stop.to_string());
+            }
+            return;
+        }
+
+        if self.in_progress.iter().any(|other| other != node) {
+            self.warn(
+                node,
+                format!("no further node starts, and a running --exec can finish: {stop}"),
+            );
+        }
+        self.stop = Some((Some(node.to_owned()), stop));
+    }
+}

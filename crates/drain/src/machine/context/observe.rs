@@ -1,0 +1,82 @@
+//! Applies observations to what the run knows.
+
+use jiff::SignedDuration;
+
+use super::Context;
+use crate::machine::requests::Response;
+use crate::node::Node;
+use crate::protocol::{ErrorKind, Observation, Reply, Request, Stop};
+
+/// The API server truncates its time to seconds, so a smaller difference shows no skew.
+const CLOCK_PRECISION: SignedDuration = SignedDuration::from_secs(2);
+
+impl Context<'_> {
+    pub(in crate::machine) fn observe(&mut self, observation: Observation) {
+        match observation {
+            Observation::Pods(change) => self.cache.update_pods(change, self.now),
+            Observation::ReplicaSets(change) => self.cache.update_index(change),
+            Observation::Deployments(change) => self.cache.update_index(change),
+            Observation::StatefulSets(change) => self.cache.update_stateful_sets(change),
+            Observation::WatchProblem(problem) => self.watch_problem = problem,
+            Observation::Response(id, result) => {
+                if let Some((request, response)) = self.requests.receive(id, result, self.now) {
+                    self.observe_nodes(&request, &response);
+                }
+            }
+            Observation::Signal(signal) => {
+                self.signal = self.signal.max(Some(signal));
+                self.stop
+                    .get_or_insert((self.in_progress.first().cloned(), Stop::Interrupted));
+            }
+        }
+    }
+
+    fn observe_nodes(&mut self, request: &Request, response: &Response) {
+        match (request, response.result.as_deref()) {
+            (_, Ok(Reply::Nodes(nodes))) => {
+                self.nodes.update_all(nodes, response.sent_at, self.now)
+            }
+            (
+                Request::GetNode(name) | Request::PatchNode { node: name, .. },
+                Ok(Reply::Node(node)),
+            ) => {
+                self.nodes
+                    .update(name, node.as_deref(), response.sent_at, self.now);
+            }
+            _ => {}
+        }
+
+        if let Request::PatchNode { node, .. } = request {
+            self.observe_patch(node, response);
+        }
+    }
+
+    fn observe_patch(&mut self, name: &str, response: &Response) {
+        let event = self.marks(name).finish_patch(response);
+        match response.result.as_deref() {
+            Ok(Reply::Node(Some(node))) => {
+                self.has_written = true;
+                self.measure_skew(node, response);
+                if let Some(kind) = event {
+                    self.emit(kind, name);
+                }
+            }
+            Ok(_) => {}
+            Err(failure) => self.has_written |= failure.kind == ErrorKind::Unavailable,
+        }
+    }
+
+    /// Only a patch that renews the claim is sure to change the Node, and thus the time of Belay's latest write.
+    fn measure_skew(&mut self, node: &Node, response: &Response) {
+        if self.claimant.owns(node)
+            && let Some(written_at) = node.written_at()
+        {
+            let expected = response.sent_at - CLOCK_PRECISION..=self.now + CLOCK_PRECISION;
+            self.skew = if expected.contains(&written_at) {
+                SignedDuration::ZERO
+            } else {
+                written_at.duration_since(self.now)
+            };
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads the objects that have no watch. Each function pauses until a response is there.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::Context;
+use crate::machine::pause::{Flow, Pause};
+use crate::machine::requests::{Freshness, Subject};
+use crate::pod::Pod;
+use crate::protocol::{CommandFlag, CommandStatus, Reply, Request};
+
+/// How old the list of nodes can be when a decision depends on it.
+const NODES_MAX_AGE: SignedDuration = SignedDuration::from_secs(2);
+
+impl Context<'_> {
+    pub(in crate::machine) fn read(
+        &mut self,
+        request: Request,
+        freshness: Freshness,
+    ) -> Flow<Rc<Reply>> {
+        Ok(self.requests.fetch(request, freshness, self.now)??)
+    }
+
+    /// Brings all nodes up to date.
+    pub(in crate::machine) fn refresh_nodes(&mut self) -> Flow {
+        self.read(Request::ListNodes, Freshness::Within(NODES_MAX_AGE))?;
+        Ok(())
+    }
+
+    /// Reads a node, unless any request has shown it since this time.
+    pub(in crate::machine) fn refresh_node(&mut self, name: &str, since: Timestamp) -> Flow {
+        if self.nodes.read_at(name) < Some(since) {
+            self.read(Request::GetNode(name.to_owned()), Freshness::Since(since))?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::machine) fn live_pods(
+        &mut self,
+        node: &str,
+        freshness: Freshness,
+    ) -> Flow<Vec<Pod>> {
+        match &*self.read(
+            Request::ListPods {
+                node: node.to_owned(),
+            },
+            freshness,
+        )? {
+            Reply::Pods(pods) => Ok(pods.clone()),
+            _ => Err(Pause::wrong_reply()),
+        }
+    }
+
+    /// Returns the names of the pods' PersistentVolumes.
+    pub(in crate::machine) fn volumes(
+        &mut self,
+        pods: &[Rc<Pod>],
+        since: Timestamp,
+    ) -> Flow<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for pod in pods {
+            for claim in &pod.claims {
+                let request = Request::GetVolumeName {
+                    namespace: pod.view.namespace.to_string(),
+                    claim: claim.clone(),
+                };
+                let Reply::VolumeName(name) = &*self.read(request, Freshness::Since(since))? else {
+                    return Err(Pause::wrong_reply());
+                };
+                names.extend(name.clone());
+            }
+        }
+        Ok(names)
+    }
+
+    /// Waits for the end of a command that was started.
+    pub(in crate::machine) fn command_status(
+        &self,
+        flag: CommandFlag,
+        node: &str,
+    ) -> Flow<CommandStatus> {
+        let Some(response) = self
+            .requests
+            .outcome(&Subject::Command(flag, node.to_owned()))
+        else {
+            return Err(Pause::Pending);
+        };
+        match response.result.as_deref() {
+            Ok(Reply::Exited(status)) => Ok(status.clone()),
+            Ok(_) => Err(Pause::wrong_reply()),
+            Err(failure) => Err(Pause::failed(format!(
+                "cannot run the command of {}: {}",
+                flag.name(),
+                failure.message
+            ))),
+        }
+    }
+}

@@ -1,0 +1,446 @@
+//! Starts the next node when `--until`, the finished nodes and a new forecast allow that.
+
+use belay_decide::order::nodes::Window;
+use belay_forecast::Progress;
+use belay_objects::{PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
+use jiff::{SignedDuration, Timestamp};
+
+use super::context::Context;
+use super::health;
+use super::node_run::{NodeRun, Phase};
+use super::pause::{Flow, Pause, Timer};
+use super::recheck::{self, Delay, NodePlan, RETRY_INTERVAL, Recheck, Verdict};
+use super::requests::{Freshness, Subject};
+use crate::event::Wait;
+use crate::protocol::{CommandFlag, Reply, Request, Stop};
+
+/// How long a forecast delays a node if nothing changes that the node waits for.
+const FORECAST_TTL: SignedDuration = SignedDuration::from_mins(1);
+
+/// The same if another workload has recovered, which can let a later node overtake.
+const OVERTAKING_TTL: SignedDuration = SignedDuration::from_secs(15);
+
+/// How often the nodes and the budgets are read while a finding delays a node.
+const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+
+/// How far the attempt to start a node has advanced.
+enum Attempt {
+    /// The next attempt starts at this time.
+    Due(Timestamp),
+    /// The command of `--until` is running for this node.
+    Until(String),
+    Forecast(Recheck),
+    Delayed(Recheck, Delay),
+}
+
+pub(super) struct Dispatcher {
+    attempt: Attempt,
+    /// The node that the waits of `timer` are about.
+    pub(super) node: String,
+    pub(super) timer: Timer,
+    /// The latest wait is for a finding or a Job of that node, so that `--skip-blocked` applies.
+    is_blocked: bool,
+    /// The latest state of the budgets in the namespaces of a delay.
+    budgets: Vec<(PodDisruptionBudgetSpec, PodDisruptionBudgetStatus)>,
+}
+
+impl Dispatcher {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            attempt: Attempt::Due(now),
+            node: String::new(),
+            timer: Timer::start(now),
+            is_blocked: false,
+            budgets: Vec::new(),
+        }
+    }
+
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
+        if cx.stop.is_some() || !nodes.iter().any(|node| node.phase.is_queued()) {
+            return self.reset(cx);
+        }
+        // The nodes in progress have their own time limits.
+        if !cx.in_progress.is_empty() {
+            self.timer.since = cx.now;
+        }
+
+        let was_blocked = std::mem::take(&mut self.is_blocked);
+        let Err(pause) = self.start_next(cx, nodes) else {
+            return self.reset(cx);
+        };
+        self.is_blocked |= was_blocked && matches!(pause, Pause::Pending);
+
+        if let Some(stop) = self.timer.note(pause) {
+            cx.stop(&self.node, stop);
+        } else if cx.timeout.is_exceeded(self.timer.elapsed(cx.now)) {
+            self.expire(cx, nodes);
+        }
+    }
+
+    pub(super) fn reset(&mut self, cx: &mut Context<'_>) {
+        self.abandon_attempt(cx);
+        self.timer = Timer::start(cx.now);
+        self.is_blocked = false;
+    }
+
+    fn abandon_attempt(&mut self, cx: &mut Context<'_>) {
+        if let Attempt::Until(node) = std::mem::replace(&mut self.attempt, Attempt::Due(cx.now)) {
+            cx.requests
+                .terminate(&Subject::Command(CommandFlag::Until, node));
+        }
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
+        let cause = match self.attempt {
+            Attempt::Until(_) if self.timer.waits.is_empty() => {
+                "the command of --until did not return, and was sent SIGTERM".to_owned()
+            }
+            _ => self.timer.cause(),
+        };
+        let message = cx
+            .timeout
+            .message(&format!("the wait before node {}", self.node), &cause);
+
+        // A node can be blocked because of its own maintenance, and must then return before another one starts.
+        let skippable = queued(nodes, &self.node).filter(|node| !node.has_started_command());
+        match skippable {
+            Some(node) if self.is_blocked && cx.options.skip_blocked => node.skip(cx, &cause),
+            _ if self.is_blocked => cx.stop(&self.node, Stop::Refused(message)),
+            _ => cx.stop(&self.node, Stop::TimedOut(message)),
+        }
+        self.reset(cx);
+    }
+
+    fn start_next(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
+        let question = self.question(cx, nodes).inspect_err(|pause| {
+            // The result of `--until` or of a forecast is valid only immediately.
+            if !matches!(pause, Pause::Pending) {
+                self.abandon_attempt(cx);
+            }
+        })?;
+
+        loop {
+            self.attempt = match &mut self.attempt {
+                Attempt::Due(time) if cx.now < *time => return Err(Pause::Pending),
+                Attempt::Due(_) => {
+                    self.node.clone_from(&question.node);
+                    start_attempt(cx, &question)?
+                }
+                Attempt::Until(node) => {
+                    let is_next = *node == question.node;
+                    let result = await_until(cx, node);
+                    self.retry_after_wait(cx, result)?;
+                    if is_next {
+                        Attempt::Forecast(question.clone())
+                    } else {
+                        Attempt::Due(cx.now)
+                    }
+                }
+                Attempt::Forecast(recheck) => match await_verdict(cx, recheck) {
+                    Ok(Verdict::Drain(plan)) => return self.follow_plan(cx, nodes, plan),
+                    Ok(Verdict::Delay(delay)) => Attempt::Delayed(recheck.clone(), delay),
+                    Err(pause) => return self.retry_after_wait(cx, Err(pause)),
+                },
+                Attempt::Delayed(asked, delay) => {
+                    self.node.clone_from(&delay.node);
+                    self.is_blocked = delay.is_blocked;
+                    self.timer.waits = Wait::only(&delay.message);
+
+                    let is_outdated = has_progressed(cx, asked, &question, delay)
+                        || (delay.is_blocked
+                            && has_cause_changed(cx, asked.since, delay, &mut self.budgets)?);
+                    if !is_outdated {
+                        return Err(Pause::Pending);
+                    }
+                    Attempt::Due(cx.now)
+                }
+            };
+        }
+    }
+
+    fn retry_after_wait(&mut self, cx: &Context<'_>, result: Flow) -> Flow {
+        if let Err(Pause::Waiting(_)) = result {
+            self.attempt = Attempt::Due(cx.now + RETRY_INTERVAL);
+        }
+        result
+    }
+
+    /// Waits until another node could start, and returns what to ask the forecast.
+    fn question(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow<Recheck> {
+        if queued(nodes, &self.node).is_none()
+            && let Some(first) = nodes.iter().find(|node| node.phase.is_queued())
+        {
+            self.node.clone_from(&first.name);
+        }
+        cx.await_watches()?;
+        check_overdue_replacements(cx)?;
+        await_window(cx, nodes)?;
+        await_failing_replacements(cx)?;
+
+        cordon_for_jobs(cx, nodes)?;
+        let candidates = self.candidates(cx, nodes)?;
+        let Some((first, later)) = candidates.split_first() else {
+            return Err(Pause::IDLE);
+        };
+
+        // `--until` checks only the first node, and a node that is cordoned for its maintenance must not wait behind others.
+        let is_occupied = cx.has_exec() && first.is_cordoned;
+        let can_reorder = cx.proposal.can_reorder
+            && cx.proposal.parallel > 1
+            && cx.options.until.is_none()
+            && !is_occupied;
+        let progress = Progress {
+            can_reorder,
+            ..recheck::progress(cx)
+        };
+        let overtakes_jobs = nodes
+            .iter()
+            .any(|node| node.phase == Phase::AwaitingJobs && node.name != first.name);
+        Ok(Recheck {
+            since: cx.now,
+            node: first.name.clone(),
+            later_nodes: later.iter().map(|node| node.name.clone()).collect(),
+            is_alone: progress.nodes.is_empty()
+                && progress.missing_pods.is_empty()
+                && !overtakes_jobs,
+            progress,
+            late_workloads: None,
+        })
+    }
+
+    /// Returns the queue without the nodes that wait for Jobs. Waits for those Jobs if no other node can start.
+    fn candidates<'n>(&mut self, cx: &Context<'_>, nodes: &'n [NodeRun]) -> Flow<Vec<&'n NodeRun>> {
+        let mut queue: Vec<&NodeRun> = nodes.iter().filter(|node| node.phase.is_queued()).collect();
+        queue.sort_by_key(|node| node.phase != Phase::AwaitingJobs);
+
+        let mut candidates = Vec::new();
+        for node in &queue {
+            if node.running_jobs(cx).is_empty() {
+                candidates.push(*node);
+            } else if !can_be_overtaken(cx, node) {
+                break;
+            }
+        }
+
+        if candidates.is_empty()
+            && let Some(first) = queue.first()
+        {
+            self.node.clone_from(&first.name);
+            self.is_blocked = true;
+            return Err(Pause::Waiting(first.running_jobs(cx)));
+        }
+        Ok(candidates)
+    }
+
+    fn follow_plan(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun], plan: NodePlan) -> Flow {
+        self.attempt = Attempt::Due(cx.now);
+        cx.check_claim(&plan.node)?;
+        let Some(node) = queued(nodes, &plan.node) else {
+            return Err(Pause::Pending);
+        };
+
+        if !plan.jobs.is_empty() {
+            node.note_jobs(plan);
+            // If the watch does not show the Job, the forecast must not be repeated without a pause.
+            if node.running_jobs(cx).is_empty() {
+                self.attempt = Attempt::Due(cx.now + RETRY_INTERVAL);
+            }
+            return Err(Pause::Pending);
+        }
+
+        node.start(cx, plan);
+        cordon_queue(cx, nodes);
+        Ok(())
+    }
+}
+
+fn queued<'n>(nodes: &'n mut [NodeRun], name: &str) -> Option<&'n mut NodeRun> {
+    nodes
+        .iter_mut()
+        .find(|node| node.name == name && node.phase.is_queued())
+}
+
+/// Named nodes keep their order, and no kubelet may become newer than an API server.
+fn can_be_overtaken(cx: &Context<'_>, node: &NodeRun) -> bool {
+    let control_plane = &cx.proposal.plan.forecast.schedule.control_plane_nodes;
+    cx.proposal.can_reorder && !control_plane.contains(&node.name) && !node.has_started_command()
+}
+
+/// Only one node at a time is cordoned for its Jobs, because a cluster for CI has Jobs on all nodes.
+fn cordon_for_jobs(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
+    if nodes.iter().any(|node| node.phase == Phase::AwaitingJobs) {
+        return Ok(());
+    }
+    if let Some(node) = nodes
+        .iter_mut()
+        .find(|node| node.phase == Phase::Queued && !node.running_jobs(cx).is_empty())
+    {
+        health::await_healthy(cx)?;
+        node.cordon_for_jobs(cx);
+        cordon_queue(cx, nodes);
+    }
+    Ok(())
+}
+
+/// Without `--exec`, all nodes are cordoned first, so that no pod moves twice.
+fn cordon_queue(cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
+    if cx.has_exec() {
+        return;
+    }
+    for node in nodes
+        .iter_mut()
+        .filter(|node| node.phase.is_queued() && !node.is_cordoned)
+    {
+        node.set_cordon(cx, true);
+    }
+}
+
+/// Stops the run for a replacement that has not become available within `--timeout`.
+fn check_overdue_replacements(cx: &Context<'_>) -> Flow {
+    for awaited in &cx.replacements.awaited {
+        if let Some((node, waited)) = &awaited.finished
+            && cx.timeout.is_exceeded(*waited)
+        {
+            let message = cx
+                .timeout
+                .message(&format!("node {node}"), &awaited.wait.to_string());
+            return Err(Pause::Stop(Stop::TimedOut(message)));
+        }
+    }
+    Ok(())
+}
+
+fn await_window(cx: &Context<'_>, nodes: &[NodeRun]) -> Flow {
+    let window = Window {
+        limit: cx.proposal.parallel,
+        in_progress: cx.in_progress.len(),
+        is_unproven: cx.has_exec() && !cx.has_proven_command,
+    };
+    // The check of `--until` must see the effects of all earlier drains.
+    let awaits_drain =
+        cx.options.until.is_some() && nodes.iter().any(|node| node.phase.is_draining());
+    // A node that is queued again keeps its turn.
+    let awaits_withdrawal = nodes
+        .iter()
+        .any(|node| matches!(node.phase, Phase::Withdrawing { .. }));
+    if !window.is_open() || awaits_drain || awaits_withdrawal {
+        return Err(Pause::IDLE);
+    }
+
+    match nodes.iter().find(|node| node.is_unhealthy(cx)) {
+        Some(node) => Err(Pause::waiting(format!(
+            "node {} is not healthy again yet",
+            node.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn await_failing_replacements(cx: &mut Context<'_>) -> Flow {
+    let failing = cx.replacements.awaited.iter().filter(|one| one.is_failing);
+    let waits: Vec<Wait> = failing.map(|one| one.wait.clone()).collect();
+    if waits.is_empty() {
+        return Ok(());
+    }
+
+    // A broken node is the more likely cause.
+    health::await_healthy(cx)?;
+    Err(Pause::Waiting(waits))
+}
+
+fn start_attempt(cx: &mut Context<'_>, question: &Recheck) -> Flow<Attempt> {
+    // A forecast fails for a deleted node.
+    cx.refresh_nodes()?;
+    health::await_healthy(cx)?;
+    if cx.options.until.is_none() {
+        return Ok(Attempt::Forecast(question.clone()));
+    }
+
+    let request = Request::Run {
+        flag: CommandFlag::Until,
+        node: question.node.clone(),
+        is_alone: cx.in_progress.is_empty(),
+    };
+    cx.requests.send(request, cx.now);
+    Ok(Attempt::Until(question.node.clone()))
+}
+
+fn await_until(cx: &Context<'_>, node: &str) -> Flow {
+    let status = cx.command_status(CommandFlag::Until, node)?;
+    match status.code {
+        Some(0) => Ok(()),
+        // POSIX reserves these codes for a command that the shell cannot execute or find.
+        Some(126 | 127) => Err(Pause::failed(format!(
+            "the shell cannot run the command of --until ({})",
+            status.description
+        ))),
+        _ => Err(Pause::waiting(format!(
+            "the command of --until failed ({})",
+            status.description
+        ))),
+    }
+}
+
+/// A finished node can have failed during the forecast.
+fn await_verdict(cx: &mut Context<'_>, recheck: &mut Recheck) -> Flow<Verdict> {
+    let verdict = recheck.verdict(cx)?;
+    health::await_healthy(cx)?;
+    Ok(verdict)
+}
+
+/// Returns whether the run's own progress, or the time, makes another forecast worthwhile.
+fn has_progressed(cx: &Context<'_>, before: &Recheck, now: &Recheck, delay: &Delay) -> bool {
+    if before.node != now.node
+        || before.progress.nodes != now.progress.nodes
+        || before.is_alone != now.is_alone
+    {
+        return true;
+    }
+
+    let age = cx.elapsed(before.since);
+    let can_overtake = now.progress.can_reorder && age >= OVERTAKING_TTL;
+    let mut recovered = before
+        .progress
+        .missing_pods
+        .iter()
+        .filter(|(workload, missing)| now.progress.missing_pods.get(*workload) < Some(missing));
+    age >= FORECAST_TTL
+        || recovered.any(|(workload, _)| can_overtake || delay.workloads.contains(workload))
+}
+
+/// Returns whether a node, a pod or a budget has changed that can end a finding.
+fn has_cause_changed(
+    cx: &mut Context<'_>,
+    since: Timestamp,
+    delay: &Delay,
+    known_budgets: &mut Vec<(PodDisruptionBudgetSpec, PodDisruptionBudgetStatus)>,
+) -> Flow<bool> {
+    if cx.elapsed(since) < POLL_INTERVAL {
+        return Ok(false);
+    }
+
+    let freshness = Freshness::Polled(since, POLL_INTERVAL);
+    cx.read(Request::ListNodes, freshness)?;
+    let Reply::Budgets(budgets) = &*cx.read(Request::ListBudgets, freshness)? else {
+        return Err(Pause::wrong_reply());
+    };
+    let budgets: Vec<_> = budgets
+        .iter()
+        .filter(|budget| {
+            delay
+                .workloads
+                .iter()
+                .any(|workload| workload.namespace() == Some(&budget.metadata.namespace))
+        })
+        .map(|budget| (budget.spec.clone(), budget.status.clone()))
+        .collect();
+
+    let has_changed = budgets != *known_budgets
+        || cx.nodes.changed_at > since
+        || delay
+            .workloads
+            .iter()
+            .any(|workload| cx.cache.has_changed_since(workload, since));
+    *known_budgets = budgets;
+    Ok(has_changed)
+}

@@ -1,0 +1,170 @@
+//! Confirms that a node is empty once the cache shows no pod to remove.
+
+use std::rc::Rc;
+
+use belay_core::wording::list_at_most;
+use belay_decide::order::Consent;
+use belay_objects::VolumeAttachment;
+use jiff::{SignedDuration, Timestamp};
+
+use super::evictable;
+use crate::event::Wait;
+use crate::machine::context::Context;
+use crate::machine::departures::forecast_harm;
+use crate::machine::handovers;
+use crate::machine::pause::{Flow, Pause};
+use crate::machine::recheck::NodePlan;
+use crate::machine::requests::Freshness;
+use crate::pod::Pod;
+use crate::progress::Record;
+use crate::protocol::{Reply, Request};
+
+/// VolumeAttachments cannot be listed by node, so concurrent nodes share one list for this long.
+const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
+
+/// The current check, and when it started.
+#[derive(Clone, Copy)]
+pub(super) enum Completion {
+    Volumes(Timestamp),
+    LiveList(Timestamp),
+    Confirmed,
+}
+
+impl Completion {
+    /// `returned` are the replacements that ignore the cordon.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        plan: &NodePlan,
+        record: &Record,
+        returned: &[Rc<Pod>],
+    ) -> Flow {
+        let node = &plan.node;
+        if let Self::Volumes(since) = *self {
+            await_volumes(cx, node, record, since)?;
+            *self = Self::LiveList(cx.now);
+        }
+
+        if let Self::LiveList(since) = *self {
+            await_empty_list(cx, node, returned, since)?;
+            cx.refresh_node(node, since)?;
+            check_cordon(cx, node)?;
+            accept_returned_pods(cx, plan, returned)?;
+            *self = Self::Confirmed;
+        }
+        check_cordon(cx, node)
+    }
+}
+
+fn names(attachments: &[&VolumeAttachment]) -> String {
+    list_at_most(attachments.iter().map(|one| &one.metadata.name), 3)
+}
+
+fn await_volumes(cx: &mut Context<'_>, node: &str, record: &Record, since: Timestamp) -> Flow {
+    let Reply::Attachments(all) = &*cx.read(
+        Request::ListAttachments,
+        Freshness::Polled(since, POLL_INTERVAL),
+    )?
+    else {
+        return Err(Pause::wrong_reply());
+    };
+    let mut attachments: Vec<&VolumeAttachment> = all
+        .iter()
+        .filter(|one| one.spec.node_name == node)
+        .collect();
+    if attachments.is_empty() {
+        return Ok(());
+    }
+
+    let remaining: Vec<Rc<Pod>> = cx
+        .cache
+        .pods_on(node)
+        .filter(|pod| !pod.view.is_finished())
+        .cloned()
+        .collect();
+    let used = cx.volumes(&remaining, since)?;
+    attachments.retain(|one| !used.contains(&one.spec.source.persistent_volume_name));
+
+    let (awaited, others): (Vec<_>, Vec<_>) = attachments.into_iter().partition(|one| {
+        record
+            .volumes
+            .contains(&one.spec.source.persistent_volume_name)
+    });
+    if !awaited.is_empty() {
+        return Err(Pause::waiting(format!(
+            "volumes are still attached: VolumeAttachment {}",
+            names(&awaited)
+        )));
+    }
+    if !others.is_empty() {
+        cx.warn(
+            node,
+            format!(
+                "volumes of no evicted pod remain attached: VolumeAttachment {}",
+                names(&others)
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// The watch can be behind, so only a live list shows that no pod has arrived.
+fn await_empty_list(
+    cx: &mut Context<'_>,
+    node: &str,
+    returned: &[Rc<Pod>],
+    since: Timestamp,
+) -> Flow {
+    let live = cx.live_pods(node, Freshness::Polled(since, POLL_INTERVAL))?;
+    let unknown = live
+        .iter()
+        .filter(|pod| returned.iter().all(|known| known.uid() != pod.uid()));
+
+    match evictable(cx, unknown)?.first() {
+        Some(pod) => Err(Pause::Waiting(vec![Wait::for_pod(
+            pod,
+            "it is on the node, but the watch does not show it yet",
+        )])),
+        None => Ok(()),
+    }
+}
+
+fn check_cordon(cx: &Context<'_>, name: &str) -> Flow {
+    if cx
+        .nodes
+        .get(name)
+        .is_some_and(|node| !node.spec.unschedulable)
+    {
+        return Err(Pause::failed(format!(
+            "another client uncordoned node {name} during its drain; stop that client, and drain the node again"
+        )));
+    }
+    Ok(())
+}
+
+fn accept_returned_pods(cx: &mut Context<'_>, plan: &NodePlan, returned: &[Rc<Pod>]) -> Flow {
+    for pod in returned.iter().filter(|pod| pod.is_serving()) {
+        let workload = &pod.workload;
+        let has_sibling = cx
+            .cache
+            .active_pods(workload)
+            .any(|other| other.is_ready() && !other.is_on(&plan.node));
+        let is_accepted = forecast_harm(&plan.findings, workload, &plan.node) == Consent::Outage;
+        if cx.has_exec() && !has_sibling && !is_accepted {
+            return Err(Pause::failed(format!(
+                "pod {} tolerates the cordon and returned to the node, so --exec would leave {workload} without a ready pod. {}",
+                pod.name(),
+                handovers::advice(workload)
+            )));
+        }
+    }
+
+    if !returned.is_empty() {
+        let pods = list_at_most(returned.iter().map(|pod| pod.name()), 5);
+        cx.warn(
+            &plan.node,
+            format!("replacement pods ignore the cordon, and remain on the node: {pods}"),
+        );
+    }
+    Ok(())
+}

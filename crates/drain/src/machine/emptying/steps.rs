@@ -1,0 +1,189 @@
+//! Performs the steps that [`belay_decide::order`] decides for a node's pods.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use belay_decide::order::{self, Harm, Step};
+use belay_forecast::WorkloadId;
+
+use super::Emptying;
+use crate::consent;
+use crate::event::Wait;
+use crate::machine::context::Context;
+use crate::machine::departures::Decision;
+use crate::machine::pause::{Flow, Pause};
+use crate::progress::Record;
+
+impl Emptying {
+    /// Starts the handovers and evictions that are due. Returns what the pods wait for, with the causes first.
+    pub(super) fn take_steps(
+        &mut self,
+        cx: &mut Context<'_>,
+        record: &mut Record,
+    ) -> Flow<Vec<Wait>> {
+        let running = self
+            .departures
+            .remaining()
+            .filter(|pod| pod.view.is_active() && !self.evictions.is_allowed(pod));
+        let running: BTreeSet<String> = running.map(|pod| pod.uid().to_owned()).collect();
+        self.handovers.advance(cx, &running)?;
+        self.await_writes(cx)?;
+
+        let decisions =
+            self.departures
+                .decide(cx, &self.plan.node, &self.handovers, &self.evictions);
+        let mut due = Vec::new();
+        let mut waits = Vec::new();
+        let mut queued = Vec::new();
+        for decision in &decisions {
+            let pod = &decision.pod;
+            match decision.step {
+                Step::HandOver if !decision.by_webhook => {
+                    self.moved.insert(pod.workload.clone());
+                    if !self.handovers.add(pod, decision.workload.clone()) {
+                        waits.extend(
+                            self.handovers
+                                .describe(pod, cx.now)
+                                .map(|message| Wait::for_pod(pod, message)),
+                        );
+                    }
+                }
+                Step::HandOver | Step::Evict => due.push(decision),
+                Step::Wait(
+                    wait @ (order::Wait::Scheduling
+                    | order::Wait::Handovers
+                    | order::Wait::Neighbor(_)),
+                ) => {
+                    queued.push(self.describe(cx, decision, wait, &decisions));
+                }
+                Step::Wait(wait) => waits.push(self.describe(cx, decision, wait, &decisions)),
+                Step::Stop(harm) => {
+                    return Err(Pause::failed(format!(
+                        "{}, so pod {} was not evicted. Fix the cause, and run the command again",
+                        describe_harm(cx, &decision.workload, harm),
+                        pod.name()
+                    )));
+                }
+            }
+        }
+
+        waits.extend(self.hold_pinned_pods(cx, record, &mut due)?);
+        waits.extend(self.evict(cx, record, &due)?);
+        waits.append(&mut queued);
+        Ok(waits)
+    }
+
+    /// Removes the pinned pods from `due` while the command could not follow them.
+    fn hold_pinned_pods(
+        &mut self,
+        cx: &mut Context<'_>,
+        record: &Record,
+        due: &mut Vec<&Decision>,
+    ) -> Flow<Vec<Wait>> {
+        if !due.iter().any(|decision| decision.is_pinned) {
+            self.held_since = None;
+            return Ok(Vec::new());
+        }
+
+        match self.await_clearance(cx, record) {
+            Ok(()) => Ok(Vec::new()),
+            Err(Pause::Waiting(waits)) => {
+                due.retain(|decision| !decision.is_pinned);
+                Ok(waits)
+            }
+            Err(pause) => Err(pause),
+        }
+    }
+
+    fn evict(
+        &mut self,
+        cx: &mut Context<'_>,
+        record: &mut Record,
+        due: &[&Decision],
+    ) -> Flow<Vec<Wait>> {
+        // After a crash, only the record shows that a pod needs this node.
+        let stranded: Vec<WorkloadId> = due
+            .iter()
+            .filter(|one| one.is_pinned || self.plan.handovers.stranded.contains(&one.workload))
+            .map(|one| one.pod.workload.clone())
+            .collect();
+        if !stranded.is_empty() {
+            record.stranded.extend(stranded);
+            cx.save(&self.plan.node, record)?;
+        }
+
+        let mut pods = Vec::new();
+        for Decision {
+            pod,
+            omits_handover,
+            ..
+        } in due
+        {
+            let is_first = pod.view.is_active() && self.moved.insert(pod.workload.clone());
+            if *omits_handover && is_first {
+                cx.warn(
+                    &self.plan.node,
+                    format!(
+                        "pod {} is not ready, so it is evicted without its handover",
+                        pod.name()
+                    ),
+                );
+            }
+            pods.push(Rc::clone(pod));
+        }
+        Ok(self.evictions.request(cx, &pods))
+    }
+
+    fn describe(
+        &self,
+        cx: &Context<'_>,
+        decision: &Decision,
+        wait: order::Wait,
+        all: &[Decision],
+    ) -> Wait {
+        let pod = &decision.pod;
+        let message = match wait {
+            order::Wait::Termination if pod.finalizers.is_empty() => "terminating".to_owned(),
+            order::Wait::Termination => format!(
+                "terminating, with the finalizers {}",
+                pod.finalizers.join(", ")
+            ),
+            order::Wait::Completion if pod.has_succeeded => {
+                "it has exited with code 0, but its phase is not Succeeded yet".to_owned()
+            }
+            order::Wait::Completion => consent::describe_job(&decision.workload),
+            order::Wait::Readiness => {
+                "it was ready a moment ago, and may be ready again".to_owned()
+            }
+            order::Wait::Recovery(harm) => match self.evictions.hold(pod) {
+                Some(message) => message.to_owned(),
+                None => describe_harm(cx, &decision.workload, harm),
+            },
+            order::Wait::Scheduling => {
+                "it is evicted when the replacements of the handovers have nodes".to_owned()
+            }
+            order::Wait::Handovers => "it is evicted after the handovers".to_owned(),
+            order::Wait::Neighbor(other) => format!(
+                "it has no other node, so it is evicted last, after {}",
+                all[other].pod.name()
+            ),
+        };
+        Wait::for_pod(pod, message)
+    }
+}
+
+fn describe_harm(cx: &Context<'_>, workload: &WorkloadId, harm: Harm) -> String {
+    let state = match harm {
+        Harm::NoReadyPod => "has no ready pod on another node",
+        Harm::NoMajority => "needs this pod for a majority of its members",
+        Harm::SecondMember => "has another member that is not available",
+    };
+    let problem = cx.cache.active_pods(workload).find_map(|pod| {
+        Some(format!(
+            " ({}: {})",
+            pod.view.name,
+            pod.view.problem.as_ref()?
+        ))
+    });
+    format!("{workload} {state}{}", problem.unwrap_or_default())
+}

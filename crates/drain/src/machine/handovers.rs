@@ -1,0 +1,395 @@
+//! Drives the handovers of one node. The holds exist only in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_decide::action::Action;
+use belay_decide::handover::plan::{Outlook, OutlookQuery, Plan};
+use belay_decide::handover::{Workload, standalone};
+use belay_decide::policy::{Mode, Unsupported};
+use belay_decide::policy_status::trial::first_write;
+use belay_decide::view::hold::HoldView;
+use belay_decide::view::{ObjectRef, STALL_WAIT};
+use belay_forecast::{PlannedHandover, WorkloadId};
+use jiff::{SignedDuration, Timestamp};
+
+use super::context::Context;
+use super::pause::{Flow, Pause};
+use super::requests::{Failure, Freshness, RETRY_INTERVAL, Subject};
+use crate::event::EventKind;
+use crate::pod::{Pod, name_of};
+use crate::protocol::{ErrorKind, Reply, Request};
+
+/// How long the Events of a slow replacement are reused.
+const OUTLOOK_TTL: SignedDuration = SignedDuration::from_secs(10);
+
+/// How long a handover waits for the watch to show its own write.
+const WATCH_DELAY: SignedDuration = SignedDuration::from_secs(5);
+
+/// The handovers by workload.
+#[derive(Default)]
+pub(super) struct Handovers(BTreeMap<WorkloadId, Handover>);
+
+#[derive(Default)]
+struct Handover {
+    /// The UIDs of the pods. One whose Deployment is not cached yet has no hold.
+    pods: BTreeSet<String>,
+    holds: Vec<HoldView>,
+    /// The writes that the cache does not show yet, each with its event.
+    writes: Vec<(ObjectRef, EventKind)>,
+    /// The UIDs of the pods that can be evicted now.
+    replaced: Vec<String>,
+    outlook: Option<(Timestamp, Outlook)>,
+    /// The error of the previous attempt to detach a pod.
+    refused: Option<String>,
+    /// Since when no pod has an open hold or an available replacement.
+    idle_since: Option<Timestamp>,
+    /// Another workload was down during the handover. The replacement may need it, so a stall does not stop the run.
+    has_overlapped_outage: bool,
+}
+
+/// Explains how to continue without the handover of a Deployment.
+pub(super) fn advice(workload: &WorkloadId) -> String {
+    format!(
+        "Fix the cause, and run the command again. To evict the pod without a handover, add --skip-handover {} (or set \
+         belay.dev/handover: \"Off\"), and accept its downtime at the prompt or with --accept restarts",
+        workload.path()
+    )
+}
+
+fn stop(workload: &WorkloadId, cause: &str) -> Pause {
+    Pause::failed(format!(
+        "the handover of {workload} cannot continue: {cause}. {}",
+        advice(workload)
+    ))
+}
+
+fn is_open(hold: &HoldView) -> bool {
+    !hold.status.phase.is_released()
+}
+
+impl Handovers {
+    /// Starts a pod's handover with the next step. Returns whether it is new.
+    pub(super) fn add(&mut self, pod: &Pod, workload: WorkloadId) -> bool {
+        self.0
+            .entry(workload)
+            .or_default()
+            .pods
+            .insert(pod.uid().to_owned())
+    }
+
+    fn of(&self, pod: &Pod) -> Option<&Handover> {
+        self.0
+            .values()
+            .find(|handover| handover.pods.contains(pod.uid()))
+    }
+
+    pub(super) fn contains(&self, pod: &Pod) -> bool {
+        self.of(pod).is_some()
+    }
+
+    pub(super) fn is_replaced(&self, pod: &Pod) -> bool {
+        self.of(pod)
+            .is_some_and(|handover| handover.replaced.iter().any(|uid| uid == pod.uid()))
+    }
+
+    /// Returns what a pod's handover is waiting for, unless its next step follows at once.
+    pub(super) fn describe(&self, pod: &Pod, now: Timestamp) -> Option<&str> {
+        let handover = self.of(pod)?;
+        match handover
+            .holds
+            .iter()
+            .find(|hold| hold.spec.victim_uid == pod.uid())
+        {
+            None => Some("its Deployment is not known yet"),
+            Some(_) if !handover.writes.is_empty() => handover.refused.as_deref(),
+            Some(hold) if is_open(hold) => Some(&hold.status.message),
+            Some(_) => {
+                let is_idle = now.duration_since(handover.idle_since?) > WATCH_DELAY;
+                is_idle.then_some("its replacement is no longer available")
+            }
+        }
+    }
+
+    /// Returns a workload that still waits for a replacement.
+    pub(super) fn unfinished(&self) -> Option<&WorkloadId> {
+        let (workload, _) = self
+            .0
+            .iter()
+            .find(|(_, handover)| handover.holds.iter().any(is_open))?;
+        Some(workload)
+    }
+
+    /// Reports the writes that have succeeded. Returns whether one is still in flight.
+    pub(super) fn report_writes(&self, cx: &mut Context<'_>, node: &str) -> bool {
+        let mut is_in_flight = false;
+        for (pod, event) in self.0.values().flat_map(|handover| &handover.writes) {
+            let subject = Subject::PodWrite(pod.uid.clone());
+            is_in_flight |= cx.requests.is_in_flight(&subject);
+            if cx
+                .requests
+                .outcome(&subject)
+                .is_some_and(|response| response.result.is_ok())
+            {
+                cx.report_pod_write(*event, node, pod);
+            }
+        }
+        is_in_flight
+    }
+
+    /// Takes the next step for the workloads of the pods with these UIDs.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>, running: &BTreeSet<String>) -> Flow {
+        for (workload, handover) in &mut self.0 {
+            handover.has_overlapped_outage |= cx.replacements.has_outage();
+            if !handover.pods.is_disjoint(running) {
+                handover.advance(cx, workload)?;
+                handover.check_progress(workload, running, cx.now)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Handover {
+    fn advance(&mut self, cx: &mut Context<'_>, id: &WorkloadId) -> Flow {
+        self.replaced.clear();
+        if !self.are_writes_settled(cx, id)? {
+            return Ok(());
+        }
+        self.writes.clear();
+
+        // The garbage collector deletes the pods of a deleted Deployment.
+        let Some(plan) = cx
+            .cache
+            .with_deployment(id, |workload| self.reconcile(cx, id, workload))
+        else {
+            return Ok(());
+        };
+        let plan = plan?;
+        self.perform(cx, id, plan.sequences.into_iter().flatten())?;
+
+        match plan.needs_outlook {
+            Some(query) => self.read_outlook(cx, id, query),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the cache shows the previous writes, or their retry is due.
+    fn are_writes_settled(&mut self, cx: &Context<'_>, id: &WorkloadId) -> Flow<bool> {
+        let mut are_settled = true;
+        for (pod, event) in &self.writes {
+            let Some(response) = cx.requests.outcome(&Subject::PodWrite(pod.uid.clone())) else {
+                continue;
+            };
+            let age = cx.elapsed(response.received_at);
+            match &response.result {
+                Ok(_) => {
+                    let should_be_detached = *event == EventKind::Detached;
+                    let is_shown = cx
+                        .cache
+                        .pod(&name_of(pod))
+                        .is_none_or(|pod| pod.view.is_detached() == should_be_detached);
+                    are_settled &= (is_shown && age > SignedDuration::ZERO) || age >= WATCH_DELAY;
+                }
+                Err(failure) if failure.is_transient => {
+                    // A denial by a restarting API server is no reason to give up.
+                    if failure.kind == ErrorKind::Unavailable {
+                        self.refused = Some(failure.first_line().to_owned());
+                    }
+                    are_settled &= age >= RETRY_INTERVAL;
+                }
+                Err(failure) => return Err(stop(id, failure.first_line())),
+            }
+        }
+        Ok(are_settled)
+    }
+
+    fn reconcile(
+        &mut self,
+        cx: &Context<'_>,
+        id: &WorkloadId,
+        workload: &Workload<'_>,
+    ) -> Flow<Plan> {
+        let now = cx.server_time();
+        for pod in workload
+            .pods
+            .iter()
+            .filter(|pod| self.pods.contains(&*pod.uid))
+        {
+            if self
+                .holds
+                .iter()
+                .all(|hold| hold.spec.victim_uid != *pod.uid)
+            {
+                self.holds
+                    .push(standalone::hold(workload.deployment, pod, now));
+            }
+        }
+
+        match standalone::check(workload) {
+            // The ReplicaSet deletes the pod once it is returned.
+            Ok(()) | Err(standalone::Skip::Unsupported(Unsupported::ZeroReplicas)) => {}
+            Err(why) => return Err(stop(id, &why.to_string())),
+        }
+
+        let outlook = self
+            .outlook
+            .filter(|(read_at, _)| cx.elapsed(*read_at) < OUTLOOK_TTL)
+            .map(|(_, outlook)| outlook);
+        let refused = self.refused.take();
+        Ok(standalone::reconcile(
+            workload,
+            &mut self.holds,
+            outlook,
+            refused.as_deref(),
+            now,
+        ))
+    }
+
+    fn perform(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: &WorkloadId,
+        actions: impl Iterator<Item = Action>,
+    ) -> Flow {
+        for action in actions {
+            match action {
+                Action::UpdateHold { status, .. } if !standalone::is_on_track(&status) => {
+                    if !self.has_overlapped_outage {
+                        return Err(stop(id, &status.message));
+                    }
+                    self.replaced.clear();
+                    break;
+                }
+                Action::UpdateHold { hold, status } => {
+                    if let Some(own) = self.holds.iter_mut().find(|own| own.uid == hold.uid) {
+                        own.status = status;
+                    }
+                }
+                Action::MarkPod {
+                    pod,
+                    detach: Some(detachment),
+                } => {
+                    self.writes.push((pod.clone(), EventKind::Detached));
+                    cx.requests
+                        .send(Request::Detach { pod, detachment }, cx.now);
+                }
+                Action::UnmarkPod { pod } => {
+                    self.writes.push((pod.clone(), EventKind::Returned));
+                    cx.requests.send(Request::Return(pod), cx.now);
+                }
+                Action::EvictPod { pod, .. } => self.replaced.push(pod.uid),
+                Action::Event(_) => {}
+                other => {
+                    return Err(stop(
+                        id,
+                        &format!("Belay has a bug: a drain cannot perform {other:?}"),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_outlook(&mut self, cx: &mut Context<'_>, id: &WorkloadId, query: OutlookQuery) -> Flow {
+        let request = Request::GetOutlook {
+            workload: id.clone(),
+            query,
+            now: cx.server_time(),
+        };
+        let Reply::Outlook(outlook) = *cx.read(request, Freshness::Within(OUTLOOK_TTL / 2))? else {
+            return Err(Pause::wrong_reply());
+        };
+        self.outlook = Some((cx.now, outlook));
+        Ok(())
+    }
+
+    fn check_progress(
+        &mut self,
+        id: &WorkloadId,
+        running: &BTreeSet<String>,
+        now: Timestamp,
+    ) -> Flow {
+        let held = self
+            .holds
+            .iter()
+            .filter(|hold| is_open(hold))
+            .map(|hold| &hold.uid);
+        if held.chain(&self.replaced).any(|uid| running.contains(uid)) {
+            self.idle_since = None;
+        } else if now.duration_since(*self.idle_since.get_or_insert(now)) > STALL_WAIT {
+            return Err(stop(
+                id,
+                "its replacement is no longer available, or another client changed its pod",
+            ));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn is_rejected(cx: &Context<'_>, workload: &WorkloadId) -> bool {
+    cx.detachable.get(workload) == Some(&false)
+}
+
+/// Detaches one pod of each new Deployment as a dry run, and records whether admission allows that.
+pub(super) fn try_all(cx: &mut Context<'_>, node: &str, planned: &[PlannedHandover]) -> Flow {
+    for PlannedHandover {
+        workload,
+        by_webhook,
+        ..
+    } in planned
+    {
+        if *by_webhook || cx.detachable.contains_key(workload) {
+            continue;
+        }
+
+        let rejection = try_detach(cx, workload)?;
+        cx.detachable.insert(workload.clone(), rejection.is_none());
+        if let Some(failure) = rejection {
+            cx.rejected_at = cx.now;
+            cx.warn(
+                node,
+                format!(
+                    "{workload} cannot be handed over: {}. {}",
+                    failure.first_line(),
+                    advice(workload)
+                ),
+            );
+        }
+    }
+    Ok(())
+}
+
+fn try_detach(cx: &mut Context<'_>, id: &WorkloadId) -> Flow<Option<Failure>> {
+    let trial = cx.cache.with_deployment(id, |workload| {
+        first_write(
+            workload,
+            &standalone::settings(),
+            Mode::Detach,
+            cx.server_time(),
+        )
+    });
+    let Some(Action::MarkPod {
+        pod,
+        detach: Some(detachment),
+    }) = trial.flatten()
+    else {
+        return Ok(None);
+    };
+
+    let request = Request::TryDetach {
+        workload: id.clone(),
+        pod,
+        detachment,
+    };
+    match cx
+        .requests
+        .fetch(request, Freshness::Since(cx.started_at), cx.now)?
+    {
+        Err(failure) if failure.kind == ErrorKind::Rejected => Ok(Some(failure)),
+        Err(failure) if matches!(failure.kind, ErrorKind::Conflict | ErrorKind::Unauthorized) => {
+            Err(failure.into())
+        }
+        // The real write has a time limit for a transient error.
+        Ok(_) | Err(_) => Ok(None),
+    }
+}

@@ -1,0 +1,133 @@
+//! Checks that the finished nodes are healthy, so that a bad update reaches no further node.
+
+use belay_core::wording::list_at_most;
+use belay_forecast::WorkloadId;
+use jiff::SignedDuration;
+
+use super::context::Context;
+use super::pause::{Flow, Pause};
+use super::requests::Freshness;
+use crate::consent;
+use crate::node::Node;
+use crate::protocol::{Reply, Request};
+use crate::residents::{self, Missing};
+
+const DAEMON_SET_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
+
+/// Why a node that the run has finished is not healthy.
+pub(super) struct Defect {
+    pub(super) node: String,
+    description: String,
+    /// The workload whose acceptance lets the run continue.
+    workload: Option<WorkloadId>,
+}
+
+/// Waits until all finished nodes are healthy.
+pub(super) fn await_healthy(cx: &mut Context<'_>) -> Flow {
+    let defects = defects(cx)?;
+    if defects.is_empty() {
+        return Ok(());
+    }
+
+    let descriptions = list_at_most(defects.iter().map(|defect| &defect.description), 10);
+    let flags = consent::accept_flags(defects.iter().filter_map(|defect| defect.workload.as_ref()));
+    if flags.is_empty() {
+        return Err(Pause::waiting(descriptions));
+    }
+    Err(Pause::waiting(format!(
+        "{descriptions}. To accept that, add {flags}"
+    )))
+}
+
+pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<Defect>> {
+    if !cx.has_exec() {
+        return Ok(Vec::new());
+    }
+    cx.await_watches()?;
+    cx.refresh_nodes()?;
+
+    let mut defects = missing_control_plane(cx);
+    let mut missing_agents = Vec::new();
+    for (name, residents) in &cx.maintained {
+        // An autoscaler can remove a worker at any time, and the control plane is counted above.
+        let Some(node) = cx.nodes.get(name).filter(|node| !node.is_being_removed()) else {
+            continue;
+        };
+        if node.is_ready() {
+            let missing = residents.missing(cx.cache.pods_on(name).map(AsRef::as_ref), |_| true);
+            missing_agents.extend(missing.into_iter().map(|agent| (name.clone(), agent)));
+        } else {
+            defects.push(Defect {
+                node: name.clone(),
+                description: format!("finished node {name} is not Ready"),
+                workload: None,
+            });
+        }
+    }
+
+    for (node, agent) in missing_agents {
+        if waiver(cx, &node, &agent)?.is_none() {
+            let description = format!("{} is not ready on finished node {node}", agent.workload);
+            defects.push(Defect {
+                node,
+                description,
+                workload: Some(agent.workload),
+            });
+        }
+    }
+    Ok(defects)
+}
+
+/// Returns the deleted control plane nodes, unless as many are Ready as before the run.
+fn missing_control_plane(cx: &Context<'_>) -> Vec<Defect> {
+    let etcd = WorkloadId::cluster_scoped("ControlPlane", "etcd");
+    let needed = cx.series.control_plane.len();
+    let ready = cx
+        .nodes
+        .iter()
+        .filter(|node| node.is_ready_control_plane())
+        .count();
+    if ready >= needed || cx.options.consent.covers(&etcd) {
+        return Vec::new();
+    }
+
+    let members = cx.series.control_plane.iter();
+    members
+        .filter(|name| cx.nodes.get(name).is_none_or(Node::is_being_removed))
+        .map(|name| Defect {
+            node: name.clone(),
+            description: format!("node {name} was deleted, and only {ready} of {needed} control plane nodes are Ready"),
+            workload: Some(etcd.clone()),
+        })
+        .collect()
+}
+
+/// Returns why a workload need not be ready on the node.
+pub(super) fn waiver(
+    cx: &mut Context<'_>,
+    node: &str,
+    missing: &Missing,
+) -> Flow<Option<&'static str>> {
+    if cx.options.consent.covers(&missing.workload) {
+        return Ok(Some("--accept specifies it"));
+    }
+    if missing.pod.is_some() || missing.workload.kind() != "DaemonSet" {
+        return Ok(None);
+    }
+
+    let request = Request::GetDaemonSet(missing.workload.clone());
+    match &*cx.read(
+        request,
+        Freshness::Polled(cx.started_at, DAEMON_SET_INTERVAL),
+    )? {
+        Reply::DaemonSet(None) => Ok(Some("it was deleted")),
+        Reply::DaemonSet(Some(set)) => {
+            let belongs = cx
+                .nodes
+                .get(node)
+                .is_none_or(|node| residents::belongs_on(&set.spec.template.spec, node));
+            Ok((!belongs).then_some("it no longer selects the node"))
+        }
+        _ => Err(Pause::wrong_reply()),
+    }
+}

@@ -1,0 +1,150 @@
+//! Takes a node out of its external load balancers when [`Traffic::exclusion`] decides so.
+
+use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
+use belay_decide::order::load_balancers::{Exclusion, LocalEndpoints, Traffic};
+use belay_objects::Service;
+use jiff::{SignedDuration, Timestamp};
+
+use super::context::Context;
+use super::pause::{Flow, Pause};
+use super::requests::Freshness;
+use crate::node::{EXCLUDED_BY_DRAIN, Node};
+use crate::progress::Record;
+use crate::protocol::{Reply, Request};
+
+#[derive(Clone, Copy, Default)]
+pub(super) enum Deregistration {
+    #[default]
+    Undecided,
+    /// The next decision is due when only pinned pods remain.
+    Postponed,
+    /// The wait of this length starts when the label is written.
+    Labeling(SignedDuration),
+    EndsAt(Timestamp),
+}
+
+impl Deregistration {
+    /// Waits until the load balancers no longer depend on the node. Its drain has started at `since`.
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &str,
+        record: &Record,
+        has_movable_pods: bool,
+        since: Timestamp,
+    ) -> Flow {
+        loop {
+            *self = match *self {
+                Self::Postponed if has_movable_pods => {
+                    return Err(Pause::waiting(
+                        "the node leaves its load balancers after its other pods",
+                    ));
+                }
+                Self::Undecided | Self::Postponed => {
+                    decide(cx, name, record, has_movable_pods, since)?
+                }
+                Self::Labeling(wait) => {
+                    cx.marks(name).await_written()?;
+                    Self::EndsAt(cx.now + wait)
+                }
+                Self::EndsAt(time) if cx.now >= time => return Ok(()),
+                Self::EndsAt(_) => {
+                    return Err(Pause::waiting(
+                        "external load balancers are removing the node",
+                    ));
+                }
+            };
+        }
+    }
+}
+
+fn decide(
+    cx: &mut Context<'_>,
+    name: &str,
+    record: &Record,
+    has_movable_pods: bool,
+    since: Timestamp,
+) -> Flow<Deregistration> {
+    let no_wait = Deregistration::EndsAt(cx.now);
+    // The record shows that a crashed attempt has completed the wait.
+    let has_waited =
+        record.has_started_command() || (!record.stranded.is_empty() && !has_movable_pods);
+    match cx.nodes.get(name).and_then(Node::exclusion) {
+        Some(EXCLUDED_BY_DRAIN) if has_waited => return Ok(no_wait),
+        Some(EXCLUDED_BY_DRAIN) | None => {}
+        Some("false") => {
+            cx.warn(name, format!("the label {EXCLUDE_FROM_LOAD_BALANCERS} is false, so load balancers can use the node during --exec"));
+            return Ok(no_wait);
+        }
+        Some(_) => return Ok(no_wait),
+    }
+
+    let Reply::Services(services) = &*cx.read(Request::ListServices, Freshness::Since(since))?
+    else {
+        return Err(Pause::wrong_reply());
+    };
+    cx.refresh_nodes()?;
+
+    Ok(
+        match traffic(cx, name, services, has_movable_pods).exclusion() {
+            Exclusion::Postpone => Deregistration::Postponed,
+            Exclusion::Skip => no_wait,
+            Exclusion::Label(wait) => {
+                cx.marks(name).set_exclusion(true);
+                Deregistration::Labeling(wait)
+            }
+        },
+    )
+}
+
+fn traffic(cx: &Context<'_>, name: &str, services: &[Service], has_movable_pods: bool) -> Traffic {
+    let other_nodes: Vec<&str> = cx
+        .nodes
+        .iter()
+        .filter(|node| node.is_ready() && matches!(node.exclusion(), None | Some("false")))
+        .map(Node::name)
+        .filter(|other| *other != name && !cx.in_progress.iter().any(|node| node == other))
+        .collect();
+    let mut traffic = Traffic {
+        has_node_ports: false,
+        has_other_node: !other_nodes.is_empty(),
+        local_endpoints: LocalEndpoints::None,
+        has_movable_pods,
+    };
+
+    for service in services {
+        if !matches!(service.spec.type_.as_str(), "LoadBalancer" | "NodePort") {
+            continue;
+        }
+        traffic.has_node_ports = true;
+
+        let is_local =
+            service.spec.external_traffic_policy == "Local" && !service.spec.targets_pods;
+        if is_local && has_endpoint(cx, service, name) {
+            let is_redundant = other_nodes
+                .iter()
+                .any(|other| has_endpoint(cx, service, other));
+            let endpoints = if is_redundant {
+                LocalEndpoints::Redundant
+            } else {
+                LocalEndpoints::Only
+            };
+            traffic.local_endpoints = traffic.local_endpoints.max(endpoints);
+        }
+    }
+    traffic
+}
+
+fn has_endpoint(cx: &Context<'_>, service: &Service, node: &str) -> bool {
+    let selector = &service.spec.selector;
+    let mut candidates = cx
+        .cache
+        .pods_on(node)
+        .filter(|pod| pod.is_ready() && *pod.view.namespace == service.metadata.namespace);
+    !selector.is_empty()
+        && candidates.any(|pod| {
+            selector
+                .iter()
+                .all(|(key, value)| pod.labels.get(key) == Some(value))
+        })
+}

@@ -1,0 +1,207 @@
+//! Decides whether a node is back after its maintenance, with everything that ran on it.
+//!
+//! After a fast reboot, the Node and its pods still have their old statuses. A starting kubelet first renews its Lease, and
+//! only then reports its boot ID and its pods (`Run` in `pkg/kubelet/kubelet.go`).
+
+use std::collections::BTreeSet;
+
+use belay_forecast::WorkloadId;
+use jiff::{SignedDuration, Timestamp};
+
+use super::context::Context;
+use super::health;
+use super::pause::{Flow, Pause};
+use super::requests::Freshness;
+use crate::consent;
+use crate::event::Wait;
+use crate::pod::Pod;
+use crate::protocol::{Reply, Request};
+use crate::residents::Residents;
+
+/// How often the Node and its Lease are read while pinned pods can be down.
+pub(super) const POLL_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
+
+/// How often the Lease is read afterward.
+const SLOW_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
+
+/// A kubelet has had one whole Lease interval to report its state when it renews for the second time.
+const RENEWALS_FOR_TRUST: usize = 2;
+
+#[derive(Default)]
+pub(super) struct NodeReturn {
+    /// The Lease's renewal times since the command has ended. The first one can precede the maintenance.
+    lease_times: Vec<Option<Timestamp>>,
+    /// When the latest of them was seen.
+    renewed_at: Timestamp,
+    /// When the Node was last read with its old boot ID, and the stamps of its pods at that time.
+    before_reboot: Option<(Option<Timestamp>, BTreeSet<String>)>,
+    /// The workloads that are not ready again.
+    missing: Vec<WorkloadId>,
+}
+
+impl NodeReturn {
+    /// Remembers the last pod statuses before the reboot, because the command can restart pods first.
+    pub(super) fn follow_statuses(&mut self, cx: &Context<'_>, name: &str, residents: &Residents) {
+        let read_at = cx.nodes.read_at(name);
+        let is_new_read = self
+            .before_reboot
+            .as_ref()
+            .is_none_or(|(at, _)| *at < read_at);
+        if is_new_read && !has_rebooted(cx, name, residents) && cx.await_watches().is_ok() {
+            let stamps = cx.cache.pods_on(name).map(|pod| pod.stamp.clone());
+            self.before_reboot = Some((read_at, stamps.collect()));
+        }
+    }
+
+    fn renewals(&self) -> usize {
+        self.lease_times.len().saturating_sub(1)
+    }
+
+    /// Counts the renewals, and reads the Node after each.
+    fn poll_lease(&mut self, cx: &mut Context<'_>, name: &str, freshness: Freshness) -> Flow {
+        if self.renewals() < RENEWALS_FOR_TRUST {
+            let Reply::Lease(time) = *cx.read(
+                Request::GetLease {
+                    node: name.to_owned(),
+                },
+                freshness,
+            )?
+            else {
+                return Err(Pause::wrong_reply());
+            };
+            if self
+                .lease_times
+                .last()
+                .is_none_or(|last| time.is_some() && *last != time)
+            {
+                self.lease_times.push(time);
+                self.renewed_at = cx.now;
+            }
+        }
+        cx.refresh_node(name, self.renewed_at)
+    }
+
+    /// Waits until the kubelet runs again, and the node is Ready or deleted. The command has ended before `since`.
+    pub(super) fn await_kubelet(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &str,
+        residents: &Residents,
+        since: Timestamp,
+    ) -> Flow {
+        let freshness = Freshness::Polled(since, POLL_INTERVAL);
+        self.poll_lease(cx, name, freshness)?;
+        cx.read(Request::GetNode(name.to_owned()), freshness)?;
+        self.follow_statuses(cx, name, residents);
+        if cx.nodes.is_deleted(name) {
+            return Ok(());
+        }
+
+        await_ready(cx, name)?;
+        // A node remains Ready for about 50 seconds after its kubelet has stopped.
+        if self.renewals() == 0 && !has_rebooted(cx, name, residents) {
+            return Err(Pause::waiting(
+                "the kubelet has not renewed the node's Lease yet",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Waits until current statuses show that the residents are ready, or until the node is deleted.
+    pub(super) fn await_residents(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &str,
+        residents: &Residents,
+        since: Timestamp,
+    ) -> Flow {
+        cx.await_watches()?;
+        self.poll_lease(cx, name, Freshness::Polled(since, SLOW_POLL_INTERVAL))?;
+        self.follow_statuses(cx, name, residents);
+        if cx.nodes.is_deleted(name) {
+            return Ok(());
+        }
+        await_ready(cx, name)?;
+
+        let has_rebooted = has_rebooted(cx, name, residents);
+        let pods = cx.cache.pods_on(name).map(AsRef::as_ref);
+        let mut awaited = Vec::new();
+        let mut warnings = Vec::new();
+        for missing in residents.missing(pods, |pod| {
+            !has_rebooted || self.follows_reboot(pod, residents)
+        }) {
+            match health::waiver(cx, name, &missing)? {
+                Some(why) => warnings.push(format!(
+                    "{} is not ready on the node, but {why}",
+                    missing.workload
+                )),
+                None => awaited.push(missing),
+            }
+        }
+
+        self.missing = awaited
+            .iter()
+            .map(|missing| missing.workload.clone())
+            .collect();
+        if !awaited.is_empty() {
+            let waits = awaited.into_iter().map(|missing| Wait {
+                pod: missing.pod,
+                message: format!("{} is not ready again on the node", missing.workload),
+            });
+            return Err(Pause::Waiting(waits.collect()));
+        }
+        if !has_rebooted && self.renewals() < RENEWALS_FOR_TRUST {
+            return Err(Pause::waiting(
+                "the boot ID has not changed, so the kubelet must renew its Lease again",
+            ));
+        }
+
+        for warning in warnings {
+            cx.warn(name, warning);
+        }
+        Ok(())
+    }
+
+    /// A status that arrived during the command, but before the new boot ID, can be from either side of the reboot.
+    fn follows_reboot(&self, pod: &Pod, residents: &Residents) -> bool {
+        let is_later = self
+            .before_reboot
+            .as_ref()
+            .is_some_and(|(_, stamps)| !stamps.contains(&pod.stamp));
+        !residents.has_old_status(pod) && (is_later || self.renewals() >= RENEWALS_FOR_TRUST)
+    }
+
+    /// Returns whether the node or one of its residents was last seen not to be ready.
+    pub(super) fn is_unhealthy(&self, cx: &Context<'_>, name: &str) -> bool {
+        !self.missing.is_empty() || await_ready(cx, name).is_err()
+    }
+
+    /// Explains how to continue after a timeout.
+    pub(super) fn advice(&self) -> Option<String> {
+        if self.missing.is_empty() {
+            return None;
+        }
+        let flags = consent::accept_flags(self.missing.iter());
+        Some(format!(
+            "Repair the pods, and run the same command. To continue without them, add {flags}"
+        ))
+    }
+}
+
+/// The kubelet reports its boot ID together with the node's conditions, so those are then current too.
+fn has_rebooted(cx: &Context<'_>, name: &str, residents: &Residents) -> bool {
+    cx.nodes
+        .get(name)
+        .and_then(|node| residents.has_rebooted(node))
+        == Some(true)
+}
+
+fn await_ready(cx: &Context<'_>, name: &str) -> Flow {
+    match cx.nodes.get(name) {
+        Some(node) if node.metadata.deletion_timestamp.is_some() => {
+            Err(Pause::waiting("the Node is being deleted"))
+        }
+        Some(node) if node.is_ready() => Ok(()),
+        _ => Err(Pause::waiting("the node is not Ready")),
+    }
+}

@@ -1,0 +1,426 @@
+//! The phases of one node.
+
+mod maintenance;
+mod withdrawal;
+
+use std::collections::BTreeMap;
+
+use belay_core::PodPhase;
+use belay_forecast::WorkloadId;
+use jiff::SignedDuration;
+
+use super::context::Context;
+use super::emptying::{Emptied, Emptying};
+use super::node_return::NodeReturn;
+use super::pause::{Flow, Pause, Timer};
+use super::recheck::NodePlan;
+use crate::consent;
+use crate::event::{Event, EventKind, Wait};
+use crate::progress::{Record, Step};
+use crate::protocol::{Signal, Stop};
+
+/// How long a pod stays down for a node whose command cannot start.
+const MAX_HOLD: SignedDuration = SignedDuration::from_mins(1);
+
+/// How long a run that stops tries to undo its changes. A restart of the API server can take minutes.
+pub(super) const UNDO_LIMIT: SignedDuration = SignedDuration::from_mins(10);
+
+/// A node passes through the phases up to `Finished` in this order. Without `--exec`, it is finished after `Draining`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Queued,
+    /// It is still queued, but cordoned, so that no new Job arrives.
+    AwaitingJobs,
+    Cordoning,
+    Draining,
+    /// It is empty, and its command waits for the load balancers and for the health of the finished nodes.
+    Drained,
+    Executing,
+    /// The command has succeeded, which is being recorded.
+    Executed,
+    /// It waits for its kubelet.
+    Returning,
+    /// It is uncordoned, and waits for its agents.
+    Verifying,
+    /// Its label and its taints are being removed.
+    Finishing,
+    Finished,
+    /// Its detached pods are being returned. It is then queued again, or skipped.
+    Withdrawing {
+        is_skipped: bool,
+    },
+    Skipped,
+    /// Another client has deleted the Node before its maintenance.
+    Deleted,
+}
+
+impl Phase {
+    pub(super) fn is_queued(self) -> bool {
+        matches!(self, Self::Queued | Self::AwaitingJobs)
+    }
+
+    pub(super) fn is_in_progress(self) -> bool {
+        !self.is_queued() && !matches!(self, Self::Finished | Self::Skipped | Self::Deleted)
+    }
+
+    pub(super) fn is_draining(self) -> bool {
+        matches!(self, Self::Cordoning | Self::Draining)
+    }
+
+    /// `--timeout` applies separately to the drain, to the wait for the command, to the command, and to the return.
+    fn continues_timer(self) -> bool {
+        matches!(self, Self::Draining | Self::Verifying)
+    }
+}
+
+/// Whose claim a node has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    None,
+    /// A crashed attempt, which can have left detached pods.
+    CrashedRun,
+    ThisRun,
+}
+
+/// Which attempt has last started `--exec` for a node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Execution {
+    None,
+    Earlier,
+    Current,
+}
+
+pub(super) struct NodeRun {
+    pub(super) name: String,
+    pub(super) phase: Phase,
+    pub(super) timer: Timer,
+    record: Record,
+    holder: Holder,
+    execution: Execution,
+    /// This attempt or an earlier one has cordoned the node.
+    pub(super) is_cordoned: bool,
+    /// The pods that must finish before the node starts, by `NAMESPACE/NAME`, and their Jobs.
+    jobs: BTreeMap<String, WorkloadId>,
+    emptying: Emptying,
+    node_return: NodeReturn,
+    withdrawal: withdrawal::Withdrawal,
+}
+
+impl NodeRun {
+    pub(super) fn new(cx: &Context<'_>, name: &str) -> Self {
+        let earlier = cx.proposal.unfinished().get(name);
+        let record = earlier.cloned().unwrap_or(Record {
+            step: Step::Queued,
+            ..Record::default()
+        });
+        Self {
+            name: name.to_owned(),
+            phase: Phase::Queued,
+            timer: Timer::start(cx.now),
+            holder: if cx.proposal.claims.contains_key(name) {
+                Holder::CrashedRun
+            } else {
+                Holder::None
+            },
+            execution: if record.has_started_command() {
+                Execution::Earlier
+            } else {
+                Execution::None
+            },
+            is_cordoned: earlier.is_some() && cx.proposal.cordoned.contains(name),
+            record,
+            jobs: BTreeMap::new(),
+            emptying: Emptying::default(),
+            node_return: NodeReturn::default(),
+            withdrawal: withdrawal::Withdrawal::default(),
+        }
+    }
+
+    /// Passes through all phases that are complete.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        loop {
+            let next = match self.next_phase(cx) {
+                Ok(next) => next,
+                Err(pause) => match self.timer.note(pause).or_else(|| self.expiry(cx)) {
+                    Some(stop) => self.fail(cx, stop),
+                    None => break,
+                },
+            };
+            self.enter(cx, next);
+        }
+        self.record_outages(cx);
+    }
+
+    fn enter(&mut self, cx: &Context<'_>, phase: Phase) {
+        self.phase = phase;
+        self.timer.waits.clear();
+        if !phase.continues_timer() {
+            self.timer.since = cx.now;
+        }
+    }
+
+    /// Does the work of the current phase. Returns the next phase if this one is complete.
+    fn next_phase(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        let precedes_command = matches!(
+            self.phase,
+            Phase::AwaitingJobs | Phase::Cordoning | Phase::Draining | Phase::Drained
+        );
+        if precedes_command && (cx.stop.is_some() || cx.nodes.is_deleted(&self.name)) {
+            return Ok(self.withdraw(cx));
+        }
+        if self.phase.is_in_progress() && !matches!(self.phase, Phase::Withdrawing { .. }) {
+            cx.check_claim(&self.name)?;
+        }
+
+        match self.phase {
+            Phase::Queued => self.stay_queued(cx),
+            Phase::AwaitingJobs => Err(Pause::Waiting(self.running_jobs(cx))),
+            Phase::Cordoning => cx.await_all_marks().map(|()| Phase::Draining),
+            Phase::Draining | Phase::Drained => self.drain(cx),
+            Phase::Executing => self.await_command(cx),
+            Phase::Executed => self.record_success(cx),
+            Phase::Returning => self.await_kubelet(cx),
+            Phase::Verifying => self.await_residents(cx),
+            Phase::Finishing => self.await_untainted(cx),
+            Phase::Withdrawing { is_skipped } => {
+                self.undo(cx)?;
+                Ok(self.end_withdrawal(cx, is_skipped))
+            }
+            Phase::Finished | Phase::Skipped | Phase::Deleted => Err(Pause::IDLE),
+        }
+    }
+
+    /// Returns why a phase that is not complete must end.
+    fn expiry(&self, cx: &Context<'_>) -> Option<Stop> {
+        let elapsed = self.timer.elapsed(cx.now);
+        if !self.phase.is_in_progress() {
+            return None;
+        }
+        if let Phase::Withdrawing { .. } = self.phase {
+            let must_end = cx.signal == Some(Signal::Abort) || elapsed >= UNDO_LIMIT;
+            return must_end.then(|| Stop::Failed(self.timer.cause()));
+        }
+
+        // These phases only complete a write, which a withdrawal would wait for too.
+        let is_recording = matches!(self.phase, Phase::Executed | Phase::Finishing);
+        if cx.signal == Some(Signal::Abort) || (cx.signal.is_some() && !is_recording) {
+            return Some(Stop::Interrupted);
+        }
+        cx.timeout.is_exceeded(elapsed).then(|| self.timed_out(cx))
+    }
+
+    fn timed_out(&self, cx: &Context<'_>) -> Stop {
+        let advice = match self.phase {
+            Phase::Draining | Phase::Drained => self.emptying.advice(),
+            Phase::Executing => Some("Belay sent it SIGTERM, so check what it has done".to_owned()),
+            Phase::Verifying => self.node_return.advice(),
+            _ => None,
+        };
+
+        let message = cx
+            .timeout
+            .message(&format!("node {}", self.name), &self.timer.cause());
+        Stop::TimedOut(match advice {
+            Some(advice) => format!("{message}. {advice}"),
+            None => message,
+        })
+    }
+
+    /// Stops the run because of this node, and returns the node's next phase.
+    fn fail(&mut self, cx: &mut Context<'_>, stop: Stop) -> Phase {
+        if let Phase::Withdrawing { is_skipped } = self.phase {
+            self.give_up_withdrawal(cx, &stop);
+            return self.end_withdrawal(cx, is_skipped);
+        }
+
+        cx.stop(&self.name, stop);
+        self.abort_maintenance(cx);
+        self.withdraw(cx)
+    }
+
+    fn stay_queued(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        if cx.nodes.is_deleted(&self.name)
+            && self.record.step < Step::Maintained
+            && self.execution != Execution::Current
+        {
+            cx.events.push(
+                Event::new(EventKind::NodeSkipped, Some(&self.name))
+                    .with("another client deleted the Node"),
+            );
+            cx.summary.deleted.push(self.name.clone());
+            return Ok(Phase::Deleted);
+        }
+
+        if cx.stop.is_none() && self.record.step == Step::Maintained {
+            cx.await_watches()?;
+            self.claim(cx);
+            self.expect_stranded_pods(cx);
+            return Ok(Phase::Returning);
+        }
+
+        // A crashed attempt can have left several nodes cordoned, and only one starts first.
+        let must_wait = cx.stop.is_some()
+            || !cx.in_progress.is_empty()
+            || self.timer.elapsed(cx.now) >= MAX_HOLD;
+        if (must_wait && self.strands_pods(cx)) || self.must_undo_crashed_run(cx) {
+            return Ok(self.withdraw(cx));
+        }
+        Err(Pause::Waiting(self.running_jobs(cx)))
+    }
+
+    fn drain(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        let is_held_too_long = self
+            .emptying
+            .held_since
+            .is_some_and(|since| cx.elapsed(since) >= MAX_HOLD);
+        if is_held_too_long && self.strands_pods(cx) {
+            cx.warn(&self.name, "the command cannot start, and an evicted pod needs this node, so it is queued again".to_owned());
+            return Ok(self.withdraw(cx));
+        }
+
+        // A pod can also arrive while an empty node waits for its command.
+        if let Emptied::Delayed(cause) = self.emptying.advance(cx, &mut self.record)? {
+            cx.warn(
+                &self.name,
+                format!("a pod arrived after the forecast, so the node is queued again: {cause}"),
+            );
+            return Ok(self.withdraw(cx));
+        }
+        if self.phase == Phase::Drained {
+            return self.start_command(cx);
+        }
+
+        cx.emit(EventKind::Drained, &self.name);
+        Ok(if cx.has_exec() {
+            Phase::Drained
+        } else {
+            self.finish(cx)
+        })
+    }
+
+    fn finish(&mut self, cx: &mut Context<'_>) -> Phase {
+        cx.replacements.finish_node(&self.name, cx.server_time());
+        cx.summary.finished.push(self.name.clone());
+        cx.emit(EventKind::NodeFinished, &self.name);
+        self.emptying = Emptying::default();
+        Phase::Finished
+    }
+
+    /// Keeps the ongoing outages in the record, for the summary of a later attempt.
+    fn record_outages(&mut self, cx: &mut Context<'_>) {
+        let is_recorded = self.phase == Phase::Finished
+            || (self.holder == Holder::ThisRun && self.phase != Phase::Skipped);
+        if !is_recorded || cx.await_watches().is_err() {
+            return;
+        }
+
+        let workloads = self
+            .emptying
+            .moved
+            .iter()
+            .chain(self.record.down_since.keys())
+            .chain(&self.record.stranded);
+        let down_since = workloads
+            .filter_map(|workload| {
+                Some((
+                    workload.clone(),
+                    cx.cache.outages.get(workload)?.without_pod.since?,
+                ))
+            })
+            .collect();
+        if self.record.down_since != down_since {
+            self.record.down_since = down_since;
+            self.store_record(cx);
+        }
+    }
+
+    /// Lets the run wait for the pods that an earlier attempt has evicted.
+    fn expect_stranded_pods(&self, cx: &mut Context<'_>) {
+        for workload in &self.record.stranded {
+            if cx
+                .cache
+                .active_pods(workload)
+                .any(|pod| pod.view.phase == PodPhase::Pending)
+            {
+                let moved = cx.replacements.moved(workload, &self.name);
+                moved
+                    .watch
+                    .start_node(cx.cache.ready_pods(workload) as u32 + 1);
+                moved.may_fail = true;
+            }
+        }
+    }
+}
+
+/// What the dispatcher does with a queued node.
+impl NodeRun {
+    pub(super) fn start(&mut self, cx: &mut Context<'_>, plan: NodePlan) {
+        self.occupy(cx);
+        self.expect_stranded_pods(cx);
+        self.jobs.clear();
+        self.emptying = Emptying::new(cx, plan);
+        self.enter(cx, Phase::Cordoning);
+    }
+
+    pub(super) fn note_jobs(&mut self, plan: NodePlan) {
+        let pods = plan
+            .handovers
+            .pods
+            .into_iter()
+            .map(|(name, pod)| (name, pod.workload));
+        self.jobs = pods
+            .filter(|(_, workload)| plan.jobs.contains(workload))
+            .collect();
+    }
+
+    pub(super) fn cordon_for_jobs(&mut self, cx: &mut Context<'_>) {
+        self.occupy(cx);
+        self.enter(cx, Phase::AwaitingJobs);
+    }
+
+    pub(super) fn running_jobs(&self, cx: &Context<'_>) -> Vec<Wait> {
+        let pods = self
+            .jobs
+            .iter()
+            .filter_map(|(name, job)| Some((cx.cache.pod(name)?, job)));
+        pods.filter(|(pod, _)| pod.view.is_active() && pod.is_on(&self.name))
+            .map(|(pod, job)| Wait::for_pod(pod, consent::describe_job(job)))
+            .collect()
+    }
+
+    fn occupy(&mut self, cx: &mut Context<'_>) {
+        self.claim(cx);
+        self.set_cordon(cx, true);
+        self.record.step = Step::Started;
+        self.store_record(cx);
+    }
+
+    fn claim(&mut self, cx: &mut Context<'_>) {
+        self.holder = Holder::ThisRun;
+        cx.marks(&self.name).set_claim(true);
+    }
+
+    pub(super) fn release_claim(&mut self, cx: &mut Context<'_>) {
+        if std::mem::replace(&mut self.holder, Holder::None) != Holder::None {
+            cx.marks(&self.name).set_claim(false);
+        }
+    }
+
+    pub(super) fn set_cordon(&mut self, cx: &mut Context<'_>, is_cordoned: bool) {
+        self.is_cordoned = is_cordoned;
+        cx.marks(&self.name).set_cordon(is_cordoned);
+    }
+
+    pub(super) fn store_record(&self, cx: &mut Context<'_>) {
+        cx.set_record(&self.name, &self.record);
+    }
+
+    pub(super) fn has_started_command(&self) -> bool {
+        self.execution != Execution::None
+    }
+
+    /// Returns whether the node is back from its maintenance, but is not Ready or lacks an agent.
+    pub(super) fn is_unhealthy(&self, cx: &Context<'_>) -> bool {
+        self.phase == Phase::Verifying && self.node_return.is_unhealthy(cx, &self.name)
+    }
+}

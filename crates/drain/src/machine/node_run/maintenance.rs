@@ -1,0 +1,168 @@
+//! The phases from the start of `--exec` until the node is back.
+
+use belay_core::taints::{NOT_READY, UNREACHABLE, UNSCHEDULABLE};
+use belay_decide::view::STALL_WAIT;
+
+use super::{Execution, NodeRun, Phase};
+use crate::event::EventKind;
+use crate::machine::context::Context;
+use crate::machine::node_return::POLL_INTERVAL;
+use crate::machine::pause::{Flow, Pause};
+use crate::machine::requests::{Freshness, Subject};
+use crate::node::Node;
+use crate::progress::Step;
+use crate::protocol::{CommandFlag, Request};
+
+impl NodeRun {
+    pub(super) fn start_command(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        let clearance = self.emptying.await_clearance(cx, &self.record);
+        if let Err(Pause::Waiting(_)) = clearance {
+            self.forget_unstarted_command(cx);
+        }
+        clearance?;
+
+        let boot_id = cx.nodes.get(&self.name).and_then(Node::boot_id);
+        let pods = cx.cache.pods_on(&self.name).map(AsRef::as_ref);
+        self.record
+            .residents
+            .get_or_insert_default()
+            .add(boot_id, pods);
+        self.store_record(cx);
+        // The command can delete this Node, so the record on a queued node must exist too.
+        cx.await_all_marks()?;
+
+        let is_alone =
+            cx.in_progress.len() == 1 && (cx.proposal.parallel == 1 || !cx.has_proven_command);
+        cx.emit(EventKind::ExecStarted, &self.name);
+        cx.requests.send(
+            Request::Run {
+                flag: CommandFlag::Exec,
+                node: self.name.clone(),
+                is_alone,
+            },
+            cx.now,
+        );
+        self.execution = Execution::Current;
+        Ok(Phase::Executing)
+    }
+
+    /// Corrects a record that announces a command which has not started after all.
+    pub(super) fn forget_unstarted_command(&mut self, cx: &mut Context<'_>) {
+        if !self.has_started_command() && self.record.residents.take().is_some() {
+            self.store_record(cx);
+        }
+    }
+
+    pub(super) fn await_command(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        let residents = self.record.residents.get_or_insert_default();
+        self.node_return.follow_statuses(cx, &self.name, residents);
+
+        let status = match cx.command_status(CommandFlag::Exec, &self.name) {
+            Err(Pause::Pending) => return Err(Pause::waiting("the command of --exec is running")),
+            result => result?,
+        };
+        if status.code != Some(0) {
+            // Ctrl-C also reaches the command, which can end before Belay sees the signal.
+            if status.code.is_none() || cx.signal.is_some() {
+                cx.summary.interrupted_commands.push(self.name.clone());
+            }
+            return Err(Pause::failed(format!(
+                "the command of --exec failed for node {} ({}); check the node before you uncordon it",
+                self.name, status.description
+            )));
+        }
+
+        self.record.step = Step::Maintained;
+        self.record.volumes.clear();
+        // The command can have deleted the Node, or registered it again.
+        cx.marks(&self.name).read_since = cx.now;
+        Ok(Phase::Executed)
+    }
+
+    /// A signal must not lose this write, or the next attempt would repeat the maintenance.
+    pub(super) fn record_success(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        cx.save(&self.name, &self.record)?;
+        cx.emit(EventKind::ExecFinished, &self.name);
+
+        Ok(if cx.nodes.is_deleted(&self.name) {
+            self.end_maintenance(cx)
+        } else {
+            Phase::Returning
+        })
+    }
+
+    /// The pinned pods are down until the uncordon, so it does not wait for the agents.
+    pub(super) fn await_kubelet(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        let residents = self.record.residents.get_or_insert_default();
+        self.node_return
+            .await_kubelet(cx, &self.name, residents, self.timer.since)?;
+
+        self.set_cordon(cx, false);
+        Ok(Phase::Verifying)
+    }
+
+    pub(super) fn await_residents(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        cx.marks(&self.name).await_written()?;
+        let residents = self.record.residents.get_or_insert_default();
+        self.node_return
+            .await_residents(cx, &self.name, residents, self.timer.since)?;
+
+        Ok(self.end_maintenance(cx))
+    }
+
+    fn end_maintenance(&mut self, cx: &mut Context<'_>) -> Phase {
+        let residents = self.record.residents.get_or_insert_default();
+        residents.retain_agents();
+        cx.maintained.insert(self.name.clone(), residents.clone());
+
+        match cx.nodes.get(&self.name) {
+            Some(node) if residents.has_rebooted(node) == Some(false) => {
+                cx.summary.not_rebooted.push(self.name.clone())
+            }
+            Some(_) => {}
+            // A later attempt must not maintain the node that replaces this one.
+            None => cx.series.replaced_after = cx.series.replaced_after.or(cx.proposal.newest_node),
+        }
+
+        self.record.step = Step::Finished;
+        self.record.stranded.clear();
+        cx.marks(&self.name).set_exclusion(false);
+        Phase::Finishing
+    }
+
+    /// kube-controller-manager removes the taints of a cordon and a reboot asynchronously. Until then, the forecast for the
+    /// next node would find no capacity on this one.
+    pub(super) fn await_untainted(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
+        cx.save(&self.name, &self.record)?;
+
+        let is_tainted = cx
+            .nodes
+            .get(&self.name)
+            .is_some_and(|node| node.has_any_taint(&[UNSCHEDULABLE, NOT_READY, UNREACHABLE]));
+        if is_tainted && cx.stop.is_none() && self.timer.elapsed(cx.now) < STALL_WAIT {
+            cx.read(
+                Request::GetNode(self.name.clone()),
+                Freshness::Polled(self.timer.since, POLL_INTERVAL),
+            )?;
+            return Err(Pause::waiting(
+                "the node still has the taint of its cordon or its reboot",
+            ));
+        }
+
+        cx.has_proven_command |= self.execution == Execution::Current;
+        Ok(self.finish(cx))
+    }
+
+    /// Terminates a running command, and keeps new pods off a node that has returned broken.
+    pub(super) fn abort_maintenance(&mut self, cx: &mut Context<'_>) {
+        if cx
+            .requests
+            .terminate(&Subject::Command(CommandFlag::Exec, self.name.clone()))
+        {
+            cx.summary.interrupted_commands.push(self.name.clone());
+        }
+        if self.is_unhealthy(cx) {
+            self.set_cordon(cx, true);
+        }
+    }
+}

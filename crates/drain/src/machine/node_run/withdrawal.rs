@@ -1,0 +1,158 @@
+//! Undoes what a run has done to a node that it cannot finish now.
+
+use jiff::Timestamp;
+
+use super::{Holder, NodeRun, Phase};
+use crate::event::{Event, EventKind, Wait};
+use crate::machine::context::Context;
+use crate::machine::pause::{Flow, Pause};
+use crate::machine::requests::Freshness;
+use crate::protocol::{ErrorKind, Request, Stop};
+
+#[derive(Default)]
+pub(super) struct Withdrawal {
+    /// Since when no write to a pod is in flight, so that a list shows every detached pod.
+    settled_at: Option<Timestamp>,
+}
+
+impl NodeRun {
+    /// Returns whether only the cordon keeps an evicted pod down. After the start of its command, a node may be broken.
+    pub(super) fn strands_pods(&self, cx: &Context<'_>) -> bool {
+        if !cx.has_exec() || !self.is_cordoned || self.has_started_command() {
+            return false;
+        }
+        let mut replacements = self
+            .emptying
+            .moved
+            .iter()
+            .flat_map(|workload| cx.cache.active_pods(workload));
+        !self.record.stranded.is_empty() || replacements.any(|pod| pod.view.unschedulable)
+    }
+
+    /// A refusal changes nothing. Any other stop also returns the pods that a crashed attempt has detached.
+    pub(super) fn must_undo_crashed_run(&self, cx: &Context<'_>) -> bool {
+        self.holder == Holder::CrashedRun
+            && match cx.stop {
+                Some((_, Stop::Interrupted | Stop::TimedOut(_))) => true,
+                Some(_) => cx.has_written,
+                None => false,
+            }
+    }
+
+    /// Returns whether the run has cordoned a node that was schedulable, and that no command has modified.
+    fn can_revert_cordon(&self, cx: &Context<'_>) -> bool {
+        let by_user = cx.proposal.cordoned.contains(&self.name)
+            && !cx.proposal.unfinished().contains_key(&self.name);
+        self.is_cordoned && !by_user && !self.has_started_command()
+    }
+
+    /// A stop keeps the cordon of a drained node for the next attempt. A run that continues needs the node's capacity.
+    pub(super) fn withdraw(&mut self, cx: &mut Context<'_>) -> Phase {
+        let keeps_cordon =
+            !cx.has_exec() || (cx.stop.is_some() && self.phase != Phase::AwaitingJobs);
+        if self.strands_pods(cx) || (!keeps_cordon && self.can_revert_cordon(cx)) {
+            self.set_cordon(cx, false);
+            self.record_outages(cx);
+            self.record.stranded.clear();
+            self.store_record(cx);
+        }
+        self.forget_unstarted_command(cx);
+        self.start_withdrawal(cx, false)
+    }
+
+    /// Applies `--skip-blocked` to a queued node.
+    pub(in crate::machine) fn skip(&mut self, cx: &mut Context<'_>, cause: &str) {
+        if self.can_revert_cordon(cx) || self.strands_pods(cx) {
+            self.set_cordon(cx, false);
+        }
+        cx.events
+            .push(Event::new(EventKind::NodeSkipped, Some(&self.name)).with(cause));
+        cx.summary.skipped.push(self.name.clone());
+
+        let phase = if self.holder == Holder::CrashedRun {
+            self.start_withdrawal(cx, true)
+        } else {
+            Phase::Skipped
+        };
+        self.enter(cx, phase);
+    }
+
+    fn start_withdrawal(&mut self, cx: &mut Context<'_>, is_skipped: bool) -> Phase {
+        if self.holder == Holder::CrashedRun {
+            self.claim(cx);
+        }
+        // The label would keep the node out of its load balancers after an uncordon.
+        cx.marks(&self.name).set_exclusion(false);
+        self.withdrawal = Withdrawal::default();
+        Phase::Withdrawing { is_skipped }
+    }
+
+    /// Waits until the node's pods are returned and its marks are written. Changes nothing if another run has the node.
+    pub(super) fn undo(&mut self, cx: &mut Context<'_>) -> Flow {
+        self.emptying.await_writes(cx)?;
+        self.emptying.forget_handovers();
+        let since = *self.withdrawal.settled_at.get_or_insert(cx.now);
+
+        cx.refresh_node(&self.name, since)?;
+        if cx.check_claim(&self.name).is_err() {
+            return Ok(());
+        }
+        return_pods(cx, &self.name, since)?;
+        cx.marks(&self.name).await_written()
+    }
+
+    /// The claim remains, so that the next attempt returns the pods.
+    pub(super) fn give_up_withdrawal(&mut self, cx: &mut Context<'_>, cause: &Stop) {
+        self.holder = Holder::None;
+        cx.cleanup_problems.push(cause.to_string());
+        if cx.stop.is_none() {
+            cx.stop(
+                &self.name,
+                Stop::Failed(format!("cannot revert the changes to node {}", self.name)),
+            );
+        }
+    }
+
+    pub(super) fn end_withdrawal(&mut self, cx: &mut Context<'_>, is_skipped: bool) -> Phase {
+        self.emptying.cancel(cx);
+        cx.replacements.finish_node(&self.name, cx.server_time());
+        if is_skipped {
+            Phase::Skipped
+        } else {
+            Phase::Queued
+        }
+    }
+}
+
+/// Returns detached pods to their ReplicaSets. The failure of one does not delay the others.
+fn return_pods(cx: &mut Context<'_>, node: &str, since: Timestamp) -> Flow {
+    let mut is_pending = false;
+    let mut waits = Vec::new();
+    let mut rejection = None;
+    for pod in cx.live_pods(node, Freshness::Since(since))? {
+        if !pod.is_detached_by_drain() || pod.view.terminating {
+            continue;
+        }
+        let object = pod.view.object();
+        match cx.requests.fetch(
+            Request::Return(object.clone()),
+            Freshness::Since(since),
+            cx.now,
+        ) {
+            Ok(Ok(_)) => cx.report_pod_write(EventKind::Returned, node, &object),
+            Ok(Err(failure)) if failure.kind == ErrorKind::Gone => {}
+            Ok(Err(failure)) if failure.kind == ErrorKind::Rejected => rejection = Some(failure),
+            // The user may still renew an expired login.
+            Ok(Err(failure)) => waits.extend(Wait::only(failure.message)),
+            Err(_) => is_pending = true,
+        }
+    }
+
+    if is_pending {
+        return Err(Pause::Pending);
+    }
+    if !waits.is_empty() {
+        return Err(Pause::Waiting(waits));
+    }
+    rejection.map_or(Ok(()), |failure| Err(failure.into()))
+}

@@ -1,0 +1,317 @@
+//! Repeats the forecast for the node that could start next, and compares it with the one that the user accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_core::wording::list_at_most;
+use belay_decide::order::recheck::{Acceptance, Concern, Reaction};
+use belay_forecast::{
+    Baseline, Course, Finding, FindingReason, Handovers, NodeSelection, Progress, Severity,
+    WorkloadId,
+};
+use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
+use jiff::{SignedDuration, Timestamp};
+
+use super::context::Context;
+use super::handovers;
+use super::pause::{Flow, Pause};
+use super::requests::Freshness;
+use crate::consent;
+use crate::protocol::{Reply, Request, Stop};
+
+/// How long the cluster is not read again after a failed read.
+pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+
+/// The question whether a node can be drained now.
+#[derive(Clone)]
+pub(super) struct Recheck {
+    /// The forecast must not read the cluster before this time.
+    pub(super) since: Timestamp,
+    pub(super) node: String,
+    /// The nodes behind it in the queue.
+    pub(super) later_nodes: Vec<String>,
+    pub(super) progress: Progress,
+    /// See [`Concern::reaction`].
+    pub(super) is_alone: bool,
+    /// If the node is already draining, only the workloads of its late pods are judged.
+    pub(super) late_workloads: Option<BTreeSet<WorkloadId>>,
+}
+
+pub(super) enum Verdict {
+    /// Nothing but the plan's Jobs delays its node.
+    Drain(NodePlan),
+    Delay(Delay),
+}
+
+/// The forecast of one node's drain.
+#[derive(Default)]
+pub(super) struct NodePlan {
+    pub(super) node: String,
+    /// The forecast knows every pod that the cache had at this time.
+    pub(super) read_at: Timestamp,
+    pub(super) handovers: Handovers,
+    pub(super) findings: Vec<Finding>,
+    /// The Jobs that must finish first.
+    pub(super) jobs: BTreeSet<WorkloadId>,
+    /// What to report when the drain starts.
+    pub(super) warnings: Vec<String>,
+}
+
+/// Why a node cannot be drained now.
+pub(super) struct Delay {
+    pub(super) node: String,
+    pub(super) message: String,
+    /// The workloads whose pods can end the delay.
+    pub(super) workloads: Vec<WorkloadId>,
+    /// The cause is a finding or the node's state, and not the order of the nodes.
+    pub(super) is_blocked: bool,
+}
+
+/// Returns what the run is still waiting for.
+pub(super) fn progress(cx: &Context<'_>) -> Progress {
+    // The clients of a workload that is down can be unready too.
+    let mut missing_pods = if cx.replacements.has_outage() {
+        cx.cache.unready_since(cx.started_at + cx.skew)
+    } else {
+        BTreeMap::new()
+    };
+    missing_pods.extend(
+        cx.replacements
+            .awaited
+            .iter()
+            .map(|one| (one.workload.clone(), one.missing)),
+    );
+
+    Progress {
+        nodes: cx.in_progress.clone(),
+        missing_pods,
+        can_reorder: false,
+    }
+}
+
+impl Recheck {
+    pub(super) fn verdict(&mut self, cx: &mut Context<'_>) -> Flow<Verdict> {
+        let accepted = &cx.proposal.plan;
+        handovers::try_all(cx, &self.node, &accepted.handovers)?;
+        let mut plan = self.forecast(cx)?;
+
+        handovers::try_all(cx, &self.node, &plan.handovers)?;
+        if self.since < cx.rejected_at {
+            self.since = cx.now;
+            return Err(Pause::Pending);
+        }
+
+        if let Some(message) = plan.forecast.schedule.delay {
+            let workloads = plan.forecast.schedule.awaited_workloads;
+            return Ok(Verdict::Delay(Delay {
+                node: self.node.clone(),
+                message,
+                workloads,
+                is_blocked: false,
+            }));
+        }
+        accept_known(cx, &mut plan);
+        self.judge(cx, plan)
+    }
+
+    fn query(&self, cx: &Context<'_>) -> DrainQuery {
+        let nodes = std::iter::once(&self.node)
+            .chain(&self.later_nodes)
+            .chain(&self.progress.nodes);
+        let mut query = DrainQuery {
+            nodes: NodeSelection::Named(
+                nodes
+                    .filter(|name| !cx.nodes.is_deleted(name))
+                    .cloned()
+                    .collect(),
+            ),
+            progress: Some(self.progress.clone()),
+            parallel: None,
+            ..cx.options.query.clone()
+        };
+
+        for workload in cx
+            .detachable
+            .keys()
+            .filter(|workload| handovers::is_rejected(cx, workload))
+        {
+            query.skipped.push(workload.clone());
+            // A rejection does not end, so it refuses the run while that is still possible, whichever node it affects.
+            if !cx.has_written && self.progress.nodes.is_empty() {
+                query.progress = None;
+            }
+        }
+        query
+    }
+
+    fn forecast(&mut self, cx: &mut Context<'_>) -> Flow<DrainPlan> {
+        if cx.now < self.since {
+            return Err(Pause::Pending);
+        }
+
+        let request = Request::Forecast {
+            node: self.node.clone(),
+            query: self.query(cx),
+        };
+        let problem = match cx
+            .requests
+            .fetch(request, Freshness::Since(self.since), cx.now)?
+            .as_deref()
+        {
+            Ok(Reply::Plan(plan)) => {
+                // A restarting API server denies some requests, which would hide findings.
+                let unread = list_at_most(
+                    plan.unread_kinds.difference(&cx.proposal.plan.unread_kinds),
+                    3,
+                );
+                if unread.is_empty() {
+                    return Ok(DrainPlan::clone(plan));
+                }
+                format!("cannot list these kinds: {unread}")
+            }
+            Ok(_) => return Err(Pause::wrong_reply()),
+            Err(failure) => failure.message.clone(),
+        };
+        self.since = cx.now + RETRY_INTERVAL;
+        Err(Pause::waiting(problem))
+    }
+
+    fn judge(&self, cx: &Context<'_>, plan: DrainPlan) -> Flow<Verdict> {
+        let node = plan.nodes.first().unwrap_or(&self.node).clone();
+        let mut obstacles = Vec::new();
+        let mut jobs = BTreeSet::new();
+        let mut warnings = Vec::new();
+        for finding in &plan.forecast.findings {
+            let Finding {
+                workload,
+                reason,
+                message,
+                ..
+            } = finding;
+            let is_judged = self
+                .late_workloads
+                .as_ref()
+                .is_none_or(|late| late.contains(workload));
+            match concern(cx, &plan, &node, finding).reaction(self.is_alone) {
+                Reaction::AwaitJob if finding.nodes.contains(&node) => {
+                    jobs.extend([workload.clone()])
+                }
+                Reaction::Wait if is_judged => obstacles.push(finding),
+                Reaction::StartWithWarning if is_judged => {
+                    warnings.push(format!(
+                        "your flags accept the new finding {reason:?} for {workload}: {message}"
+                    ));
+                }
+                _ => {}
+            }
+        }
+
+        let is_unreachable = plan.unreachable_nodes.contains(&node);
+        let message = if is_unreachable
+            && (!obstacles.is_empty() || !self.is_alone || cx.options.skip_blocked)
+        {
+            describe_unreachable(cx, &node)
+        } else if let Some(first) = obstacles.first() {
+            self.describe(cx, &node, first, &obstacles)
+        } else {
+            return Ok(Verdict::Drain(NodePlan {
+                node,
+                read_at: self.since,
+                handovers: plan.forecast.handovers,
+                findings: plan.forecast.findings,
+                jobs,
+                warnings,
+            }));
+        };
+
+        let workloads: Vec<WorkloadId> = obstacles
+            .iter()
+            .map(|finding| finding.workload.clone())
+            .collect();
+        if !cx.has_written
+            && workloads
+                .iter()
+                .any(|workload| handovers::is_rejected(cx, workload))
+        {
+            return Err(Pause::Stop(Stop::Refused(message)));
+        }
+        Ok(Verdict::Delay(Delay {
+            node,
+            message,
+            workloads,
+            is_blocked: true,
+        }))
+    }
+
+    fn describe(&self, cx: &Context<'_>, node: &str, first: &Finding, all: &[&Finding]) -> String {
+        if !self.is_alone {
+            return format!("starting now would cause {}", consent::list(all));
+        }
+
+        let Finding {
+            workload, message, ..
+        } = first;
+        if cx.options.consent.accepts(first) {
+            return format!(
+                "{workload} can no longer be handed over. {message} {}",
+                handovers::advice(workload)
+            );
+        }
+        format!(
+            "the forecast before node {node} has a new finding: {}. {message} To accept that, add {}",
+            consent::list(all),
+            consent::flags(all).join(" ")
+        )
+    }
+}
+
+fn describe_unreachable(cx: &Context<'_>, node: &str) -> String {
+    if cx.options.skip_blocked {
+        return format!("node {node} is unreachable");
+    }
+    format!("node {node} is unreachable. To drain only the other nodes, add --skip-blocked")
+}
+
+fn concern(cx: &Context<'_>, plan: &DrainPlan, node: &str, finding: &Finding) -> Concern {
+    let acceptance = if !cx.options.consent.accepts(finding) {
+        Acceptance::None
+    } else if finding.accepted || finding.severity == Severity::Warning {
+        Acceptance::Known
+    } else {
+        Acceptance::ByFlag
+    };
+
+    let workload = &finding.workload;
+    let has_handover = |plan: &DrainPlan| {
+        plan.handovers
+            .iter()
+            .any(|one| one.workload == *workload && one.node == node)
+    };
+    Concern {
+        acceptance,
+        is_running_job: finding.reason == FindingReason::JobInterrupted,
+        cancels_handover: has_handover(&cx.proposal.plan)
+            && !has_handover(plan)
+            && !handovers::is_rejected(cx, workload),
+    }
+}
+
+fn is_endless(finding: &Finding) -> bool {
+    consent::outlasts_run(finding) && finding.impact.course == Course::Other
+}
+
+/// Accepts the findings that the user has confirmed. That includes neither a Job, nor a restart that no longer ends.
+fn accept_known(cx: &Context<'_>, plan: &mut DrainPlan) {
+    let accepted = &cx.proposal.plan.forecast;
+    let before = plan.forecast.findings.clone();
+    plan.forecast.accept(&Baseline::from(accepted));
+
+    for (finding, before) in plan.forecast.findings.iter_mut().zip(before) {
+        let was_endless = accepted
+            .findings
+            .iter()
+            .any(|one| one.workload == before.workload && is_endless(one));
+        if cx.options.consent.awaits_job(&before) || (is_endless(&before) && !was_endless) {
+            finding.accepted = before.accepted;
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Keeps one [`RecoveryWatch`] for each workload that the run moves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_decide::order::{Observation, Patience, Prospect, RecoveryWatch, Shortage};
+use belay_decide::view::PodView;
+use belay_forecast::WorkloadId;
+use jiff::{SignedDuration, Timestamp};
+
+use super::cache::Cache;
+use crate::event::Wait;
+
+#[derive(Default)]
+pub(super) struct Replacements {
+    workloads: BTreeMap<WorkloadId, Moved>,
+    /// The UIDs of the pods that the run removes, which the cache can still show as ready.
+    pub(super) departing: BTreeSet<String>,
+    /// The workloads that lack pods in this step.
+    pub(super) awaited: Vec<Awaited>,
+}
+
+#[derive(Default)]
+pub(super) struct Moved {
+    pub(super) watch: RecoveryWatch,
+    /// The user has accepted that a replacement cannot be created or scheduled.
+    pub(super) may_fail: bool,
+    /// The workload had a replica count, so the absence of one means that it was deleted.
+    has_scale: bool,
+    /// The nodes in progress that have lost its pods.
+    nodes: BTreeSet<String>,
+    /// The last of those nodes, and when it was finished.
+    finished: Option<(String, Timestamp)>,
+    is_abandoned: bool,
+}
+
+/// A workload that lacks pods.
+pub(super) struct Awaited {
+    pub(super) workload: WorkloadId,
+    pub(super) missing: u32,
+    pub(super) wait: Wait,
+    /// The workload has no ready pod.
+    pub(super) is_down: bool,
+    pub(super) is_failing: bool,
+    /// The last node that lost its pods, and how long ago that node was finished. `None` while one is in progress.
+    pub(super) finished: Option<(String, SignedDuration)>,
+}
+
+impl Replacements {
+    /// Returns the entry of a workload that loses pods on a node.
+    pub(super) fn moved(&mut self, workload: &WorkloadId, node: &str) -> &mut Moved {
+        let moved = self.workloads.entry(workload.clone()).or_default();
+        if moved.is_abandoned {
+            *moved = Moved::default();
+        }
+        moved.nodes.insert(node.to_owned());
+        moved.finished = None;
+        moved
+    }
+
+    pub(super) fn finish_node(&mut self, node: &str, now: Timestamp) {
+        for moved in self.workloads.values_mut() {
+            if moved.nodes.remove(node) && moved.nodes.is_empty() {
+                moved.finished = Some((node.to_owned(), now));
+            }
+        }
+    }
+
+    /// Returns whether a workload still lacks a pod that the run has evicted. A later outage has another cause.
+    pub(super) fn is_unrecovered(&self, workload: &WorkloadId) -> bool {
+        self.workloads.contains_key(workload)
+    }
+
+    /// Updates [`Self::awaited`], and forgets the workloads that have recovered. `now` is the API server's time.
+    pub(super) fn update(&mut self, cache: &Cache, returns_nodes: bool, now: Timestamp) {
+        self.awaited.clear();
+        for (workload, mut moved) in std::mem::take(&mut self.workloads) {
+            let remaining = cache
+                .active_pods(&workload)
+                .filter(|pod| !self.departing.contains(pod.uid()));
+            let others: Vec<PodView> = remaining.map(|pod| pod.view.clone()).collect();
+            let scale = cache.scale(&workload);
+            moved.has_scale |= scale.is_some();
+            let seen = Observation {
+                others: &others,
+                replicas: moved
+                    .has_scale
+                    .then(|| scale.map_or(0, |scale| scale.replicas)),
+                min_ready_seconds: scale.map_or(0, |scale| scale.min_ready_seconds),
+                ..Observation::default()
+            };
+
+            let finished = moved
+                .finished
+                .clone()
+                .map(|(node, at)| (node, now.duration_since(at)));
+            let patience = Patience {
+                waited: finished.as_ref().map(|(_, waited)| *waited),
+                may_fail: moved.may_fail,
+                returns_nodes,
+            };
+            match moved.watch.shortage(&seen, patience, now) {
+                None if finished.is_some() => continue,
+                None => {}
+                Some(shortage)
+                    if moved.is_abandoned || shortage.prospect == Prospect::Abandoned =>
+                {
+                    moved.is_abandoned = true
+                }
+                Some(shortage) => self.awaited.push(Awaited {
+                    workload: workload.clone(),
+                    missing: shortage.needed - shortage.available,
+                    wait: describe(&workload, &shortage),
+                    is_down: cache.ready_pods(&workload) == 0,
+                    is_failing: shortage.prospect == Prospect::Failing,
+                    finished,
+                }),
+            }
+            self.workloads.insert(workload, moved);
+        }
+    }
+
+    pub(super) fn has_outage(&self) -> bool {
+        self.awaited.iter().any(|awaited| awaited.is_down)
+    }
+}
+
+fn describe(workload: &WorkloadId, shortage: &Shortage<'_>) -> Wait {
+    let Shortage {
+        available,
+        needed,
+        newest,
+        ..
+    } = shortage;
+    let problem = newest
+        .and_then(|pod| pod.problem.as_ref())
+        .map(|problem| format!(" ({problem})"));
+    Wait {
+        pod: newest.map(|pod| format!("{}/{}", pod.namespace, pod.name)),
+        message: format!(
+            "{workload} has {available} of {needed} available pods{}",
+            problem.unwrap_or_default()
+        ),
+    }
+}

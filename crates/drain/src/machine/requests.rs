@@ -1,0 +1,277 @@
+//! Tracks the requests in flight and their latest responses, so that every step can simply ask for what it needs.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use belay_forecast::WorkloadId;
+use jiff::{SignedDuration, Timestamp};
+
+use super::pause::{Flow, Pause};
+use crate::protocol::{Action, CommandFlag, ErrorKind, Reply, Request, RequestError, RequestId};
+
+pub(super) const RETRY_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
+
+/// How long a response is retained after a step has last asked for it.
+const RETENTION: SignedDuration = SignedDuration::from_secs(30);
+
+/// How long 401 and 403 responses are retried. A restarted API server sends them until it has read the RBAC objects
+/// (kubernetes/kubernetes#121635).
+const DENIALS_TOLERATED_FOR: SignedDuration = SignedDuration::from_mins(1);
+
+/// What a request is about. Each subject has at most one request in flight.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Subject {
+    Nodes,
+    Node(String),
+    NodeWrite(String),
+    Lease(String),
+    Pods(String),
+    Budgets,
+    Services,
+    Attachments,
+    Claim(String, String),
+    /// A read about a workload. Each kind of workload has only one.
+    Workload(WorkloadId),
+    Trial(WorkloadId),
+    /// The detachment or the return of the pod with this UID.
+    PodWrite(String),
+    Eviction(String),
+    Forecast(String),
+    Command(CommandFlag, String),
+}
+
+impl Subject {
+    fn of(request: &Request) -> Self {
+        match request {
+            Request::ListNodes => Self::Nodes,
+            Request::GetNode(node) => Self::Node(node.clone()),
+            Request::PatchNode { node, .. } => Self::NodeWrite(node.clone()),
+            Request::GetLease { node } => Self::Lease(node.clone()),
+            Request::ListPods { node } => Self::Pods(node.clone()),
+            Request::ListBudgets => Self::Budgets,
+            Request::ListServices => Self::Services,
+            Request::ListAttachments => Self::Attachments,
+            Request::GetVolumeName { namespace, claim } => {
+                Self::Claim(namespace.clone(), claim.clone())
+            }
+            Request::GetDaemonSet(workload)
+            | Request::GetOutlook { workload, .. }
+            | Request::GetJobFailure(workload) => Self::Workload(workload.clone()),
+            Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
+            Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
+            Request::Evict(pod) => Self::Eviction(pod.uid.clone()),
+            Request::Forecast { node, .. } => Self::Forecast(node.clone()),
+            Request::Run { flag, node, .. } => Self::Command(*flag, node.clone()),
+        }
+    }
+}
+
+/// Which response is good enough.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Freshness {
+    /// The request was sent at or after this time.
+    Since(Timestamp),
+    /// Like `Since`, but the request is repeated at this interval. The previous response applies meanwhile.
+    Polled(Timestamp, SignedDuration),
+    /// The response arrived at most this long ago.
+    Within(SignedDuration),
+}
+
+#[derive(Clone)]
+pub(super) struct Response {
+    pub(super) sent_at: Timestamp,
+    pub(super) received_at: Timestamp,
+    pub(super) result: Result<Rc<Reply>, Failure>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) kind: ErrorKind,
+    pub(super) message: String,
+    /// The request can succeed later. The permissions were checked before the run.
+    pub(super) is_transient: bool,
+}
+
+impl Failure {
+    /// The API server appends a diff of the pod to some rejections.
+    pub(super) fn first_line(&self) -> &str {
+        self.message.lines().next().unwrap_or_default()
+    }
+}
+
+impl From<Failure> for Pause {
+    fn from(failure: Failure) -> Self {
+        if failure.is_transient {
+            Self::waiting(failure.message)
+        } else {
+            Self::failed(failure.message)
+        }
+    }
+}
+
+/// The first and the latest of consecutive 401 and 403 responses.
+#[derive(Default)]
+struct AuthFailures(Option<(Timestamp, Timestamp)>);
+
+impl AuthFailures {
+    /// Records a denial, and returns whether it is retried. After a pause, a denial has another cause.
+    fn tolerates(&mut self, now: Timestamp) -> bool {
+        let first = match self.0 {
+            Some((first, latest)) if now.duration_since(latest) < DENIALS_TOLERATED_FOR / 4 => {
+                first
+            }
+            _ => now,
+        };
+        self.0 = Some((first, now));
+        now.duration_since(first) < DENIALS_TOLERATED_FOR
+    }
+}
+
+#[derive(Default)]
+struct Exchange {
+    in_flight: Option<RequestId>,
+    latest: Option<Response>,
+    used_at: Timestamp,
+}
+
+#[derive(Default)]
+pub(super) struct Requests {
+    exchanges: BTreeMap<Subject, Exchange>,
+    /// Each request in flight, and when it was sent.
+    in_flight: BTreeMap<RequestId, (Request, Timestamp)>,
+    sent: u64,
+    auth_failures: AuthFailures,
+    actions: Vec<Action>,
+}
+
+impl Requests {
+    /// Sends a request, unless its subject has one in flight.
+    pub(super) fn send(&mut self, request: Request, now: Timestamp) {
+        let exchange = self.exchanges.entry(Subject::of(&request)).or_default();
+        if exchange.in_flight.is_some() {
+            return;
+        }
+
+        self.sent += 1;
+        let id = RequestId(self.sent);
+        exchange.in_flight = Some(id);
+        self.in_flight.insert(id, (request.clone(), now));
+        self.actions.push(Action::Send(id, Box::new(request)));
+    }
+
+    /// Terminates a command. Returns whether it was running.
+    pub(super) fn terminate(&mut self, subject: &Subject) -> bool {
+        let Some(id) = self
+            .exchanges
+            .remove(subject)
+            .and_then(|exchange| exchange.in_flight)
+        else {
+            return false;
+        };
+        self.in_flight.remove(&id);
+        self.actions.push(Action::Terminate(id));
+        true
+    }
+
+    /// Stores a response, and returns it with its request. Returns `None` for a command that was terminated.
+    pub(super) fn receive(
+        &mut self,
+        id: RequestId,
+        result: Result<Reply, RequestError>,
+        now: Timestamp,
+    ) -> Option<(Request, Response)> {
+        let (request, sent_at) = self.in_flight.remove(&id)?;
+        let result = result
+            .map(Rc::new)
+            .map_err(|error| self.classify(error, now));
+        let response = Response {
+            sent_at,
+            received_at: now,
+            result,
+        };
+
+        let exchange = Exchange {
+            in_flight: None,
+            latest: Some(response.clone()),
+            used_at: now,
+        };
+        self.exchanges.insert(Subject::of(&request), exchange);
+        Some((request, response))
+    }
+
+    fn classify(
+        &mut self,
+        RequestError { kind, message }: RequestError,
+        now: Timestamp,
+    ) -> Failure {
+        let is_transient = match kind {
+            ErrorKind::Conflict
+            | ErrorKind::Gone
+            | ErrorKind::Unavailable
+            | ErrorKind::Denied
+            | ErrorKind::Held => true,
+            ErrorKind::Unauthorized => self.auth_failures.tolerates(now),
+            ErrorKind::Rejected => false,
+        };
+        Failure {
+            kind,
+            message,
+            is_transient,
+        }
+    }
+
+    pub(super) fn is_in_flight(&self, subject: &Subject) -> bool {
+        self.exchanges
+            .get(subject)
+            .is_some_and(|exchange| exchange.in_flight.is_some())
+    }
+
+    /// Returns the response to the subject's last request, unless that is still in flight.
+    pub(super) fn outcome(&self, subject: &Subject) -> Option<&Response> {
+        let exchange = self.exchanges.get(subject)?;
+        if exchange.in_flight.is_some() {
+            return None;
+        }
+        exchange.latest.as_ref()
+    }
+
+    /// Returns a result that is fresh enough. Sends the request if there is none, and repeats it after a failure.
+    pub(super) fn fetch(
+        &mut self,
+        request: Request,
+        freshness: Freshness,
+        now: Timestamp,
+    ) -> Flow<Result<Rc<Reply>, Failure>> {
+        let exchange = self.exchanges.entry(Subject::of(&request)).or_default();
+        exchange.used_at = now;
+        let fresh = exchange.latest.clone().filter(|response| match freshness {
+            Freshness::Since(time) | Freshness::Polled(time, _) => response.sent_at >= time,
+            Freshness::Within(age) => now.duration_since(response.received_at) <= age,
+        });
+        let Some(response) = fresh else {
+            self.send(request, now);
+            return Err(Pause::Pending);
+        };
+
+        let interval = match (&response.result, freshness) {
+            (Err(_), _) => RETRY_INTERVAL,
+            (Ok(_), Freshness::Polled(_, interval)) => interval,
+            (Ok(_), Freshness::Since(_) | Freshness::Within(_)) => SignedDuration::MAX,
+        };
+        if now.duration_since(response.received_at) >= interval {
+            self.send(request, now);
+        }
+        Ok(response.result)
+    }
+
+    /// Returns the actions of this step, and forgets the responses that are no longer needed.
+    pub(super) fn finish_step(&mut self, now: Timestamp) -> Vec<Action> {
+        self.exchanges.retain(|_, exchange| {
+            exchange.in_flight.is_some() || now.duration_since(exchange.used_at) < RETENTION
+        });
+        std::mem::take(&mut self.actions)
+    }
+}

@@ -1,0 +1,140 @@
+//! Performs one request of the state machine. It makes no decision, and repeats nothing.
+
+use belay_cluster::apply::{describe_pod, try_held_pod, update_held_pod, with_timeout};
+use belay_cluster::held_pod;
+use belay_inspect::drain_plan::DrainQuery;
+use belay_inspect::input::Progress;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::api::storage::v1::VolumeAttachment;
+use kube::Client;
+
+use crate::options::Options;
+use crate::protocol::{CommandFlag, CommandStatus, ErrorKind, Reply, Request, RequestError};
+use crate::reporter::Reporter;
+use crate::{api, command, planning};
+
+#[derive(Clone, Copy)]
+pub(crate) struct Performer<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) options: &'a Options,
+    pub(crate) reporter: &'a Reporter,
+}
+
+impl Performer<'_> {
+    /// Dropping the future terminates a command.
+    pub(crate) async fn perform(self, request: Request) -> Result<Reply, RequestError> {
+        let client = self.client;
+        Ok(match request {
+            Request::ListNodes => Reply::Nodes(api::list_nodes(client).await?),
+            Request::GetNode(name) => {
+                Reply::Node(api::get_node(client, &name).await?.map(Box::new))
+            }
+            Request::PatchNode { node, patch } => {
+                Reply::Node(api::patch_node(client, &node, &patch).await?.map(Box::new))
+            }
+            Request::GetLease { node } => Reply::Lease(api::lease_renewal(client, &node).await?),
+            Request::ListPods { node } => {
+                Reply::Pods(api::list::<Pod, _>(client, &format!("spec.nodeName={node}")).await?)
+            }
+            Request::ListBudgets => {
+                Reply::Budgets(api::list::<PodDisruptionBudget, _>(client, "").await?)
+            }
+            // A field selector for the type would need Kubernetes 1.31, and users drain older clusters to upgrade them.
+            Request::ListServices => Reply::Services(api::list::<Service, _>(client, "").await?),
+            Request::ListAttachments => {
+                Reply::Attachments(api::list::<VolumeAttachment, _>(client, "").await?)
+            }
+            Request::GetVolumeName { namespace, claim } => {
+                Reply::VolumeName(api::volume_name(client, &namespace, &claim).await?)
+            }
+            Request::GetDaemonSet(set) => {
+                Reply::DaemonSet(api::find::<DaemonSet, _>(client, set.path()).await?)
+            }
+            Request::GetOutlook {
+                workload,
+                query,
+                now,
+            } => Reply::Outlook(Box::pin(api::outlook(client, &workload, &query, now)).await?),
+            Request::GetJobFailure(job) => {
+                Reply::JobFailure(api::has_job_failed(client, &job).await?)
+            }
+            Request::Detach { pod, detachment } => {
+                let write = update_held_pod(client, &pod, |meta| {
+                    held_pod::mark_for_drain(meta, &detachment)
+                });
+                with_timeout(describe_pod(&pod), write).await?;
+                Reply::Written
+            }
+            Request::TryDetach {
+                pod, detachment, ..
+            } => {
+                let write = try_held_pod(client, &pod, |meta| {
+                    held_pod::mark_for_drain(meta, &detachment)
+                });
+                with_timeout(describe_pod(&pod), write).await?;
+                Reply::Written
+            }
+            Request::Return(pod) => {
+                with_timeout(
+                    describe_pod(&pod),
+                    update_held_pod(client, &pod, held_pod::unmark),
+                )
+                .await?;
+                Reply::Written
+            }
+            Request::Evict(pod) => {
+                api::evict(client, &pod, self.options.query.grace_period_seconds).await?;
+                Reply::Written
+            }
+            Request::Forecast { query, .. } => Box::pin(self.forecast(query)).await?,
+            Request::Run {
+                flag,
+                node,
+                is_alone,
+            } => self.run_command(flag, &node, is_alone).await?,
+        })
+    }
+
+    async fn forecast(self, query: DrainQuery) -> Result<Reply, RequestError> {
+        match planning::plan(self.client, self.options, query, &Progress::default()).await {
+            Ok(plan) => Ok(Reply::Plan(Box::new(plan))),
+            Err(error) => Err(RequestError {
+                kind: ErrorKind::Unavailable,
+                message: format!("{error:#}"),
+            }),
+        }
+    }
+
+    async fn run_command(
+        self,
+        flag: CommandFlag,
+        node: &str,
+        is_alone: bool,
+    ) -> Result<Reply, RequestError> {
+        let text = match flag {
+            CommandFlag::Exec => &self.options.exec,
+            CommandFlag::Until => &self.options.until,
+        };
+        let status = match text {
+            Some(text) if is_alone => self.reporter.lend_terminal(command::run(text, node)).await,
+            Some(text) => {
+                command::run_captured(text, node, &|line| self.reporter.command_output(node, line))
+                    .await
+            }
+            None => Err(std::io::Error::other("the flag is not set")),
+        };
+
+        match status {
+            Ok(status) => Ok(Reply::Exited(CommandStatus {
+                code: status.code(),
+                description: status.to_string(),
+            })),
+            Err(error) => Err(RequestError {
+                kind: ErrorKind::Rejected,
+                message: error.to_string(),
+            }),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! What a run knows about a pod.
+
+use std::collections::BTreeMap;
+
+use belay_cluster::held_pod::is_held_by_drain;
+use belay_cluster::project;
+use belay_cluster::watch::subset::PodSubset;
+use belay_core::PodPhase;
+use belay_core::eviction::Controller;
+use belay_decide::view::{ObjectRef, PodView};
+use belay_forecast::WorkloadId;
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "Value")]
+pub(crate) struct Pod {
+    pub(crate) view: PodView,
+    /// Its workload, as a finding names it.
+    pub(crate) workload: WorkloadId,
+    pub(crate) controller: Controller,
+    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) finalizers: Vec<String>,
+    /// When its grace period ends, if it is terminating.
+    pub(crate) deletion_timestamp: Option<Timestamp>,
+    /// The names of its PersistentVolumeClaims.
+    pub(crate) claims: Vec<String>,
+    pub(crate) runs_to_completion: bool,
+    /// It runs to completion, and all its containers have exited with 0. The kubelet reports the phase later.
+    pub(crate) has_succeeded: bool,
+    /// A value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
+    pub(crate) stamp: String,
+}
+
+/// Returns `NAMESPACE/NAME`.
+pub(crate) fn name_of(pod: &ObjectRef) -> String {
+    format!("{}/{}", pod.namespace, pod.name)
+}
+
+impl Pod {
+    /// Returns `NAMESPACE/NAME`.
+    pub(crate) fn name(&self) -> String {
+        format!("{}/{}", self.view.namespace, self.view.name)
+    }
+
+    pub(crate) fn uid(&self) -> &str {
+        &self.view.uid
+    }
+
+    pub(crate) fn is_on(&self, node: &str) -> bool {
+        self.view.node.as_deref() == Some(node)
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.view.ready_since.is_some() && self.view.is_active()
+    }
+
+    /// A task ends by itself, so it needs no replacement.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_ready() && !self.runs_to_completion
+    }
+
+    /// Returns whether the pod does unfinished work for a Job or a similar controller.
+    pub(crate) fn runs_job(&self) -> bool {
+        let has_job = matches!(self.controller, Controller::Job | Controller::Custom);
+        has_job && self.runs_to_completion && self.view.is_active()
+    }
+
+    /// Returns whether a run has detached the pod from its ReplicaSet.
+    pub(crate) fn is_detached_by_drain(&self) -> bool {
+        is_held_by_drain(&self.labels)
+    }
+}
+
+impl TryFrom<Value> for Pod {
+    type Error = serde_json::Error;
+
+    fn try_from(json: Value) -> Result<Self, Self::Error> {
+        let view = project::pod(&PodSubset::deserialize(&json)?, false);
+        let pod = belay_objects::Pod::deserialize(&json)?;
+        let metadata = &pod.metadata;
+
+        let workload = match metadata.workload() {
+            Some(owner) => WorkloadId::new(owner.kind, &metadata.namespace, owner.name),
+            None => WorkloadId::new("Pod", &metadata.namespace, &metadata.name),
+        };
+        let claims = pod
+            .spec
+            .volumes
+            .iter()
+            .filter_map(|volume| volume.claim_name(metadata));
+        let runs_to_completion = pod.spec.runs_to_completion();
+        let has_succeeded = runs_to_completion
+            && (view.phase == PodPhase::Succeeded || has_exited_with_zero(&json));
+
+        Ok(Self {
+            view,
+            workload,
+            controller: metadata.pod_controller(),
+            deletion_timestamp: metadata.deletion_timestamp,
+            claims: claims.collect(),
+            runs_to_completion,
+            has_succeeded,
+            stamp: stamp(&pod),
+            labels: pod.metadata.labels,
+            finalizers: pod.metadata.finalizers,
+        })
+    }
+}
+
+/// Native sidecars are init containers, so they do not count.
+fn has_exited_with_zero(pod: &Value) -> bool {
+    let Some(statuses) = pod["status"]["containerStatuses"].as_array() else {
+        return false;
+    };
+    !statuses.is_empty()
+        && statuses
+            .iter()
+            .all(|status| status["state"]["terminated"]["exitCode"] == 0)
+}
+
+/// The progress annotation stores this format.
+fn stamp(pod: &belay_objects::Pod) -> String {
+    let ready = pod
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == "Ready");
+    let ready_at = ready.and_then(|condition| condition.last_transition_time);
+    format!(
+        "{}.{}.{}",
+        pod.metadata.uid,
+        pod.status.last_start_time().map_or(0, Timestamp::as_second),
+        ready_at.map_or(0, Timestamp::as_second),
+    )
+}

@@ -1,0 +1,94 @@
+//! The reads and the checks before a run. No request is retried, because nothing has changed yet.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_cluster::clock::Clock;
+use belay_inspect::input::progress::ProgressLine;
+use kube::Client;
+use tokio::time::Instant;
+
+use super::{Mode, Proposal};
+use crate::event::{Event, EventKind};
+use crate::node::Node;
+use crate::options::Options;
+use crate::reporter::Reporter;
+use crate::{api, claim, command, consent, permissions, planning};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+async fn list_nodes(client: &Client) -> anyhow::Result<Vec<Node>> {
+    api::list_nodes(client)
+        .await
+        .context("cannot read the cluster")
+}
+
+impl Proposal {
+    /// Reads the cluster and forecasts the drains. If only findings that starting pods can explain prevent the run, it
+    /// forecasts again, for at most `--timeout`.
+    pub async fn new(
+        client: &Client,
+        options: &Options,
+        mode: Mode,
+        reporter: &Reporter,
+    ) -> anyhow::Result<Self> {
+        if let Some(text) = &options.exec {
+            command::check(text).context("cannot run the command of --exec")?;
+        }
+        if let Some(text) = &options.until {
+            command::check(text).context("cannot run the command of --until")?;
+        }
+
+        let limit = options.query.timeout_seconds;
+        let started = Instant::now();
+        let mut reported = String::new();
+        loop {
+            let proposal = Box::pin(Self::read(client, options)).await?;
+            let findings = proposal.passing_obstacles(mode);
+            let has_timed_out = limit > 0 && started.elapsed().as_secs() >= limit;
+            if findings.is_empty() || mode == Mode::DryRun || has_timed_out {
+                return Ok(proposal);
+            }
+
+            let message = format!("starting pods may end {}", consent::list(&findings));
+            if message != reported {
+                reporter.emit(&Event::new(EventKind::Waiting, None).with(&message));
+                reported = message;
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn read(client: &Client, options: &Options) -> anyhow::Result<Self> {
+        let nodes = list_nodes(client).await?;
+        let forecast = async |query| {
+            let line = ProgressLine::on_stderr("Reading the cluster");
+            Box::pin(planning::plan(client, options, query, &line.progress)).await
+        };
+        Self::build(options.clone(), &nodes, Clock::wall(), &forecast).await
+    }
+
+    /// Checks that the user has every permission, and that no other run is draining one of the nodes.
+    pub async fn check(&self, client: &Client, reporter: &Reporter) -> anyhow::Result<()> {
+        permissions::check(client, self.options.exec.is_some()).await?;
+
+        for node in self.claims.keys() {
+            reporter.emit(
+                &Event::new(EventKind::Waiting, Some(node))
+                    .with("checking whether an earlier run is still active"),
+            );
+        }
+        let started = Instant::now();
+        while !self.claims.is_empty() && started.elapsed() < claim::ABANDONED_AFTER {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            for (name, before) in &self.claims {
+                let node = api::get_node(client, name)
+                    .await
+                    .context("cannot read the cluster")?;
+                let current = node.and_then(|node| claim::Claim::read(&node.metadata));
+                ensure!(current.as_ref() == Some(before), claim::taken(name));
+            }
+        }
+        Ok(())
+    }
+}

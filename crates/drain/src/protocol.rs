@@ -1,0 +1,233 @@
+//! The input and the output of the state machine.
+
+use belay_cluster::apply::ApplyError;
+use belay_decide::action::Detachment;
+use belay_decide::handover::plan::{Outlook, OutlookQuery};
+use belay_decide::view::{DeploymentView, ObjectRef, ReplicaSetView};
+use belay_forecast::WorkloadId;
+use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
+use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};
+use jiff::Timestamp;
+use serde_json::Value;
+use thiserror::Error;
+
+use crate::event::{Event, Wait};
+use crate::node::Node;
+use crate::pod::Pod;
+use crate::scale::Scale;
+use crate::summary::Summary;
+
+/// Something that has happened since the previous step.
+pub(crate) enum Observation {
+    Pods(Change<Pod>),
+    ReplicaSets(Change<ReplicaSetView>),
+    Deployments(Change<DeploymentView>),
+    StatefulSets(Change<(WorkloadId, Scale)>),
+    /// Why the watches can be out of date, or `None` if they are current.
+    WatchProblem(Option<String>),
+    Response(RequestId, Result<Reply, RequestError>),
+    Signal(Signal),
+}
+
+/// An event of a watch.
+pub(crate) enum Change<T> {
+    Listed(Vec<T>),
+    Applied(Box<T>),
+    Deleted(Box<T>),
+}
+
+/// The user's request to stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Signal {
+    /// The run stops, and returns its pods.
+    Interrupt,
+    /// The run also stops trying to return its pods.
+    Abort,
+}
+
+pub(crate) enum Action {
+    /// Performs the request. Exactly one [`Observation::Response`] must follow.
+    Send(RequestId, Box<Request>),
+    /// Sends SIGTERM to the command of a [`Request::Run`], which then needs no response.
+    Terminate(RequestId),
+    Report(Event),
+    /// Replaces what a node is shown to wait for.
+    ShowWaits {
+        node: String,
+        waits: Vec<Wait>,
+    },
+    /// Ends the run. It is the last action.
+    Exit(Box<Outcome>),
+}
+
+/// How a run has ended.
+pub(crate) struct Outcome {
+    pub(crate) result: Result<(), Stop>,
+    /// The node that caused the stop.
+    pub(crate) node: Option<String>,
+    pub(crate) summary: Summary,
+}
+
+/// Why a run did not end well.
+#[derive(Clone, Debug, Error)]
+pub enum Stop {
+    #[error("interrupted")]
+    Interrupted,
+    /// A new finding did not end. After the first write, the run reports it as [`Self::Failed`].
+    #[error("{0}")]
+    Refused(String),
+    /// The first write was not possible.
+    #[error("{0}")]
+    NotStarted(String),
+    #[error("{0}")]
+    TimedOut(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestId(pub(crate) u64);
+
+/// Work whose result the machine needs.
+#[derive(Clone, Debug)]
+pub(crate) enum Request {
+    ListNodes,
+    GetNode(String),
+    /// Applies a merge patch, which has a `resourceVersion` as its precondition.
+    PatchNode {
+        node: String,
+        patch: Value,
+    },
+    GetLease {
+        node: String,
+    },
+    /// Lists a node's pods, bypassing the watch.
+    ListPods {
+        node: String,
+    },
+    ListBudgets,
+    ListServices,
+    ListAttachments,
+    GetVolumeName {
+        namespace: String,
+        claim: String,
+    },
+    GetDaemonSet(WorkloadId),
+    GetOutlook {
+        workload: WorkloadId,
+        query: OutlookQuery,
+        now: Timestamp,
+    },
+    GetJobFailure(WorkloadId),
+    Detach {
+        pod: ObjectRef,
+        detachment: Detachment,
+    },
+    /// Detaches a pod of the workload as a dry run.
+    TryDetach {
+        workload: WorkloadId,
+        pod: ObjectRef,
+        detachment: Detachment,
+    },
+    /// Returns a detached pod to its ReplicaSet.
+    Return(ObjectRef),
+    Evict(ObjectRef),
+    /// Reads the whole cluster, and plans the drain of `node` or of a node that overtakes it.
+    Forecast {
+        node: String,
+        query: DrainQuery,
+    },
+    /// Runs one of the user's commands. Only one that runs alone gets the terminal.
+    Run {
+        flag: CommandFlag,
+        node: String,
+        is_alone: bool,
+    },
+}
+
+/// The flag that has a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum CommandFlag {
+    Exec,
+    Until,
+}
+
+impl CommandFlag {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Exec => "--exec",
+            Self::Until => "--until",
+        }
+    }
+}
+
+/// The result of a [`Request`].
+pub(crate) enum Reply {
+    Nodes(Vec<Node>),
+    /// The result of a read or a patch. `None` if the Node was deleted.
+    Node(Option<Box<Node>>),
+    /// When the kubelet last renewed its Lease, by its own clock.
+    Lease(Option<Timestamp>),
+    Pods(Vec<Pod>),
+    Budgets(Vec<PodDisruptionBudget>),
+    Services(Vec<Service>),
+    Attachments(Vec<VolumeAttachment>),
+    VolumeName(Option<String>),
+    DaemonSet(Option<Box<DaemonSet>>),
+    Outlook(Outlook),
+    /// Whether an Event reports that the Job has failed.
+    JobFailure(bool),
+    /// A write to a pod has succeeded.
+    Written,
+    Plan(Box<DrainPlan>),
+    Exited(CommandStatus),
+}
+
+/// How a command has ended.
+#[derive(Clone, Debug)]
+pub(crate) struct CommandStatus {
+    /// `None` if a signal ended it.
+    pub(crate) code: Option<i32>,
+    pub(crate) description: String,
+}
+
+#[derive(Clone, Debug, Error)]
+#[error("{message}")]
+pub(crate) struct RequestError {
+    pub(crate) kind: ErrorKind,
+    pub(crate) message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorKind {
+    Conflict,
+    /// The object no longer exists, or the deletion of its namespace removes it.
+    Gone,
+    /// The API server failed or did not respond. A write can have taken effect.
+    Unavailable,
+    /// An eviction got the status 429, usually from a PodDisruptionBudget.
+    Denied,
+    /// An admission webhook holds the eviction.
+    Held,
+    /// Authentication or authorization failed.
+    Unauthorized,
+    /// Repeating the request would not help.
+    Rejected,
+}
+
+impl From<ApplyError> for RequestError {
+    fn from(error: ApplyError) -> Self {
+        let kind = match &error {
+            ApplyError::Conflict { .. } => ErrorKind::Conflict,
+            ApplyError::Gone { .. } => ErrorKind::Gone,
+            ApplyError::Unreachable { .. } => ErrorKind::Unavailable,
+            _ if error.is_namespace_terminating() => ErrorKind::Gone,
+            _ if error.is_missing_permission() => ErrorKind::Unauthorized,
+            _ => ErrorKind::Rejected,
+        };
+        Self {
+            kind,
+            message: error.for_user(),
+        }
+    }
+}
