@@ -36,6 +36,7 @@ use self::context::Context;
 use self::dispatch::Dispatcher;
 use self::node_run::{NodeRun, Phase};
 use crate::event::Wait;
+use crate::progress::{Record, Step};
 use crate::proposal::Proposal;
 use crate::protocol::{Action, Observation, Stop};
 
@@ -138,15 +139,45 @@ impl<'a> Machine<'a> {
             }
         }
 
-        // `--exec` can delete a Node with its record, so the node that starts last also has the series.
         let needs_series =
             cx.series.replaced_after.is_some() || !cx.series.control_plane.is_empty();
-        if needs_series
-            && cx.has_written
-            && let Some(last) = self.nodes.iter().rfind(|node| node.phase.is_queued())
-        {
-            last.store_record(cx);
+        if needs_series && cx.has_written {
+            self.cx.series_holder = self.store_series();
         }
+    }
+
+    /// Stores the series on a node that outlasts the current ones, because `--exec` can delete a Node with its record.
+    fn store_series(&mut self) -> Option<String> {
+        let cx = &mut self.cx;
+        if let Some(last) = self.nodes.iter().rfind(|node| node.phase.is_queued()) {
+            last.store_record(cx);
+            return Some(last.name.clone());
+        }
+
+        // Without a record, the next attempt would take a shrunken control plane as complete.
+        if cx.series.control_plane.is_empty() {
+            return None;
+        }
+        let replaced_after = cx.series.replaced_after?;
+        let successor = cx.nodes.iter().find(|node| {
+            node.is_ready_control_plane() && node.created_at() > Some(replaced_after)
+        })?;
+        let name = successor.name().to_owned();
+        if self
+            .nodes
+            .iter()
+            .any(|node| node.name == name && node.phase != Phase::Finished)
+        {
+            return None;
+        }
+        cx.set_record(
+            &name,
+            &Record {
+                step: Step::Finished,
+                ..Record::default()
+            },
+        );
+        Some(name)
     }
 
     fn close_if_idle(&mut self) {

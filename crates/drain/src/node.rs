@@ -53,6 +53,10 @@ impl Node {
         self.metadata.labels.as_ref().unwrap_or(&NONE)
     }
 
+    pub(crate) fn created_at(&self) -> Option<Timestamp> {
+        Some(self.metadata.creation_timestamp.as_ref()?.0)
+    }
+
     pub(crate) fn boot_id(&self) -> Option<&str> {
         Some(self.status.node_info.boot_id.as_str()).filter(|id| !id.is_empty())
     }

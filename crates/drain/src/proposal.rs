@@ -138,10 +138,7 @@ impl Proposal {
             can_reorder: plan.forecast.schedule.can_reorder,
             cordoned: names(all_nodes, |node| node.spec.unschedulable),
             ready_control_plane: names(all_nodes, Node::is_ready_control_plane),
-            newest_node: nodes
-                .iter()
-                .filter_map(|node| Some(node.creation_timestamp.as_ref()?.0))
-                .max(),
+            newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
             blocked: Vec::new(),
             options,
             plan,

@@ -30,6 +30,8 @@ pub(super) struct Context<'a> {
     pub(super) timeout: Timeout,
     claimant: Claimant,
     pub(super) series: Series,
+    /// The node whose record keeps the series if `--exec` deletes the others.
+    pub(super) series_holder: Option<String>,
 
     pub(super) started_at: Timestamp,
     /// The time of this step. No two steps have the same one.
@@ -104,6 +106,7 @@ impl<'a> Context<'a> {
             options,
             timeout: Timeout(options.query.timeout_seconds),
             series: series(proposal, &run_id),
+            series_holder: None,
             claimant: Claimant {
                 run: run_id,
                 command: options.digest(),

@@ -91,6 +91,17 @@ impl Dispatcher {
     }
 
     fn expire(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) {
+        // The cordon for a Job can be what blocks the overtaking node.
+        let cordoned = nodes
+            .iter()
+            .find(|node| node.phase == Phase::AwaitingJobs && !node.timer.waits.is_empty());
+        if self.is_blocked
+            && let Some(node) = cordoned
+        {
+            self.node.clone_from(&node.name);
+            self.timer.waits.clone_from(&node.timer.waits);
+        }
+
         let cause = match self.attempt {
             Attempt::Until(_) if self.timer.waits.is_empty() => {
                 "the command of --until did not return, and was sent SIGTERM".to_owned()
@@ -240,11 +251,10 @@ impl Dispatcher {
         };
 
         if !plan.jobs.is_empty() {
+            // All nodes can have Jobs, or the watch may not show this one. The forecasts must pause in both cases.
+            let pause = cx.elapsed(plan.read_at).max(SignedDuration::from_secs(1));
+            self.attempt = Attempt::Due(cx.now + pause);
             node.note_jobs(plan);
-            // If the watch does not show the Job, the forecast must not be repeated without a pause.
-            if node.running_jobs(cx).is_empty() {
-                self.attempt = Attempt::Due(cx.now + RETRY_INTERVAL);
-            }
             return Err(Pause::Pending);
         }
 
@@ -349,9 +359,9 @@ fn await_failing_replacements(cx: &mut Context<'_>) -> Flow {
 }
 
 fn start_attempt(cx: &mut Context<'_>, question: &Recheck) -> Flow<Attempt> {
+    health::await_healthy(cx)?;
     // A forecast fails for a deleted node.
     cx.refresh_nodes()?;
-    health::await_healthy(cx)?;
     if cx.options.until.is_none() {
         return Ok(Attempt::Forecast(question.clone()));
     }
@@ -397,7 +407,11 @@ fn has_progressed(cx: &Context<'_>, before: &Recheck, now: &Recheck, delay: &Del
         return true;
     }
 
-    let age = cx.elapsed(before.since);
+    let age = cx.elapsed(before.since) - delay.cost;
+    if age < delay.cost {
+        return false;
+    }
+
     let can_overtake = now.progress.can_reorder && age >= OVERTAKING_TTL;
     let mut recovered = before
         .progress
@@ -415,7 +429,8 @@ fn has_cause_changed(
     delay: &Delay,
     known_budgets: &mut Vec<(PodDisruptionBudgetSpec, PodDisruptionBudgetStatus)>,
 ) -> Flow<bool> {
-    if cx.elapsed(since) < POLL_INTERVAL {
+    // Something always changes in a large cluster, which must not be read for more than a fifth of the time.
+    if cx.elapsed(since) < POLL_INTERVAL.max(delay.cost * 5) {
         return Ok(false);
     }
 

@@ -1,10 +1,10 @@
 //! Removes the pods of a cordoned node, including those that arrive late.
 
+mod arrivals;
 mod completion;
 mod steps;
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use belay_core::eviction::Controller;
 use belay_forecast::{WorkloadId, label_matcher};
@@ -18,7 +18,7 @@ use super::handovers::{self, Handovers};
 use super::health;
 use super::load_balancers::Deregistration;
 use super::pause::{Flow, Pause};
-use super::recheck::{self, NodePlan, Recheck, Verdict};
+use super::recheck::{NodePlan, Recheck};
 use crate::pod::Pod;
 use crate::progress::Record;
 
@@ -26,7 +26,11 @@ use crate::progress::Record;
 pub(super) struct Emptying {
     plan: NodePlan,
     started_at: Timestamp,
-    /// The forecast for the pods that `plan` does not know.
+    /// The UIDs of the pods that were on the node directly after its cordon.
+    first_pods: Option<BTreeSet<String>>,
+    /// The pods whose findings in `plan` are accepted, by `NAMESPACE/NAME`.
+    judged_pods: BTreeSet<String>,
+    /// The forecast for the other pods.
     recheck: Option<Recheck>,
     departures: Departures,
     handovers: Handovers,
@@ -78,6 +82,7 @@ impl Emptying {
         for warning in plan.warnings.drain(..) {
             cx.warn(&plan.node, warning);
         }
+        self.judged_pods = plan.handovers.pods.keys().cloned().collect();
         self.plan = plan;
     }
 
@@ -87,21 +92,22 @@ impl Emptying {
         cx.await_watches()?;
         self.departures.update(cx, &self.plan.node);
 
-        // A replacement that ignores the cordon would return after each eviction.
-        let unknown = cx
-            .cache
-            .pods_on(&self.plan.node)
-            .map(AsRef::as_ref)
-            .filter(|pod| !self.departures.contains(pod));
-        let (returned, arrivals): (Vec<Rc<Pod>>, Vec<Rc<Pod>>) = evictable(cx, unknown)?
-            .into_iter()
-            .cloned()
-            .map(Rc::new)
-            .partition(|pod| self.moved.contains(&pod.workload));
-        if let Some(delay) = self.forecast_late_pods(cx, &arrivals)? {
-            return Ok(Emptied::Delayed(delay));
+        let arrivals = self.arrivals(cx)?;
+        if arrivals.late.is_empty() {
+            self.recheck = None;
+        } else {
+            // Pods can arrive constantly, so only the first new forecast pauses the other pods.
+            let is_first = self.plan.read_at <= self.started_at;
+            let is_idle =
+                arrivals.judged.is_empty() && self.departures.remaining().next().is_none();
+            match self.forecast_again(cx, &arrivals) {
+                Ok(Some(delay)) => return Ok(Emptied::Delayed(delay)),
+                Ok(None) => return Err(Pause::Pending),
+                Err(Pause::Pending | Pause::Waiting(_)) if !is_first && !is_idle => {}
+                Err(pause) => return Err(pause),
+            }
         }
-        self.add_departures(cx, record, arrivals)?;
+        self.add_departures(cx, record, arrivals.judged)?;
 
         // The wait overlaps the drain. It pauses only the pinned pods and the command.
         if let Err(Pause::Stop(stop)) = self.await_load_balancers(cx, record) {
@@ -113,7 +119,7 @@ impl Emptying {
         }
 
         let completion = self.completion.get_or_insert(Completion::Volumes(cx.now));
-        completion.advance(cx, &self.plan, record, &returned)?;
+        completion.advance(cx, &self.plan, record, &arrivals.returned)?;
         Ok(Emptied::Completely)
     }
 
@@ -123,62 +129,6 @@ impl Emptying {
         let is_evicting = self.evictions.collect(cx, &self.plan.node);
         if is_detaching || is_evicting {
             return Err(Pause::Pending);
-        }
-        Ok(())
-    }
-
-    /// Replaces the plan until it knows all `arrivals`. Returns why the drain cannot continue with them.
-    fn forecast_late_pods(
-        &mut self,
-        cx: &mut Context<'_>,
-        arrivals: &[Rc<Pod>],
-    ) -> Flow<Option<String>> {
-        loop {
-            let late: BTreeSet<WorkloadId> = arrivals
-                .iter()
-                .filter(|pod| self.is_late(cx, pod))
-                .map(|pod| pod.workload.clone())
-                .collect();
-            if late.is_empty() {
-                self.recheck = None;
-                return Ok(None);
-            }
-
-            let recheck = self
-                .recheck
-                .get_or_insert_with(|| late_recheck(cx, &self.plan.node, &late));
-            // The forecast also includes the pods that have arrived since it was requested.
-            recheck.late_workloads = Some(late);
-            match recheck.verdict(cx)? {
-                Verdict::Drain(plan) => self.set_plan(cx, plan),
-                Verdict::Delay(delay) => return Ok(Some(delay.message)),
-            }
-            self.recheck = None;
-        }
-    }
-
-    fn is_late(&self, cx: &Context<'_>, pod: &Pod) -> bool {
-        // A forecast for late pods has judged only the pods that the cache had.
-        let is_judged = self.plan.read_at <= self.started_at
-            && self.plan.handovers.pods.contains_key(&pod.name());
-        pod.view.is_active() && !is_judged && !cx.cache.was_present_at(pod, self.plan.read_at)
-    }
-
-    /// Records the pods' volumes first, because a later attempt could not find them after the evictions.
-    fn add_departures(
-        &mut self,
-        cx: &mut Context<'_>,
-        record: &mut Record,
-        pods: Vec<Rc<Pod>>,
-    ) -> Flow {
-        if pods.is_empty() {
-            return Ok(());
-        }
-        record.volumes.extend(cx.volumes(&pods, self.started_at)?);
-        cx.save(&self.plan.node, record)?;
-
-        for pod in pods {
-            self.departures.add(cx, &self.plan, pod);
         }
         Ok(())
     }
@@ -199,6 +149,11 @@ impl Emptying {
 
     /// Waits until nothing but the node's pods would delay the command. The pinned pods leave only then.
     pub(super) fn await_clearance(&mut self, cx: &mut Context<'_>, record: &Record) -> Flow {
+        if self.recheck.is_some() {
+            return Err(Pause::waiting(
+                "a pod has arrived, so the forecast is repeated",
+            ));
+        }
         self.await_load_balancers(cx, record)?;
 
         let health = health::await_healthy(cx);
@@ -229,23 +184,5 @@ impl Emptying {
     /// Explains how to continue after a timeout.
     pub(super) fn advice(&self) -> Option<String> {
         self.handovers.unfinished().map(handovers::advice)
-    }
-}
-
-/// Asks whether the node could start now, apart from the effects of its own evictions.
-fn late_recheck(cx: &Context<'_>, node: &str, late: &BTreeSet<WorkloadId>) -> Recheck {
-    let mut progress = recheck::progress(cx);
-    progress.nodes.retain(|other| other != node);
-    progress
-        .missing_pods
-        .retain(|workload, _| late.contains(workload));
-
-    Recheck {
-        since: cx.now,
-        node: node.to_owned(),
-        later_nodes: Vec::new(),
-        is_alone: progress.nodes.is_empty() && progress.missing_pods.is_empty(),
-        progress,
-        late_workloads: None,
     }
 }

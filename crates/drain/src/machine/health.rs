@@ -12,6 +12,9 @@ use crate::node::Node;
 use crate::protocol::{Reply, Request};
 use crate::residents::{self, Missing};
 
+/// How often the nodes are listed while one is unhealthy. Only a newer list can show that all are healthy.
+const NODES_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+
 const DAEMON_SET_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 
 /// Why a node that the run has finished is not healthy.
@@ -44,7 +47,7 @@ pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<Defect>> {
         return Ok(Vec::new());
     }
     cx.await_watches()?;
-    cx.refresh_nodes()?;
+    cx.read(Request::ListNodes, Freshness::Within(NODES_INTERVAL))?;
 
     let mut defects = missing_control_plane(cx);
     let mut missing_agents = Vec::new();
@@ -74,6 +77,10 @@ pub(super) fn defects(cx: &mut Context<'_>) -> Flow<Vec<Defect>> {
                 workload: Some(agent.workload),
             });
         }
+    }
+
+    if defects.is_empty() {
+        cx.refresh_nodes()?;
     }
     Ok(defects)
 }

@@ -9,6 +9,7 @@ use super::context::Context;
 use super::pause::{Flow, Pause};
 use super::requests::Freshness;
 use crate::node::{EXCLUDED_BY_DRAIN, Node};
+use crate::pod::Pod;
 use crate::progress::Record;
 use crate::protocol::{Reply, Request};
 
@@ -24,6 +25,24 @@ pub(super) enum Deregistration {
 }
 
 impl Deregistration {
+    /// Returns whether the pod can be a local endpoint whose ready siblings get no external traffic yet. An uncordoned node
+    /// attracts replacements, but keeps its label until its agents are ready.
+    pub(super) fn awaits_other_node(self, cx: &Context<'_>, pod: &Pod) -> bool {
+        if !matches!(self, Self::Postponed) {
+            return false;
+        }
+        let siblings = cx
+            .cache
+            .active_pods(&pod.workload)
+            .filter(|other| other.is_ready() && other.view.node != pod.view.node);
+        let mut nodes = siblings
+            .filter_map(|other| cx.nodes.get(other.view.node.as_deref()?))
+            .peekable();
+        nodes.peek().is_some()
+            && nodes
+                .all(|node| !node.spec.unschedulable && node.exclusion() == Some(EXCLUDED_BY_DRAIN))
+    }
+
     /// Waits until the load balancers no longer depend on the node. Its drain has started at `since`.
     pub(super) fn advance(
         &mut self,
@@ -101,7 +120,7 @@ fn traffic(cx: &Context<'_>, name: &str, services: &[Service], has_movable_pods:
     let other_nodes: Vec<&str> = cx
         .nodes
         .iter()
-        .filter(|node| node.is_ready() && matches!(node.exclusion(), None | Some("false")))
+        .filter(|node| node.is_ready() && node.exclusion().is_none())
         .map(Node::name)
         .filter(|other| *other != name && !cx.in_progress.iter().any(|node| node == other))
         .collect();

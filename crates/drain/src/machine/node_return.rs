@@ -35,6 +35,10 @@ pub(super) struct NodeReturn {
     renewed_at: Timestamp,
     /// When the Node was last read with its old boot ID, and the stamps of its pods at that time.
     before_reboot: Option<(Option<Timestamp>, BTreeSet<String>)>,
+    /// When the node was first seen Ready again.
+    pub(super) ready_at: Timestamp,
+    /// The node was seen Ready with its new boot ID.
+    is_booted: bool,
     /// The workloads that are not ready again.
     missing: Vec<WorkloadId>,
 }
@@ -104,6 +108,7 @@ impl NodeReturn {
                 "the kubelet has not renewed the node's Lease yet",
             ));
         }
+        self.ready_at = cx.now;
         Ok(())
     }
 
@@ -124,6 +129,12 @@ impl NodeReturn {
         await_ready(cx, name)?;
 
         let has_rebooted = has_rebooted(cx, name, residents);
+        if has_rebooted && !self.is_booted {
+            // The kubelet also renews its Lease while it waits for the runtime, and reports no pod meanwhile.
+            self.is_booted = true;
+            self.lease_times.clear();
+        }
+
         let pods = cx.cache.pods_on(name).map(AsRef::as_ref);
         let mut awaited = Vec::new();
         let mut warnings = Vec::new();

@@ -175,6 +175,9 @@ impl NodeRun {
         match self.phase {
             Phase::Queued => self.stay_queued(cx),
             Phase::AwaitingJobs => Err(Pause::Waiting(self.running_jobs(cx))),
+            Phase::Cordoning if cx.has_exec() => {
+                cx.save(&self.name, &self.record).map(|()| Phase::Draining)
+            }
             Phase::Cordoning => cx.await_all_marks().map(|()| Phase::Draining),
             Phase::Draining | Phase::Drained => self.drain(cx),
             Phase::Executing => self.await_command(cx),
@@ -274,17 +277,12 @@ impl NodeRun {
             .held_since
             .is_some_and(|since| cx.elapsed(since) >= MAX_HOLD);
         if is_held_too_long && self.strands_pods(cx) {
-            cx.warn(&self.name, "the command cannot start, and an evicted pod needs this node, so it is queued again".to_owned());
-            return Ok(self.withdraw(cx));
+            return self.requeue(cx, "its command cannot start, and an evicted pod needs it");
         }
 
         // A pod can also arrive while an empty node waits for its command.
         if let Emptied::Delayed(cause) = self.emptying.advance(cx, &mut self.record)? {
-            cx.warn(
-                &self.name,
-                format!("a pod arrived after the forecast, so the node is queued again: {cause}"),
-            );
-            return Ok(self.withdraw(cx));
+            return self.requeue(cx, &format!("a pod arrived after the forecast: {cause}"));
         }
         if self.phase == Phase::Drained {
             return self.start_command(cx);

@@ -32,7 +32,7 @@ pub(super) struct Recheck {
     pub(super) progress: Progress,
     /// See [`Concern::reaction`].
     pub(super) is_alone: bool,
-    /// If the node is already draining, only the workloads of its late pods are judged.
+    /// If the node is already draining, only the workloads of the pods that get this plan are judged.
     pub(super) late_workloads: Option<BTreeSet<WorkloadId>>,
 }
 
@@ -64,6 +64,8 @@ pub(super) struct Delay {
     pub(super) workloads: Vec<WorkloadId>,
     /// The cause is a finding or the node's state, and not the order of the nodes.
     pub(super) is_blocked: bool,
+    /// How long the forecast took.
+    pub(super) cost: SignedDuration,
 }
 
 /// Returns what the run is still waiting for.
@@ -107,6 +109,7 @@ impl Recheck {
                 message,
                 workloads,
                 is_blocked: false,
+                cost: cx.elapsed(self.since),
             }));
         }
         accept_known(cx, &mut plan);
@@ -239,6 +242,7 @@ impl Recheck {
             message,
             workloads,
             is_blocked: true,
+            cost: cx.elapsed(self.since),
         }))
     }
 

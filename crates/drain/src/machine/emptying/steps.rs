@@ -48,6 +48,12 @@ impl Emptying {
                         );
                     }
                 }
+                Step::Evict if self.deregistration.awaits_other_node(cx, pod) => {
+                    waits.push(Wait::for_pod(
+                        pod,
+                        "its replacement's node is not back in the load balancers yet",
+                    ));
+                }
                 Step::HandOver | Step::Evict => due.push(decision),
                 Step::Wait(
                     wait @ (order::Wait::Scheduling

@@ -27,9 +27,10 @@ impl NodeRun {
             .residents
             .get_or_insert_default()
             .add(boot_id, pods);
-        self.store_record(cx);
-        // The command can delete this Node, so the record on a queued node must exist too.
-        cx.await_all_marks()?;
+        cx.save(&self.name, &self.record)?;
+        if let Some(holder) = cx.series_holder.clone() {
+            cx.marks(&holder).await_written()?;
+        }
 
         let is_alone =
             cx.in_progress.len() == 1 && (cx.proposal.parallel == 1 || !cx.has_proven_command);
@@ -104,6 +105,11 @@ impl NodeRun {
     pub(super) fn await_residents(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
         cx.marks(&self.name).await_written()?;
         let residents = self.record.residents.get_or_insert_default();
+
+        // Starting agents delay only further nodes. Broken ones also hold the commands of the nodes in progress.
+        if cx.elapsed(self.node_return.ready_at) >= STALL_WAIT {
+            cx.maintained.insert(self.name.clone(), residents.clone());
+        }
         self.node_return
             .await_residents(cx, &self.name, residents, self.timer.since)?;
 

@@ -7,12 +7,17 @@ use crate::event::{Event, EventKind, Wait};
 use crate::machine::context::Context;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::Freshness;
+use crate::progress::Step;
 use crate::protocol::{ErrorKind, Request, Stop};
+
+/// Each start can evict pods again and has new time limits, so a node must not start endlessly.
+const MAX_REQUEUES: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct Withdrawal {
     /// Since when no write to a pod is in flight, so that a list shows every detached pod.
     settled_at: Option<Timestamp>,
+    requeues: u32,
 }
 
 impl NodeRun {
@@ -60,11 +65,33 @@ impl NodeRun {
         self.start_withdrawal(cx, false)
     }
 
+    /// Lets a node that cannot continue wait like one that has not started.
+    pub(super) fn requeue(&mut self, cx: &mut Context<'_>, cause: &str) -> Flow<Phase> {
+        if self.withdrawal.requeues == MAX_REQUEUES {
+            return Err(Pause::failed(format!(
+                "node {} was queued again {MAX_REQUEUES} times, and now {cause}",
+                self.name
+            )));
+        }
+
+        self.withdrawal.requeues += 1;
+        cx.warn(
+            &self.name,
+            format!("the node is queued again, because {cause}"),
+        );
+        Ok(self.withdraw(cx))
+    }
+
     /// Applies `--skip-blocked` to a queued node.
     pub(in crate::machine) fn skip(&mut self, cx: &mut Context<'_>, cause: &str) {
         if self.can_revert_cordon(cx) || self.strands_pods(cx) {
             self.set_cordon(cx, false);
         }
+        if self.record.step == Step::Started {
+            self.record.step = Step::Queued;
+            self.store_record(cx);
+        }
+
         cx.events
             .push(Event::new(EventKind::NodeSkipped, Some(&self.name)).with(cause));
         cx.summary.skipped.push(self.name.clone());
@@ -83,7 +110,7 @@ impl NodeRun {
         }
         // The label would keep the node out of its load balancers after an uncordon.
         cx.marks(&self.name).set_exclusion(false);
-        self.withdrawal = Withdrawal::default();
+        self.withdrawal.settled_at = None;
         Phase::Withdrawing { is_skipped }
     }
 

@@ -1,0 +1,120 @@
+//! Lets a pod leave only after a forecast has judged it, even if it arrives during the drain.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use belay_forecast::WorkloadId;
+
+use super::{Emptying, evictable};
+use crate::machine::context::Context;
+use crate::machine::pause::Flow;
+use crate::machine::recheck::{self, Recheck, Verdict};
+use crate::machine::requests::Freshness;
+use crate::pod::Pod;
+use crate::progress::Record;
+
+/// The pods to remove that are no departures yet.
+#[derive(Default)]
+pub(super) struct Arrivals {
+    pub(super) judged: Vec<Rc<Pod>>,
+    /// They need a new forecast.
+    pub(super) late: Vec<Rc<Pod>>,
+    /// These replacements ignore the cordon, and would return after each eviction.
+    pub(super) returned: Vec<Rc<Pod>>,
+}
+
+impl Emptying {
+    pub(super) fn arrivals(&mut self, cx: &mut Context<'_>) -> Flow<Arrivals> {
+        // The watch can show a pod late, which must not make it look like a replacement.
+        if self.first_pods.is_none() {
+            let live = cx.live_pods(&self.plan.node, Freshness::Since(self.started_at))?;
+            self.first_pods = Some(live.iter().map(|pod| pod.uid().to_owned()).collect());
+        }
+
+        let mut arrivals = Arrivals::default();
+        let unknown = cx
+            .cache
+            .pods_on(&self.plan.node)
+            .map(AsRef::as_ref)
+            .filter(|pod| !self.departures.contains(pod));
+        for pod in evictable(cx, unknown)? {
+            let is_first = self
+                .first_pods
+                .as_ref()
+                .is_some_and(|uids| uids.contains(pod.uid()));
+            let is_judged = self.judged_pods.contains(&pod.name())
+                || cx.cache.was_present_at(pod, self.plan.read_at);
+            let group = if !is_first && self.moved.contains(&pod.workload) {
+                &mut arrivals.returned
+            } else if is_judged || !pod.view.is_active() {
+                &mut arrivals.judged
+            } else {
+                &mut arrivals.late
+            };
+            group.push(Rc::new(pod.clone()));
+        }
+        Ok(arrivals)
+    }
+
+    /// Replaces the plan with one that knows the late pods. Returns why the drain cannot continue with them.
+    pub(super) fn forecast_again(
+        &mut self,
+        cx: &mut Context<'_>,
+        arrivals: &Arrivals,
+    ) -> Flow<Option<String>> {
+        // The new plan applies to all these pods, and its findings count as accepted.
+        let pods = arrivals.judged.iter().chain(&arrivals.late);
+        let workloads: BTreeSet<WorkloadId> =
+            pods.clone().map(|pod| pod.workload.clone()).collect();
+        let recheck = self
+            .recheck
+            .get_or_insert_with(|| late_recheck(cx, &self.plan.node, &workloads));
+        recheck.late_workloads = Some(workloads);
+
+        match recheck.verdict(cx)? {
+            Verdict::Drain(plan) => self.set_plan(cx, plan),
+            Verdict::Delay(delay) => return Ok(Some(delay.message)),
+        }
+        let names: BTreeSet<String> = pods.map(|pod| pod.name()).collect();
+        self.judged_pods.retain(|name| names.contains(name));
+        self.recheck = None;
+        Ok(None)
+    }
+
+    /// Records the pods' volumes first, because a later attempt could not find them after the evictions.
+    pub(super) fn add_departures(
+        &mut self,
+        cx: &mut Context<'_>,
+        record: &mut Record,
+        pods: Vec<Rc<Pod>>,
+    ) -> Flow {
+        if pods.is_empty() {
+            return Ok(());
+        }
+        record.volumes.extend(cx.volumes(&pods, self.started_at)?);
+        cx.save(&self.plan.node, record)?;
+
+        for pod in pods {
+            self.departures.add(cx, &self.plan, pod);
+        }
+        Ok(())
+    }
+}
+
+/// Asks whether the node could start now, apart from the effects of its own evictions.
+fn late_recheck(cx: &Context<'_>, node: &str, late: &BTreeSet<WorkloadId>) -> Recheck {
+    let mut progress = recheck::progress(cx);
+    progress.nodes.retain(|other| other != node);
+    progress
+        .missing_pods
+        .retain(|workload, _| late.contains(workload));
+
+    Recheck {
+        since: cx.now,
+        node: node.to_owned(),
+        later_nodes: Vec::new(),
+        is_alone: progress.nodes.is_empty() && progress.missing_pods.is_empty(),
+        progress,
+        late_workloads: None,
+    }
+}
