@@ -320,7 +320,12 @@ impl Proposal {
             let claimed = self
                 .claims
                 .keys()
-                .filter(|node| !self.finished.contains(node));
+                .filter(|node| !self.finished.contains(node))
+                .filter(|node| {
+                    self.unfinished()
+                        .get(*node)
+                        .is_none_or(|record| record.step == Step::Started)
+                });
             warnings.extend(claimed.map(|node| {
                 format!("--exec of an earlier run may still be running for node {node}")
             }));

@@ -16,7 +16,7 @@ use crate::consent;
 use crate::event::Wait;
 use crate::pod::Pod;
 use crate::protocol::{Reply, Request};
-use crate::residents::Residents;
+use crate::residents::{Missing, Residents};
 
 /// How often the Node and its Lease are read while pinned pods can be down.
 pub(super) const POLL_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
@@ -155,10 +155,7 @@ impl NodeReturn {
             .map(|missing| missing.workload.clone())
             .collect();
         if !awaited.is_empty() {
-            let waits = awaited.into_iter().map(|missing| Wait {
-                pod: missing.pod,
-                message: format!("{} is not ready again on the node", missing.workload),
-            });
+            let waits = awaited.into_iter().map(|missing| describe(cx, missing));
             return Err(Pause::Waiting(waits.collect()));
         }
         if !has_rebooted && self.renewals() < RENEWALS_FOR_TRUST {
@@ -197,6 +194,16 @@ impl NodeReturn {
             "Repair the pods, and run the same command. To continue without them, add {flags}"
         ))
     }
+}
+
+fn describe(cx: &Context<'_>, Missing { workload, pod }: Missing) -> Wait {
+    let cached = pod.as_ref().and_then(|name| cx.cache.pod(name));
+    let message = if cached.is_some_and(|pod| pod.is_ready()) {
+        format!("the status of {workload} can be from before the reboot")
+    } else {
+        format!("{workload} is not ready again on the node")
+    };
+    Wait { pod, message }
 }
 
 /// The kubelet reports its boot ID together with the node's conditions, so those are then current too.
