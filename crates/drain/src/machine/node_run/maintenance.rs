@@ -159,7 +159,7 @@ impl NodeRun {
         Ok(self.finish(cx))
     }
 
-    /// Terminates a running command, and keeps new pods off a node that has returned broken.
+    /// Terminates a running command, and keeps new pods off a node that may have returned broken.
     pub(super) fn abort_maintenance(&mut self, cx: &mut Context<'_>) {
         if cx
             .requests
@@ -167,7 +167,8 @@ impl NodeRun {
         {
             cx.summary.interrupted_commands.push(self.name.clone());
         }
-        if self.is_unhealthy(cx) {
+        // Its agents can still show their statuses from before the maintenance.
+        if self.phase == Phase::Verifying {
             self.set_cordon(cx, true);
         }
     }
