@@ -28,6 +28,8 @@ mod scale;
 mod summary;
 #[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;
 mod watches;
 
 pub use self::consent::Consent;

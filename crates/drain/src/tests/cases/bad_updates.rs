@@ -1,0 +1,224 @@
+//! Updates that break a node or its agents, or that delete Nodes.
+
+use super::{Case, SLEEP, agent, check, web};
+use crate::tests::flags::Flags;
+use crate::tests::scenario::{FOREVER, Fault, Maintenance, Name};
+use crate::tests::simulation::CRASHED;
+use crate::tests::workload::{Kind, Workload};
+
+const DELETE: Maintenance = Maintenance::DeleteNode {
+    successor_after: FOREVER,
+};
+const CONTROL_PLANE: &[Name] = &["cp1", "cp2", "cp3"];
+
+#[test]
+fn unhealthy_finished_node_holds_the_run() {
+    check(&[
+        Case {
+            name: "node fails seconds after its uncordon",
+            workloads: vec![web("n2").startup(30)],
+            flags: Flags::named(&["n1", "n2", "n3"]).exec(SLEEP),
+            incidents: vec![
+                Fault::FailNode {
+                    node: "n1",
+                    seconds: FOREVER,
+                }
+                .at("n1 NodeFinished")
+                .delayed(5),
+            ],
+            exit_codes: &[5, 5],
+            lines: &["exit with 5*n1"],
+            absent: &["--exec starts for n2", "n3 Cordoned"],
+            summary: &[r#""unhealthy":["n1"]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "node recovers within the timeout",
+            flags: Flags::all().exec(Maintenance::Sleep(30)),
+            incidents: vec![
+                Fault::FailNode {
+                    node: "n1",
+                    seconds: 200,
+                }
+                .at("n2 ExecStarted"),
+            ],
+            lines: &["node n1*Ready=False", "node n1*Ready=True", "n3 Cordoned"],
+            ..Case::default()
+        },
+        Case {
+            name: "agent fails during the last node",
+            workloads: vec![agent()],
+            flags: Flags::all().exec(Maintenance::Sleep(30)),
+            incidents: vec![
+                Fault::BreakAgents {
+                    node: "n1",
+                    seconds: FOREVER,
+                }
+                .at("n3 ExecStarted"),
+            ],
+            exit_codes: &[5],
+            summary: &[r#""unhealthy":["n1"]"#, r#""remaining":[]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "finished worker is deleted",
+            workloads: vec![agent()],
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![Fault::DeleteNode("n1").at("n2 ExecStarted")],
+            ..Case::default()
+        },
+    ]);
+}
+
+#[test]
+fn node_is_finished_only_with_its_agents() {
+    check(&[
+        Case {
+            name: "fast reboot breaks the agent",
+            workloads: vec![agent()],
+            flags: Flags::all().exec(Maintenance::FAST_REBOOT),
+            incidents: vec![
+                Fault::BreakAgents {
+                    node: "n1",
+                    seconds: FOREVER,
+                }
+                .at("kubelet of n1 stops"),
+            ],
+            exit_codes: &[5],
+            absent: &["n2 Cordoned"],
+            summary: &[r#""cordoned":["n1"]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "kubelet upgrade breaks the agent",
+            workloads: vec![agent()],
+            flags: Flags::all().exec(Maintenance::RestartKubelet),
+            incidents: vec![
+                Fault::BreakAgents {
+                    node: "n1",
+                    seconds: FOREVER,
+                }
+                .at("kubelet of n1 stops"),
+            ],
+            exit_codes: &[5],
+            absent: &["n2 Cordoned"],
+            ..Case::default()
+        },
+        Case {
+            name: "unready agent holds the second node in both attempts",
+            workloads: vec![agent().startup(120)],
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![
+                Fault::DeletePod {
+                    workload: "agent",
+                    node: "n1",
+                }
+                .at("--exec starts for n1"),
+                Fault::Interrupt.at("n1 Uncordoned").delayed(30),
+            ],
+            exit_codes: &[130, 0],
+            lines: &[
+                "Waiting*DaemonSet/shop/agent",
+                r#""cordoned":["n1"]"#,
+                "pod agent-n1 is ready",
+                "n2 Cordoned",
+            ],
+            ..Case::default()
+        },
+        Case {
+            name: "unready static pod stops the run until it is accepted",
+            workloads: vec![Workload::new(Kind::StaticPod, "store", &["n1"])],
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![
+                Fault::BreakAgents {
+                    node: "n1",
+                    seconds: FOREVER,
+                }
+                .at("--exec starts for n1"),
+            ],
+            reruns: vec![Flags::all().exec(SLEEP).accept("shop/store-n1")],
+            exit_codes: &[5, 0],
+            lines: &[
+                "exit with 5*--timeout*--accept shop/store-n1",
+                "n2 Cordoned",
+            ],
+            ..Case::default()
+        },
+        Case {
+            name: "interrupt before the kubelet has reported the agent",
+            workloads: vec![agent()],
+            flags: Flags::all().exec(Maintenance::FAST_REBOOT),
+            incidents: vec![Fault::Interrupt.at("n1 Uncordoned")],
+            exit_codes: &[130],
+            summary: &[r#""cordoned":["n1"]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "agent was not ready before",
+            workloads: vec![agent()],
+            starts_at: 600,
+            flags: Flags::all().exec(SLEEP),
+            incidents: vec![
+                Fault::BreakAgents {
+                    node: "n1",
+                    seconds: FOREVER,
+                }
+                .at_setup(),
+            ],
+            ..Case::default()
+        },
+    ]);
+}
+
+#[test]
+fn deleted_control_plane_node_needs_a_successor() {
+    check(&[
+        Case {
+            name: "no successor joins",
+            nodes: &["cp1", "cp2", "cp3", "n1"],
+            flags: Flags::named(CONTROL_PLANE).exec(DELETE),
+            exit_codes: &[5, 5],
+            absent: &["cp2 Cordoned"],
+            ..Case::default()
+        },
+        Case {
+            name: "successors join",
+            nodes: &["cp1", "cp2", "cp3", "n1"],
+            flags: Flags::named(CONTROL_PLANE).exec(Maintenance::DeleteNode {
+                successor_after: 90,
+            }),
+            lines: &[
+                "node cp1-new*Ready=True",
+                "cp2 Cordoned",
+                "node cp3-new*Ready=True",
+            ],
+            ..Case::default()
+        },
+        Case {
+            name: "shrinking is accepted",
+            nodes: &["cp1", "cp2", "cp3", "n1"],
+            flags: Flags::named(&["cp1", "cp2"])
+                .exec(DELETE)
+                .accept("ControlPlane/etcd"),
+            summary: &[r#""finished":["cp1","cp2"]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "crash directly after the deletion",
+            nodes: &["cp1", "cp2", "cp3", "n1"],
+            flags: Flags::all().exec(DELETE),
+            incidents: vec![Fault::Crash.at("node cp1 is deleted")],
+            exit_codes: &[CRASHED, 5],
+            absent: &["cp2 Cordoned"],
+            ..Case::default()
+        },
+        Case {
+            name: "workers need no successor",
+            workloads: vec![web("n1")],
+            flags: Flags::named(&["n1", "n2"]).exec(DELETE),
+            absent: &["Uncordoned"],
+            summary: &[r#""finished":["n1","n2"]"#, r#""cordoned":[]"#],
+            ..Case::default()
+        },
+    ]);
+}

@@ -1,0 +1,123 @@
+//! What the flags accept, and how a run ends if an outage does not.
+
+use belay_forecast::Severity;
+
+use super::{Case, Outage, SLEEP, check, database};
+use crate::tests::flags::Flags;
+use crate::tests::scenario::{FOREVER, Fault};
+use crate::tests::workload::Workload;
+
+#[test]
+fn only_accepted_outages_start() {
+    check(&[
+        Case {
+            name: "restart needs its flag, and the run waits for its end",
+            workloads: vec![database("n1").startup(60)],
+            reruns: vec![
+                Flags::named(&["n1"]).accept("shop/bd"),
+                Flags::named(&["n1"]).accept("restarts"),
+            ],
+            exit_codes: &[4, 1, 0],
+            lines: &[
+                "add --accept restarts",
+                "Waiting*StatefulSet/shop/db",
+                "pod db-0 is ready",
+            ],
+            summary: &[r#""finished":["n1"]"#, r#""ongoing":false"#],
+            ..Case::default()
+        },
+        Case {
+            name: "restart does not end",
+            workloads: vec![database("n1")],
+            flags: Flags::named(&["n1"]).accept("restarts"),
+            incidents: vec![
+                Fault::BlockStarts {
+                    workload: "db",
+                    seconds: FOREVER,
+                }
+                .at_setup(),
+            ],
+            exit_codes: &[5],
+            lines: &["exit with 5*StatefulSet/shop/db"],
+            summary: &[r#""finished":["n1"]"#, r#""ongoing":true"#],
+            ..Case::default()
+        },
+        Case {
+            name: "pool without a successor is no restart",
+            workloads: vec![database("n1")],
+            flags: Flags::all().accept("restarts"),
+            reruns: vec![Flags {
+                fail_on: Severity::Blocked,
+                ..Flags::all()
+            }],
+            exit_codes: &[4, 0],
+            lines: &[
+                "add --accept shop/db",
+                "warning*do not return during the run",
+            ],
+            ..Case::default()
+        },
+        Case {
+            name: "pinned members lose their majority",
+            workloads: vec![Workload::stateful_set("db", &["n1", "n1", "n1"]).pinned()],
+            flags: Flags::named(&["n1"]).exec(SLEEP).accept("restarts"),
+            reruns: vec![Flags::named(&["n1"]).exec(SLEEP).accept("shop/db")],
+            exit_codes: &[4, 0],
+            absent: &[r#""belowMajoritySeconds":0"#],
+            outage: Some(Outage {
+                at_least: 20,
+                at_most: 50,
+            }),
+            ..Case::default()
+        },
+    ]);
+}
+
+#[test]
+fn late_pod_gets_its_handover() {
+    check(&[
+        Case {
+            name: "before the forecast",
+            nodes: &["small", "n2", "n3"],
+            flags: Flags::named(&["small", "n2", "n3"]).exec(SLEEP).parallel(2),
+            incidents: vec![
+                Fault::Create(Workload::deployment("late", &["n3"]).large()).at("small Drained"),
+            ],
+            lines: &["n2 Uncordoned", "Detached shop/late-0"],
+            ..Case::default()
+        },
+        Case {
+            name: "between the forecast and the cordon",
+            nodes: &["small", "n2", "n3"],
+            flags: Flags::named(&["small", "n2", "n3"]).exec(SLEEP).parallel(2),
+            incidents: vec![
+                Fault::Create(Workload::deployment("late", &["n3"]).large())
+                    .at("request to cordon n3"),
+            ],
+            lines: &[
+                "pod late-0 is ready on n3",
+                "n2 Uncordoned",
+                "Detached shop/late-0",
+            ],
+            ..Case::default()
+        },
+        Case {
+            name: "although restarts are accepted",
+            nodes: &["small", "n2", "n3"],
+            flags: Flags::named(&["small", "n2", "n3"])
+                .exec(SLEEP)
+                .parallel(2)
+                .accept("restarts"),
+            incidents: vec![
+                Fault::Create(Workload::deployment("late", &["n3"]).large())
+                    .at("request to cordon n3"),
+            ],
+            lines: &[
+                "pod late-0 is ready on n3",
+                "n2 Uncordoned",
+                "Detached shop/late-0",
+            ],
+            ..Case::default()
+        },
+    ]);
+}

@@ -1,0 +1,125 @@
+//! The command line of a simulated run.
+
+use std::time::Duration;
+
+use belay_core::IntOrPercent;
+use belay_forecast::{NodeSelection, Severity};
+use belay_inspect::drain_plan::DrainQuery;
+
+use super::scenario::{Maintenance, Name, Seconds};
+use super::workload::NAMESPACE;
+use crate::consent::Consent;
+use crate::options::Options;
+
+#[derive(Clone, Debug)]
+pub(super) struct Flags {
+    /// Empty for `--all`.
+    pub(super) nodes: Vec<Name>,
+    pub(super) exec: Option<Maintenance>,
+    pub(super) parallel: u32,
+    pub(super) timeout: Seconds,
+    pub(super) accept: Vec<Name>,
+    pub(super) fail_on: Severity,
+    pub(super) until: bool,
+    pub(super) skip_blocked: bool,
+    pub(super) restart: bool,
+    pub(super) skip_wait_seconds: Option<u32>,
+}
+
+impl Default for Flags {
+    fn default() -> Self {
+        Self {
+            nodes: Vec::new(),
+            exec: None,
+            parallel: 1,
+            timeout: 300,
+            accept: Vec::new(),
+            fail_on: Severity::DataLoss,
+            until: false,
+            skip_blocked: false,
+            restart: false,
+            skip_wait_seconds: None,
+        }
+    }
+}
+
+impl Flags {
+    pub(super) fn all() -> Self {
+        Self::default()
+    }
+
+    pub(super) fn named(nodes: &[Name]) -> Self {
+        Self {
+            nodes: nodes.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn exec(self, maintenance: Maintenance) -> Self {
+        Self {
+            exec: Some(maintenance),
+            ..self
+        }
+    }
+
+    pub(super) fn parallel(self, parallel: u32) -> Self {
+        Self { parallel, ..self }
+    }
+
+    pub(super) fn accept(mut self, value: Name) -> Self {
+        self.accept.push(value);
+        self
+    }
+
+    /// Returns whether `--accept` specifies the workload or the static pod with this name.
+    pub(super) fn accepts(&self, name: &str) -> bool {
+        self.accept
+            .iter()
+            .any(|value| value.split_once('/') == Some((NAMESPACE, name)))
+    }
+
+    pub(super) fn accepts_restarts(&self) -> bool {
+        self.accept.contains(&"restarts")
+    }
+
+    pub(super) fn deletes_nodes(&self) -> bool {
+        matches!(self.exec, Some(Maintenance::DeleteNode { .. }))
+    }
+
+    pub(super) fn options(&self) -> Options {
+        let nodes = if self.nodes.is_empty() {
+            NodeSelection::All
+        } else {
+            NodeSelection::Named(self.nodes.iter().map(ToString::to_string).collect())
+        };
+        let query = DrainQuery {
+            nodes,
+            returns_nodes: self.exec.is_some(),
+            timeout_seconds: self.timeout as u64,
+            parallel: Some(IntOrPercent::Int(self.parallel)),
+            skip_wait_seconds: self.skip_wait_seconds,
+            ..DrainQuery::default()
+        };
+
+        let workloads = self.accept.iter().filter(|value| value.contains('/'));
+        let consent = Consent {
+            fail_on: self.fail_on,
+            restarts: self.accepts_restarts(),
+            unmanaged_pods: false,
+            workloads: workloads.map(ToString::to_string).collect(),
+        };
+
+        Options {
+            cluster_name: "model".to_owned(),
+            request_timeout: Duration::ZERO,
+            belay_namespace: "belay".to_owned(),
+            query,
+            consent,
+            baseline: None,
+            exec: self.exec.is_some().then(|| "./maintain.sh".to_owned()),
+            until: self.until.then(|| "./healthy.sh".to_owned()),
+            skip_blocked: self.skip_blocked,
+            restart: self.restart,
+        }
+    }
+}

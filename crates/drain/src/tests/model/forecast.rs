@@ -1,0 +1,70 @@
+//! Runs the real forecast on the model's objects.
+
+use belay_inspect::drain_plan::{self, DrainPlan, DrainQuery};
+use belay_inspect::forecast::installation::Installation;
+use belay_objects::{Kind, RelatedKind};
+use belay_snapshot::{Cluster, ForecastHeader, Header, List, Lists};
+
+use super::app::api_version;
+use super::{Model, timestamp};
+
+const WORKLOAD_KINDS: [&str; 8] = [
+    "DaemonSet",
+    "Deployment",
+    "PersistentVolume",
+    "PersistentVolumeClaim",
+    "PodDisruptionBudget",
+    "ReplicaSet",
+    "Service",
+    "StatefulSet",
+];
+
+impl Model {
+    pub(crate) fn forecast(&self, query: &DrainQuery) -> anyhow::Result<DrainPlan> {
+        let cluster = self.snapshot();
+        let installation = Installation::find(&cluster, None, "belay")?;
+        let plan = drain_plan::plan(cluster, installation, query)?;
+        assert!(
+            !plan.forecast.is_input_incomplete,
+            "{:?}",
+            plan.forecast.warnings
+        );
+        Ok(plan)
+    }
+
+    fn snapshot(&self) -> Cluster {
+        let mut lists = Lists::default();
+        let nodes = self.nodes.iter().flat_map(|node| &node.rendered);
+        let pods = self.pods.iter().flat_map(|pod| &pod.rendered);
+        add_list(&mut lists, "Node", nodes.map(|node| node.json.as_str()));
+        add_list(&mut lists, "Pod", pods.map(|pod| pod.json.as_str()));
+        for kind in WORKLOAD_KINDS {
+            add_list(&mut lists, kind, self.objects(kind));
+        }
+
+        let related = ForecastHeader {
+            read: RelatedKind::ALL.map(|kind| kind.name().to_owned()).into(),
+            has_security_contexts: true,
+            ..ForecastHeader::default()
+        };
+        lists.finish(Header {
+            read: Kind::ALL
+                .iter()
+                .map(|kind| kind.name().to_owned())
+                .collect(),
+            server_version: Some("v1.36.1".to_owned()),
+            forecast: Some(Box::new(related)),
+            ..Header::new(Some(timestamp(self.now)))
+        })
+    }
+}
+
+fn add_list<'a>(lists: &mut Lists, kind: &str, objects: impl Iterator<Item = &'a str>) {
+    let version = api_version(kind);
+    let items = objects.collect::<Vec<_>>().join(",");
+    let page = format!(r#"{{"apiVersion":"{version}","kind":"{kind}List","items":[{items}]}}"#);
+
+    let mut list = List::default();
+    list.add_page(&page).unwrap();
+    lists.add(list).unwrap();
+}

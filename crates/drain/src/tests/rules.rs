@@ -1,0 +1,342 @@
+//! Checks what must hold in every run. The checks see the model and the machine's actions, but not the machine's state.
+
+mod bad_update;
+mod endings;
+mod harm;
+mod jobs;
+mod load_balancers;
+mod returns;
+mod stops;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
+use serde_json::Value;
+
+use super::flags::Flags;
+use super::model::{Model, ModelNode, ModelPod};
+use super::scenario::{Name, Seconds};
+use crate::event::{Event, EventKind};
+use crate::node::PROGRESS_ANNOTATION;
+use crate::protocol::{Change, CommandFlag, Observation, Outcome, Request, Signal};
+
+/// A decision must consider what the API has reported for this long.
+const NOTICE: Seconds = 12;
+
+/// A write that is due must take effect within this time, unless requests fail.
+const REACTION: Seconds = 25;
+
+/// The latest `--exec` of a node.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+struct Update {
+    started_at: Seconds,
+    succeeded_at: Option<Seconds>,
+    /// A crash can have prevented the record of the success.
+    is_hidden: bool,
+    /// The boot ID before the command.
+    boot: u32,
+    /// The agents that were Ready before the command.
+    agents: BTreeSet<Name>,
+    /// Those that the kubelet has not reported as Ready since.
+    awaited_agents: BTreeSet<Name>,
+    /// The kubelet has run since the command started.
+    has_kubelet: bool,
+    /// Since when the node is Ready, with a new boot ID or a renewed Lease.
+    back_since: Option<Seconds>,
+    was_uncordoned: bool,
+    is_finished: bool,
+    /// Since when the node or one of its agents is not Ready.
+    unhealthy_since: Option<Seconds>,
+}
+
+/// What has happened to a node since its cordon.
+#[derive(Default)]
+struct Cordon {
+    pinned_pod_left_at: Option<Seconds>,
+    /// Since when a pinned pod has left, and only the command remains.
+    stranded_since: Option<Seconds>,
+    /// At some time, no other node could take the traffic.
+    was_indispensable: bool,
+}
+
+/// The state of the running process.
+#[derive(Default)]
+struct Attempt {
+    started_at: Seconds,
+    /// When a signal arrived or a command failed.
+    stopped_at: Option<Seconds>,
+    signal: Option<Signal>,
+    latest_event_at: Seconds,
+    /// The nodes whose `--exec` has started and that are not finished.
+    in_maintenance: BTreeSet<String>,
+    /// The nodes whose `--exec` it has terminated.
+    terminated: BTreeSet<String>,
+    /// The nodes that it has written to.
+    patched: BTreeSet<String>,
+    /// The nodes that are finished or skipped.
+    passed: BTreeSet<String>,
+    /// The UIDs of the pods that it has detached.
+    detached: BTreeSet<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Referee {
+    flags: Flags,
+    attempt: Attempt,
+    is_running: bool,
+    updates: BTreeMap<String, Update>,
+    cordons: BTreeMap<String, Cordon>,
+    /// The selected nodes at the start of the first attempt.
+    selected: BTreeSet<String>,
+    /// The nodes that already had a record at that time.
+    inherited: BTreeSet<String>,
+    /// The number of Ready control plane nodes at that time.
+    control_plane_size: usize,
+    /// When a request last failed, or the attempt started.
+    disturbed_at: Seconds,
+    /// The UIDs of the tasks whose exit the watch has delivered.
+    exited_pods: BTreeSet<String>,
+    /// When each workload last lost a ready pod other than by an eviction.
+    setbacks: BTreeMap<Name, Seconds>,
+    /// The UIDs and the workloads of the pods that were ready a second ago, and have not been evicted.
+    serving: Vec<(String, Name)>,
+}
+
+/// Keeps the time since which a condition has been true.
+fn track(since: &mut Option<Seconds>, is_true: bool, now: Seconds) {
+    *since = is_true.then_some(since.unwrap_or(now));
+}
+
+/// Returns whether the pod is ready, and the machine must know that.
+fn is_known_to_serve(pod: &ModelPod, now: Seconds) -> bool {
+    let was_always_ready = pod.readiness_changed_at == pod.created_at;
+    pod.is_serving() && (was_always_ready || now - pod.readiness_changed_at > NOTICE)
+}
+
+impl Referee {
+    /// `skipped` has the nodes that `--skip-blocked` omits from the start.
+    pub(super) fn start_attempt(&mut self, flags: &Flags, skipped: &[String], model: &Model) {
+        if flags.restart || self.selected.is_empty() || self.is_series_complete(model) {
+            let names = model.nodes.iter().map(|node| node.name.clone());
+            self.selected = names
+                .filter(|name| flags.nodes.is_empty() || flags.nodes.contains(&name.as_str()))
+                .collect();
+            self.control_plane_size = bad_update::ready_control_plane(model);
+            let recorded = model
+                .nodes
+                .iter()
+                .filter(|node| node.annotation(PROGRESS_ANNOTATION).is_some());
+            self.inherited = recorded.map(|node| node.name.clone()).collect();
+            self.updates.clear();
+        }
+
+        self.flags = flags.clone();
+        self.attempt = Attempt {
+            started_at: model.now,
+            latest_event_at: model.now,
+            passed: skipped.iter().cloned().collect(),
+            ..Attempt::default()
+        };
+        self.is_running = true;
+        self.disturbed_at = model.now;
+        for update in self.updates.values_mut() {
+            update.back_since = None;
+        }
+    }
+
+    /// A run that gets through all nodes removes its records, so the same command then starts another maintenance.
+    fn is_series_complete(&self, model: &Model) -> bool {
+        let has_records = model
+            .nodes
+            .iter()
+            .any(|node| node.annotation(PROGRESS_ANNOTATION).is_some());
+        let mut existing = self
+            .selected
+            .iter()
+            .filter(|name| model.node(name).is_some());
+        !has_records && existing.all(|name| self.has_passed(name))
+    }
+
+    fn has_passed(&self, node: &str) -> bool {
+        self.attempt.passed.contains(node)
+            || self
+                .updates
+                .get(node)
+                .is_some_and(|update| update.is_finished)
+    }
+
+    pub(super) fn end_attempt(&mut self) {
+        self.is_running = false;
+    }
+
+    /// Returns whether the machine has had enough time for a write that became due at this time.
+    fn is_overdue(&self, due_at: Seconds, model: &Model) -> bool {
+        model.now - due_at.max(self.disturbed_at) > REACTION
+    }
+
+    pub(super) fn note_failed_request(&mut self, model: &Model) {
+        self.disturbed_at = model.now;
+    }
+
+    pub(super) fn note_stop(&mut self, model: &Model) {
+        self.attempt.stopped_at.get_or_insert(model.now);
+    }
+
+    pub(super) fn note_observations(&mut self, observations: &[Observation], model: &Model) {
+        for observation in observations {
+            match observation {
+                Observation::Pods(Change::Applied(pod)) if !pod.is_ready() => {
+                    self.note_unready_pod(pod.uid(), model)
+                }
+                Observation::Signal(signal) => {
+                    self.attempt.signal = self.attempt.signal.max(Some(*signal));
+                    self.note_stop(model);
+                    if *signal == Signal::Abort {
+                        self.note_crash(model);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn check_second(&mut self, model: &Model) -> anyhow::Result<()> {
+        self.follow_updates(model);
+        self.follow_traffic(model);
+        self.follow_stranded_pods(model);
+        self.follow_setbacks(model);
+        if !self.is_running {
+            return Ok(());
+        }
+
+        self.check_returned_nodes_are_uncordoned(model)?;
+        self.check_stranded_pods_return(model)?;
+        self.check_job_delays_only_its_node(model)
+    }
+
+    /// Checks a request when the machine sends it.
+    pub(super) fn check_request(&mut self, request: &Request, model: &Model) -> anyhow::Result<()> {
+        match request {
+            Request::PatchNode { node, patch } => model
+                .node(node)
+                .map_or(Ok(()), |node| self.check_patch(node, patch, model)),
+            Request::Evict(pod) => model
+                .pod(&pod.uid)
+                .map_or(Ok(()), |pod| self.check_eviction(pod, model)),
+            Request::Run {
+                flag: CommandFlag::Exec,
+                node,
+                ..
+            } => self.check_command(node, model),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_patch(&self, node: &ModelNode, patch: &Value, model: &Model) -> anyhow::Result<()> {
+        let is_cordon = patch["spec"]["unschedulable"] == true && !node.is_cordoned;
+        if is_cordon && !self.updates.contains_key(&node.name) {
+            self.check_updates_are_healthy(&format!("{} starts", node.name), model)?;
+            self.check_control_plane_is_complete(node, model)?;
+        }
+
+        let sets_label = patch["metadata"]["labels"][EXCLUDE_FROM_LOAD_BALANCERS].is_string();
+        if sets_label && node.excluded_at.is_none() {
+            self.check_exclusion(node, model)?;
+        }
+        Ok(())
+    }
+
+    fn check_eviction(&self, pod: &ModelPod, model: &Model) -> anyhow::Result<()> {
+        if pod.deleted_at.is_some() || !model.budget_allows(pod) {
+            return Ok(());
+        }
+        if pod.workload.is_pinned && self.flags.exec.is_some() && is_known_to_serve(pod, model.now)
+        {
+            let action = format!("the pinned pod {} leaves", pod.name);
+            self.check_updates_are_healthy(&action, model)?;
+            self.check_traffic_has_left(&pod.node, &action, model)?;
+        }
+        self.check_harm_is_accepted(pod, model)
+    }
+
+    fn check_command(&mut self, name: &str, model: &Model) -> anyhow::Result<()> {
+        let action = format!("the command for {name} starts");
+        self.check_updates_are_healthy(&action, model)?;
+        self.check_traffic_has_left(name, &action, model)?;
+        self.check_command_is_due(name, model)?;
+        if let Some(node) = model.node(name) {
+            self.check_control_plane_is_complete(node, model)?;
+            harm::check_node_is_drained(node, model)?;
+        }
+
+        self.note_update(name, model);
+        Ok(())
+    }
+
+    /// Checks a request after it has taken effect.
+    pub(super) fn check_effect(&mut self, request: &Request, model: &Model) -> anyhow::Result<()> {
+        match request {
+            Request::PatchNode { node, .. } => {
+                if let Some(node) = model.node(node) {
+                    self.check_patched_node(node, model)?;
+                }
+            }
+            Request::Detach { pod, .. } => {
+                self.attempt.detached.insert(pod.uid.clone());
+            }
+            Request::Evict(pod) => {
+                self.serving.retain(|(uid, _)| *uid != pod.uid);
+                let pod = model.pod(&pod.uid).unwrap();
+                if pod.workload.is_pinned
+                    && let Some(cordon) = self.cordons.get_mut(&pod.node)
+                {
+                    cordon.pinned_pod_left_at = Some(model.now);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_patched_node(&mut self, node: &ModelNode, model: &Model) -> anyhow::Result<()> {
+        self.attempt.patched.insert(node.name.clone());
+        if node.is_cordoned {
+            self.cordons.entry(node.name.clone()).or_default();
+            self.follow_traffic(model);
+        } else if self.cordons.remove(&node.name).is_some() {
+            self.check_uncordon(node)?;
+        }
+
+        // A crash can prevent the event `NodeFinished`.
+        let record = node.annotation(PROGRESS_ANNOTATION).unwrap_or_default();
+        if record.contains(r#""step":"Finished""#) {
+            self.check_finish(&node.name, model)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_event(&mut self, event: &Event, model: &Model) -> anyhow::Result<()> {
+        self.attempt.latest_event_at = model.now;
+        let Some(node) = &event.node else {
+            return Ok(());
+        };
+
+        if matches!(event.kind, EventKind::NodeFinished | EventKind::NodeSkipped) {
+            self.attempt.passed.insert(node.clone());
+        }
+        if event.kind == EventKind::NodeFinished {
+            self.check_finish(node, model)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_exit(&self, outcome: &Outcome, model: &Model) -> anyhow::Result<()> {
+        if self.attempt.signal == Some(Signal::Abort) {
+            return Ok(());
+        }
+        self.check_bad_update_is_reported(outcome, model)?;
+        self.check_failed_nodes_are_cordoned(model)?;
+        self.check_no_pod_is_stranded(model)?;
+        self.check_ending(outcome, model)
+    }
+}

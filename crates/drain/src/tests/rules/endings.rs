@@ -1,0 +1,138 @@
+//! Each node is maintained once, and a run leaves nothing behind.
+
+use anyhow::ensure;
+
+use super::{Referee, harm};
+use crate::node::{CLAIM_ANNOTATION, EXCLUDED_BY_DRAIN, PROGRESS_ANNOTATION};
+use crate::protocol::Outcome;
+use crate::tests::model::{Model, ModelNode};
+
+impl Referee {
+    pub(crate) fn note_success(&mut self, name: &str, model: &Model) {
+        self.updates.get_mut(name).unwrap().succeeded_at = Some(model.now);
+    }
+
+    /// A crash hides each success that the machine has not had the time to record.
+    pub(crate) fn note_crash(&mut self, model: &Model) {
+        for name in &self.attempt.in_maintenance {
+            let update = &self.updates[name];
+            let is_recent = update
+                .succeeded_at
+                .is_some_and(|time| !self.is_overdue(time, model));
+            let is_hidden = is_recent && !update.was_uncordoned;
+            self.updates.get_mut(name).unwrap().is_hidden = is_hidden;
+        }
+    }
+
+    pub(super) fn check_command_is_due(&self, name: &str, model: &Model) -> anyhow::Result<()> {
+        ensure!(
+            self.attempt.stopped_at.is_none(),
+            "the command for {name} starts after the stop"
+        );
+
+        let original = name.trim_end_matches("-new");
+        ensure!(
+            self.selected.contains(name) || self.selected.contains(original),
+            "{name} is not selected"
+        );
+        let earlier = self.updates.get(name).or(self.updates.get(original));
+        let is_repeated =
+            earlier.is_some_and(|update| update.succeeded_at.is_some() && !update.is_hidden);
+        ensure!(!is_repeated, "the maintenance of {name} is repeated");
+
+        let others = self
+            .attempt
+            .in_maintenance
+            .iter()
+            .filter_map(|other| model.node(other));
+        let nodes: Vec<&ModelNode> = others.chain(model.node(name)).collect();
+        let has_control_plane = nodes.iter().any(|node| node.is_control_plane());
+        let is_proven = self
+            .updates
+            .values()
+            .any(|update| update.succeeded_at.is_some());
+        let limit = if is_proven && !has_control_plane {
+            self.flags.parallel as usize
+        } else {
+            1
+        };
+        ensure!(
+            nodes.len() <= limit,
+            "with {name}, {} nodes are in maintenance",
+            nodes.len()
+        );
+        Ok(())
+    }
+
+    pub(super) fn check_ending(&self, outcome: &Outcome, model: &Model) -> anyhow::Result<()> {
+        let is_success = outcome.result.is_ok();
+        for pod in model
+            .pods
+            .iter()
+            .filter(|pod| pod.is_detached && pod.is_active())
+        {
+            let is_inherited = !self.attempt.detached.contains(&pod.uid);
+            ensure!(
+                is_inherited && !is_success,
+                "leftover: {} remains detached",
+                pod.name
+            );
+        }
+        for name in &self.attempt.terminated {
+            ensure!(
+                outcome.summary.interrupted_commands.contains(name),
+                "the summary omits the interrupted command for {name}"
+            );
+        }
+
+        for node in model
+            .nodes
+            .iter()
+            .filter(|node| self.selected.contains(&node.name))
+        {
+            let name = &node.name;
+            if is_success || self.attempt.patched.contains(name) {
+                ensure!(
+                    node.annotation(CLAIM_ANNOTATION).is_none(),
+                    "leftover: {name} remains claimed"
+                );
+                let is_excluded = node.exclusion() == Some(EXCLUDED_BY_DRAIN);
+                ensure!(
+                    node.is_cordoned || !is_excluded,
+                    "leftover: {name} is schedulable, and keeps the label"
+                );
+                ensure!(
+                    outcome.summary.cordoned.contains(name) == node.is_cordoned,
+                    "the summary is wrong about the cordon of {name}"
+                );
+            }
+            if is_success {
+                self.check_node_is_done(node, model)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_node_is_done(&self, node: &ModelNode, model: &Model) -> anyhow::Result<()> {
+        let name = &node.name;
+        ensure!(
+            node.annotation(PROGRESS_ANNOTATION).is_none(),
+            "leftover: {name} keeps its record"
+        );
+
+        if self.flags.exec.is_some() {
+            let is_maintained = self
+                .updates
+                .get(name)
+                .is_some_and(|update| update.is_finished);
+            ensure!(
+                is_maintained || self.inherited.contains(name),
+                "the run succeeds without maintaining {name}"
+            );
+            ensure!(!node.is_cordoned, "leftover: {name} remains cordoned");
+        } else if self.flags.skip_wait_seconds.is_none() {
+            harm::check_node_is_drained(node, model)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! The input of a simulation: a cluster, a command line, and what happens during the run.
+
+use super::flags::Flags;
+use super::workload::Workload;
+
+/// A duration, or a time since the start of the simulation.
+pub(super) type Seconds = i64;
+
+/// Longer than any simulation.
+pub(super) const FOREVER: Seconds = 1_000_000;
+
+pub(super) type Name = &'static str;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scenario {
+    /// Decides the delays and the scheduler's choices.
+    pub(super) seed: u64,
+    /// The longest delay of a request, a response or a watch event.
+    pub(super) lag: Seconds,
+    /// A name that starts with `cp` is a control plane node. The node `small` has no capacity for a large pod.
+    pub(super) nodes: Vec<Name>,
+    pub(super) workloads: Vec<Workload>,
+    /// When the first attempt starts.
+    pub(super) starts_at: Seconds,
+    pub(super) flags: Flags,
+    /// The further attempts. Each starts if the previous one has not exited with 0.
+    pub(super) reruns: Vec<Flags>,
+    pub(super) pause_after_refusal: Seconds,
+    pub(super) incidents: Vec<Incident>,
+}
+
+/// What the command of `--exec` does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Maintenance {
+    Sleep(Seconds),
+    /// The command can return before the kubelet starts.
+    Reboot {
+        down_for: Seconds,
+        returns_after: Seconds,
+    },
+    /// The command returns before the kubelet starts.
+    RestartKubelet,
+    DeleteNode {
+        successor_after: Seconds,
+    },
+}
+
+impl Maintenance {
+    /// The Node remains Ready throughout, and has its old statuses when the command returns.
+    pub(super) const FAST_REBOOT: Self = Self::Reboot {
+        down_for: 15,
+        returns_after: 10,
+    };
+    pub(super) const SLOW_REBOOT: Self = Self::Reboot {
+        down_for: 80,
+        returns_after: 78,
+    };
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Incident {
+    pub(super) trigger: Trigger,
+    pub(super) delay: Seconds,
+    pub(super) fault: Fault,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Trigger {
+    /// Before the first forecast.
+    Setup,
+    /// The machine has sent this many requests.
+    Requests(usize),
+    /// The first line of the trace that matches this pattern.
+    Line(String),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Fault {
+    /// The pods start on their nodes, or on others if those are cordoned.
+    Create(Workload),
+    FinishJob(Name),
+    DeletePod {
+        workload: Name,
+        node: Name,
+    },
+    /// No further pod of the workload becomes ready.
+    BlockStarts {
+        workload: Name,
+        seconds: Seconds,
+    },
+    FailProbes {
+        workload: Name,
+        seconds: Seconds,
+    },
+    CloseBudget {
+        workload: Name,
+        seconds: Seconds,
+    },
+    /// The kubelet reports that its node is not Ready.
+    FailNode {
+        node: Name,
+        seconds: Seconds,
+    },
+    /// The kubelet stops without a report.
+    PowerOff {
+        node: Name,
+        seconds: Seconds,
+    },
+    BreakAgents {
+        node: Name,
+        seconds: Seconds,
+    },
+    DeleteNode(Name),
+    /// Another client applies a merge patch.
+    PatchNode {
+        node: Name,
+        patch: serde_json::Value,
+    },
+    /// The next `--exec` that ends for this node fails.
+    FailCommand(Name),
+    FailUntil(Seconds),
+    FailRequests(usize),
+    /// This many writes take effect, but return an error.
+    LoseResponses(usize),
+    /// Each patch of a Node has a conflict.
+    Conflicts(Seconds),
+    StopApiServer(Seconds),
+    Interrupt,
+    Abort,
+    Crash,
+}
+
+impl Fault {
+    pub(super) fn when(self, trigger: Trigger) -> Incident {
+        Incident {
+            trigger,
+            delay: 0,
+            fault: self,
+        }
+    }
+
+    pub(super) fn at_setup(self) -> Incident {
+        self.when(Trigger::Setup)
+    }
+
+    /// Injects the fault at the first line of the trace that matches the pattern.
+    pub(super) fn at(self, pattern: impl Into<String>) -> Incident {
+        self.when(Trigger::Line(pattern.into()))
+    }
+}
+
+impl Incident {
+    pub(super) fn delayed(self, delay: Seconds) -> Self {
+        Self { delay, ..self }
+    }
+}

@@ -1,0 +1,194 @@
+//! Runs generated scenarios.
+//!
+//! - `BELAY_DRAIN_SEED=N` runs only that seed, and prints its trace.
+//! - `BELAY_DRAIN_MINUTES=M` runs seeds for that long. It starts at `BELAY_DRAIN_SEED`, or after the fixed seeds.
+
+use std::ops::Range;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use super::generator::{generate, needless_stop};
+use super::simulation::{Report, simulate};
+
+const FIXED_SEEDS: Range<u64> = 0..90;
+
+/// Something that at least one fixed seed must reach.
+struct Situation {
+    name: &'static str,
+    lines: &'static [&'static str],
+}
+
+const SITUATIONS: &[Situation] = &[
+    Situation {
+        name: "a finished node fails",
+        lines: &["NodeFinished", "Ready=False", r#""unhealthy":["n"#],
+    },
+    Situation {
+        name: "an agent fails after the uncordon",
+        lines: &["fault: BreakAgents", "Uncordoned", "exit with 5*agent"],
+    },
+    Situation {
+        name: "a control plane node gets a successor",
+        lines: &["node cp1-new is*Ready=True", "--exec starts for cp2"],
+    },
+    Situation {
+        name: "a control plane node gets no successor",
+        lines: &["node cp1 is deleted", "exit with 5*control plane"],
+    },
+    Situation {
+        name: "a reboot outlasts the Lease",
+        lines: &["node n1 is cordoned, Ready=Unknown", "n1 NodeFinished"],
+    },
+    Situation {
+        name: "a command returns before its kubelet",
+        lines: &["--exec succeeds for n1", "kubelet of n1 starts"],
+    },
+    Situation {
+        name: "a pinned pod waits for load balancers",
+        lines: &["Waiting*load balancers", "Evicted shop/db-0"],
+    },
+    Situation {
+        name: "a stop follows a pinned pod's eviction",
+        lines: &[
+            "pod db-0 is terminating",
+            "fault: Interrupt",
+            "Uncordoned",
+            "exit with 130",
+        ],
+    },
+    Situation {
+        name: "a held command lets a pinned pod return",
+        lines: &[
+            "Evicted shop/db-0",
+            "pod db-0 is ready",
+            r#""remaining":["n*"unhealthy":["n1"]"#,
+        ],
+    },
+    Situation {
+        name: "a closed budget opens",
+        lines: &["Waiting*Budget*search", "exit with 0"],
+    },
+    Situation {
+        name: "a Job is awaited",
+        lines: &["Waiting*backup", "pod backup-0 is complete", "exit with 0"],
+    },
+    Situation {
+        name: "a Job ends during a handover",
+        lines: &[
+            "fault: FinishJob",
+            "pod backup-0 is exiting",
+            "Evicted shop/web-0",
+        ],
+    },
+    Situation {
+        name: "a late pod is handed over",
+        lines: &["Detached shop/late-0"],
+    },
+    Situation {
+        name: "a command fails",
+        lines: &["--exec fails", "exit with 5", "exit with 0"],
+    },
+    Situation {
+        name: "a command is interrupted",
+        lines: &["--exec is terminated", "exit with 130"],
+    },
+    Situation {
+        name: "a response is lost",
+        lines: &["response to a write is lost", "exit with 0"],
+    },
+    Situation {
+        name: "the API server restarts",
+        lines: &["fault: StopApiServer", "exit with 0"],
+    },
+    Situation {
+        name: "a crashed run continues",
+        lines: &["NodeFinished", "exit with 137", "exit with 0"],
+    },
+];
+
+fn variable<T: FromStr>(name: &str) -> Option<T> {
+    let text = std::env::var(name).ok()?;
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name} must be a number")),
+    )
+}
+
+fn run(seed: u64) -> Report {
+    let scenario = generate(seed);
+    let mut report = simulate(&scenario);
+
+    if report.violation.is_none()
+        && let Some(attempt) = needless_stop(&scenario, &report.exit_codes)
+    {
+        let mut exits = report
+            .trace
+            .lines
+            .iter()
+            .filter(|line| line.text.starts_with("exit with"));
+        let exit = &exits.nth(attempt).unwrap().text;
+        report.violation = Some(format!("needless stop: {exit}"));
+    }
+    report
+}
+
+/// Fails with every violation, and with the trace of the first. The seeds must reach all `situations`.
+fn check(seeds: impl Iterator<Item = u64>, situations: &[Situation]) {
+    let mut unreached: Vec<&Situation> = situations.iter().collect();
+    let mut violations = Vec::new();
+    let mut count = 0;
+    for seed in seeds {
+        let report = run(seed);
+        count += 1;
+        unreached.retain(|situation| report.trace.first_missing(situation.lines).is_some());
+
+        if let Some(violation) = &report.violation {
+            if violations.is_empty() {
+                print(seed, &report);
+            }
+            violations.push(format!("BELAY_DRAIN_SEED={seed}: {violation}"));
+        }
+    }
+
+    println!("{} of {count} seeds violate a rule", violations.len());
+    let unreached = unreached
+        .iter()
+        .map(|situation| format!("no fixed seed reaches this situation: {}", situation.name));
+    violations.extend(unreached);
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+fn print(seed: u64, report: &Report) {
+    let scenario = generate(seed);
+    println!(
+        "Seed {seed} has the nodes {:?}, and a lag of {} s.",
+        scenario.nodes, scenario.lag
+    );
+    for workload in &scenario.workloads {
+        println!("{workload:?}");
+    }
+    println!("{:?}\n{}", scenario.flags, report.trace);
+}
+
+#[test]
+fn generated_runs_follow_the_rules() {
+    let seed = variable("BELAY_DRAIN_SEED");
+    if let Some(minutes) = variable::<f64>("BELAY_DRAIN_MINUTES") {
+        let deadline = Instant::now() + Duration::from_secs_f64(minutes * 60.0);
+        let seeds = seed.unwrap_or(FIXED_SEEDS.end)..u64::MAX;
+        check(seeds.take_while(|_| Instant::now() < deadline), &[]);
+    } else if let Some(seed) = seed {
+        let report = run(seed);
+        print(seed, &report);
+        assert_eq!(report.violation, None);
+    } else {
+        check(FIXED_SEEDS, SITUATIONS);
+    }
+}
+
+#[test]
+fn same_seed_gives_the_same_trace() {
+    for seed in FIXED_SEEDS.step_by(34) {
+        assert_eq!(run(seed).trace, run(seed).trace, "seed {seed}");
+    }
+}

@@ -1,0 +1,128 @@
+//! Injects the incidents of a scenario.
+
+use super::{CRASHED, Simulation};
+use crate::protocol::{Observation, Signal};
+use crate::tests::model::Model;
+use crate::tests::scenario::{Fault, Incident, Seconds, Trigger};
+
+#[derive(Default)]
+pub(super) struct Injector {
+    untriggered: Vec<Incident>,
+    /// The triggered faults, each with its time.
+    scheduled: Vec<(Seconds, Fault)>,
+    /// How many lines of the trace were compared with the triggers.
+    lines: usize,
+    pub(super) requests: usize,
+}
+
+impl Injector {
+    pub(super) fn new(incidents: &[Incident]) -> Self {
+        Self {
+            untriggered: incidents.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    fn take_due(&mut self, model: &Model) -> Vec<Fault> {
+        let new_lines = &model.trace.lines[self.lines..];
+        self.lines = model.trace.lines.len();
+
+        let triggered = self
+            .untriggered
+            .extract_if(.., |incident| match &incident.trigger {
+                Trigger::Setup => true,
+                Trigger::Requests(count) => self.requests >= *count,
+                Trigger::Line(pattern) => new_lines.iter().any(|line| line.matches(pattern)),
+            });
+        self.scheduled
+            .extend(triggered.map(|incident| (model.now + incident.delay, incident.fault)));
+
+        let due = self
+            .scheduled
+            .extract_if(.., |(time, _)| *time <= model.now);
+        due.map(|(_, fault)| fault).collect()
+    }
+}
+
+impl Simulation {
+    pub(super) fn inject_faults(&mut self) {
+        for fault in self.injector.take_due(&self.model) {
+            self.model.log(match &fault {
+                Fault::Create(workload) => {
+                    format!("fault: Create {:?} {}", workload.kind, workload.name)
+                }
+                other => format!("fault: {other:?}"),
+            });
+            self.inject(fault);
+            self.model.publish();
+        }
+    }
+
+    fn inject(&mut self, fault: Fault) {
+        let model = &mut self.model;
+        let now = model.now;
+        match fault {
+            Fault::Create(workload) => model.create(workload),
+            Fault::FinishJob(job) => {
+                for pod in model.pods.iter_mut().filter(|pod| pod.workload.name == job) {
+                    pod.exits_at = pod.exits_at.min(now);
+                }
+            }
+            Fault::DeletePod { workload, node } => {
+                model.remove_pods(|pod| pod.workload.name == workload && pod.is_on(node))
+            }
+            Fault::BlockStarts { workload, seconds } => {
+                model.app_mut(workload).starts_blocked_until = now + seconds
+            }
+            Fault::FailProbes { workload, seconds } => {
+                model.app_mut(workload).probes_fail_until = now + seconds
+            }
+            Fault::CloseBudget { workload, seconds } => {
+                model.app_mut(workload).budget_closed_until = now + seconds
+            }
+
+            Fault::FailNode { node, seconds } => {
+                model.update_node(node, |node| node.kubelet.fails_until = now + seconds)
+            }
+            Fault::PowerOff { node, seconds } => model.reboot(node, seconds),
+            Fault::BreakAgents { node, seconds } => {
+                model.update_node(node, |node| node.kubelet.agents_fail_until = now + seconds)
+            }
+            Fault::DeleteNode(node) => model.delete_node(node),
+            Fault::PatchNode { node, patch } => {
+                model.update_node(node, |node| node.patch(&patch, now))
+            }
+
+            Fault::FailCommand(node) => {
+                self.commands.failing_nodes.insert(node);
+            }
+            Fault::FailUntil(seconds) => self.commands.healthy_at = now + seconds,
+            Fault::FailRequests(count) => self.network.failing_requests = count,
+            Fault::LoseResponses(count) => self.network.lost_responses = count,
+            Fault::Conflicts(seconds) => self.network.conflicts_until = now + seconds,
+
+            // The remaining faults need a running process.
+            _ if !self.is_running => {}
+            Fault::StopApiServer(seconds) => {
+                self.network.down_until = Some(now + seconds);
+                self.network.deliver(
+                    Observation::WatchProblem(Some("connection refused".to_owned())),
+                    now,
+                );
+            }
+            Fault::Interrupt => self
+                .network
+                .deliver(Observation::Signal(Signal::Interrupt), now),
+            Fault::Abort => {
+                self.network
+                    .deliver(Observation::Signal(Signal::Interrupt), now);
+                self.network
+                    .deliver(Observation::Signal(Signal::Abort), now + 1);
+            }
+            Fault::Crash => {
+                self.referee.note_crash(model);
+                self.exit(CRASHED, "crashed");
+            }
+        }
+    }
+}

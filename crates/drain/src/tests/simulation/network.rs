@@ -1,0 +1,159 @@
+//! Delays, reorders and loses what the machine and the API server send to each other.
+
+use std::mem::{discriminant, take};
+
+use super::Simulation;
+use crate::protocol::{ErrorKind, Observation, Reply, Request, RequestError, RequestId};
+use crate::tests::model::{Model, error};
+use crate::tests::scenario::Seconds;
+
+struct InFlight<T> {
+    arrives_at: Seconds,
+    message: T,
+}
+
+#[derive(Default)]
+pub(super) struct Network {
+    lag: Seconds,
+    requests: Vec<InFlight<(RequestId, Request)>>,
+    observations: Vec<InFlight<Observation>>,
+    pub(super) failing_requests: usize,
+    pub(super) lost_responses: usize,
+    pub(super) conflicts_until: Seconds,
+    /// When the API server returns, if it is down.
+    pub(super) down_until: Option<Seconds>,
+}
+
+fn take_arrived<T>(messages: &mut Vec<InFlight<T>>, now: Seconds) -> Vec<T> {
+    let arrived = messages.extract_if(.., |one| one.arrives_at <= now);
+    arrived.map(|one| one.message).collect()
+}
+
+fn is_write(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::PatchNode { .. } | Request::Detach { .. } | Request::Return(_) | Request::Evict(_)
+    )
+}
+
+impl Network {
+    pub(super) fn new(lag: Seconds) -> Self {
+        Self {
+            lag,
+            ..Self::default()
+        }
+    }
+
+    /// Starts the watches.
+    pub(super) fn connect(&mut self, model: &mut Model) {
+        self.down_until = None;
+        model.events.clear();
+        for observation in model.list() {
+            self.deliver(observation, model.now);
+        }
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        self.requests.clear();
+        self.observations.clear();
+    }
+
+    pub(super) fn send(&mut self, id: RequestId, request: Request, model: &mut Model) {
+        if let Request::PatchNode { node, patch } = &request
+            && patch["spec"]["unschedulable"] == true
+        {
+            model.log(format!("request to cordon {node}"));
+        }
+        self.requests.push(InFlight {
+            arrives_at: self.arrival(model),
+            message: (id, request),
+        });
+    }
+
+    pub(super) fn deliver(&mut self, message: Observation, arrives_at: Seconds) {
+        self.observations.push(InFlight {
+            arrives_at,
+            message,
+        });
+    }
+
+    /// Returns what reaches the machine now.
+    pub(super) fn receive(&mut self, model: &mut Model) -> Vec<Observation> {
+        match self.down_until {
+            Some(time) if model.now >= time => self.connect(model),
+            Some(_) => model.events.clear(),
+            None => {}
+        }
+
+        // Each watch keeps its order.
+        for event in take(&mut model.events) {
+            let earlier = self
+                .observations
+                .iter()
+                .filter(|one| discriminant(&one.message) == discriminant(&event));
+            let arrives_at = earlier
+                .map(|one| one.arrives_at)
+                .fold(self.arrival(model), Seconds::max);
+            self.deliver(event, arrives_at);
+        }
+        take_arrived(&mut self.observations, model.now)
+    }
+
+    /// Most messages are fast.
+    fn arrival(&self, model: &mut Model) -> Seconds {
+        let delay = model.up_to(self.lag).min(model.up_to(self.lag));
+        model.now + delay
+    }
+
+    /// Returns the error of a request that has no effect.
+    fn rejection(&mut self, request: &Request, now: Seconds) -> Option<RequestError> {
+        if self.down_until.is_some() || self.failing_requests > 0 {
+            self.failing_requests = self.failing_requests.saturating_sub(1);
+            return Some(error(ErrorKind::Unavailable, "connection refused"));
+        }
+        let has_conflict =
+            now < self.conflicts_until && matches!(request, Request::PatchNode { .. });
+        has_conflict.then(|| error(ErrorKind::Conflict, "the Node was modified concurrently"))
+    }
+}
+
+impl Simulation {
+    pub(super) fn serve_requests(&mut self) -> anyhow::Result<()> {
+        for (id, request) in take_arrived(&mut self.network.requests, self.model.now) {
+            let result = match self.network.rejection(&request, self.model.now) {
+                Some(error) => {
+                    self.referee.note_failed_request(&self.model);
+                    Err(error)
+                }
+                None => {
+                    let result = self.model.respond(&request);
+                    if result.is_ok() {
+                        self.referee.check_effect(&request, &self.model)?;
+                    }
+                    self.lose_response(&request, result)
+                }
+            };
+
+            let arrives_at = self.network.arrival(&mut self.model);
+            self.network
+                .deliver(Observation::Response(id, result), arrives_at);
+        }
+        Ok(())
+    }
+
+    /// Replaces the result of a write with a timeout, if that fault is pending.
+    fn lose_response(
+        &mut self,
+        request: &Request,
+        result: Result<Reply, RequestError>,
+    ) -> Result<Reply, RequestError> {
+        if self.network.lost_responses == 0 || !is_write(request) {
+            return result;
+        }
+
+        self.network.lost_responses -= 1;
+        self.referee.note_failed_request(&self.model);
+        self.model.log("the response to a write is lost");
+        Err(error(ErrorKind::Unavailable, "the request timed out"))
+    }
+}

@@ -1,0 +1,145 @@
+//! Describes a workload of a scenario.
+
+use super::scenario::{FOREVER, Name, Seconds};
+
+/// The namespace of all workloads.
+pub(super) const NAMESPACE: &str = "shop";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    StaticPod,
+    Job,
+    /// A pod without a controller.
+    BarePod,
+}
+
+/// The Service that selects a workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exposure {
+    ClusterIp,
+    NodePort,
+    LoadBalancer,
+    /// A LoadBalancer with `externalTrafficPolicy: Local`.
+    Local,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Workload {
+    pub(super) name: Name,
+    pub(super) kind: Kind,
+    /// The first node of each replica. Empty for a DaemonSet.
+    pub(super) nodes: Vec<Name>,
+    /// The pods can run only on the first node.
+    pub(super) is_pinned: bool,
+    pub(super) has_volume: bool,
+    pub(super) millicores: u32,
+    pub(super) startup: Seconds,
+    pub(super) shutdown: Seconds,
+    /// When the containers exit with 0.
+    pub(super) runtime: Seconds,
+    /// The `minAvailable` of its PodDisruptionBudget.
+    pub(super) min_available: Option<usize>,
+    pub(super) exposure: Option<Exposure>,
+}
+
+impl Workload {
+    pub(super) fn new(kind: Kind, name: Name, nodes: &[Name]) -> Self {
+        Self {
+            name,
+            kind,
+            nodes: nodes.to_vec(),
+            is_pinned: false,
+            has_volume: false,
+            millicores: 10,
+            startup: 10,
+            shutdown: 2,
+            runtime: FOREVER,
+            min_available: None,
+            exposure: None,
+        }
+    }
+
+    pub(super) fn deployment(name: Name, nodes: &[Name]) -> Self {
+        Self::new(Kind::Deployment, name, nodes).exposed(Exposure::ClusterIp)
+    }
+
+    pub(super) fn stateful_set(name: Name, nodes: &[Name]) -> Self {
+        Self::new(Kind::StatefulSet, name, nodes)
+    }
+
+    pub(super) fn daemon_set(name: Name) -> Self {
+        Self::new(Kind::DaemonSet, name, &[])
+    }
+
+    pub(super) fn job(name: Name, node: Name, runtime: Seconds) -> Self {
+        Self {
+            runtime,
+            startup: 0,
+            ..Self::new(Kind::Job, name, &[node])
+        }
+    }
+
+    pub(super) fn bare_pod(name: Name, node: Name, runtime: Seconds) -> Self {
+        Self {
+            kind: Kind::BarePod,
+            ..Self::job(name, node, runtime)
+        }
+    }
+
+    pub(super) fn pinned(self) -> Self {
+        Self {
+            is_pinned: true,
+            ..self
+        }
+    }
+
+    /// Makes the pods too large for the node `small`.
+    pub(super) fn large(self) -> Self {
+        Self {
+            millicores: 2000,
+            ..self
+        }
+    }
+
+    pub(super) fn startup(self, startup: Seconds) -> Self {
+        Self { startup, ..self }
+    }
+
+    pub(super) fn shutdown(self, shutdown: Seconds) -> Self {
+        Self { shutdown, ..self }
+    }
+
+    pub(super) fn min_available(self, pods: usize) -> Self {
+        Self {
+            min_available: Some(pods),
+            ..self
+        }
+    }
+
+    pub(super) fn exposed(self, exposure: Exposure) -> Self {
+        Self {
+            exposure: Some(exposure),
+            ..self
+        }
+    }
+
+    pub(super) fn replicas(&self) -> usize {
+        self.nodes.len()
+    }
+
+    pub(super) fn is_agent(&self) -> bool {
+        matches!(self.kind, Kind::DaemonSet | Kind::StaticPod)
+    }
+
+    pub(super) fn is_task(&self) -> bool {
+        matches!(self.kind, Kind::Job | Kind::BarePod)
+    }
+
+    pub(super) fn has_node_port(&self) -> bool {
+        self.exposure
+            .is_some_and(|exposure| exposure != Exposure::ClusterIp)
+    }
+}
