@@ -11,20 +11,22 @@ use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::Client;
 
 use crate::options::Options;
+use crate::planning::Discovery;
 use crate::protocol::{CommandFlag, CommandStatus, ErrorKind, Reply, Request, RequestError};
 use crate::reporter::Reporter;
 use crate::{api, command, planning};
 
-#[derive(Clone, Copy)]
 pub(crate) struct Performer<'a> {
     pub(crate) client: &'a Client,
     pub(crate) options: &'a Options,
     pub(crate) reporter: &'a Reporter,
+    pub(crate) discovery: Discovery<'a>,
 }
 
 impl Performer<'_> {
     /// Dropping the future terminates a command.
-    pub(crate) async fn perform(self, request: Request) -> Result<Reply, RequestError> {
+    pub(crate) async fn perform(&self, request: Request) -> Result<Reply, RequestError> {
+        tracing::debug!(?request, "performing a request of the drain");
         let client = self.client;
         Ok(match request {
             Request::ListNodes => Reply::Nodes(api::list_nodes(client).await?),
@@ -97,8 +99,9 @@ impl Performer<'_> {
         })
     }
 
-    async fn forecast(self, query: DrainQuery) -> Result<Reply, RequestError> {
-        match planning::plan(self.client, self.options, query, &Progress::default()).await {
+    async fn forecast(&self, query: DrainQuery) -> Result<Reply, RequestError> {
+        let discovery = self.discovery.documents(self.client);
+        match planning::plan(&discovery, self.options, query, &Progress::default()).await {
             Ok(plan) => Ok(Reply::Plan(Box::new(plan))),
             Err(error) => Err(RequestError {
                 kind: ErrorKind::Unavailable,
@@ -108,7 +111,7 @@ impl Performer<'_> {
     }
 
     async fn run_command(
-        self,
+        &self,
         flag: CommandFlag,
         node: &str,
         is_alone: bool,

@@ -1,7 +1,12 @@
 //! Forecasts the drains from the cluster's current state.
 
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
 use anyhow::{Context as _, bail, ensure};
 use belay_cluster::live::snapshot::add_karpenter_metrics;
+use belay_cluster::watch::discovery::Documents;
 use belay_inspect::drain_plan::{self, DrainPlan, DrainQuery};
 use belay_inspect::forecast::busy;
 use belay_inspect::forecast::installation::Installation;
@@ -11,15 +16,33 @@ use kube::Client;
 
 use crate::options::Options;
 
+/// How long forecasts share the discovery documents. An upgrade of the control plane can change them.
+const DISCOVERY_TTL: Duration = Duration::from_mins(1);
+
+/// The latest discovery documents, and their age. They would be a quarter of each forecast's requests.
+#[derive(Default)]
+pub(crate) struct Discovery<'a>(RefCell<Option<(Instant, Rc<Documents<'a>>)>>);
+
+impl<'a> Discovery<'a> {
+    pub(crate) fn documents(&self, client: &'a Client) -> Rc<Documents<'a>> {
+        let mut latest = self.0.borrow_mut();
+        latest.take_if(|(created, _)| created.elapsed() >= DISCOVERY_TTL);
+        let (_, documents) =
+            latest.get_or_insert_with(|| (Instant::now(), Rc::new(Documents::new(client))));
+        Rc::clone(documents)
+    }
+}
+
 /// Reads the cluster and plans the drains. Fails if the input is incomplete.
 pub(crate) async fn plan(
-    client: &Client,
+    discovery: &Documents<'_>,
     options: &Options,
     query: DrainQuery,
     progress: &Progress,
 ) -> anyhow::Result<DrainPlan> {
+    let client = discovery.client;
     let mut cluster = Box::pin(read_with_progress(
-        client,
+        discovery,
         &options.belay_namespace,
         Kinds::WithRelated,
         progress,

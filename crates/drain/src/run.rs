@@ -16,6 +16,7 @@ use crate::claim;
 use crate::event::{Event, EventKind};
 use crate::machine::Machine;
 use crate::perform::Performer;
+use crate::planning::Discovery;
 use crate::proposal::Proposal;
 use crate::protocol::{Action, Observation, Outcome, Reply, RequestError, RequestId, Signal, Stop};
 use crate::reporter::Reporter;
@@ -54,6 +55,7 @@ pub async fn run(
         client,
         options,
         reporter,
+        discovery: Discovery::default(),
     };
     let mut watches = Watches::start(client, options.request_timeout);
     let mut requests = InFlight::default();
@@ -72,7 +74,7 @@ pub async fn run(
         for action in machine.step(observations, start_time + started.elapsed()) {
             match action {
                 Action::Send(id, request) => {
-                    requests.start(id, performer.perform(*request).boxed_local())
+                    requests.start(id, performer.perform(*request).boxed_local());
                 }
                 Action::Terminate(id) => requests.terminate(id),
                 Action::Report(event) => reporter.emit(&event),

@@ -5,6 +5,7 @@ pub mod progress;
 use anyhow::Context as _;
 use belay_cluster::clock::Clock;
 use belay_cluster::live::snapshot;
+use belay_cluster::watch::discovery::Documents;
 use belay_core::PodPhase;
 use belay_objects::{FitQuery, Object, Options, Pod};
 use belay_plan_types::Warning;
@@ -99,22 +100,36 @@ pub async fn read_live_cluster(
     kinds: Kinds,
 ) -> anyhow::Result<Cluster> {
     let line = ProgressLine::on_stderr("Reading the cluster");
-    read_with_progress(client, belay_namespace, kinds, &line.progress).await
+    read_with_progress(
+        &Documents::new(client),
+        belay_namespace,
+        kinds,
+        &line.progress,
+    )
+    .await
 }
 
 /// Like [`read_live_cluster`], but draws no progress line.
 pub async fn read_with_progress(
-    client: &Client,
+    discovery: &Documents<'_>,
     belay_namespace: &str,
     kinds: Kinds,
     progress: &Progress,
 ) -> anyhow::Result<Cluster> {
     let now = Clock::wall();
     let read = match kinds {
-        Kinds::Scheduling => Box::pin(snapshot::read(client, belay_namespace, now, progress)).await,
+        Kinds::Scheduling => {
+            Box::pin(snapshot::read(
+                discovery.client,
+                belay_namespace,
+                now,
+                progress,
+            ))
+            .await
+        }
         Kinds::WithRelated => {
             Box::pin(snapshot::read_with_related(
-                client,
+                discovery,
                 belay_namespace,
                 now,
                 progress,

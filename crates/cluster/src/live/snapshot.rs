@@ -56,12 +56,11 @@ pub async fn read(
 /// # Errors
 /// Fails if [`read`] would.
 pub async fn read_with_related(
-    client: &Client,
+    discovery: &Documents<'_>,
     belay_namespace: &str,
     now: Timestamp,
     progress: &Progress,
 ) -> kube::Result<Cluster> {
-    let discovery = &Documents::new(client);
     let (mut header, mut lists) = read_lists(discovery, belay_namespace, now, progress).await?;
     let params = ListParams::default();
     let requests = RelatedKind::ALL

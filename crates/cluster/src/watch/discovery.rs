@@ -20,7 +20,7 @@ use kube::{Api, Client, Resource};
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::documents::Documents;
+pub use self::documents::Documents;
 use super::{Health, Sink, Watches};
 use crate::watch;
 

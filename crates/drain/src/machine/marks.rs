@@ -132,10 +132,10 @@ impl Marks {
         }
         match (changes.exclusion, node.exclusion()) {
             (Some(true), None) => {
-                metadata["labels"] = json!({EXCLUDE_FROM_LOAD_BALANCERS: EXCLUDED_BY_DRAIN})
+                metadata["labels"] = json!({EXCLUDE_FROM_LOAD_BALANCERS: EXCLUDED_BY_DRAIN});
             }
             (Some(false), Some(EXCLUDED_BY_DRAIN)) => {
-                metadata["labels"] = json!({EXCLUDE_FROM_LOAD_BALANCERS: null})
+                metadata["labels"] = json!({EXCLUDE_FROM_LOAD_BALANCERS: null});
             }
             _ => {}
         }

@@ -196,7 +196,7 @@ impl Recheck {
                 .is_none_or(|late| late.contains(workload));
             match concern(cx, &plan, &node, finding).reaction(self.is_alone) {
                 Reaction::AwaitJob if finding.nodes.contains(&node) => {
-                    jobs.extend([workload.clone()])
+                    jobs.insert(workload.clone());
                 }
                 Reaction::Wait if is_judged => obstacles.push(finding),
                 Reaction::StartWithWarning if is_judged => {

@@ -104,7 +104,7 @@ impl Replacements {
                 Some(shortage)
                     if moved.is_abandoned || shortage.prospect == Prospect::Abandoned =>
                 {
-                    moved.is_abandoned = true
+                    moved.is_abandoned = true;
                 }
                 Some(shortage) => self.awaited.push(Awaited {
                     workload: workload.clone(),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_cluster::clock::Clock;
+use belay_cluster::watch::discovery::Documents;
 use belay_inspect::input::progress::ProgressLine;
 use kube::Client;
 use tokio::time::Instant;
@@ -41,7 +42,7 @@ impl Proposal {
 
         let limit = options.query.timeout_seconds;
         let started = Instant::now();
-        let mut reported = String::new();
+        let mut last_message = String::new();
         loop {
             let proposal = Box::pin(Self::read(client, options)).await?;
             let findings = proposal.passing_obstacles(mode);
@@ -51,9 +52,9 @@ impl Proposal {
             }
 
             let message = format!("starting pods may end {}", consent::list(&findings));
-            if message != reported {
+            if message != last_message {
                 reporter.emit(&Event::new(EventKind::Waiting, None).with(&message));
-                reported = message;
+                last_message = message;
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -61,9 +62,10 @@ impl Proposal {
 
     async fn read(client: &Client, options: &Options) -> anyhow::Result<Self> {
         let nodes = list_nodes(client).await?;
+        let discovery = Documents::new(client);
         let forecast = async |query| {
             let line = ProgressLine::on_stderr("Reading the cluster");
-            Box::pin(planning::plan(client, options, query, &line.progress)).await
+            Box::pin(planning::plan(&discovery, options, query, &line.progress)).await
         };
         Self::build(options.clone(), &nodes, Clock::wall(), &forecast).await
     }

@@ -314,9 +314,14 @@ async fn related_kinds_are_optional_and_only_listed_on_request() {
     );
 
     let api = ApiServer::serving(&SERVED, respond).await;
-    let cluster = read_with_related(&api.client, "belay-system", NOW, &Progress::default())
-        .await
-        .unwrap();
+    let cluster = read_with_related(
+        &Documents::new(&api.client),
+        "belay-system",
+        NOW,
+        &Progress::default(),
+    )
+    .await
+    .unwrap();
     assert_eq!(cluster.related.objects(RelatedKind::Service).count(), 1);
     let forbidden = Unread {
         kind: "ReplicationController".into(),

@@ -1,4 +1,4 @@
-//! Shares the discovery documents between the lookups of one read of the cluster.
+//! Shares the discovery documents between lookups.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,14 +11,15 @@ use tokio::sync::OnceCell;
 /// The first response, or `None` if that request failed.
 type Shared<T> = OnceCell<Option<T>>;
 
-pub(crate) struct Documents<'a> {
-    pub(crate) client: &'a Client,
+/// A client, and the discovery documents that it has read.
+pub struct Documents<'a> {
+    pub client: &'a Client,
     groups: Shared<APIGroupList>,
     resources: Mutex<HashMap<String, Arc<Shared<APIResourceList>>>>,
 }
 
 impl<'a> Documents<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
+    pub fn new(client: &'a Client) -> Self {
         Self {
             client,
             groups: Shared::new(),

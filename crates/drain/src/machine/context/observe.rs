@@ -34,7 +34,7 @@ impl Context<'_> {
     fn observe_nodes(&mut self, request: &Request, response: &Response) {
         match (request, response.result.as_deref()) {
             (_, Ok(Reply::Nodes(nodes))) => {
-                self.nodes.update_all(nodes, response.sent_at, self.now)
+                self.nodes.update_all(nodes, response.sent_at, self.now);
             }
             (
                 Request::GetNode(name) | Request::PatchNode { node: name, .. },

@@ -123,7 +123,7 @@ impl NodeRun {
 
         match cx.nodes.get(&self.name) {
             Some(node) if residents.has_rebooted(node) == Some(false) => {
-                cx.summary.not_rebooted.push(self.name.clone())
+                cx.summary.not_rebooted.push(self.name.clone());
             }
             Some(_) => {}
             // A later attempt must not maintain the node that replaces this one.
