@@ -291,6 +291,10 @@ impl Findings {
                 .all(|pod| !inventory.runs_to_completion(*pod))
         };
         let is_warming_up = |pod: PodIndex| inventory.pod(pod).is_warming_up;
+        // Such a replacement was never created, because it waits for a lower ordinal.
+        let awaits_member = reason == FindingReason::NoNodeForReplacement
+            && !self.awaits_own_nodes.contains_key(&workload);
+
         match reason {
             FindingReason::BudgetUsedByUnhealthyPods
                 if entry
@@ -299,7 +303,7 @@ impl Findings {
             {
                 Course::Transient
             }
-            _ if is_shortage
+            _ if (is_shortage || awaits_member)
                 && inventory
                     .members(workload)
                     .iter()
