@@ -219,7 +219,7 @@ async fn upgrade_with_belay(
         "--accept",
         "restarts",
     ];
-    let proxy = ApiProxy::start(ns.cluster(), &ns.cluster().kubeconfig(), None).await?;
+    let proxy = ApiProxy::start(ns.cluster(), &ns.cluster().kubeconfig()).await?;
     let running = ns
         .cluster()
         .tool(&ns.cluster().belay_binary().await?, args)

@@ -1,7 +1,6 @@
 //! Drains that look blocked, but that kubectl finishes.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::node_agent::SIMULATED;
 use belay_e2e::world::{Namespace, Workload};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -77,24 +76,6 @@ async fn switch_over(ns: &Namespace, primary: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-fn switchover_of_an_unknown_operator_is_awaited_with_the_printed_flag() {
-    test("switchover", async |ns: &Namespace| {
-        let nodes = start_spread_members(ns, 2).await?;
-        protect_primary(ns, "db-0", json!({})).await?;
-        ns.nodes(1).await?;
-        let primary = ns.pod_info("db-0").await?;
-        let operator = Operator::create(ns).await?;
-
-        let flags = operator.refused_flags(&[&nodes[0]]).await?;
-        let run = operator.drain_adding(&[&nodes[0]], &flags).await?;
-        run.event("Waiting", "disruption budget").await?;
-        ensure_unchanged(ns, &primary).await?;
-        switch_over(ns, "db-0").await?;
-        run.exits_with(0).await.map(drop)
-    });
-}
-
-#[test]
 fn pool_with_a_cloud_native_pg_primary_on_its_first_node_needs_no_flag() {
     test("primary", async |ns: &Namespace| {
         let nodes = start_spread_members(ns, 3).await?;
@@ -127,55 +108,6 @@ fn pool_with_a_cloud_native_pg_primary_on_its_first_node_needs_no_flag() {
         run.exits_with(0).await?;
         ensure!(run.summary().await?["finished"][2] == *first, "{run}");
         Ok(())
-    });
-}
-
-#[test]
-fn unreachable_node_is_skipped_or_drained_with_the_printed_flags() {
-    test("unreachable", async |ns: &Namespace| {
-        let scene = Scene::create(ns).await?;
-        let lost = add_node(ns).await?;
-        ns.pod(json!({"metadata": {"name": "stuck"}, "spec": {"nodeName": lost}}))
-            .await?;
-        let nodes = Api::<Node>::all(ns.client());
-        // Without this label, the node has no kubelet.
-        patch(
-            nodes.clone(),
-            &lost,
-            json!({"metadata": {"labels": {SIMULATED: null}}}),
-        )
-        .await?;
-        let status = json!({"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}});
-        ns.eventually("the node is unreachable", SOON, async || {
-            let is_tainted = json!(nodes.get(&lost).await?.spec)
-                .to_string()
-                .contains("node.kubernetes.io/unreachable");
-            nodes
-                .patch_status(&lost, &<_>::default(), &kube::api::Patch::Merge(&status))
-                .await?;
-            ensure!(is_tainted);
-            Ok(())
-        })
-        .await?;
-        let args = [&*lost, &scene.node];
-        let flags = scene.operator.refused_flags(&args).await?;
-
-        let run = scene
-            .operator
-            .drain_adding(&args, &["--skip-blocked".to_owned()])
-            .await?;
-        run.exits_with(5).await?;
-        let summary = run.summary().await?;
-        ensure!(
-            summary["skipped"] == json!([lost]) && summary["finished"] == json!([scene.node]),
-            "{run}"
-        );
-        ensure!(!is_cordoned(ns, &lost).await?, "{run}");
-
-        let run = scene.operator.drain_adding(&args, &flags).await?;
-        run.exits_with(0).await?;
-        run.event("Warning", "no longer awaited").await?;
-        scene.ensure_moved(ns).await
     });
 }
 

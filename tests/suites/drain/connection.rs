@@ -49,7 +49,7 @@ fn run_survives_a_restart_of_the_api_server_during_a_handover_and_a_maintenance(
 fn denials_of_a_starting_api_server_are_retried() {
     test("denials", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;
-        let proxy = ApiProxy::start(ns.cluster(), &scene.operator.kubeconfig, None).await?;
+        let proxy = ApiProxy::start(ns.cluster(), &scene.operator.kubeconfig).await?;
         let deny = |code: u16, message: &str| {
             proxy.reject_writes(Some(
                 json!({"kind": "Status", "status": "Failure", "code": code, "message": message}),

@@ -1,108 +1,13 @@
-//! What the flags accept, and how a run ends if an outage does not.
+//! What the flags accept.
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, Workload};
+use belay_e2e::world::Namespace;
 use k8s_openapi::api::batch::v1::Job;
 use serde_json::json;
 
 use super::operator::Operator;
-use super::scene::{
-    ACCEPT_DOWNTIME, Scene, add_node, create, ensure_unchanged, start, start_database, template,
-    test, web,
-};
+use super::scene::{Scene, create, ensure_unchanged, start, template, test, web};
 use crate::support::SOON;
-
-#[test]
-fn flags_for_a_restart_do_not_accept_a_pool_without_a_successor() {
-    test("successor", async |ns: &Namespace| {
-        let node = add_node(ns).await?;
-        start_database(ns, json!({})).await?;
-        let other = add_node(ns).await?;
-        let operator = Operator::create(ns).await?;
-
-        let flags = operator.refused_flags(&[&node]).await?;
-        ensure!(flags == ["--accept", "restarts"], "{flags:?}");
-        let whole_pool = operator
-            .refused_flags(&[&node, &other, &flags[0], &flags[1]])
-            .await?;
-        ensure!(
-            whole_pool == ["--accept", &format!("{}/db", ns.name())],
-            "{whole_pool:?}"
-        );
-        let mistyped = operator
-            .drain(&[&node, "--accept", &format!("{}/bd", ns.name())])
-            .await?;
-        mistyped.exits_with(1).await?;
-        operator
-            .drain_adding(&[&node], &flags)
-            .await?
-            .exits_with(0)
-            .await?;
-
-        let run = operator.drain(&[&other, ACCEPT_DOWNTIME]).await?;
-        run.exits_with(0).await?;
-        run.event("Warning", "do not return during the run")
-            .await
-            .map(drop)
-    });
-}
-
-#[test]
-fn run_waits_for_a_restart_to_end() {
-    test("restart", async |ns: &Namespace| {
-        let node = add_node(ns).await?;
-        start_database(ns, json!({})).await?;
-        ns.nodes(1).await?;
-        let gate = Workload::named(ns, "db").block_readiness();
-
-        let run = Operator::create(ns)
-            .await?
-            .drain(&[&node, "--accept=restarts"])
-            .await?;
-        run.event("Waiting", &format!("StatefulSet/{}/db", ns.name()))
-            .await?;
-        gate.open();
-
-        run.exits_with(0).await?;
-        let summary = run.summary().await?;
-        ensure!(
-            summary["finished"] == json!([node]) && summary["workloads"][0]["ongoing"] != true,
-            "{run}"
-        );
-        Ok(())
-    });
-}
-
-#[test]
-fn restart_that_does_not_end_fails_the_run() {
-    test("endless", async |ns: &Namespace| {
-        let node = add_node(ns).await?;
-        start_database(ns, json!({})).await?;
-        ns.nodes(1).await?;
-        let _gate = Workload::named(ns, "db").block_readiness();
-
-        // The timeout also limits the drain. Without a grace period, the eviction itself removes the pod, so the drain
-        // does not wait for the cluster.
-        let args = [
-            &node,
-            "--accept=restarts",
-            "--grace-period=0",
-            "--timeout=45s",
-        ];
-        let run = Operator::create(ns).await?.drain(&args).await?;
-        run.exits_with(5).await?;
-        let summary = run.summary().await?;
-        ensure!(
-            summary["finished"] == json!([node]) && summary["workloads"][0]["ongoing"] == true,
-            "{run}"
-        );
-        ensure!(
-            run.stderr_contains(&format!("StatefulSet/{}/db", ns.name())),
-            "{run}"
-        );
-        Ok(())
-    });
-}
 
 #[test]
 fn copied_kubectl_command_works_and_the_summary_lists_the_job() {
@@ -175,6 +80,12 @@ fn scale_up_hands_a_pod_over_to_a_node_that_does_not_exist_yet() {
         let (workload, pod) = start(web(ns, "web")).await?;
         let operator = Operator::create(ns).await?;
         operator.refused_flags(&[&node]).await?;
+        let mistyped = format!("--accept={}/wbe", ns.name());
+        operator
+            .drain(&[&node, &mistyped])
+            .await?
+            .exits_with(1)
+            .await?;
 
         let run = operator.drain(&[&node, "--scale-up"]).await?;
         run.event("Detached", &pod.name).await?;

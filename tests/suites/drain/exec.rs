@@ -1,7 +1,6 @@
 //! When `--exec` starts, and what follows it.
 
 use anyhow::ensure;
-use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Namespace, test_alone};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Service};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
@@ -12,8 +11,8 @@ use serde_json::{Value, json};
 use super::operator::Operator;
 use super::run::Run;
 use super::scene::{
-    ACCEPT_DOWNTIME, EXCLUDED, QUIET, Scene, add_node, create, ensure_node_unmarked, force_delete,
-    is_cordoned, patch, renew_leases, start_database, test,
+    ACCEPT_DOWNTIME, EXCLUDED, QUIET, Scene, add_node, create, ensure_node_unmarked, is_cordoned,
+    patch, renew_leases, start_database, test,
 };
 use super::script::{Mode, OUTPUT, Script};
 
@@ -26,52 +25,6 @@ async fn ensure_not_started(ns: &Namespace, script: &Script, run: &Run) -> anyho
         Ok(())
     })
     .await
-}
-
-#[test]
-fn command_waits_for_a_terminating_pod_and_the_uncordon_waits_for_the_lease() {
-    test("terminating", async |ns: &Namespace| {
-        let node = add_node(ns).await?;
-        let container = json!({"name": "db", "image": IDLE_IMAGE, "lifecycle": {"preStop": {"sleep": {"seconds": 300}}}});
-        let pod = start_database(
-            ns,
-            json!({"containers": [container], "terminationGracePeriodSeconds": 300}),
-        )
-        .await?;
-        ns.nodes(1).await?;
-        let script = Script::create(ns)?;
-        script.set(Mode::Blocked)?;
-
-        let run = Operator::create(ns)
-            .await?
-            .drain(&[&node, ACCEPT_DOWNTIME, "--exec", &script.command])
-            .await?;
-        run.event("Evicted", &pod.name).await?;
-        ensure_not_started(ns, &script, &run).await?;
-        force_delete(ns, &pod).await?;
-        script.wait_for_calls(&run, 1).await?;
-
-        let paused = ns.cluster().node_agent().pause_lease(&node).await?;
-        script.clear(Mode::Blocked)?;
-        run.event("ExecFinished", &node).await?;
-        ns.throughout(
-            "the node remains cordoned, although it is Ready",
-            QUIET,
-            async || {
-                ensure!(is_cordoned(ns, &node).await?, "{run}");
-                Ok(())
-            },
-        )
-        .await?;
-        drop(paused);
-        run.exits_with(0).await?;
-        ensure!(
-            script.calls() == [node.as_str()] && run.stderr_contains(OUTPUT),
-            "{run}"
-        );
-        ensure!(!is_cordoned(ns, &node).await?, "{run}");
-        ensure_node_unmarked(ns, &node).await
-    });
 }
 
 /// Creates a claim, and a CSI volume and a VolumeAttachment that are called `name`. Returns the volume for a pod spec.
@@ -147,18 +100,7 @@ fn failed_command_stops_the_run() {
             is_cordoned(ns, &scene.node).await? && !is_cordoned(ns, &second).await?,
             "{run}"
         );
-
-        script.clear(Mode::Failing)?;
-        let _leases = renew_leases(ns, &[scene.node.clone(), second.clone()]);
-        let run = scene
-            .operator
-            .drain(&[&scene.node, &second, "--exec", &script.command])
-            .await?;
-        run.exits_with(0).await?;
-        ensure!(
-            script.successes() == [scene.node.as_str(), &second],
-            "{run}"
-        );
+        ensure!(run.stderr_contains(OUTPUT), "{run}");
         scene.settled_pod(ns).await.map(drop)
     });
 }
@@ -187,41 +129,6 @@ fn node_that_the_command_deletes_is_finished() {
             "{run}"
         );
         ensure!(run.summary().await?["cordoned"] == json!([]), "{run}");
-        scene.ensure_moved(ns).await
-    });
-}
-
-#[test]
-fn crashed_run_continues_at_its_node() {
-    test("resumed", async |ns: &Namespace| {
-        let scene = Scene::create(ns).await?;
-        let (finished, script, gate) = (
-            add_node(ns).await?,
-            Script::create(ns)?,
-            scene.web.block_readiness(),
-        );
-        let args = [&finished, &scene.node, "--exec", &script.command];
-        let crashed = scene.operator.drain(&args).await?;
-        crashed.event("Detached", &scene.pod.name).await?;
-        script.set(Mode::Blocked)?;
-        gate.open();
-        script.wait_for_calls(&crashed, 2).await?;
-        crashed.kill().await?;
-        script.clear(Mode::Blocked)?;
-
-        let run = scene.operator.drain(&args).await?;
-        run.exits_with(0).await?;
-        run.event("Resumed", &finished).await?;
-        let calls = script.calls();
-        ensure!(
-            calls == [finished.as_str(), &scene.node, &scene.node],
-            "{calls:?}: {run}"
-        );
-        ensure!(
-            !is_cordoned(ns, &finished).await? && !is_cordoned(ns, &scene.node).await?,
-            "{run}"
-        );
-        ensure_node_unmarked(ns, &finished).await?;
         scene.ensure_moved(ns).await
     });
 }

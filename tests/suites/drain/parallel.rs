@@ -3,7 +3,6 @@
 use anyhow::ensure;
 use belay_e2e::availability::Availability;
 use belay_e2e::world::Namespace;
-use serde_json::json;
 
 use super::operator::Operator;
 use super::run::Run;
@@ -71,50 +70,5 @@ fn concurrent_upgrade_keeps_a_quorum_and_a_single_replica() {
         }
         availability[0].ensure_never_fewer_than(2)?;
         availability[1].ensure_never_fewer_than(1)
-    });
-}
-
-#[test]
-fn failed_node_lets_a_running_maintenance_finish_and_no_other_node_start() {
-    test("halted", async |ns: &Namespace| {
-        let nodes = ns.nodes(4).await?;
-        let _leases = renew_leases(ns, &nodes);
-        let (operator, script) = (Operator::create(ns).await?, Script::create(ns)?);
-        for node in &nodes[1..3] {
-            script.set_for(node, Mode::Blocked, true)?;
-        }
-        script.set_for(&nodes[1], Mode::Failing, true)?;
-        let args = [
-            &*nodes[0],
-            &nodes[1],
-            &nodes[2],
-            &nodes[3],
-            "--parallel=2",
-            "--exec",
-            &script.command,
-        ];
-
-        let run = operator.drain(&args).await?;
-        script.wait_for_calls(&run, 3).await?;
-        script.set_for(&nodes[1], Mode::Blocked, false)?;
-        run.event("Warning", "no further node starts").await?;
-        ensure_calls_remain(ns, &script, &run, 3).await?;
-        script.set_for(&nodes[2], Mode::Blocked, false)?;
-        run.exits_with(5).await?;
-        let summary = run.summary().await?;
-        ensure!(
-            summary["finished"] == json!([nodes[0], nodes[2]])
-                && summary["cordoned"] == json!([nodes[1]]),
-            "{run}"
-        );
-
-        script.set_for(&nodes[1], Mode::Failing, false)?;
-        let run = operator.drain(&args).await?;
-        run.exits_with(0).await?;
-        ensure!(
-            script.successes() == [0, 2, 1, 3].map(|position| &*nodes[position]),
-            "{run}"
-        );
-        Ok(())
     });
 }

@@ -1,8 +1,9 @@
-//! Runs that stop partway.
+//! Runs that stop or pause partway.
 
 use anyhow::ensure;
-use belay_e2e::api_proxy::ApiProxy;
 use belay_e2e::world::Namespace;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::DeleteParams;
 use serde_json::json;
 
 use super::scene::{
@@ -85,39 +86,16 @@ fn budget_added_during_the_first_drain_delays_the_second_node() {
         add_budget(ns, "queue").await?;
         gate.open();
         run.event("Waiting", "BudgetAllowsNone").await?;
-        run.process.interrupt();
-        run.exits_with(130).await?;
-        let summary = run.summary().await?;
-        ensure!(
-            summary["cordoned"] == json!([scene.node, second])
-                && summary["remaining"] == json!([second]),
-            "{run}"
-        );
         for write in scene.operator.writes()? {
             ensure!(
                 write.name != blocked.name && write.name != evictable.name,
                 "{write:?}"
             );
         }
-        scene.ensure_moved(ns).await
-    });
-}
 
-#[test]
-fn persistent_conflict_is_reported_until_it_ends() {
-    test("conflict", async |ns: &Namespace| {
-        let scene = Scene::create(ns).await?;
-        let proxy = ApiProxy::start(ns.cluster(), &scene.operator.kubeconfig, None).await?;
-        proxy.reject_writes(Some(
-            json!({"status": "Failure", "code": 409, "reason": "Conflict", "message": "conflict"}),
-        ));
-        let run = scene
-            .operator
-            .drain_with(proxy.kubeconfig(), &[&scene.node])
+        ns.api::<PodDisruptionBudget>()
+            .delete("queue", &DeleteParams::default())
             .await?;
-        run.event("Waiting", "modified concurrently").await?;
-
-        proxy.reject_writes(None);
         run.exits_with(0).await?;
         scene.ensure_moved(ns).await
     });

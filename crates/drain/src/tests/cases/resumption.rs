@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::{Case, Outage, SLEEP, agent, check, database, web};
 use crate::tests::flags::Flags;
-use crate::tests::scenario::{Fault, Incident, Maintenance};
-use crate::tests::simulation::CRASHED;
+use crate::tests::scenario::{Fault, Incident, Maintenance, Trigger};
+use crate::tests::simulation::{CRASHED, simulate};
 
 /// The digest that version 0.5.0 computes for `--all --exec ./maintain.sh`.
 const OLD_COMMAND: &str = "fc0fc71a14c741d5";
@@ -107,6 +107,34 @@ fn interruption_at_each_step_repeats_no_maintenance() {
         lines: &["attempt 11 starts with the nodes [n3]"],
         ..Case::default()
     }]);
+}
+
+#[test]
+fn same_command_completes_the_run_after_a_crash_at_each_request() {
+    for requests in 1.. {
+        let case = Case {
+            nodes: &["n1", "n2"],
+            workloads: vec![web("n2"), database("n2").pinned()],
+            flags: Flags::named(&["n1", "n2"])
+                .exec(Maintenance::Reboot {
+                    down_for: 3,
+                    returns_after: 2,
+                })
+                .accept("restarts"),
+            incidents: vec![Fault::Crash.when(Trigger::Requests(requests))],
+            exit_codes: &[CRASHED, 0],
+            ..Case::default()
+        };
+        let report = simulate(&case.scenario());
+
+        if report.exit_codes.first() == Some(&0) {
+            assert!(requests > 20, "the run had only {requests} requests");
+            break;
+        }
+        if let Err(error) = case.verify(&report) {
+            panic!("crash at request {requests}: {error}\n{}", report.trace);
+        }
+    }
 }
 
 #[test]
