@@ -19,7 +19,8 @@ use serde_json::json;
 use crate::node::{CLAIM_ANNOTATION, Node};
 use crate::progress::RESUMABLE_FOR;
 
-pub(crate) const RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_secs(3);
+/// Two renewals fit into [`ABANDONED_AFTER`], and a failed one is retried within a second.
+pub(crate) const RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 pub(crate) const ABANDONED_AFTER: Duration = Duration::from_secs(12);
 
 /// Claims by the name of their node.

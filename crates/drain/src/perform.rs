@@ -11,7 +11,7 @@ use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::Client;
 
 use crate::options::Options;
-use crate::planning::Discovery;
+use crate::planning::SharedDocuments;
 use crate::protocol::{CommandFlag, CommandStatus, ErrorKind, Reply, Request, RequestError};
 use crate::reporter::Reporter;
 use crate::{api, command, planning};
@@ -20,7 +20,7 @@ pub(crate) struct Performer<'a> {
     pub(crate) client: &'a Client,
     pub(crate) options: &'a Options,
     pub(crate) reporter: &'a Reporter,
-    pub(crate) discovery: Discovery<'a>,
+    pub(crate) documents: SharedDocuments<'a>,
 }
 
 impl Performer<'_> {
@@ -100,8 +100,8 @@ impl Performer<'_> {
     }
 
     async fn forecast(&self, query: DrainQuery) -> Result<Reply, RequestError> {
-        let discovery = self.discovery.documents(self.client);
-        match planning::plan(&discovery, self.options, query, &Progress::default()).await {
+        let documents = self.documents.current(self.client);
+        match planning::plan(&documents, self.options, query, &Progress::default()).await {
             Ok(plan) => Ok(Reply::Plan(Box::new(plan))),
             Err(error) => Err(RequestError {
                 kind: ErrorKind::Unavailable,

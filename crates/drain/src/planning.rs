@@ -16,17 +16,17 @@ use kube::Client;
 
 use crate::options::Options;
 
-/// How long forecasts share the discovery documents. An upgrade of the control plane can change them.
-const DISCOVERY_TTL: Duration = Duration::from_mins(1);
+/// How long forecasts share the discovery documents and the cluster's settings, such as its StorageClasses.
+const DOCUMENTS_TTL: Duration = Duration::from_mins(1);
 
-/// The latest discovery documents, and their age. They would be a quarter of each forecast's requests.
+/// The shared documents, and their age. They would be almost half of each forecast's requests.
 #[derive(Default)]
-pub(crate) struct Discovery<'a>(RefCell<Option<(Instant, Rc<Documents<'a>>)>>);
+pub(crate) struct SharedDocuments<'a>(RefCell<Option<(Instant, Rc<Documents<'a>>)>>);
 
-impl<'a> Discovery<'a> {
-    pub(crate) fn documents(&self, client: &'a Client) -> Rc<Documents<'a>> {
+impl<'a> SharedDocuments<'a> {
+    pub(crate) fn current(&self, client: &'a Client) -> Rc<Documents<'a>> {
         let mut latest = self.0.borrow_mut();
-        latest.take_if(|(created, _)| created.elapsed() >= DISCOVERY_TTL);
+        latest.take_if(|(created, _)| created.elapsed() >= DOCUMENTS_TTL);
         let (_, documents) =
             latest.get_or_insert_with(|| (Instant::now(), Rc::new(Documents::new(client))));
         Rc::clone(documents)
@@ -35,14 +35,14 @@ impl<'a> Discovery<'a> {
 
 /// Reads the cluster and plans the drains. Fails if the input is incomplete.
 pub(crate) async fn plan(
-    discovery: &Documents<'_>,
+    documents: &Documents<'_>,
     options: &Options,
     query: DrainQuery,
     progress: &Progress,
 ) -> anyhow::Result<DrainPlan> {
-    let client = discovery.client;
+    let client = documents.client;
     let mut cluster = Box::pin(read_with_progress(
-        discovery,
+        documents,
         &options.belay_namespace,
         Kinds::WithRelated,
         progress,

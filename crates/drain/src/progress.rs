@@ -158,6 +158,18 @@ pub(crate) fn find(nodes: &[ObjectMeta], command: &str, now: Timestamp) -> Optio
     })
 }
 
+/// Returns the largest control plane that an unfinished run has recorded. Another selection or `--restart` must not make
+/// Belay forget a deleted member.
+pub(crate) fn recorded_control_plane(nodes: &[ObjectMeta], now: Timestamp) -> BTreeSet<String> {
+    nodes
+        .iter()
+        .filter_map(Record::read)
+        .filter(|record| now.duration_since(record.updated_at) < RESUMABLE_FOR)
+        .map(|record| record.series.control_plane)
+        .max_by_key(BTreeSet::len)
+        .unwrap_or_default()
+}
+
 /// Returns the nodes that unfinished runs of other commands have finished. The user may have meant to continue one.
 pub(crate) fn finished_by_other_commands(
     nodes: &[ObjectMeta],
@@ -172,6 +184,6 @@ pub(crate) fn finished_by_other_commands(
     let others = commands.iter().filter(|other| *other != command);
     others
         .filter_map(|other| find(nodes, other, now))
-        .flat_map(|earlier| earlier.finished)
+        .flat_map(|earlier| earlier.finished_records.into_keys())
         .collect()
 }

@@ -57,7 +57,7 @@ pub struct Proposal {
     pub(crate) cordoned: BTreeSet<String>,
     /// When the newest Node was created.
     pub(crate) newest_node: Option<Timestamp>,
-    /// The control plane nodes that are Ready before the run.
+    /// The control plane nodes that are Ready now, or were before an unfinished run.
     pub(crate) ready_control_plane: BTreeSet<String>,
 }
 
@@ -137,7 +137,11 @@ impl Proposal {
                 .map_or(1, |client| client.parallel as usize),
             can_reorder: plan.forecast.schedule.can_reorder,
             cordoned: names(all_nodes, |node| node.spec.unschedulable),
-            ready_control_plane: names(all_nodes, Node::is_ready_control_plane),
+            ready_control_plane: std::cmp::max_by_key(
+                progress::recorded_control_plane(&nodes, now),
+                names(all_nodes, Node::is_ready_control_plane),
+                BTreeSet::len,
+            ),
             newest_node: all_nodes.iter().filter_map(Node::created_at).max(),
             blocked: Vec::new(),
             options,
@@ -322,9 +326,9 @@ impl Proposal {
                 .keys()
                 .filter(|node| !self.finished.contains(node))
                 .filter(|node| {
-                    self.unfinished()
-                        .get(*node)
-                        .is_none_or(|record| record.step == Step::Started)
+                    self.unfinished().get(*node).is_none_or(|record| {
+                        record.step == Step::Started && record.has_started_command()
+                    })
                 });
             warnings.extend(claimed.map(|node| {
                 format!("--exec of an earlier run may still be running for node {node}")

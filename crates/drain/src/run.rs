@@ -16,7 +16,7 @@ use crate::claim;
 use crate::event::{Event, EventKind};
 use crate::machine::Machine;
 use crate::perform::Performer;
-use crate::planning::Discovery;
+use crate::planning::SharedDocuments;
 use crate::proposal::Proposal;
 use crate::protocol::{Action, Observation, Outcome, Reply, RequestError, RequestId, Signal, Stop};
 use crate::reporter::Reporter;
@@ -55,7 +55,7 @@ pub async fn run(
         client,
         options,
         reporter,
-        discovery: Discovery::default(),
+        documents: SharedDocuments::default(),
     };
     let mut watches = Watches::start(client, options.request_timeout);
     let mut requests = InFlight::default();

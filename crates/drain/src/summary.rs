@@ -55,12 +55,12 @@ impl Summary {
     fn write_problems(&self, page: &mut Page) {
         for node in &self.interrupted_commands {
             page.problem(&format!(
-                "The command of --exec was interrupted on node {node}. Check what it has done."
+                "The command of --exec was interrupted on node {node}. Check that it has ended, and what it has done."
             ));
         }
         if !self.unhealthy.is_empty() {
             page.problem(&format!(
-                "These finished nodes are not healthy: {}.",
+                "These nodes are missing or not healthy after --exec: {}.",
                 list_at_most(&self.unhealthy, 10)
             ));
         }

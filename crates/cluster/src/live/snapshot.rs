@@ -23,6 +23,19 @@ use crate::watch::discovery::{Documents, look_up_with};
 /// Maximum number of namespaces, other than kube-system, that are searched for Cluster Autoscaler's status.
 const MAX_AUTOSCALER_NAMESPACES: usize = 3;
 
+/// The kinds that only configure a cluster. No drain changes them, so reads with the same [`Documents`] list them once.
+const SETTINGS: [&str; 9] = [
+    Kind::StorageClass.name(),
+    Kind::CsiDriver.name(),
+    Kind::PriorityClass.name(),
+    Kind::RuntimeClass.name(),
+    Kind::DeviceClass.name(),
+    Kind::ResourceClaimTemplate.name(),
+    Kind::LimitRange.name(),
+    RelatedKind::ValidatingWebhookConfiguration.name(),
+    RelatedKind::MutatingWebhookConfiguration.name(),
+];
+
 /// Reads the cluster and the Belay configuration in `belay_namespace`. A kind that cannot be read is recorded in the
 /// [header](Header::unread), and the other kinds are still read. The responses are counted in `progress`.
 ///
@@ -163,7 +176,7 @@ async fn list_config_maps(
 ) -> kube::Result<List> {
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), namespace, &core_resource("ConfigMap"));
-    list_paginated(client, api.resource_url(), params, progress).await
+    list_paginated(client, None, api.resource_url(), params, progress).await
 }
 
 /// Adds Karpenter's metrics if the cluster has NodePools. Records the error if the scrape fails.
@@ -216,23 +229,25 @@ async fn list_kind(
             None => return Ok(List::default()),
         }
     };
-    list_paginated(client, api.resource_url(), params, progress).await
+    let shared = SETTINGS.contains(&kind).then_some(discovery);
+    list_paginated(client, shared, api.resource_url(), params, progress).await
 }
 
 async fn list_paginated(
     client: &Client,
+    shared: Option<&Documents<'_>>,
     path: &str,
     params: &ListParams,
     progress: &Progress,
 ) -> kube::Result<List> {
     let request = |page| async move {
-        client
-            .request_text(
-                Request::new(path)
-                    .list(&page)
-                    .map_err(kube::Error::BuildRequest)?,
-            )
-            .await
+        let request = Request::new(path)
+            .list(&page)
+            .map_err(kube::Error::BuildRequest)?;
+        match shared {
+            Some(documents) => documents.text(request).await,
+            None => client.request_text(request).await,
+        }
     };
     read_pages(params, request, |objects: &mut List, text: String| {
         progress.add(text.len() as u64);

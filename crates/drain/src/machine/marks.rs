@@ -3,6 +3,9 @@
 //! The phases only state what they want. One patch at a time then writes all outstanding changes. It has a precondition,
 //! so a patch whose response was lost cannot take effect after a later one.
 
+#[cfg(test)]
+mod tests;
+
 use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -43,6 +46,8 @@ impl Changes {
 pub(super) struct Marks {
     is_claimed: bool,
     record: Option<Record>,
+    /// The UID of the Node that got the latest patch.
+    uid: Option<String>,
     outstanding: Changes,
     in_flight: Option<Changes>,
     /// The earliest time for a retry, or for the claim's renewal.
@@ -78,6 +83,11 @@ impl Marks {
     pub(super) fn remove_record(&mut self) {
         self.outstanding.has_record = true;
         self.record = None;
+    }
+
+    /// A Node that was deleted and has registered again lacks its record, which lists its agents for a later attempt.
+    pub(super) fn restore_record(&mut self, node: &Node) {
+        self.outstanding.has_record |= self.record.is_some() && self.uid != node.metadata.uid;
     }
 
     /// Drops the changes that are not sent yet.
@@ -116,6 +126,7 @@ impl Marks {
     ) -> Value {
         let changes = std::mem::take(&mut self.outstanding);
         self.in_flight = Some(changes);
+        self.uid.clone_from(&node.metadata.uid);
 
         let mut metadata = json!({"resourceVersion": node.metadata.resource_version});
         if self.is_claimed || changes.claim.is_some() {

@@ -22,7 +22,7 @@ use crate::residents::{Missing, Residents};
 pub(super) const POLL_INTERVAL: SignedDuration = SignedDuration::from_millis(500);
 
 /// How often the Lease is read afterward.
-const SLOW_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
+const SLOW_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(2);
 
 /// A kubelet has had one whole Lease interval to report its state when it renews for the second time.
 const RENEWALS_FOR_TRUST: usize = 2;
@@ -31,7 +31,7 @@ const RENEWALS_FOR_TRUST: usize = 2;
 pub(super) struct NodeReturn {
     /// The Lease's renewal times since the command has ended. The first one can precede the maintenance.
     lease_times: Vec<Option<Timestamp>>,
-    /// When the latest of them was seen.
+    /// When the latest renewal was seen.
     renewed_at: Timestamp,
     /// When the Node was last read with its old boot ID, and the stamps of its pods at that time.
     before_reboot: Option<(Option<Timestamp>, BTreeSet<String>)>,
@@ -78,8 +78,10 @@ impl NodeReturn {
                 .last()
                 .is_none_or(|last| time.is_some() && *last != time)
             {
+                if !self.lease_times.is_empty() {
+                    self.renewed_at = cx.now;
+                }
                 self.lease_times.push(time);
-                self.renewed_at = cx.now;
             }
         }
         cx.refresh_node(name, self.renewed_at)

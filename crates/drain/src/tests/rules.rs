@@ -186,7 +186,7 @@ impl Referee {
         for observation in observations {
             match observation {
                 Observation::Pods(Change::Applied(pod)) if !pod.is_ready() => {
-                    self.note_unready_pod(pod.uid(), model)
+                    self.note_unready_pod(pod.uid(), model);
                 }
                 Observation::Signal(signal) => {
                     self.attempt.signal = self.attempt.signal.max(Some(*signal));

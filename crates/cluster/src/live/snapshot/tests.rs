@@ -340,6 +340,33 @@ async fn related_kinds_are_optional_and_only_listed_on_request() {
 }
 
 #[tokio::test]
+async fn second_read_with_the_same_documents_omits_only_the_settings() {
+    let api = ApiServer::serving(&SERVED, |request| match &*request.method_and_path {
+        "GET /version" => version(),
+        _ => empty(),
+    })
+    .await;
+    let documents = Documents::new(&api.client);
+    for _ in 0..2 {
+        read_with_related(&documents, "belay-system", NOW, &Progress::default())
+            .await
+            .unwrap();
+    }
+
+    let requests = api.take_requests();
+    for (resource, expected) in [
+        ("/limitranges", 1),
+        ("/pods", 2),
+        ("/poddisruptionbudgets", 2),
+    ] {
+        let lists = requests
+            .iter()
+            .filter(|request| request.method_and_path.ends_with(resource));
+        assert_eq!(lists.count(), expected, "{resource}");
+    }
+}
+
+#[tokio::test]
 async fn stateful_sets_are_always_listed_and_a_failure_is_a_warning() {
     const APPS: [Served; 1] = [Served::namespaced([
         "apps",

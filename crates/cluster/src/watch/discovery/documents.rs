@@ -1,4 +1,4 @@
-//! Shares the discovery documents between lookups.
+//! Shares the documents that rarely change, such as those of discovery, between reads.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,11 +11,13 @@ use tokio::sync::OnceCell;
 /// The first response, or `None` if that request failed.
 type Shared<T> = OnceCell<Option<T>>;
 
-/// A client, and the discovery documents that it has read.
+/// A client, and the documents that it has read.
 pub struct Documents<'a> {
     pub client: &'a Client,
     groups: Shared<APIGroupList>,
     resources: Mutex<HashMap<String, Arc<Shared<APIResourceList>>>>,
+    /// Other responses, by the URI of their request.
+    texts: Mutex<HashMap<http::Uri, String>>,
 }
 
 impl<'a> Documents<'a> {
@@ -24,7 +26,20 @@ impl<'a> Documents<'a> {
             client,
             groups: Shared::new(),
             resources: Mutex::default(),
+            texts: Mutex::default(),
         }
+    }
+
+    /// Sends a GET request, unless the same one has succeeded before.
+    pub(crate) async fn text(&self, request: http::Request<Vec<u8>>) -> kube::Result<String> {
+        let uri = request.uri().clone();
+        if let Some(text) = self.texts.lock().get(&uri) {
+            return Ok(text.clone());
+        }
+
+        let text = self.client.request_text(request).await?;
+        self.texts.lock().insert(uri, text.clone());
+        Ok(text)
     }
 
     pub(super) async fn groups(&self) -> kube::Result<APIGroupList> {

@@ -65,6 +65,12 @@ impl Context<'_> {
 
     /// Sends the patches that are due.
     pub(in crate::machine) fn write_marks(&mut self) {
+        for (name, marks) in &mut self.marks {
+            if let Some(node) = self.nodes.get(name) {
+                marks.restore_record(node);
+            }
+        }
+
         let mut active = self
             .marks
             .values()

@@ -75,8 +75,10 @@ impl NodeRun {
 
         self.record.step = Step::Maintained;
         self.record.volumes.clear();
-        // The command can have deleted the Node, or registered it again.
-        cx.marks(&self.name).read_since = cx.now;
+        if cx.nodes.is_deleted(&self.name) {
+            // The command can have registered the Node again.
+            cx.marks(&self.name).read_since = cx.now;
+        }
         Ok(Phase::Executed)
     }
 

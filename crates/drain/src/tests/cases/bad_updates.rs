@@ -61,6 +61,26 @@ fn unhealthy_finished_node_holds_the_run() {
             ..Case::default()
         },
         Case {
+            name: "node that returns broken holds the command of another",
+            nodes: &["n1", "n2", "n3", "n4"],
+            workloads: vec![agent(), web("n3").shutdown(150)],
+            flags: Flags::named(&["n1", "n2", "n3"])
+                .exec(Maintenance::FAST_REBOOT)
+                .parallel(2),
+            incidents: vec![
+                Fault::BreakAgents {
+                    node: "n2",
+                    seconds: FOREVER,
+                }
+                .at("kubelet of n2 stops"),
+            ],
+            exit_codes: &[5],
+            lines: &["n3 Drained"],
+            absent: &["--exec starts for n3"],
+            summary: &[r#""unhealthy":["n2"]"#],
+            ..Case::default()
+        },
+        Case {
             name: "finished worker is deleted",
             workloads: vec![agent()],
             flags: Flags::all().exec(SLEEP),
@@ -182,6 +202,15 @@ fn deleted_control_plane_node_needs_a_successor() {
             ..Case::default()
         },
         Case {
+            name: "second attempt selects only the remaining nodes",
+            nodes: &["cp1", "cp2", "cp3", "n1"],
+            flags: Flags::named(CONTROL_PLANE).exec(DELETE),
+            reruns: vec![Flags::named(&["cp2", "cp3"]).exec(DELETE)],
+            exit_codes: &[5, 5],
+            absent: &["cp2 Cordoned"],
+            ..Case::default()
+        },
+        Case {
             name: "successors join",
             nodes: &["cp1", "cp2", "cp3", "n1"],
             flags: Flags::named(CONTROL_PLANE).exec(Maintenance::DeleteNode {
@@ -192,6 +221,17 @@ fn deleted_control_plane_node_needs_a_successor() {
                 "cp2 Cordoned",
                 "node cp3-new*Ready=True",
             ],
+            ..Case::default()
+        },
+        Case {
+            name: "last successor fails, and no selected node remains",
+            nodes: CONTROL_PLANE,
+            flags: Flags::all().exec(Maintenance::DeleteNode {
+                successor_after: 90,
+            }),
+            incidents: vec![Fault::DeleteNode("cp3-new").at("node cp3-new is")],
+            exit_codes: &[5, 5],
+            absent: &["-new Cordoned"],
             ..Case::default()
         },
         Case {

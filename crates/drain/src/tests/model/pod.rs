@@ -59,7 +59,7 @@ impl ModelPod {
         match workload.kind {
             Kind::BarePod => {}
             Kind::StaticPod => {
-                metadata["annotations"] = json!({"kubernetes.io/config.mirror": "1"})
+                metadata["annotations"] = json!({"kubernetes.io/config.mirror": "1"});
             }
             Kind::Deployment => {
                 metadata["labels"]["pod-template-hash"] = json!(TEMPLATE_HASH);

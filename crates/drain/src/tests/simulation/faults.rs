@@ -69,28 +69,28 @@ impl Simulation {
                 }
             }
             Fault::DeletePod { workload, node } => {
-                model.remove_pods(|pod| pod.workload.name == workload && pod.is_on(node))
+                model.remove_pods(|pod| pod.workload.name == workload && pod.is_on(node));
             }
             Fault::BlockStarts { workload, seconds } => {
-                model.app_mut(workload).starts_blocked_until = now + seconds
+                model.app_mut(workload).starts_blocked_until = now + seconds;
             }
             Fault::FailProbes { workload, seconds } => {
-                model.app_mut(workload).probes_fail_until = now + seconds
+                model.app_mut(workload).probes_fail_until = now + seconds;
             }
             Fault::CloseBudget { workload, seconds } => {
-                model.app_mut(workload).budget_closed_until = now + seconds
+                model.app_mut(workload).budget_closed_until = now + seconds;
             }
 
             Fault::FailNode { node, seconds } => {
-                model.update_node(node, |node| node.kubelet.fails_until = now + seconds)
+                model.update_node(node, |node| node.kubelet.fails_until = now + seconds);
             }
             Fault::PowerOff { node, seconds } => model.reboot(node, seconds),
             Fault::BreakAgents { node, seconds } => {
-                model.update_node(node, |node| node.kubelet.agents_fail_until = now + seconds)
+                model.update_node(node, |node| node.kubelet.agents_fail_until = now + seconds);
             }
             Fault::DeleteNode(node) => model.delete_node(node),
             Fault::PatchNode { node, patch } => {
-                model.update_node(node, |node| node.patch(&patch, now))
+                model.update_node(node, |node| node.patch(&patch, now));
             }
 
             Fault::FailCommand(node) => {
