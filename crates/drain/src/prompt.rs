@@ -47,7 +47,7 @@ impl Kind {
             Self::Lasting => "Pods do not return during the run",
             Self::Quorum => "A quorum is lost",
             Self::Data => "Data or work is lost",
-            Self::AwaitsNode => "Each is down until its node returns",
+            Self::AwaitsNode => "Down until its node returns",
             Self::Downtime => "Down while they restart",
         }
     }

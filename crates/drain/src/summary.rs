@@ -31,6 +31,7 @@ pub(crate) struct Summary {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Downtime {
     pub(crate) workload: WorkloadId,
     pub(crate) observed_seconds: u64,
@@ -41,6 +42,27 @@ pub(crate) struct Downtime {
     pub(crate) still_below_majority: bool,
     /// `None` if the forecast expected no recovery.
     pub(crate) forecast_seconds: Option<u64>,
+    /// The outage lasts until a node returns, so the forecast lacks the time of `--exec`.
+    #[serde(skip)]
+    pub(crate) includes_maintenance: bool,
+    /// The outage began in an earlier attempt, so the forecast does not have it.
+    #[serde(skip)]
+    pub(crate) began_earlier: bool,
+    #[serde(skip)]
+    pub(crate) has_moved: bool,
+}
+
+impl Downtime {
+    fn describe_forecast(&self) -> String {
+        match self.forecast_seconds {
+            _ if self.began_earlier => "began in an earlier run".to_owned(),
+            None => "indefinite".to_owned(),
+            Some(seconds) if self.includes_maintenance => {
+                format!("{} + maintenance", duration(seconds))
+            }
+            Some(seconds) => duration(seconds),
+        }
+    }
 }
 
 /// A Job that lost a running pod.
@@ -97,12 +119,7 @@ impl Summary {
                 duration(one.observed_seconds),
                 if one.ongoing { " so far" } else { "" }
             );
-            Row::new([
-                one.workload.to_string(),
-                observed,
-                one.forecast_seconds
-                    .map_or("indefinite".to_owned(), duration),
-            ])
+            Row::new([one.workload.to_string(), observed, one.describe_forecast()])
         });
         let rows: Vec<Row> = rows.collect();
         if !rows.is_empty() {
@@ -126,7 +143,7 @@ impl HumanReadable for Summary {
         let unaffected = self
             .workloads
             .iter()
-            .filter(|one| one.observed_seconds + one.below_majority_seconds == 0)
+            .filter(|one| one.has_moved && one.observed_seconds + one.below_majority_seconds == 0)
             .count();
         if unaffected > 0 {
             page.paragraph(

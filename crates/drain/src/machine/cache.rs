@@ -92,7 +92,9 @@ impl Cache {
 
         for (workload, since) in std::mem::take(&mut self.earlier_outages) {
             if self.ready_pods(&workload) == 0 {
-                self.outages.entry(workload).or_default().without_pod.since = Some(since.min(now));
+                let outages = self.outages.entry(workload).or_default();
+                outages.without_pod.since = Some(since.min(now));
+                outages.began_earlier = true;
             }
         }
         for workload in self.outages.keys().cloned().collect::<Vec<_>>() {

@@ -232,7 +232,12 @@ impl Departures {
     pub(super) fn update(&mut self, cx: &mut Context<'_>, node: &str) {
         for (uid, departure) in self.pods.iter_mut().filter(|(_, one)| !one.is_gone) {
             let name = departure.pod.name();
-            let Some(pod) = cx.cache.pod(&name).filter(|pod| pod.uid() == uid) else {
+            let current = cx.cache.pod(&name).filter(|pod| pod.uid() == uid).cloned();
+            if let Some(outages) = cx.cache.outages.get_mut(&departure.pod.workload) {
+                outages.has_moved |= current.as_ref().is_none_or(|pod| pod.view.terminating);
+            }
+
+            let Some(pod) = &current else {
                 departure.is_gone = true;
                 cx.emit_for_pod(EventKind::Deleted, node, name);
                 continue;

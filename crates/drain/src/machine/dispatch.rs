@@ -1,27 +1,20 @@
 //! Starts the next node when `--until`, the finished nodes and a new forecast allow that.
 
+mod staleness;
+
 use belay_decide::order::nodes::Window;
 use belay_forecast::Progress;
-use belay_objects::{PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
 use jiff::{SignedDuration, Timestamp};
 
+use self::staleness::{Budgets, has_cause_changed, has_progressed};
 use super::context::Context;
 use super::health;
 use super::node_run::{NodeRun, Phase};
 use super::pause::{Flow, Pause, Timer};
 use super::recheck::{self, Delay, NodePlan, RETRY_INTERVAL, Recheck, Verdict};
-use super::requests::{Freshness, Subject};
+use super::requests::Subject;
 use crate::event::Wait;
-use crate::protocol::{CommandFlag, Reply, Request, Stop};
-
-/// How long a forecast delays a node if nothing changes that the node waits for.
-const FORECAST_TTL: SignedDuration = SignedDuration::from_mins(1);
-
-/// The same if another workload has recovered, which can let a later node overtake.
-const OVERTAKING_TTL: SignedDuration = SignedDuration::from_secs(15);
-
-/// How often the nodes and the budgets are read while a finding delays a node.
-const POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
+use crate::protocol::{CommandFlag, Request, Stop};
 
 /// How far the attempt to start a node has advanced.
 enum Attempt {
@@ -41,7 +34,7 @@ pub(super) struct Dispatcher {
     /// The latest wait is for a finding or a Job of that node, so that `--skip-blocked` applies.
     is_blocked: bool,
     /// The latest state of the budgets in the namespaces of a delay.
-    budgets: Vec<(PodDisruptionBudgetSpec, PodDisruptionBudgetStatus)>,
+    budgets: Budgets,
 }
 
 impl Dispatcher {
@@ -396,66 +389,4 @@ fn await_verdict(cx: &mut Context<'_>, recheck: &mut Recheck) -> Flow<Verdict> {
     let verdict = recheck.verdict(cx)?;
     health::await_healthy(cx)?;
     Ok(verdict)
-}
-
-/// Returns whether the run's own progress, or the time, makes another forecast worthwhile.
-fn has_progressed(cx: &Context<'_>, before: &Recheck, now: &Recheck, delay: &Delay) -> bool {
-    if before.node != now.node
-        || before.progress.nodes != now.progress.nodes
-        || before.is_alone != now.is_alone
-    {
-        return true;
-    }
-
-    let age = cx.elapsed(before.since) - delay.cost;
-    if age < delay.cost {
-        return false;
-    }
-
-    let can_overtake = now.progress.can_reorder && age >= OVERTAKING_TTL;
-    let mut recovered = before
-        .progress
-        .missing_pods
-        .iter()
-        .filter(|(workload, missing)| now.progress.missing_pods.get(*workload) < Some(missing));
-    age >= FORECAST_TTL
-        || recovered.any(|(workload, _)| can_overtake || delay.workloads.contains(workload))
-}
-
-/// Returns whether a node, a pod or a budget has changed that can end a finding.
-fn has_cause_changed(
-    cx: &mut Context<'_>,
-    since: Timestamp,
-    delay: &Delay,
-    known_budgets: &mut Vec<(PodDisruptionBudgetSpec, PodDisruptionBudgetStatus)>,
-) -> Flow<bool> {
-    // Something always changes in a large cluster, which must not be read for more than a fifth of the time.
-    if cx.elapsed(since) < POLL_INTERVAL.max(delay.cost * 5) {
-        return Ok(false);
-    }
-
-    let freshness = Freshness::Polled(since, POLL_INTERVAL);
-    cx.read(Request::ListNodes, freshness)?;
-    let Reply::Budgets(budgets) = &*cx.read(Request::ListBudgets, freshness)? else {
-        return Err(Pause::wrong_reply());
-    };
-    let budgets: Vec<_> = budgets
-        .iter()
-        .filter(|budget| {
-            delay
-                .workloads
-                .iter()
-                .any(|workload| workload.namespace() == Some(&budget.metadata.namespace))
-        })
-        .map(|budget| (budget.spec.clone(), budget.status.clone()))
-        .collect();
-
-    let has_changed = budgets != *known_budgets
-        || cx.nodes.changed_at > since
-        || delay
-            .workloads
-            .iter()
-            .any(|workload| cx.cache.has_changed_since(workload, since));
-    *known_budgets = budgets;
-    Ok(has_changed)
 }

@@ -162,7 +162,7 @@ impl NodeReturn {
         }
         if !has_rebooted && self.renewals() < RENEWALS_FOR_TRUST {
             return Err(Pause::waiting(
-                "the boot ID has not changed, so the kubelet must renew its Lease again",
+                "the kubelet has reported neither a new boot ID nor a second Lease renewal",
             ));
         }
 

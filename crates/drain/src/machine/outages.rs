@@ -8,6 +8,10 @@ pub(super) struct Outages {
     pub(super) below_majority: Outage,
     /// 0 if the workload has no quorum.
     pub(super) majority: usize,
+    /// One of its pods has left its node, or is terminating.
+    pub(super) has_moved: bool,
+    /// An earlier attempt has started the first outage.
+    pub(super) began_earlier: bool,
 }
 
 impl Outages {

@@ -60,6 +60,9 @@ pub(super) fn finish(cx: &mut Context<'_>, nodes: &[NodeRun]) -> Summary {
     {
         summary.workloads.push(Downtime {
             workload: workload.clone(),
+            has_moved: outages.has_moved,
+            began_earlier: outages.began_earlier,
+            includes_maintenance: cx.has_exec() && awaits_node(&cx.proposal.plan, workload),
             observed_seconds: outages.without_pod.seconds(cx.now),
             below_majority_seconds: outages.below_majority.seconds(cx.now),
             ongoing: outages.without_pod.since.is_some(),
@@ -83,6 +86,15 @@ fn needs_pods(cx: &Context<'_>, workload: &WorkloadId) -> bool {
         Some(scale) => scale.replicas > 0,
         None => !matches!(workload.kind(), "Deployment" | "StatefulSet"),
     }
+}
+
+fn awaits_node(plan: &DrainPlan, workload: &WorkloadId) -> bool {
+    let mut findings = plan
+        .forecast
+        .findings
+        .iter()
+        .filter(|finding| finding.impact.awaits_node);
+    findings.any(|finding| finding.workload == *workload || finding.dependents.contains(workload))
 }
 
 /// A dependent is expected to be down as long as the workloads that it needs.

@@ -50,6 +50,15 @@ impl Proposal {
             );
             reporter.emit(&Event::new(EventKind::Resumed, None).with(message));
         }
+        for (node, record) in self.unfinished() {
+            if self.cordoned.contains(node) && !record.stranded.is_empty() {
+                let message = format!(
+                    "the evicted pods of {} are down until this node returns",
+                    list_at_most(&record.stranded, 5)
+                );
+                reporter.emit(&Event::new(EventKind::Warning, Some(node)).with(message));
+            }
+        }
         for node in &self.blocked {
             reporter.emit(
                 &Event::new(EventKind::NodeSkipped, Some(node))

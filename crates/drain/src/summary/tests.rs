@@ -10,10 +10,25 @@ fn summary_starts_with_what_went_wrong() {
         ongoing,
         still_below_majority: false,
         forecast_seconds: Some(30),
+        includes_maintenance: false,
+        began_earlier: false,
+        has_moved: true,
     };
     let mut workloads = vec![
         downtime("StatefulSet/shop/db", 50, 0, true),
         downtime("StatefulSet/shop/cache", 12, 0, false),
+        Downtime {
+            includes_maintenance: true,
+            ..downtime("StatefulSet/shop/disk", 11, 0, false)
+        },
+        Downtime {
+            began_earlier: true,
+            ..downtime("StatefulSet/shop/queue", 10, 0, false)
+        },
+        Downtime {
+            has_moved: false,
+            ..downtime("Deployment/shop/returned", 0, 0, false)
+        },
         downtime("StatefulSet/shop/etcd", 0, 4, false),
     ];
     workloads.extend(
@@ -40,6 +55,8 @@ Time without a ready pod
   WORKLOAD                OBSERVED     FORECAST
   StatefulSet/shop/db     50 s so far  30 s
   StatefulSet/shop/cache  12 s         30 s
+  StatefulSet/shop/disk   11 s         30 s + maintenance
+  StatefulSet/shop/queue  10 s         began in an earlier run
 
 Finished 1 of 2 nodes.
 34 workloads moved, and always had a ready pod.
