@@ -101,6 +101,18 @@ fn failed_command_stops_the_run() {
             "{run}"
         );
         ensure!(run.stderr_contains(OUTPUT), "{run}");
+
+        script.clear(Mode::Failing)?;
+        let _leases = renew_leases(ns, &[scene.node.clone(), second.clone()]);
+        let run = scene
+            .operator
+            .drain(&[&scene.node, &second, "--exec", &script.command])
+            .await?;
+        run.exits_with(0).await?;
+        ensure!(
+            script.successes() == [scene.node.as_str(), &second],
+            "{run}"
+        );
         scene.settled_pod(ns).await.map(drop)
     });
 }
