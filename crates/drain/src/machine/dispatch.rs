@@ -2,6 +2,7 @@
 
 mod staleness;
 
+use belay_core::taints::{NOT_READY, UNREACHABLE};
 use belay_decide::order::nodes::Window;
 use belay_forecast::Progress;
 use jiff::{SignedDuration, Timestamp};
@@ -355,6 +356,8 @@ fn start_attempt(cx: &mut Context<'_>, question: &Recheck) -> Flow<Attempt> {
     health::await_healthy(cx)?;
     // A forecast fails for a deleted node.
     cx.refresh_nodes()?;
+    await_recovered_capacity(cx)?;
+
     if cx.options.until.is_none() {
         return Ok(Attempt::Forecast(question.clone()));
     }
@@ -366,6 +369,18 @@ fn start_attempt(cx: &mut Context<'_>, question: &Recheck) -> Flow<Attempt> {
     };
     cx.requests.send(request, cx.now);
     Ok(Attempt::Until(question.node.clone()))
+}
+
+/// A finished node that is Ready again keeps its taints for a moment. A forecast would find no node for a handover.
+fn await_recovered_capacity(cx: &Context<'_>) -> Flow {
+    let mut finished = cx.maintained.keys().filter_map(|name| cx.nodes.get(name));
+    match finished.find(|node| node.is_ready() && node.has_any_taint(&[NOT_READY, UNREACHABLE])) {
+        Some(node) => Err(Pause::waiting(format!(
+            "finished node {} still has the taint of a node that is not Ready",
+            node.name()
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn await_until(cx: &Context<'_>, node: &str) -> Flow {

@@ -12,6 +12,9 @@ use super::simulation::{Report, simulate};
 
 const FIXED_SEEDS: Range<u64> = 0..90;
 
+/// Seeds with rare situations: a volume that detaches after a crash, and a taint that outlasts a node's failure.
+const RARE_SEEDS: [u64; 2] = [21454, 21668];
+
 /// Something that at least one fixed seed must reach.
 struct Situation {
     name: &'static str,
@@ -182,7 +185,7 @@ fn generated_runs_follow_the_rules() {
         print(seed, &report);
         assert_eq!(report.violation, None);
     } else {
-        check(FIXED_SEEDS, SITUATIONS);
+        check(FIXED_SEEDS.chain(RARE_SEEDS), SITUATIONS);
     }
 }
 

@@ -95,6 +95,10 @@ impl Simulation {
             match self.exit_codes.last() {
                 Some(0) => break,
                 Some(4) => self.wait(scenario.pause_after_refusal)?,
+                // A node that is blocked at the start is skipped instead of refused.
+                Some(5) if self.summary["skipped"][0].is_string() => {
+                    self.wait(scenario.pause_after_refusal.max(PAUSE))?
+                }
                 _ => self.wait(PAUSE)?,
             }
             self.flags = flags.clone();

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use belay_core::wording::list_at_most;
 use belay_decide::order::Consent;
+use belay_decide::view::STALL_WAIT;
 use belay_objects::VolumeAttachment;
 use jiff::{SignedDuration, Timestamp};
 
@@ -85,10 +86,17 @@ fn await_volumes(cx: &mut Context<'_>, node: &str, record: &Record, since: Times
     let used = cx.volumes(&remaining, since)?;
     attachments.retain(|one| !used.contains(&one.spec.source.persistent_volume_name));
 
+    // Without `--exec`, no record shows which volumes belong to the pods that an earlier attempt has evicted.
+    let may_continue = !cx.has_exec() && cx.proposal.cordoned.contains(node);
+    // A leaked attachment never goes away, and must not cause a timeout.
+    let awaits_all = may_continue
+        && cx.elapsed(cx.started_at) < STALL_WAIT
+        && !cx.timeout.is_exceeded(STALL_WAIT * 2);
     let (awaited, others): (Vec<_>, Vec<_>) = attachments.into_iter().partition(|one| {
-        record
-            .volumes
-            .contains(&one.spec.source.persistent_volume_name)
+        awaits_all
+            || record
+                .volumes
+                .contains(&one.spec.source.persistent_volume_name)
     });
     if !awaited.is_empty() {
         return Err(Pause::waiting(format!(
