@@ -97,7 +97,7 @@ impl Simulation {
                 Some(4) => self.wait(scenario.pause_after_refusal)?,
                 // A node that is blocked at the start is skipped instead of refused.
                 Some(5) if self.summary["skipped"][0].is_string() => {
-                    self.wait(scenario.pause_after_refusal.max(PAUSE))?
+                    self.wait(scenario.pause_after_refusal.max(PAUSE))?;
                 }
                 _ => self.wait(PAUSE)?,
             }
