@@ -110,7 +110,7 @@ impl Emptying {
         self.add_departures(cx, record, arrivals.judged)?;
 
         // The wait overlaps the drain. It pauses only the pinned pods and the command.
-        if let Err(Pause::Stop(stop)) = self.await_load_balancers(cx, record) {
+        if let Err(Pause::Stop(stop)) = self.await_load_balancers(cx) {
             return Err(Pause::Stop(stop));
         }
         if self.departures.remaining().next().is_some() {
@@ -133,28 +133,23 @@ impl Emptying {
         Ok(())
     }
 
-    fn await_load_balancers(&mut self, cx: &mut Context<'_>, record: &Record) -> Flow {
+    fn await_load_balancers(&mut self, cx: &mut Context<'_>) -> Flow {
         if !cx.has_exec() {
             return Ok(());
         }
         let has_movable_pods = self.departures.has_movable_pods();
-        self.deregistration.advance(
-            cx,
-            &self.plan.node,
-            record,
-            has_movable_pods,
-            self.started_at,
-        )
+        self.deregistration
+            .advance(cx, &self.plan.node, has_movable_pods, self.started_at)
     }
 
     /// Waits until nothing but the node's pods would delay the command. The pinned pods leave only then.
-    pub(super) fn await_clearance(&mut self, cx: &mut Context<'_>, record: &Record) -> Flow {
+    pub(super) fn await_clearance(&mut self, cx: &mut Context<'_>) -> Flow {
         if self.recheck.is_some() {
             return Err(Pause::waiting(
                 "a pod has arrived, so the forecast is repeated",
             ));
         }
-        self.await_load_balancers(cx, record)?;
+        self.await_load_balancers(cx)?;
 
         let health = health::await_healthy(cx);
         match health {

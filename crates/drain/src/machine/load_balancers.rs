@@ -10,7 +10,6 @@ use super::pause::{Flow, Pause};
 use super::requests::Freshness;
 use crate::node::{EXCLUDED_BY_DRAIN, Node};
 use crate::pod::Pod;
-use crate::progress::Record;
 use crate::protocol::{Reply, Request};
 
 #[derive(Clone, Copy, Default)]
@@ -48,7 +47,6 @@ impl Deregistration {
         &mut self,
         cx: &mut Context<'_>,
         name: &str,
-        record: &Record,
         has_movable_pods: bool,
         since: Timestamp,
     ) -> Flow {
@@ -59,9 +57,7 @@ impl Deregistration {
                         "the node leaves its load balancers after its other pods",
                     ));
                 }
-                Self::Undecided | Self::Postponed => {
-                    decide(cx, name, record, has_movable_pods, since)?
-                }
+                Self::Undecided | Self::Postponed => decide(cx, name, has_movable_pods, since)?,
                 Self::Labeling(wait) => {
                     cx.marks(name).await_written()?;
                     Self::EndsAt(cx.now + wait)
@@ -80,16 +76,12 @@ impl Deregistration {
 fn decide(
     cx: &mut Context<'_>,
     name: &str,
-    record: &Record,
     has_movable_pods: bool,
     since: Timestamp,
 ) -> Flow<Deregistration> {
     let no_wait = Deregistration::EndsAt(cx.now);
-    // The record shows that a crashed attempt has completed the wait.
-    let has_waited =
-        record.has_started_command() || (!record.stranded.is_empty() && !has_movable_pods);
     match cx.nodes.get(name).and_then(Node::exclusion) {
-        Some(EXCLUDED_BY_DRAIN) if has_waited => return Ok(no_wait),
+        // Nothing shows when a crashed attempt has set the label, so its wait starts again.
         Some(EXCLUDED_BY_DRAIN) | None => {}
         Some("false") => {
             cx.warn(name, format!("the label {EXCLUDE_FROM_LOAD_BALANCERS} is false, so load balancers can use the node during --exec"));

@@ -12,8 +12,9 @@ use super::simulation::{Report, simulate};
 
 const FIXED_SEEDS: Range<u64> = 0..90;
 
-/// Seeds with rare situations: a volume that detaches after a crash, and a taint that outlasts a node's failure.
-const RARE_SEEDS: [u64; 2] = [21454, 21668];
+/// Seeds with rare situations: a volume that detaches after a crash, a taint that outlasts a node's failure, and a crash
+/// during a repeated wait for load balancers.
+const RARE_SEEDS: [u64; 3] = [21454, 21668, 30089];
 
 /// Something that at least one fixed seed must reach.
 struct Situation {

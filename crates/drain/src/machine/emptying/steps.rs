@@ -73,7 +73,7 @@ impl Emptying {
             }
         }
 
-        waits.extend(self.hold_pinned_pods(cx, record, &mut due)?);
+        waits.extend(self.hold_pinned_pods(cx, &mut due)?);
         waits.extend(self.evict(cx, record, &due)?);
         waits.append(&mut queued);
         Ok(waits)
@@ -83,7 +83,6 @@ impl Emptying {
     fn hold_pinned_pods(
         &mut self,
         cx: &mut Context<'_>,
-        record: &Record,
         due: &mut Vec<&Decision>,
     ) -> Flow<Vec<Wait>> {
         if !due.iter().any(|decision| decision.is_pinned) {
@@ -91,7 +90,7 @@ impl Emptying {
             return Ok(Vec::new());
         }
 
-        match self.await_clearance(cx, record) {
+        match self.await_clearance(cx) {
             Ok(()) => Ok(Vec::new()),
             Err(Pause::Waiting(waits)) => {
                 due.retain(|decision| !decision.is_pinned);

@@ -15,7 +15,7 @@ use crate::protocol::{CommandFlag, Request};
 
 impl NodeRun {
     pub(super) fn start_command(&mut self, cx: &mut Context<'_>) -> Flow<Phase> {
-        let clearance = self.emptying.await_clearance(cx, &self.record);
+        let clearance = self.emptying.await_clearance(cx);
         if let Err(Pause::Waiting(_)) = clearance {
             self.forget_unstarted_command(cx);
         }
