@@ -25,6 +25,9 @@ pub const EXCLUDE_FROM_LOAD_BALANCERS: &str =
 /// The value of [`EXCLUDE_FROM_LOAD_BALANCERS`] that shows that Belay set the label.
 pub const EXCLUDED_BY_BELAY: &str = "belay";
 
+/// The value of [`EXCLUDE_FROM_LOAD_BALANCERS`] that shows that `belay drain` set the label.
+pub const EXCLUDED_BY_DRAIN: &str = "belay-drain";
+
 /// Set on a NodeClaim that Belay created, and on its node, until the command finishes.
 pub const REPLACEMENT: &str = "belay.dev/replacement";
 

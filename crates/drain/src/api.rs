@@ -8,6 +8,7 @@ use belay_cluster::apply::{
 use belay_cluster::client::nodes;
 use belay_cluster::live;
 use belay_cluster::live::commands::read;
+use belay_cluster::paging::read_pages;
 use belay_decide::handover::plan::{Outlook, OutlookQuery};
 use belay_decide::view::ObjectRef;
 use belay_forecast::WorkloadId;
@@ -16,6 +17,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core;
 use kube::api::{ListParams, Patch};
+use kube::core::ListMeta;
 use kube::{Api, Client, Resource};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -45,19 +47,24 @@ pub(crate) async fn list<K: Resource<DynamicType = ()>, T: DeserializeOwned>(
     fields: &str,
 ) -> Result<Vec<T>, RequestError> {
     #[derive(Deserialize)]
-    struct List<T> {
+    struct Page<T> {
+        #[serde(default)]
+        metadata: ListMeta,
         items: Option<Vec<T>>,
     }
 
-    let list = async {
-        let request = kube::core::Request::new(K::url_path(&(), None))
-            .list(&ListParams::default().fields(fields));
+    let selection = ListParams::default().fields(fields);
+    let request_page = |params: ListParams| async move {
+        let request = kube::core::Request::new(K::url_path(&(), None)).list(&params);
         client
-            .request::<List<T>>(request.map_err(kube::Error::BuildRequest)?)
+            .request::<Page<T>>(request.map_err(kube::Error::BuildRequest)?)
             .await
     };
-    let list = with_custom_timeout(LIST_TIMEOUT, format!("the {}", K::plural(&())), list).await?;
-    Ok(list.items.unwrap_or_default())
+    let list = read_pages(&selection, request_page, |items: &mut Vec<T>, page| {
+        items.extend(page.items.unwrap_or_default());
+        Ok(page.metadata.continue_)
+    });
+    Ok(with_custom_timeout(LIST_TIMEOUT, format!("the {}", K::plural(&())), list).await?)
 }
 
 /// Reads one object by `NAMESPACE/NAME`, with only the permission to list its kind.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use belay_cluster::apply::FIELD_MANAGER;
+pub(crate) use belay_core::labels::EXCLUDED_BY_DRAIN;
 use belay_core::labels::{CONTROL_PLANE, EXCLUDE_FROM_LOAD_BALANCERS};
 use belay_core::taints::REMOVING;
-pub(crate) use belay_inspect::forecast::load_balancers::EXCLUDED_BY_DRAIN;
 use belay_objects::{Condition, NodeSpec};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

@@ -10,7 +10,7 @@ mod handovers;
 mod holds;
 mod indexes;
 pub mod installation;
-pub mod load_balancers;
+mod load_balancers;
 pub(crate) mod manifests;
 mod members;
 mod pinned;

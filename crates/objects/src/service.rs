@@ -51,11 +51,17 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Returns whether the Service is a load balancer whose nodes forward traffic only to their own pods.
+    pub fn has_node_ports(&self) -> bool {
+        matches!(self.type_.as_str(), "LoadBalancer" | "NodePort")
+    }
+
+    /// Returns whether external traffic arrives at node ports, and each node forwards it only to its own pods.
+    pub fn has_local_node_ports(&self) -> bool {
+        self.has_node_ports() && self.external_traffic_policy == "Local" && !self.targets_pods
+    }
+
     pub fn is_local_load_balancer(&self) -> bool {
-        self.type_ == "LoadBalancer"
-            && self.external_traffic_policy == "Local"
-            && !self.targets_pods
+        self.type_ == "LoadBalancer" && self.has_local_node_ports()
     }
 }
 

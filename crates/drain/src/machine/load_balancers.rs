@@ -37,9 +37,13 @@ impl Deregistration {
         let mut nodes = siblings
             .filter_map(|other| cx.nodes.get(other.view.node.as_deref()?))
             .peekable();
-        nodes.peek().is_some()
-            && nodes
-                .all(|node| !node.spec.unschedulable && node.exclusion() == Some(EXCLUDED_BY_DRAIN))
+        // Only a node in progress is about to lose its label.
+        let is_returning = |node: &Node| {
+            !node.spec.unschedulable
+                && node.exclusion() == Some(EXCLUDED_BY_DRAIN)
+                && cx.in_progress.iter().any(|name| name == node.name())
+        };
+        nodes.peek().is_some() && nodes.all(is_returning)
     }
 
     /// Waits until the load balancers no longer depend on the node. Its drain has started at `since`.
@@ -124,14 +128,8 @@ fn traffic(cx: &Context<'_>, name: &str, services: &[Service], has_movable_pods:
     };
 
     for service in services {
-        if !matches!(service.spec.type_.as_str(), "LoadBalancer" | "NodePort") {
-            continue;
-        }
-        traffic.has_node_ports = true;
-
-        let is_local =
-            service.spec.external_traffic_policy == "Local" && !service.spec.targets_pods;
-        if is_local && has_endpoint(cx, service, name) {
+        traffic.has_node_ports |= service.spec.has_node_ports();
+        if service.spec.has_local_node_ports() && has_endpoint(cx, service, name) {
             let is_redundant = other_nodes
                 .iter()
                 .any(|other| has_endpoint(cx, service, other));

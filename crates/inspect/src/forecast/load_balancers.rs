@@ -1,24 +1,17 @@
 //! Collects the Services and nodes that receive external traffic.
 
-use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
+use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, EXCLUDED_BY_DRAIN};
 use belay_forecast::LoadBalancers;
 use belay_objects::{Condition, Node, Service, ServiceRef};
 use belay_snapshot::Related;
 
 use super::indexes::WorkloadIndex;
 
-/// The value of [`EXCLUDE_FROM_LOAD_BALANCERS`] that shows that `belay drain` set the label.
-pub const EXCLUDED_BY_DRAIN: &str = "belay-drain";
-
 pub(super) fn from_services(related: &Related) -> LoadBalancers {
     let mut facts = LoadBalancers::default();
     for Service { metadata, spec } in related.services() {
-        if !matches!(spec.type_.as_str(), "LoadBalancer" | "NodePort") {
-            continue;
-        }
-
-        facts.has_node_ports = true;
-        if spec.external_traffic_policy == "Local" && !spec.targets_pods {
+        facts.has_node_ports |= spec.has_node_ports();
+        if spec.has_local_node_ports() {
             let service = ServiceRef {
                 namespace: metadata.namespace,
                 name: metadata.name,
