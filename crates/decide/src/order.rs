@@ -4,8 +4,8 @@
 //! choose their own order ([`ClientOrder`]), and the webhook can only delay a pod ([`crate::pinned`]). All of them use
 //! [`LastPod::waits_for`] for the pods that leave last.
 //!
-//! Pods leave in four stages. A pod waits only for an earlier stage or for its own workload's replacements, so no pods
-//! wait for each other.
+//! Pods leave in four stages. A pod waits only for an earlier stage, or for the replacements of its workload or its
+//! [`application`]. So no pods wait for each other.
 //!
 //! 1. Handovers start.
 //! 2. Pods whose eviction causes no outage leave when the handovers' replacements are scheduled.
@@ -13,6 +13,7 @@
 //! 4. Pinned pods leave when all others are gone, because they are down until their node returns. Before a
 //!    maintenance, they also wait for the [`load_balancers`].
 
+pub mod application;
 mod last;
 pub mod load_balancers;
 pub mod nodes;
@@ -22,11 +23,15 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use belay_core::quorum;
 
 pub use self::last::{Activity, Cause, LastPod, Neighbor};
 pub use self::recovery::{Observation, Patience, Prospect, RecoveryWatch, Shortage};
-pub use self::state::{Consent, Handover, Pod, PodRules, Readiness, Recovery, State, Workload};
+pub use self::state::{
+    Consent, Handover, Peers, Pod, PodRules, Readiness, Recovery, State, Workload,
+};
 pub use crate::client_order::{ClientOrder, Group, GroupGracePeriods};
 
 /// What to do with a pod now.
@@ -57,6 +62,8 @@ pub enum Wait {
     Neighbor(usize),
     /// Its workload must recover first.
     Recovery(Harm),
+    /// Another StatefulSet of its application must recover first.
+    Peer,
 }
 
 /// What an eviction would do to the pod's workload.
@@ -79,7 +86,8 @@ pub fn next_steps(pods: &[Pod], workloads: &[Workload]) -> Vec<Step> {
         .map(|pod| own_step(pod, &counts[pod.workload]))
         .collect();
     let mut node = Node {
-        awaited_neighbor: awaited_neighbor(pods),
+        awaited_neighbor: awaited_neighbor(pods).or_else(|| awaits_peer(pods, workloads)),
+        disrupted: BTreeMap::new(),
         has_handover: false,
         has_unscheduled_handover: false,
     };
@@ -133,13 +141,15 @@ fn own_step(pod: &Pod, counts: &Counts<'_>) -> Option<Step> {
 
 struct Node {
     awaited_neighbor: Option<usize>,
+    /// For each application that loses a movable pod in these steps, the position of that pod's workload.
+    disrupted: BTreeMap<usize, usize>,
     has_handover: bool,
     has_unscheduled_handover: bool,
 }
 
 impl Node {
     /// Decides the eviction of a pod without a handover, and counts it if it is due.
-    fn plain_step(&self, pod: &Pod, counts: &mut Counts<'_>) -> Step {
+    fn plain_step(&mut self, pod: &Pod, counts: &mut Counts<'_>) -> Step {
         let is_harmless = match pod.readiness {
             Readiness::Ready => {
                 !counts.loses_last_pod(pod.rules) && !counts.loses_majority(pod.rules)
@@ -154,22 +164,46 @@ impl Node {
         if self.has_unscheduled_handover {
             return Step::Wait(Wait::Scheduling);
         }
-        let can_serve = matches!(pod.readiness, Readiness::Ready | Readiness::Interrupted);
-        if let Some(neighbor) = self
-            .awaited_neighbor
-            .filter(|_| pod.rules.is_pinned && can_serve)
-        {
-            return Step::Wait(Wait::Neighbor(neighbor));
+
+        let peers = counts.workload.peers;
+        if matches!(pod.readiness, Readiness::Ready | Readiness::Interrupted) {
+            if peers.is_some_and(|peers| self.has_recovering_peer(pod, peers)) {
+                return Step::Wait(Wait::Peer);
+            }
+            if pod.rules.is_pinned
+                && let Some(neighbor) = self.awaited_neighbor
+            {
+                return Step::Wait(Wait::Neighbor(neighbor));
+            }
         }
         if pod.readiness != Readiness::Ready {
             return Step::Evict;
         }
+
         let step = counts.check(pod.rules);
         if step == Step::Evict {
             counts.evict(pod.rules);
+            if !pod.rules.is_pinned
+                && let Some(peers) = peers
+            {
+                self.disrupted.insert(peers.application, pod.workload);
+            }
         }
         step
     }
+
+    fn has_recovering_peer(&self, pod: &Pod, peers: Peers) -> bool {
+        let disrupted = self.disrupted.get(&peers.application);
+        peers.are_recovering || disrupted.is_some_and(|workload| *workload != pod.workload)
+    }
+}
+
+/// Returns the position of a pod that waits for its application. A pinned pod that left now would be down for that wait.
+fn awaits_peer(pods: &[Pod], workloads: &[Workload]) -> Option<usize> {
+    pods.iter().position(|pod| {
+        let peers = workloads[pod.workload].peers;
+        pod.is_serving() && peers.is_some_and(|peers| peers.are_recovering)
+    })
 }
 
 /// Returns the position of a pod that the pinned pods wait for.

@@ -22,6 +22,7 @@ mod node_run;
 mod nodes;
 mod outages;
 mod pause;
+mod peers;
 mod recheck;
 mod replacements;
 mod requests;

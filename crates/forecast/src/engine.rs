@@ -57,7 +57,9 @@ pub fn forecast(
         return Ok(forecast);
     }
     if let Some((drain, order)) = standalone.zip(simulation.order.as_ref()) {
-        forecast.schedule.faster = node_order::faster(&inventory, drain, order, &forecast);
+        if drain.tries_faster {
+            forecast.schedule.faster = node_order::faster(&inventory, drain, order, &forecast);
+        }
         forecast
             .warnings
             .extend(small_control_plane(drain, &facts.control_plane, &forecast));
@@ -83,7 +85,9 @@ pub fn forecast(
         finding.fix = fixes::without_commands(&finding.fix);
     }
     if let Some(drain) = drain.filter(|drain| !drain.client.rollout.can_surge()) {
-        forecast.warnings.extend(client_warnings(drain, &forecast));
+        forecast
+            .warnings
+            .extend(client_warnings(drain, &model, &forecast));
     }
     forecast.warnings.extend(warnings);
     forecast.warnings.extend(model.warnings());
@@ -170,7 +174,7 @@ fn stuck_attachments(facts: &Facts, forecast: &Forecast) -> Option<Warning> {
 }
 
 /// Returns what is assumed about `belay drain` or Cluster Autoscaler.
-fn client_warnings(drain: &Drain, forecast: &Forecast) -> Vec<Warning> {
+fn client_warnings(drain: &Drain, model: &Model, forecast: &Forecast) -> Vec<Warning> {
     let assumed = |message: &str| Warning::new(WarningReason::AssumedSetting, message);
     if drain.client.rollout.scales_down {
         return vec![assumed(
@@ -179,7 +183,9 @@ fn client_warnings(drain: &Drain, forecast: &Forecast) -> Vec<Warning> {
         )];
     }
     let mut warnings = Vec::new();
-    if drain.nodes == NodeSelection::All && drain.maintenance_seconds.is_none() {
+    let selects_all =
+        drain.nodes == NodeSelection::All || model.targets().len() == model.node_count();
+    if selects_all && drain.maintenance_seconds.is_none() {
         warnings.push(assumed(
             "All nodes remain cordoned. Select fewer nodes, or use `belay drain --exec`, which `belay forecast \
              --maintenance` simulates.",

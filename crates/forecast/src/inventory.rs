@@ -10,11 +10,13 @@ use belay_core::eviction::{
 };
 use belay_core::operators::{Operator, spans_deployments};
 use belay_core::quorum;
+use belay_objects::VmEviction;
 use belay_simulate::drain::{BudgetCounts, Model, PodIndex};
 use belay_simulate::fit::Setback;
 use belay_simulate::{NotRecreated, Recreation};
 use jiff::Timestamp;
 
+use crate::applications::Applications;
 use crate::budgets::Budgets;
 use crate::facts::{
     ControlPlane, Facts, LoadBalancers, PodFacts, Storage, Webhook, Workload, WorkloadKind,
@@ -38,6 +40,9 @@ pub(crate) struct Inventory<'a> {
     pub(crate) can_surge: bool,
     pub(crate) is_cluster_assumed: bool,
     pub(crate) workloads: Vec<Workload>,
+    pub(crate) applications: Applications,
+    /// The workloads that every new pod can need: the cluster's DNS, and the webhooks that fail closed.
+    pub(crate) dependencies: BTreeSet<usize>,
     pub(crate) webhooks: Vec<Webhook>,
     pub(crate) control_plane: ControlPlane,
     pub(crate) load_balancers: LoadBalancers,
@@ -99,7 +104,15 @@ impl<'a> Inventory<'a> {
             .map(|list| median_startup(&pods, list))
             .collect();
         let (counts, operators) = (Vec::new(), Vec::new());
+        let dependencies = workloads
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| one.is_cluster_dns || !one.fail_closed_webhooks.is_empty())
+            .map(|(index, _)| index)
+            .collect();
         let mut inventory = Self {
+            applications: Applications::new(&workloads),
+            dependencies,
             model,
             budgets: Budgets::new(model),
             belay,
@@ -277,8 +290,33 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether an eviction loses work that the pod may finish by itself.
     pub(crate) fn runs_to_completion(&self, pod: PodIndex) -> bool {
-        matches!(self.controller(pod), Controller::Job | Controller::None)
-            || *self.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::Task)
+        matches!(self.controller(pod), Controller::Job | Controller::None) || self.is_task(pod)
+    }
+
+    /// Returns whether the pod does work that ends for a custom controller.
+    pub(crate) fn is_task(&self, pod: PodIndex) -> bool {
+        *self.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::Task)
+            && !self.workload_of(pod).is_virtual_machine()
+    }
+
+    /// Returns what an eviction does, if the pod runs a virtual machine.
+    pub(crate) fn vm_eviction(&self, pod: PodIndex) -> Option<VmEviction> {
+        let workload = self.workload_of(pod);
+        if !workload.is_virtual_machine() {
+            return None;
+        }
+        // Older versions of KubeVirt create a budget for each machine that must not be shut down.
+        let inferred = if self.operator_of(pod) == Some(Operator::KubeVirt) {
+            VmEviction::Migrates
+        } else {
+            VmEviction::ShutsDown
+        };
+        Some(workload.vm_eviction.unwrap_or(inferred))
+    }
+
+    /// Returns whether a drain moves the pod to another node, by a replacement or by a live migration.
+    pub(crate) fn needs_capacity(&self, pod: PodIndex) -> bool {
+        self.is_replaced(pod) || self.vm_eviction(pod) == Some(VmEviction::Migrates)
     }
 
     pub(crate) fn is_detached(&self, pod: PodIndex) -> bool {
@@ -414,7 +452,8 @@ impl<'a> Inventory<'a> {
             | WorkloadKind::ReplicationController => true,
             WorkloadKind::Other { kind, .. } if kind == "CloneSet" => true,
             WorkloadKind::ReplicaSet | WorkloadKind::Other { .. } => {
-                workload.has_service() && self.is_replaced(pod)
+                let is_server = workload.has_service() || workload.server_operator().is_some();
+                is_server && self.is_replaced(pod)
             }
             WorkloadKind::Job
             | WorkloadKind::DaemonSet

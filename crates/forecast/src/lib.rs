@@ -6,6 +6,7 @@
 //!
 //! [`belay_simulate::drain`] decides where pods fit. This crate adds time: readiness, grace periods, holds and retries.
 
+mod applications;
 mod baseline;
 mod budgets;
 mod changes;

@@ -4,6 +4,7 @@
 //! blocked nodes last. So the order does not depend on `--parallel`.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use belay_core::IntOrPercent;
 use belay_decide::order::nodes::Rank;
@@ -137,9 +138,32 @@ pub(crate) fn faster(
         },
         Some(order),
     );
-    let is_no_worse = Cost::from(&forecast).outages <= Cost::from(current).outages;
+    let is_no_worse = is_no_worse(&forecast, current);
     forecast
         .estimated_seconds
         .filter(|after| is_no_worse && after * 5 < before * 4)
         .map(|after| (limit, after))
+}
+
+/// Returns whether no workload has a new finding, or a longer or an additional outage.
+fn is_no_worse(forecast: &Forecast, current: &Forecast) -> bool {
+    let known: HashMap<_, _> = current
+        .findings
+        .iter()
+        .map(|one| ((&one.workload, one.reason), one))
+        .collect();
+
+    let mut harms = forecast
+        .findings
+        .iter()
+        .filter(|one| one.severity != Severity::Warning);
+    harms.all(|new| {
+        known.get(&(&new.workload, new.reason)).is_some_and(|old| {
+            new.severity >= old.severity
+                && new.impact.harm >= old.impact.harm
+                && new.impact.times <= old.impact.times
+                && new.impact.seconds <= old.impact.seconds
+                && new.impact.total_seconds <= old.impact.total_seconds
+        })
+    })
 }

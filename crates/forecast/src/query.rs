@@ -24,6 +24,8 @@ pub struct Drain {
     pub surge: Option<IntOrPercent>,
     /// The number of nodes that are drained concurrently. `None` uses the client's default.
     pub parallel: Option<IntOrPercent>,
+    /// For `belay drain`, also simulate a higher `parallel`, for [`crate::NodeSchedule::faster`].
+    pub tries_faster: bool,
     /// How long the client waits for one node. `None` uses the client's default, and 0 waits indefinitely.
     pub timeout_seconds: Option<u64>,
     /// For `belay drain`, how long `--exec` takes. If it is set, each node returns after its drain.

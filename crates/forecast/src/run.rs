@@ -1,6 +1,7 @@
 //! Simulates drains and outages as a sequence of events.
 
 mod admission;
+mod applications;
 mod blocked;
 mod control_plane;
 mod downtime;
@@ -21,6 +22,7 @@ mod replacement;
 mod side_effects;
 mod standalone;
 mod termination;
+mod virtual_machines;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -69,6 +71,8 @@ pub(crate) struct Run<'a> {
     is_control_plane_lost: bool,
     /// While an outage removes its pods one at a time, the workloads that lose all of their ready pods.
     lost_workloads: BTreeSet<usize>,
+    /// The positions of the applications that had no ready pod at some time.
+    lost_applications: BTreeSet<usize>,
     denied: Denials,
     /// For each workload, the second until which its handovers make progress.
     progress: Vec<u64>,
@@ -84,6 +88,8 @@ pub(crate) struct Run<'a> {
     unplaced: Vec<PodIndex>,
     /// The other pods without a node. They are retried only between drains.
     backlog: Vec<PodIndex>,
+    /// The oldest pods of a long backlog, if no node returns. They are retried only after the last drain.
+    parked: Vec<PodIndex>,
     /// The StatefulSet pods that wait for a lower ordinal.
     uncreated: BTreeSet<PodIndex>,
     /// The pods that were preempted, which an outage scenario must restore.
@@ -121,6 +127,7 @@ impl<'a> Run<'a> {
             has_assumed_deletion: false,
             is_control_plane_lost: false,
             lost_workloads: BTreeSet::new(),
+            lost_applications: BTreeSet::new(),
             denied: Denials::default(),
             progress: vec![0; inventory.workloads.len()],
             terminating: HashSet::new(),
@@ -130,6 +137,7 @@ impl<'a> Run<'a> {
             extra_nodes: BTreeSet::new(),
             unplaced: Vec::new(),
             backlog: Vec::new(),
+            parked: Vec::new(),
             uncreated: BTreeSet::new(),
             victims: Vec::new(),
             shortages: BTreeMap::new(),

@@ -127,6 +127,7 @@ pub(crate) fn forecast_drains(
     }
     let handovers = std::mem::take(&mut run.handovers);
     let mut warnings = Vec::from_iter(run.extra_node_warning());
+    warnings.extend(run.application_warnings());
     let (mut nodes, mut findings) = run.finish(None);
     if drain.client.rollout.uses_node_pools {
         warnings.extend(node_pools::block_nodes(
@@ -190,7 +191,13 @@ fn node_schedule(inventory: &Inventory<'_>, run: &Run<'_>, order: &NodeOrder) ->
         .iter()
         .map(|node| run.node_name(*node))
         .collect();
+    let ids = |sets: &Vec<usize>| {
+        sets.iter()
+            .map(|set| inventory.workloads[*set].id())
+            .collect()
+    };
     NodeSchedule {
+        applications: inventory.applications.all().iter().map(ids).collect(),
         control_plane_nodes: queue
             .iter()
             .filter(|it| inventory.control_plane.nodes.contains(it))

@@ -119,6 +119,7 @@ pub fn plan(
         maintenance_seconds: query.returns_nodes.then_some(0),
         scale_up: query.scale_up,
         parallel: query.parallel,
+        tries_faster: true,
         skips_stuck_pods: query.skip_wait_seconds.is_some(),
         pod_selector: query.pod_selector.clone(),
         progress: query.progress.clone(),

@@ -94,4 +94,6 @@ pub enum WarningReason {
     StuckAttachment,
     /// Karpenter launches a node for a held pod, although its replacement already has one.
     ExtraNode,
+    /// The drains leave no ready pod in any of the StatefulSets that one Service selects.
+    ApplicationDown,
 }

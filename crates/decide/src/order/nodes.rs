@@ -75,8 +75,10 @@ pub struct Replicas {
 impl Replicas {
     /// Returns how many pods can be unavailable because of several nodes.
     fn limit(self) -> u32 {
+        let minority = self.desired.saturating_sub(1) / 2;
         let allowed = match (self.redundancy, self.allowed_by_budget) {
-            (Redundancy::Quorum, _) => 1,
+            (Redundancy::Quorum, None) => 1,
+            (Redundancy::Quorum, Some(allowed)) => allowed.min(minority),
             (_, Some(allowed)) => allowed,
             (Redundancy::Replicas, None) => self.desired / 4,
             (Redundancy::PerNode, None) => self.desired / 2,
@@ -110,6 +112,9 @@ pub trait Upgrade {
 
     fn replicas(&mut self, group: Self::Group) -> Replicas;
 
+    /// Returns the other StatefulSets of the group's [application](super::application).
+    fn peers(&self, group: Self::Group) -> Vec<Self::Group>;
+
     /// Places the pods of the node together with those of the nodes in progress, and returns what that would harm.
     fn try_placement(&mut self, node: usize) -> Result<(), Misplaced<Self::Group>>;
 }
@@ -125,6 +130,8 @@ pub enum Delay<G> {
     Dependency(G),
     /// Too many pods of the group would be unavailable.
     Unavailable(G),
+    /// This StatefulSet lacks a pod, and the node has another StatefulSet of its application.
+    Peer(G),
     Placement(Misplaced<G>),
 }
 
@@ -134,6 +141,8 @@ pub enum Misplaced<G> {
     NoNode(G),
     /// The workload is down while its pod moves, and the pod would start on a node that drains later.
     QueuedNode(G),
+    /// All pods of the workload would run on one node.
+    OneNode(G),
 }
 
 /// Returns the position of the queued node that starts now, or why the first one does not. Only with `can_reorder` can
@@ -168,11 +177,17 @@ pub fn next_node<U: Upgrade>(
 }
 
 fn check<U: Upgrade>(upgrade: &mut U, window: Window, node: usize) -> Result<(), Delay<U::Group>> {
-    let mut groups = upgrade.groups(node).into_iter();
-    if let Some((group, _)) = groups.find(|(group, pods)| !upgrade.replicas(*group).can_lose(*pods))
-    {
-        return Err(Delay::Unavailable(group));
+    for (group, pods) in upgrade.groups(node) {
+        if !upgrade.replicas(group).can_lose(pods) {
+            return Err(Delay::Unavailable(group));
+        }
+        for peer in upgrade.peers(group) {
+            if upgrade.replicas(peer).unavailable > 0 {
+                return Err(Delay::Peer(peer));
+            }
+        }
     }
+
     if window.in_progress == 0 {
         return Ok(());
     }

@@ -86,6 +86,17 @@ pub struct Workload {
     pub members: u32,
     pub consent: Consent,
     pub recovery: Recovery,
+    /// Set if the workload is part of an [application](super::application).
+    pub peers: Option<Peers>,
+}
+
+/// The other StatefulSets of an application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Peers {
+    /// All workloads of one application have the same value.
+    pub application: usize,
+    /// One of them lacks a pod that can become available before this node returns.
+    pub are_recovering: bool,
 }
 
 /// The worst harm to a workload that the user has accepted.

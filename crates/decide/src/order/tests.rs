@@ -38,6 +38,7 @@ fn workload(members: u32, ready: u32, missing: u32) -> Workload {
     Workload {
         members,
         consent: Consent::None,
+        peers: None,
         recovery: Recovery {
             ready,
             available: ready,

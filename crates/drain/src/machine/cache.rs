@@ -194,22 +194,36 @@ impl Cache {
         self.by_node.get(node).into_iter().flat_map(Pods::values)
     }
 
+    pub(super) fn pods_of<'a>(
+        &'a self,
+        workload: &WorkloadId,
+    ) -> impl Iterator<Item = &'a Rc<Pod>> + use<'a> {
+        self.by_workload
+            .get(workload)
+            .into_iter()
+            .flat_map(Pods::values)
+    }
+
     pub(super) fn active_pods<'a>(
         &'a self,
         workload: &WorkloadId,
     ) -> impl Iterator<Item = &'a Rc<Pod>> + use<'a> {
-        let pods = self
-            .by_workload
-            .get(workload)
-            .into_iter()
-            .flat_map(Pods::values);
-        pods.filter(|pod| pod.view.is_active())
+        self.pods_of(workload).filter(|pod| pod.view.is_active())
     }
 
     pub(super) fn ready_pods(&self, workload: &WorkloadId) -> usize {
         self.active_pods(workload)
             .filter(|pod| pod.is_ready())
             .count()
+    }
+
+    /// Returns ` (POD: PROBLEM)` if a pod of the workload reports a problem, and otherwise nothing.
+    pub(super) fn describe_problem(&self, workload: &WorkloadId) -> String {
+        let problem = self.active_pods(workload).find_map(|pod| {
+            let problem = pod.view.problem.as_ref()?;
+            Some(format!(" ({}: {problem})", pod.view.name))
+        });
+        problem.unwrap_or_default()
     }
 
     /// Returns how many pods of each workload have become unready since this time.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use belay_core::PodPhase;
 use belay_decide::drain::DEFAULT_ABANDON_AFTER;
 use belay_decide::order::recheck::{Announcement, Expectation};
-use belay_decide::order::{self, Consent, Handover, Observation, Readiness, State, Step};
+use belay_decide::order::{self, Consent, Handover, Observation, Peers, Readiness, State, Step};
 use belay_decide::view::{PodView, STALL_WAIT};
 use belay_forecast::{Finding, FindingReason, WorkloadId};
 use jiff::Timestamp;
@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use super::context::Context;
 use super::evictions::Evictions;
 use super::handovers::{self, Handovers};
+use super::peers;
 use super::recheck::NodePlan;
 use crate::event::EventKind;
 use crate::pod::Pod;
@@ -43,6 +44,8 @@ struct Workload {
     cached_as: WorkloadId,
     consent: Consent,
     is_announced: bool,
+    /// The other StatefulSets of its application.
+    peers: BTreeSet<WorkloadId>,
     /// The UIDs of the pods that had a node before the drain.
     scheduled_before: BTreeSet<String>,
 }
@@ -182,6 +185,7 @@ impl Departures {
         let workload = &mut self.workloads[position];
         workload.consent = workload.consent.max(expectation.consent(harm));
         workload.is_announced |= expectation.announcement.is_some();
+        workload.peers.extend(peers::find(cx, plan, id));
 
         let now = cx.server_time();
         let ready_at = match expectation.announcement {
@@ -223,6 +227,7 @@ impl Departures {
             cached_as: pod.workload.clone(),
             consent: Consent::None,
             is_announced: false,
+            peers: BTreeSet::new(),
             scheduled_before: scheduled.map(|pod| pod.uid().to_owned()).collect(),
         });
         self.workloads.len() - 1
@@ -259,7 +264,7 @@ impl Departures {
     pub(super) fn decide(
         &mut self,
         cx: &mut Context<'_>,
-        node: &str,
+        plan: &NodePlan,
         handovers: &Handovers,
         evictions: &Evictions,
     ) -> Vec<Decision> {
@@ -278,7 +283,7 @@ impl Departures {
                 departure.observe_readiness(cx.server_time());
             }
 
-            let workload = self.observe_workload(cx, node, index, &others);
+            let workload = self.observe_workload(cx, plan, index, &others);
             are_down.push(workload.recovery.ready + self.count(index, Departure::is_serving) == 0);
             workloads.push(workload);
         }
@@ -344,7 +349,7 @@ impl Departures {
     fn observe_workload(
         &self,
         cx: &mut Context<'_>,
-        node: &str,
+        plan: &NodePlan,
         index: usize,
         others: &[PodView],
     ) -> order::Workload {
@@ -374,12 +379,35 @@ impl Departures {
         };
 
         let now = cx.server_time();
-        let watch = &mut cx.replacements.moved(&workload.cached_as, node).watch;
+        let peers = self.observe_peers(cx, plan, workload);
+        let watch = &mut cx.replacements.moved(&workload.cached_as, &plan.node).watch;
         order::Workload {
             members: scale.map_or(0, |scale| scale.members),
             consent: workload.consent,
             recovery: watch.observe(&seen, patience, now),
+            peers,
         }
+    }
+
+    fn observe_peers(
+        &self,
+        cx: &Context<'_>,
+        plan: &NodePlan,
+        workload: &Workload,
+    ) -> Option<Peers> {
+        if workload.peers.is_empty() {
+            return None;
+        }
+
+        let is_member =
+            |other: &Workload| other.id == workload.id || workload.peers.contains(&other.id);
+        Some(Peers {
+            application: self.workloads.iter().position(is_member)?,
+            are_recovering: workload
+                .peers
+                .iter()
+                .any(|peer| peers::is_recovering(cx, plan, peer)),
+        })
     }
 }
 

@@ -49,6 +49,7 @@ pub(super) struct NodePlan {
     /// The forecast knows every pod that the cache had at this time.
     pub(super) read_at: Timestamp,
     pub(super) handovers: Handovers,
+    pub(super) applications: Vec<Vec<WorkloadId>>,
     pub(super) findings: Vec<Finding>,
     /// The Jobs that must finish first.
     pub(super) jobs: BTreeSet<WorkloadId>,
@@ -220,6 +221,7 @@ impl Recheck {
                 node,
                 read_at: self.since,
                 handovers: plan.forecast.handovers,
+                applications: plan.forecast.schedule.applications,
                 findings: plan.forecast.findings,
                 jobs,
                 warnings,

@@ -36,6 +36,7 @@ pub(super) struct Moved {
 /// A workload that lacks pods.
 pub(super) struct Awaited {
     pub(super) workload: WorkloadId,
+    pub(super) needed: u32,
     pub(super) missing: u32,
     pub(super) wait: Wait,
     /// The workload has no ready pod.
@@ -63,6 +64,14 @@ impl Replacements {
                 moved.finished = Some((node.to_owned(), now));
             }
         }
+    }
+
+    /// Returns the nodes in progress that have lost pods of a workload.
+    pub(super) fn origins(&self, workload: &WorkloadId) -> impl Iterator<Item = &String> {
+        self.workloads
+            .get(workload)
+            .into_iter()
+            .flat_map(|moved| &moved.nodes)
     }
 
     /// Returns whether a workload still lacks a pod that the run has evicted. A later outage has another cause.
@@ -108,6 +117,7 @@ impl Replacements {
                 }
                 Some(shortage) => self.awaited.push(Awaited {
                     workload: workload.clone(),
+                    needed: shortage.needed,
                     missing: shortage.needed - shortage.available,
                     wait: describe(&workload, &shortage),
                     is_down: cache.ready_pods(&workload) == 0,

@@ -1,5 +1,6 @@
 //! Written scenarios with their expected results. The [rules](super::rules) also apply to each.
 
+mod applications;
 mod bad_updates;
 mod consent;
 mod evictions;

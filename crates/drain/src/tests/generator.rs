@@ -3,6 +3,7 @@
 //! Independent faults would rarely meet the few seconds in which they matter. So each seed has a theme, which arranges
 //! one difficult situation in a random cluster. Further faults arrive at random steps.
 
+mod applications;
 mod themes;
 
 use belay_testing::chance::SeededRng;
@@ -44,6 +45,11 @@ pub(super) fn generate(seed: u64) -> Scenario {
     // Another fault can prevent the theme's situation.
     if generator.in_turn(&[false, true, true, true, true]) {
         generator.add_random_faults();
+    }
+
+    // Seven does not divide the number of themes, so each theme occurs with and without them.
+    if seed % 7 < 2 {
+        generator.add_application_and_webhook();
     }
 
     let mut scenario = generator.scenario;

@@ -1,5 +1,6 @@
 //! Checks what must hold in every run. The checks see the model and the machine's actions, but not the machine's state.
 
+mod applications;
 mod bad_update;
 mod endings;
 mod harm;
@@ -9,6 +10,7 @@ mod returns;
 mod stops;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use belay_core::labels::EXCLUDE_FROM_LOAD_BALANCERS;
 use serde_json::Value;
@@ -16,6 +18,7 @@ use serde_json::Value;
 use super::flags::Flags;
 use super::model::{Model, ModelNode, ModelPod};
 use super::scenario::{Name, Seconds};
+use super::workload::Workload;
 use crate::event::{Event, EventKind};
 use crate::node::PROGRESS_ANNOTATION;
 use crate::protocol::{Change, CommandFlag, Observation, Outcome, Request, Signal};
@@ -77,6 +80,10 @@ struct Attempt {
     passed: BTreeSet<String>,
     /// The UIDs of the pods that it has detached.
     detached: BTreeSet<String>,
+    /// A node has failed or was deleted, or can be cordoned for a Job.
+    has_lost_capacity: bool,
+    /// The ready pods of applications that it has evicted, and that have not been ready since, by name.
+    disrupted: BTreeMap<String, Rc<Workload>>,
 }
 
 #[derive(Default)]
@@ -205,6 +212,7 @@ impl Referee {
         self.follow_traffic(model);
         self.follow_stranded_pods(model);
         self.follow_setbacks(model);
+        self.follow_applications(model);
         if !self.is_running {
             return Ok(());
         }
@@ -256,6 +264,7 @@ impl Referee {
             self.check_updates_are_healthy(&action, model)?;
             self.check_traffic_has_left(&pod.node, &action, model)?;
         }
+        self.check_overlap_keeps_spread(pod, model)?;
         self.check_harm_is_accepted(pod, model)
     }
 
@@ -285,8 +294,12 @@ impl Referee {
                 self.attempt.detached.insert(pod.uid.clone());
             }
             Request::Evict(pod) => {
+                let was_serving = self.serving.iter().any(|(uid, _)| *uid == pod.uid);
                 self.serving.retain(|(uid, _)| *uid != pod.uid);
                 let pod = model.pod(&pod.uid).unwrap();
+                if was_serving {
+                    self.check_peers_have_recovered(pod, model)?;
+                }
                 if pod.workload.is_pinned
                     && let Some(cordon) = self.cordons.get_mut(&pod.node)
                 {

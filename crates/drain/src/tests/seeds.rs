@@ -24,6 +24,22 @@ struct Situation {
 
 const SITUATIONS: &[Situation] = &[
     Situation {
+        name: "a node waits for another StatefulSet",
+        lines: &["Waiting*shares a Service", "Evicted shop/zone-"],
+    },
+    Situation {
+        name: "a pod waits for another StatefulSet",
+        lines: &["Waiting*has the same Service", "Evicted shop/zone-"],
+    },
+    Situation {
+        name: "an overlap would leave a workload one node",
+        lines: &["Waiting*would run on one node"],
+    },
+    Situation {
+        name: "a webhook is handed over",
+        lines: &["Detached shop/certs-0"],
+    },
+    Situation {
         name: "a finished node fails",
         lines: &["NodeFinished", "Ready=False", r#""unhealthy":["n"#],
     },

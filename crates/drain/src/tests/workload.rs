@@ -43,6 +43,10 @@ pub(super) struct Workload {
     /// The `minAvailable` of its PodDisruptionBudget.
     pub(super) min_available: Option<usize>,
     pub(super) exposure: Option<Exposure>,
+    /// Its Service selects all workloads with this value.
+    pub(super) application: Option<Name>,
+    /// It serves an admission webhook that fails closed, and matches only custom resources.
+    pub(super) is_webhook: bool,
 }
 
 impl Workload {
@@ -59,6 +63,8 @@ impl Workload {
             runtime: FOREVER,
             min_available: None,
             exposure: None,
+            application: None,
+            is_webhook: false,
         }
     }
 
@@ -68,6 +74,21 @@ impl Workload {
 
     pub(super) fn stateful_set(name: Name, nodes: &[Name]) -> Self {
         Self::new(Kind::StatefulSet, name, nodes)
+    }
+
+    /// Returns one StatefulSet of the application `ring`.
+    pub(super) fn zone(name: Name, nodes: &[Name]) -> Self {
+        Self {
+            application: Some("ring"),
+            ..Self::stateful_set(name, nodes).exposed(Exposure::ClusterIp)
+        }
+    }
+
+    pub(super) fn webhook(name: Name, node: Name) -> Self {
+        Self {
+            is_webhook: true,
+            ..Self::deployment(name, &[node])
+        }
     }
 
     pub(super) fn daemon_set(name: Name) -> Self {

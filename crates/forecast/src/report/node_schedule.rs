@@ -12,6 +12,8 @@ pub struct NodeSchedule {
     pub can_reorder: bool,
     /// The selected nodes that run the control plane.
     pub control_plane_nodes: Vec<String>,
+    /// The StatefulSets of each [application](belay_decide::order::application).
+    pub applications: Vec<Vec<WorkloadId>>,
     /// A higher `--parallel` that is clearly faster, and the duration with it in seconds.
     pub faster: Option<(u32, u64)>,
     /// Why no node can start now, as a clause. It is set only for a query with [`crate::Progress`].

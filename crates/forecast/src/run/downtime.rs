@@ -58,6 +58,7 @@ impl Run<'_> {
         let ready = self.health.ready_pods(workload);
         self.findings.fewest_ready[workload] = self.findings.fewest_ready[workload].min(ready);
         self.check_last_pod(pod);
+        self.check_application(workload);
         if let Some(majority) = inventory
             .majority(workload)
             .filter(|majority| ready < *majority)

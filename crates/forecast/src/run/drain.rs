@@ -17,6 +17,10 @@ use super::health::{Cause, Departure, Stage};
 use super::queue::EventKind;
 use crate::report::{ClientSettings, LongestWait, NodeResult, PodOutcome};
 
+/// How many Pending pods are retried after a node that remains cordoned. Such a node frees no capacity, and retrying all
+/// would take quadratic time.
+const MAX_BACKLOG: usize = 64;
+
 /// What happens to a node after its drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Afterward {
@@ -109,7 +113,7 @@ impl Run<'_> {
             for node in &ended {
                 self.finish_drain(*node);
                 if afterward != Afterward::Cordoned {
-                    self.report_control_plane(&[*node], false);
+                    self.check_control_plane(*node);
                 }
             }
             self.release_nodes(&ended, afterward);
@@ -130,6 +134,10 @@ impl Run<'_> {
     /// Lets the last replacements start. Returns the second in which the last drain ended, and the longest wait.
     pub(super) fn finish_drains(&mut self) -> (u64, Option<LongestWait>) {
         let end = self.now;
+        if !self.parked.is_empty() {
+            self.backlog.splice(..0, self.parked.drain(..));
+            self.retry_backlog(false);
+        }
         self.run_until(u64::MAX);
         self.report_unrecovered(false);
         self.report_eviction_webhooks();
@@ -503,6 +511,10 @@ impl Run<'_> {
                     .is_some_and(|removal| self.drains.contains_key(&removal.node))
             });
         self.backlog = earlier;
+        if afterward == Afterward::Cordoned {
+            let excess = self.backlog.len().saturating_sub(MAX_BACKLOG);
+            self.parked.extend(self.backlog.drain(..excess));
+        }
         self.unplaced.extend::<Vec<PodIndex>>(current);
         self.retry_operators();
     }

@@ -1,5 +1,6 @@
 //! Whole upgrades with `belay drain`: the order of the nodes, and which of them overlap.
 
+mod applications;
 mod generated;
 mod waits;
 
@@ -225,6 +226,7 @@ fn higher_limit_is_suggested_only_if_it_saves_time() {
             cluster,
             Drain {
                 maintenance_seconds: Some(0),
+                tries_faster: true,
                 ..upgrade(1)
             },
         )

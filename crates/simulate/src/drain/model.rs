@@ -176,6 +176,11 @@ impl Model {
         &self.targets
     }
 
+    /// Returns the number of nodes, including surge nodes.
+    pub fn node_count(&self) -> usize {
+        self.cluster.nodes.len()
+    }
+
     /// Returns the surge node that replaces a target. Its name is `NODE-surge`.
     pub fn surge_node(&self, node: NodeIndex) -> Option<NodeIndex> {
         self.surge_nodes.get(&node).copied()

@@ -27,6 +27,12 @@ fn group_loses_more_pods_only_within_its_limit() {
             "a quorum with a generous budget",
             Quorum,
             (5, Some(2), 1, 1),
+            true,
+        ),
+        (
+            "a budget that would allow half of a quorum",
+            Quorum,
+            (4, Some(2), 1, 1),
             false,
         ),
         ("half of a DaemonSet", PerNode, (16, None, 7, 1), true),
@@ -90,6 +96,10 @@ impl Upgrade for Queue {
         }
     }
 
+    fn peers(&self, group: usize) -> Vec<usize> {
+        Vec::from_iter((self.nodes[group] == b'a').then_some(group + 1))
+    }
+
     fn try_placement(&mut self, node: usize) -> Result<(), Misplaced<usize>> {
         if self.nodes[node] == b'f' {
             Err(Misplaced::NoNode(node))
@@ -102,7 +112,10 @@ impl Upgrade for Queue {
 #[test]
 fn first_node_that_is_no_worse_than_alone_starts() {
     // C: control plane, P: primary, u: a sibling is unavailable, d: dependency, f: no capacity, o: none of these.
+    // a: the workload and that of the next node are one application.
     let table = [
+        ("a peer is complete", "ao", "o", 3, true, Ok(0)),
+        ("a peer lacks a pod", "au", "", 1, true, Err(Delay::Peer(1))),
         ("an empty queue", "", "", 3, true, Err(Delay::Window)),
         ("a full window", "o", "oo", 2, true, Err(Delay::Window)),
         ("alone", "f", "", 3, true, Ok(0)),

@@ -12,6 +12,7 @@ use crate::event::Wait;
 use crate::machine::context::Context;
 use crate::machine::departures::Decision;
 use crate::machine::pause::{Flow, Pause};
+use crate::machine::peers;
 use crate::progress::Record;
 
 impl Emptying {
@@ -29,9 +30,9 @@ impl Emptying {
         self.handovers.advance(cx, &running)?;
         self.await_writes(cx)?;
 
-        let decisions =
-            self.departures
-                .decide(cx, &self.plan.node, &self.handovers, &self.evictions);
+        let decisions = self
+            .departures
+            .decide(cx, &self.plan, &self.handovers, &self.evictions);
         let mut due = Vec::new();
         let mut waits = Vec::new();
         let mut queued = Vec::new();
@@ -164,6 +165,7 @@ impl Emptying {
                 Some(message) => message.to_owned(),
                 None => describe_harm(cx, &decision.workload, harm),
             },
+            order::Wait::Peer => peers::describe(cx, &self.plan, &decision.workload),
             order::Wait::Scheduling => {
                 "it is evicted when the replacements of the handovers have nodes".to_owned()
             }
@@ -183,12 +185,5 @@ fn describe_harm(cx: &Context<'_>, workload: &WorkloadId, harm: Harm) -> String 
         Harm::NoMajority => "needs this pod for a majority of its members",
         Harm::SecondMember => "has another member that is not available",
     };
-    let problem = cx.cache.active_pods(workload).find_map(|pod| {
-        Some(format!(
-            " ({}: {})",
-            pod.view.name,
-            pod.view.problem.as_ref()?
-        ))
-    });
-    format!("{workload} {state}{}", problem.unwrap_or_default())
+    format!("{workload} {state}{}", cx.cache.describe_problem(workload))
 }

@@ -39,6 +39,7 @@ pub(super) fn api_version(kind: &str) -> &'static str {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" => "apps/v1",
         "Job" => "batch/v1",
         "PodDisruptionBudget" => "policy/v1",
+        "ValidatingWebhookConfiguration" => "admissionregistration.k8s.io/v1",
         _ => "v1",
     }
 }
@@ -95,6 +96,9 @@ impl App {
         };
         if let Some(exposure) = app.workload.exposure {
             app.render_service(exposure);
+        }
+        if app.workload.is_webhook {
+            app.render_webhook();
         }
         if app.workload.has_volume {
             app.render_volume();
@@ -193,9 +197,26 @@ impl App {
             Exposure::LoadBalancer => json!({"type": "LoadBalancer"}),
             Exposure::Local => json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"}),
         };
-        spec["selector"] = json!({"app": self.workload.name});
+        spec["selector"] = match self.workload.application {
+            Some(application) => json!({"part-of": application}),
+            None => json!({"app": self.workload.name}),
+        };
         spec["ports"] = json!([{"port": 80}]);
         self.store("Service", &self.object(spec));
+    }
+
+    fn render_webhook(&mut self) {
+        let name = self.workload.name;
+        let webhook = json!({
+            "name": format!("{name}.example.com"),
+            "failurePolicy": "Fail",
+            "clientConfig": {"service": {"namespace": NAMESPACE, "name": name}},
+            "rules": [{"apiGroups": ["example.com"], "operations": ["CREATE"], "resources": ["things"]}],
+        });
+        self.store(
+            "ValidatingWebhookConfiguration",
+            &json!({"metadata": {"name": name}, "webhooks": [webhook]}),
+        );
     }
 
     fn render_volume(&mut self) {

@@ -8,7 +8,7 @@ use belay_snapshot::{Cluster, ForecastHeader, Header, List, Lists};
 use super::app::api_version;
 use super::{Model, timestamp};
 
-const WORKLOAD_KINDS: [&str; 8] = [
+const WORKLOAD_KINDS: [&str; 9] = [
     "DaemonSet",
     "Deployment",
     "PersistentVolume",
@@ -17,6 +17,7 @@ const WORKLOAD_KINDS: [&str; 8] = [
     "ReplicaSet",
     "Service",
     "StatefulSet",
+    "ValidatingWebhookConfiguration",
 ];
 
 impl Model {

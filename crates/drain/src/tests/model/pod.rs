@@ -56,6 +56,9 @@ impl ModelPod {
             "creationTimestamp": timestamp(now),
             "labels": {"app": workload.name},
         });
+        if let Some(application) = workload.application {
+            metadata["labels"]["part-of"] = json!(application);
+        }
         match workload.kind {
             Kind::BarePod => {}
             Kind::StaticPod => {

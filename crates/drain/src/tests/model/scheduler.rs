@@ -5,7 +5,7 @@ use super::{Model, ModelNode};
 use crate::tests::workload::Workload;
 
 impl Model {
-    pub(super) fn fits(&self, workload: &Workload, node: &ModelNode) -> bool {
+    pub(crate) fn fits(&self, workload: &Workload, node: &ModelNode) -> bool {
         let is_schedulable =
             !node.is_cordoned && node.taints.is_empty() && !node.is_control_plane();
         let is_selected = !workload.is_pinned || workload.nodes[0] == node.name;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_decide::order::{self, Consent, Readiness, Recovery, State, Step};
+use belay_decide::order::{self, Consent, Peers, Readiness, Recovery, State, Step};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
 use crate::run::Run;
@@ -123,10 +123,30 @@ impl Run<'_> {
         } else {
             0
         };
+        let applications = &inventory.applications;
+        let peers = applications.position(index).map(|application| Peers {
+            application,
+            are_recovering: !is_stalled
+                && applications
+                    .peers(index)
+                    .any(|peer| self.is_recovering(peer, node)),
+        });
         order::Workload {
             members,
             consent: Consent::Outage,
             recovery,
+            peers,
         }
+    }
+
+    /// Returns whether a workload lacks a pod that can become available before the node returns.
+    fn is_recovering(&self, workload: usize, node: NodeIndex) -> bool {
+        self.inventory.members(workload).iter().any(|&pod| {
+            let is_moving = self.terminating.contains(&(pod, node))
+                && self
+                    .departures(node)
+                    .any(|(other, departure)| other == pod && !departure.rules.is_pinned);
+            is_moving || self.is_starting(pod) || self.is_warming(pod)
+        })
     }
 }

@@ -11,6 +11,10 @@ use crate::query::Progress;
 use crate::report::{ClientSettings, LongestWait, WorkloadId};
 use crate::run::{Afterward, Run};
 
+/// The assumed speed of a forecast, including the lists that it reads. The command forecasts before each node, so the
+/// nodes of a large cluster cannot start together.
+const FORECAST_PODS_PER_SECOND: usize = 5000;
+
 /// The order in which the selected nodes are considered.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeOrder {
@@ -94,7 +98,10 @@ impl Run<'_> {
             Delay::Window | Delay::ControlPlane => return Vec::new(),
             Delay::Dependency(group)
             | Delay::Unavailable(group)
-            | Delay::Placement(Misplaced::QueuedNode(group) | Misplaced::NoNode(group)) => group,
+            | Delay::Peer(group)
+            | Delay::Placement(
+                Misplaced::QueuedNode(group) | Misplaced::OneNode(group) | Misplaced::NoNode(group),
+            ) => group,
         };
 
         let inventory = self.inventory;
@@ -133,8 +140,16 @@ impl Run<'_> {
                     name(group)
                 )
             }
+            Delay::Peer(group) => format!(
+                "{} must recover first, because it shares a Service with a StatefulSet on the node",
+                name(group)
+            ),
+            Delay::Placement(Misplaced::OneNode(group)) => format!(
+                "all pods of {} would run on one node while other nodes are in progress",
+                name(group)
+            ),
             Delay::Placement(Misplaced::QueuedNode(group)) => {
-                format!("{} would restart on a node that drains later", name(group))
+                format!("{} could restart on a node that drains later", name(group))
             }
             Delay::Placement(Misplaced::NoNode(group)) => {
                 format!(
@@ -168,11 +183,22 @@ impl Run<'_> {
         let mut queue = order.queue.clone();
         let mut is_unproven = maintenance.is_some();
         let mut is_idle = false;
+        let forecast_seconds = (self.inventory.model.pod_count() / FORECAST_PODS_PER_SECOND) as u64;
+        let mut next_forecast = self.now;
         while !(queue.is_empty() && self.drains.is_empty() && self.maintenances.is_empty()) {
             let has_drain_ended = self.end_drains(is_idle, maintenance);
             let has_node_returned = self.return_nodes();
             let has_node_finished = self.finish_nodes();
             is_unproven &= !has_node_finished;
+            let has_changed = has_drain_ended || has_node_returned || has_node_finished;
+
+            if self.now < next_forecast && !is_idle && !queue.is_empty() {
+                if !has_changed {
+                    let next_change = self.next_maintenance_change().unwrap_or(u64::MAX);
+                    self.advance(Some(next_change.min(next_forecast)));
+                }
+                continue;
+            }
 
             let in_progress: Vec<NodeIndex> = match maintenance {
                 Some(_) => self.maintenances.keys().copied().collect(),
@@ -191,6 +217,9 @@ impl Run<'_> {
                 BTreeMap::new(),
             );
             let next = nodes::next_node(&mut view, window, queue.len(), order.can_reorder).ok();
+            if window.is_open() {
+                next_forecast = self.now + forecast_seconds;
+            }
 
             // A replacement that never becomes available stops the real run, but the forecast shows the later nodes too.
             if let Some(position) = next.or((is_idle && !has_drain_ended).then_some(0)) {
@@ -203,7 +232,6 @@ impl Run<'_> {
                 self.start_drains(&[node], client);
                 is_idle = false;
             } else {
-                let has_changed = has_drain_ended || has_node_returned || has_node_finished;
                 is_idle = !has_changed && !self.advance(self.next_maintenance_change());
             }
         }

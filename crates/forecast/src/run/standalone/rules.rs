@@ -31,6 +31,21 @@ impl Run<'_> {
         }
     }
 
+    /// Returns whether a ready pod is expected to serve until its replacement is available.
+    pub(super) fn expects_handover(&mut self, pod: PodIndex) -> bool {
+        if let Some(departure) = self.departure(pod) {
+            return departure.rules.handover != Handover::Never;
+        }
+        if self.inventory.is_detached(pod) {
+            return true;
+        }
+        self.inventory.is_evictable(pod)
+            && self.pod_rules(pod).handover != Handover::Never
+            && !self.inventory.pod(pod).needs_own_node
+            && self.state.fits_alongside(pod)
+            && self.admission.dry_run(pod).is_none()
+    }
+
     fn is_handed_over_by_webhook(&self, pod: PodIndex) -> bool {
         let facts = self.inventory.pod(pod);
         let is_held = facts.handover.is_some_and(|handover| !handover.stops_first)

@@ -1,5 +1,8 @@
 //! Describes the simulated upgrade to [`belay_decide::order::nodes::next_node`].
 
+mod placement;
+
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use belay_decide::order::nodes::{self, Misplaced, Redundancy, Replicas, Upgrade};
@@ -7,7 +10,6 @@ use belay_simulate::drain::{BudgetIndex, NodeIndex, PodIndex};
 
 use crate::facts::WorkloadKind;
 use crate::run::Run;
-use crate::run::eviction::Denial;
 use crate::run::health::Stage;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +28,8 @@ pub(super) struct View<'r, 'a> {
     /// The pods that workloads lack in the input because of a real run.
     missing: BTreeMap<usize, u32>,
     counted: BTreeMap<Group, Replicas>,
+    /// The pods of the nodes in progress.
+    occupants: OnceCell<Vec<PodIndex>>,
 }
 
 impl<'r, 'a> View<'r, 'a> {
@@ -43,6 +47,7 @@ impl<'r, 'a> View<'r, 'a> {
             has_maintenance,
             missing,
             counted: BTreeMap::new(),
+            occupants: OnceCell::new(),
         }
     }
 
@@ -59,6 +64,15 @@ impl<'r, 'a> View<'r, 'a> {
             self.stops_with_node(*pod) && !self.run.terminating.contains(&(*pod, node))
         });
         pods
+    }
+
+    fn occupants(&self) -> &[PodIndex] {
+        self.occupants.get_or_init(|| {
+            let nodes = self.in_progress.iter();
+            nodes
+                .flat_map(|node| self.run.state.pods_on(*node))
+                .collect()
+        })
     }
 
     fn is_leaving(&self, pod: PodIndex) -> bool {
@@ -105,25 +119,68 @@ impl<'r, 'a> View<'r, 'a> {
             .max(missing.unwrap_or(0))
     }
 
+    /// A DaemonSet can have a pod on every node, so this reads only the nodes in progress.
+    fn count_daemons(&self, workload: usize) -> Replicas {
+        let inventory = self.run.inventory;
+        let stopped: Vec<PodIndex> = self
+            .occupants()
+            .iter()
+            .copied()
+            .filter(|pod| inventory.pod(*pod).workload == workload && self.is_leaving(*pod))
+            .collect();
+        let missing = self.missing.get(&workload).copied().unwrap_or(0);
+
+        let desired = inventory.desired_pods(workload);
+        let ready_here = stopped
+            .iter()
+            .filter(|pod| self.run.replica(**pod).is_ready);
+        let remaining = self.run.health.ready_pods(workload) - ready_here.count() as u32;
+        let is_affected = missing > 0 || !stopped.is_empty();
+        let any_pod = inventory.members(workload).get(..1).unwrap_or_default();
+        Replicas {
+            redundancy: Redundancy::PerNode,
+            desired,
+            allowed_by_budget: self.allowed_by_budget(any_pod),
+            unavailable: if is_affected {
+                desired.saturating_sub(remaining).max(missing)
+            } else {
+                0
+            },
+        }
+    }
+
+    fn allowed_by_budget(&self, pods: &[PodIndex]) -> Option<u32> {
+        let inventory = self.run.inventory;
+        let mut budgets: Vec<&BudgetIndex> = pods
+            .iter()
+            .flat_map(|pod| inventory.budgets.of(*pod))
+            .collect();
+        budgets.dedup();
+        budgets
+            .into_iter()
+            .map(|budget| inventory.allowed_unavailable(*budget))
+            .min()
+    }
+
     fn count(&self, group: Group) -> Replicas {
         let inventory = self.run.inventory;
         match group {
+            Group::Workload(index)
+                if inventory.workloads[index].kind == WorkloadKind::DaemonSet =>
+            {
+                self.count_daemons(index)
+            }
             Group::Workload(index) => {
                 let members = inventory.members(index);
                 let desired = inventory.desired_pods(index);
-                let budgets = members.iter().flat_map(|pod| inventory.budgets.of(*pod));
-                let redundancy = match inventory.workloads[index].kind {
-                    WorkloadKind::DaemonSet => Redundancy::PerNode,
-                    _ if inventory.majority(index).is_some() => Redundancy::Quorum,
-                    _ => Redundancy::Replicas,
+                let redundancy = match inventory.majority(index) {
+                    Some(_) => Redundancy::Quorum,
+                    None => Redundancy::Replicas,
                 };
-                let allowed_by_budget = budgets
-                    .map(|budget| inventory.allowed_unavailable(*budget))
-                    .min();
                 Replicas {
                     redundancy,
                     desired,
-                    allowed_by_budget,
+                    allowed_by_budget: self.allowed_by_budget(members),
                     unavailable: self.unavailable(members, desired),
                 }
             }
@@ -140,52 +197,12 @@ impl<'r, 'a> View<'r, 'a> {
         }
     }
 
-    fn is_dependency(&self, workload: usize) -> bool {
-        let workload = &self.run.inventory.workloads[workload];
-        workload.is_cluster_dns || !workload.fail_closed_webhooks.is_empty()
-    }
-
-    /// Returns whether a pod's replacement needs capacity on another node.
-    fn moves(&self, pod: PodIndex) -> bool {
-        let inventory = self.run.inventory;
-        inventory.is_evictable(pod)
-            && inventory.is_replaced(pod)
-            && !inventory.pod(pod).needs_own_node
-    }
-
-    /// Returns the pods of the nodes in progress whose replacements have no node yet.
-    fn unplaced(&self) -> Vec<PodIndex> {
-        let run = &*self.run;
-        let mut pods: Vec<PodIndex> = self
-            .in_progress
-            .iter()
-            .flat_map(|node| run.state.pods_on(*node))
-            .collect();
-        pods.retain(|pod| match run.replica(*pod).stage {
-            Stage::Bound(_) => {
-                self.is_leaving(*pod)
-                    && !matches!(
-                        run.denied.get(*pod),
-                        Some(Denial::Handover { surge: Some(_), .. })
-                    )
-            }
-            stage => stage == Stage::Uncreated,
-        });
-        let is_missing = |pod: &&PodIndex| {
-            self.missing
-                .contains_key(&run.inventory.pod(**pod).workload)
-        };
-        pods.extend(
-            run.unplaced.iter().chain(
-                run.backlog
-                    .iter()
-                    .filter(|pod| is_missing(pod) || self.is_awaited(**pod)),
-            ),
-        );
-        pods.retain(|pod| self.moves(*pod));
-        pods.sort_unstable();
-        pods.dedup();
-        pods
+    /// Returns whether a workload keeps a ready pod while the nodes in progress drain, and the pods in `next` leave too.
+    fn keeps_ready_pod(&mut self, workload: usize, next: &[PodIndex]) -> bool {
+        self.run.inventory.members(workload).iter().any(|&pod| {
+            let leaves = self.is_leaving(pod) || next.contains(&pod);
+            self.run.replica(pod).is_ready && (!leaves || self.run.expects_handover(pod))
+        })
     }
 }
 
@@ -209,36 +226,29 @@ impl Upgrade for View<'_, '_> {
     }
 
     fn missing_dependency(&mut self) -> Option<Group> {
-        let all =
-            (0..self.run.inventory.workloads.len()).filter(|index| self.is_dependency(*index));
-        all.map(Group::Workload)
-            .collect::<Vec<_>>()
-            .into_iter()
-            .find(|group| {
-                let replicas = self.replicas(*group);
-                replicas.unavailable >= replicas.desired.max(1)
-            })
+        for &workload in &self.run.inventory.dependencies {
+            let group = Group::Workload(workload);
+            if !self.keeps_ready_pod(workload, &[]) && self.replicas(group).unavailable > 0 {
+                return Some(group);
+            }
+        }
+        None
     }
 
     fn shared_dependency(&mut self, node: usize) -> Option<Group> {
         let inventory = self.run.inventory;
         let pods = self.pods_on(node);
-        let is_shared = |pod: &&PodIndex| {
-            let workload = inventory.pod(**pod).workload;
-            let has_other = || {
-                inventory
-                    .members(workload)
-                    .iter()
-                    .any(|it| self.run.replica(*it).is_ready && !pods.contains(it))
-            };
+        for &pod in &pods {
+            let workload = inventory.pod(pod).workload;
             // A storage operator's pod serves volumes whose other replicas can be on the nodes in progress.
             let serves_volumes =
-                inventory.is_evictable(**pod) && inventory.controller(**pod).belongs_to_node();
-            serves_volumes || (self.is_dependency(workload) && !has_other())
-        };
-        pods.iter()
-            .find(is_shared)
-            .map(|pod| Group::Workload(inventory.pod(*pod).workload))
+                inventory.is_evictable(pod) && inventory.controller(pod).belongs_to_node();
+            let is_dependency = inventory.dependencies.contains(&workload);
+            if serves_volumes || (is_dependency && !self.keeps_ready_pod(workload, &pods)) {
+                return Some(Group::Workload(workload));
+            }
+        }
+        None
     }
 
     fn groups(&self, node: usize) -> Vec<(Group, u32)> {
@@ -270,49 +280,18 @@ impl Upgrade for View<'_, '_> {
         *self.counted.entry(group).or_insert(replicas)
     }
 
+    fn peers(&self, group: Group) -> Vec<Group> {
+        let applications = &self.run.inventory.applications;
+        match group {
+            Group::Workload(index) => applications.peers(index).map(Group::Workload).collect(),
+            Group::Budget(_) => Vec::new(),
+        }
+    }
+
     fn try_placement(&mut self, node: usize) -> Result<(), Misplaced<Group>> {
-        let inventory = self.run.inventory;
-        let earlier = self.unplaced();
-        let mut pods = earlier.clone();
-        pods.extend(
-            self.pods_on(node)
-                .into_iter()
-                .filter(|pod| self.moves(*pod) && !earlier.contains(pod)),
-        );
-        // A pod whose eviction causes an outage leaves its node after the others.
-        pods[earlier.len()..].sort_by_key(|pod| inventory.is_fragile(*pod));
-        let node = self.queue[node];
-        let state = &mut self.run.state;
-        let was_cordoned = state.is_cordoned(node);
-        state.cordon(node);
-        let targets = state.try_together(&pods);
-        if !was_cordoned {
-            state.uncordon(node);
-        }
-        let scales_up = state.scales_up();
-        let harm = |pod: PodIndex, target: Option<NodeIndex>| {
-            let workload = Group::Workload(inventory.pod(pod).workload);
-            match target {
-                None => (!scales_up).then_some(Misplaced::NoNode(workload)),
-                Some(target) => (inventory.is_fragile(pod) && self.queue.contains(&target))
-                    .then_some(Misplaced::QueuedNode(workload)),
-            }
-        };
-        let mut without_node = None;
-        for (position, (pod, target)) in pods.into_iter().zip(targets).enumerate() {
-            let Some(misplaced) = harm(pod, target) else {
-                continue;
-            };
-            // A pod of a node in progress can have the same problem without this node.
-            let is_inevitable = position < earlier.len()
-                && harm(
-                    pod,
-                    without_node.get_or_insert_with(|| state.try_together(&earlier))[position],
-                ) == Some(misplaced);
-            if !is_inevitable {
-                return Err(misplaced);
-            }
-        }
-        Ok(())
+        self.check_contention(node)?;
+        let trial = self.place_with(node);
+        self.check_targets(&trial)?;
+        self.check_spread(&trial)
     }
 }

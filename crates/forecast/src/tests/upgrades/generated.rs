@@ -10,9 +10,8 @@ use crate::{Drain, Finding, Forecast, NodeResult, Severity, WorkloadKind};
 /// A node has capacity for this many pods.
 const SLOTS: usize = 4;
 
-/// Generates 5 to 60 nodes, which are 30% to 80% full.
-fn generate(rng: &mut SeededRng) -> (Cluster, usize) {
-    let nodes = 5 + rng.below(56);
+/// Generates nodes that are 30% to 80% full.
+fn generate(rng: &mut SeededRng, nodes: usize) -> Cluster {
     let mut cluster = Cluster::new(nodes);
     let mut free: Vec<usize> = (1..=nodes).flat_map(|node| [node; SLOTS]).collect();
     let spare = free.len() * (20 + rng.below(51)) / 100;
@@ -57,7 +56,7 @@ fn generate(rng: &mut SeededRng) -> (Cluster, usize) {
             (pod.startup_seconds, pod.grace_seconds) = (Some(startup), grace);
         }
     }
-    (cluster, nodes)
+    cluster
 }
 
 fn harms(forecast: &Forecast) -> impl Iterator<Item = &Finding> {
@@ -84,6 +83,39 @@ fn most_in_progress(forecast: &Forecast, maintenance: u64) -> usize {
         .unwrap()
 }
 
+/// Describes each finding that is new, or has a longer or an additional outage.
+fn regressions(seed: u64, parallel: &Forecast, serial: &Forecast) -> Vec<String> {
+    let mut problems = Vec::new();
+    for finding in harms(parallel) {
+        let alone =
+            harms(serial).find(|it| it.workload == finding.workload && it.reason == finding.reason);
+        let describe = |it: &Finding| {
+            (
+                it.impact.harm,
+                it.impact.seconds,
+                it.impact.times,
+                it.ready.map(|it| it.fewest),
+            )
+        };
+        let is_no_worse = alone.is_some_and(|alone| {
+            finding.impact.harm >= alone.impact.harm
+                && finding.impact.seconds <= alone.impact.seconds
+                && finding.impact.times <= alone.impact.times
+                && finding.ready.map(|it| it.fewest) >= alone.ready.map(|it| it.fewest)
+        });
+        if !is_no_worse {
+            let (reason, workload) = (finding.reason, &finding.workload);
+            problems.push(format!(
+                "seed {seed}: {workload} {reason:?} {:?}, alone {:?}",
+                describe(finding),
+                alone.map(describe)
+            ));
+        }
+    }
+    problems
+}
+
+/// In about 3% of further seeds, a replacement still starts on a queued node, because no trial predicts every placement.
 #[test]
 fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
     let seeds = std::env::var("PROPTEST_CASES").map_or(20, |cases| cases.parse().unwrap());
@@ -91,7 +123,8 @@ fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
     let mut faster = 0;
     for seed in 0..seeds {
         let mut rng = SeededRng::from_seed(seed);
-        let (cluster, nodes) = generate(&mut rng);
+        let nodes = 5 + rng.below(56);
+        let cluster = generate(&mut rng, nodes);
         let limit = 2 + rng.below(nodes - 1);
         let maintenance = rng.choose(&[30, MAINTENANCE]);
         let with = |limit: usize| {
@@ -120,39 +153,42 @@ fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
             most_in_progress(&parallel, maintenance) <= limit,
             "seed {seed}"
         );
-        for finding in harms(&parallel) {
-            let alone = harms(&serial)
-                .find(|it| it.workload == finding.workload && it.reason == finding.reason);
-            let describe = |it: &Finding| {
-                (
-                    it.impact.harm,
-                    it.impact.seconds,
-                    it.impact.times,
-                    it.ready.map(|it| it.fewest),
-                )
-            };
-            // Only the scheduler decides whether a replacement starts on a node that drains later. So two runs can differ
-            // by one restart.
-            let is_no_worse = alone.is_some_and(|alone| {
-                finding.impact.harm >= alone.impact.harm
-                    && finding.impact.seconds <= alone.impact.seconds
-                    && finding.impact.times <= alone.impact.times + 1
-                    && finding.ready.map(|it| it.fewest) >= alone.ready.map(|it| it.fewest)
-            });
-            if !is_no_worse {
-                let (reason, workload) = (finding.reason, &finding.workload);
-                problems.push(format!(
-                    "seed {seed}: {workload} {reason:?} {:?}, alone {:?}",
-                    describe(finding),
-                    alone.map(describe)
-                ));
-            }
-        }
+        problems.extend(regressions(seed, &parallel, &serial));
         faster += u64::from(parallel.estimated_seconds < serial.estimated_seconds);
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
     assert!(
         faster * 2 > seeds,
         "only {faster} of {seeds} upgrades are faster"
+    );
+}
+
+#[test]
+fn higher_limit_is_suggested_only_if_no_workload_is_worse_off() {
+    let mut suggested = 0;
+    let mut harmful = 0;
+    for seed in 0..60 {
+        let mut rng = SeededRng::from_seed(seed);
+        let nodes = 6 + rng.below(3);
+        let cluster = generate(&mut rng, nodes);
+        let serial = run(
+            cluster.clone(),
+            Drain {
+                tries_faster: true,
+                ..upgrade(1)
+            },
+        );
+        let problems = regressions(seed, &run(cluster, upgrade(2)), &serial);
+
+        harmful += usize::from(!problems.is_empty());
+        if let Some((limit, _)) = serial.schedule.faster {
+            assert_eq!(limit, 2, "seed {seed}");
+            assert!(problems.is_empty(), "{}", problems.join("\n"));
+            suggested += 1;
+        }
+    }
+    assert!(
+        suggested > 0 && harmful > 0,
+        "{suggested} limits are suggested, and {harmful} are harmful"
     );
 }

@@ -1,0 +1,49 @@
+//! StatefulSets that one Service selects are one application, such as one StatefulSet per zone.
+//!
+//! Such an application survives the loss of any pods of one StatefulSet, but not of pods of two (grafana/mimir#9908). So
+//! a pod does not leave while a *peer* of its StatefulSet recovers.
+
+#[cfg(test)]
+mod tests;
+
+use jiff::Timestamp;
+
+use crate::view::{MAX_PENDING, PodView};
+
+/// A peer, as seen from the node of the waiting pod.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer<'a> {
+    /// Its active pods that are not evicted.
+    pub pods: &'a [PodView],
+    pub min_ready_seconds: i32,
+    /// How many available pods it had before the run moved one. 0 if the run does not wait for it.
+    pub needed: u32,
+    /// One of its pods is terminating, and is not pinned to this node.
+    pub is_terminating: bool,
+    /// A replacement that is missing or unschedulable can get a node before this node returns.
+    pub expects_node: bool,
+}
+
+impl Peer<'_> {
+    /// Returns whether it lacks a pod that can become available before this node returns.
+    pub fn is_recovering(&self, now: Timestamp) -> bool {
+        let (available, unavailable): (Vec<&PodView>, Vec<&PodView>) = self
+            .pods
+            .iter()
+            .partition(|pod| pod.is_available(self.min_ready_seconds, now));
+
+        // This also covers the evictions of a crashed attempt, which the run does not know.
+        let is_starting = unavailable.iter().any(|pod| {
+            let is_new = now.duration_since(pod.created_at) <= MAX_PENDING;
+            is_new && pod.node.is_some() && pod.problem.is_none()
+        });
+        if self.is_terminating || is_starting {
+            return true;
+        }
+
+        // The run's own replacement is awaited even if it is slow or crashes. Older pods can have been unready before.
+        let newest = unavailable.iter().max_by_key(|pod| pod.created_at);
+        let can_start = self.expects_node || newest.is_some_and(|pod| pod.node.is_some());
+        (available.len() as u32) < self.needed && can_start
+    }
+}

@@ -1,0 +1,96 @@
+//! Describes the other StatefulSets of an application to [`Peer::is_recovering`].
+
+use std::collections::BTreeSet;
+
+use belay_decide::order::application::Peer;
+use belay_decide::view::{PodView, STALL_WAIT};
+use belay_forecast::WorkloadId;
+
+use super::context::Context;
+use super::recheck::NodePlan;
+use crate::pod::Pod;
+
+/// A forecast omits a StatefulSet whose only pod is being recreated, so this also uses the first forecast.
+pub(super) fn find(
+    cx: &Context<'_>,
+    plan: &NodePlan,
+    workload: &WorkloadId,
+) -> BTreeSet<WorkloadId> {
+    let first = &cx.proposal.plan.forecast.schedule.applications;
+    first
+        .iter()
+        .chain(&plan.applications)
+        .filter(|sets| sets.contains(workload))
+        .flatten()
+        .filter(|other| *other != workload)
+        .cloned()
+        .collect()
+}
+
+/// Returns whether the peer lacks a pod that can become available before the plan's node returns.
+pub(super) fn is_recovering(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId) -> bool {
+    let now = cx.server_time();
+    let awaited = cx
+        .replacements
+        .awaited
+        .iter()
+        .find(|one| one.workload == *peer);
+
+    let pods: Vec<PodView> = cx
+        .cache
+        .active_pods(peer)
+        .filter(|pod| !cx.evicted.contains(pod.uid()))
+        .map(|pod| pod.view.clone())
+        .collect();
+    let is_terminating = cx
+        .cache
+        .pods_of(peer)
+        .any(|pod| is_terminating(cx, pod) && !is_pinned(plan, pod));
+
+    let seen = Peer {
+        pods: &pods,
+        min_ready_seconds: cx
+            .cache
+            .scale(peer)
+            .map_or(0, |scale| scale.min_ready_seconds),
+        needed: awaited.map_or(0, |one| one.needed),
+        is_terminating,
+        expects_node: expects_node(cx, plan, peer),
+    };
+    seen.is_recovering(now)
+}
+
+/// Explains why a pod of this workload waits.
+pub(super) fn describe(cx: &Context<'_>, plan: &NodePlan, workload: &WorkloadId) -> String {
+    let peers = find(cx, plan, workload);
+    let Some(peer) = peers.iter().find(|peer| is_recovering(cx, plan, peer)) else {
+        return "another StatefulSet with the same Service loses its pod first".to_owned();
+    };
+    let problem = cx.cache.describe_problem(peer);
+    format!("{peer} has the same Service, and must recover first{problem}")
+}
+
+/// A pod that remains long after its grace period may never be replaced.
+fn is_terminating(cx: &Context<'_>, pod: &Pod) -> bool {
+    match pod.deletion_timestamp {
+        Some(deadline) => cx.server_time().duration_since(deadline) < STALL_WAIT,
+        None => cx.evicted.contains(pod.uid()),
+    }
+}
+
+fn is_pinned(plan: &NodePlan, pod: &Pod) -> bool {
+    let planned = plan.handovers.pods.get(&pod.name());
+    planned.is_some_and(|planned| planned.rules.is_pinned)
+}
+
+fn expects_node(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId) -> bool {
+    if plan.handovers.stranded.contains(peer) {
+        return false;
+    }
+
+    let other_node_returns =
+        cx.has_exec() && cx.replacements.origins(peer).any(|node| *node != plan.node);
+    // The controller and the scheduler need time to react.
+    let is_recent = cx.cache.has_changed_since(peer, cx.now - STALL_WAIT);
+    other_node_returns || is_recent || cx.options.query.scale_up
+}

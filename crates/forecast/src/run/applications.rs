@@ -1,0 +1,37 @@
+//! Warns if the drains leave an application of several StatefulSets without a ready pod.
+
+use belay_core::wording::list_at_most;
+use belay_plan_types::{Warning, WarningReason};
+
+use super::Run;
+
+impl Run<'_> {
+    /// Checks the application of a workload that has lost a ready pod.
+    pub(super) fn check_application(&mut self, workload: usize) {
+        let applications = &self.inventory.applications;
+        let Some(position) = applications.position(workload) else {
+            return;
+        };
+        let sets = &applications.all()[position];
+        if sets.iter().all(|set| self.health.ready_pods(*set) == 0) {
+            self.lost_applications.insert(position);
+        }
+    }
+
+    /// Each StatefulSet has its own finding, so this needs no further consent.
+    pub(crate) fn application_warnings(&self) -> impl Iterator<Item = Warning> {
+        let inventory = self.inventory;
+        self.lost_applications.iter().map(|position| {
+            let sets: Vec<String> = inventory.applications.all()[*position]
+                .iter()
+                .map(|set| inventory.workloads[*set].id().to_string())
+                .collect();
+            let message = format!(
+                "These StatefulSets share a Service, and all their pods are down at the same time: {}. Run them on \
+                 different nodes, and drain one of those nodes at a time.",
+                list_at_most(&sets, 3)
+            );
+            Warning::new(WarningReason::ApplicationDown, message).with_objects(sets)
+        })
+    }
+}

@@ -1,0 +1,189 @@
+//! Places the pods of a queued node together with those of the nodes in progress, and finds the harm of that overlap.
+
+use belay_decide::order::nodes::Misplaced;
+use belay_simulate::drain::{NodeIndex, PodIndex};
+
+use super::{Group, View};
+use crate::run::eviction::Denial;
+use crate::run::health::Stage;
+
+/// Where the replacements would start if a node started now.
+pub(super) struct Trial {
+    node: NodeIndex,
+    pods: Vec<PodIndex>,
+    /// The node of each pod's replacement.
+    targets: Vec<Option<NodeIndex>>,
+    /// The pods that are from the nodes in progress.
+    earlier: Vec<PodIndex>,
+}
+
+impl Trial {
+    fn placements(&self) -> impl Iterator<Item = (PodIndex, Option<NodeIndex>)> {
+        self.pods.iter().copied().zip(self.targets.iter().copied())
+    }
+}
+
+impl View<'_, '_> {
+    /// Tries the node at this position of the queue. Changes nothing.
+    pub(super) fn place_with(&mut self, position: usize) -> Trial {
+        let mut earlier = self.unplaced();
+        let mut own = self.pods_on(position);
+        own.retain(|pod| self.moves(*pod) && !earlier.contains(pod));
+        let mut pods = [earlier.as_slice(), &own].concat();
+        // A pod whose eviction causes an outage leaves after the others.
+        earlier.sort_by_key(|pod| self.run.inventory.is_fragile(*pod));
+        pods.sort_by_key(|pod| self.run.inventory.is_fragile(*pod));
+
+        let node = self.queue[position];
+        let state = &mut self.run.state;
+        let was_cordoned = state.is_cordoned(node);
+        state.cordon(node);
+        let targets = state.try_together(&pods);
+        if !was_cordoned {
+            state.uncordon(node);
+        }
+        Trial {
+            node,
+            pods,
+            targets,
+            earlier,
+        }
+    }
+
+    /// Keeps a pod that is down while it moves out of a race for few finished nodes. The loser of that race starts on a
+    /// queued node, and no trial can predict its result.
+    pub(super) fn check_contention(&self, position: usize) -> Result<(), Misplaced<Group>> {
+        let inventory = self.run.inventory;
+        let settled = inventory.model.node_count() - self.queue.len() - self.in_progress.len();
+        if !self.has_maintenance || self.queue.len() == 1 || self.in_progress.len() <= settled {
+            return Ok(());
+        }
+
+        let mut pods = self.pods_on(position).into_iter().chain(self.unplaced());
+        match pods.find(|pod| self.moves(*pod) && inventory.is_fragile(*pod)) {
+            Some(pod) => Err(Misplaced::QueuedNode(Group::Workload(
+                inventory.pod(pod).workload,
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that each replacement has a node, and does not cause a second outage there.
+    pub(super) fn check_targets(&mut self, trial: &Trial) -> Result<(), Misplaced<Group>> {
+        let mut without_node = None;
+        for (pod, target) in trial.placements() {
+            let Some(misplaced) = self.harm(pod, target) else {
+                continue;
+            };
+            let Some(position) = trial.earlier.iter().position(|other| *other == pod) else {
+                return Err(misplaced);
+            };
+
+            // A pod of a node in progress can have the same problem without this node.
+            let targets =
+                without_node.get_or_insert_with(|| self.run.state.try_together(&trial.earlier));
+            if self.harm(pod, targets[position]) != Some(misplaced) {
+                return Err(misplaced);
+            }
+        }
+        Ok(())
+    }
+
+    fn harm(&self, pod: PodIndex, target: Option<NodeIndex>) -> Option<Misplaced<Group>> {
+        let inventory = self.run.inventory;
+        let workload = Group::Workload(inventory.pod(pod).workload);
+        match target {
+            None => (!self.run.state.scales_up()).then_some(Misplaced::NoNode(workload)),
+            Some(target) => (inventory.is_fragile(pod) && self.queue.contains(&target))
+                .then_some(Misplaced::QueuedNode(workload)),
+        }
+    }
+
+    /// Checks that no workload gets all its pods on one node, although it would have another node without the overlap.
+    pub(super) fn check_spread(&self, trial: &Trial) -> Result<(), Misplaced<Group>> {
+        // Without a maintenance, no node returns, so the pods have the same nodes in any order.
+        if !self.has_maintenance {
+            return Ok(());
+        }
+
+        for (pod, target) in trial.placements() {
+            let workload = self.run.inventory.pod(pod).workload;
+            if self.run.inventory.runs_to_completion(pod)
+                || !target.is_some_and(|node| self.has_only_node(workload, node, trial))
+            {
+                continue;
+            }
+
+            let overlapping = if trial.earlier.contains(&pod) {
+                &[trial.node]
+            } else {
+                self.in_progress
+            };
+            let matching = self.run.state.matching_nodes(pod);
+            if overlapping.iter().any(|node| matching.contains(node)) {
+                return Err(Misplaced::OneNode(Group::Workload(workload)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a workload has several pods, and all run on this node after the trial.
+    fn has_only_node(&self, workload: usize, node: NodeIndex, trial: &Trial) -> bool {
+        let inventory = self.run.inventory;
+        let mut replicas = inventory.members(workload).iter().filter(|pod| {
+            self.run.replica(**pod).stage != Stage::Absent && !inventory.is_detached(**pod)
+        });
+        inventory.desired_pods(workload) > 1
+            && replicas.all(|pod| self.destination(*pod, trial) == Some(node))
+    }
+
+    fn destination(&self, pod: PodIndex, trial: &Trial) -> Option<NodeIndex> {
+        if let Some((_, target)) = trial.placements().find(|(moved, _)| *moved == pod) {
+            return target;
+        }
+        match (self.run.denied.get(pod), self.run.replica(pod).stage) {
+            (Some(Denial::Handover { surge, .. }), _) => surge,
+            (_, Stage::Bound(node)) => Some(node),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a pod's replacement needs capacity on another node.
+    fn moves(&self, pod: PodIndex) -> bool {
+        let inventory = self.run.inventory;
+        inventory.is_evictable(pod)
+            && inventory.needs_capacity(pod)
+            && !inventory.pod(pod).needs_own_node
+    }
+
+    /// Returns the pods of the nodes in progress whose replacements have no node yet.
+    fn unplaced(&self) -> Vec<PodIndex> {
+        let run = &*self.run;
+        let mut pods = self.occupants().to_vec();
+        pods.retain(|pod| match run.replica(*pod).stage {
+            Stage::Bound(_) => {
+                self.is_leaving(*pod)
+                    && !matches!(
+                        run.denied.get(*pod),
+                        Some(Denial::Handover { surge: Some(_), .. })
+                    )
+            }
+            stage => stage == Stage::Uncreated,
+        });
+        let is_missing = |pod: &&PodIndex| {
+            self.missing
+                .contains_key(&run.inventory.pod(**pod).workload)
+        };
+        pods.extend(
+            run.unplaced.iter().chain(
+                run.backlog
+                    .iter()
+                    .filter(|pod| is_missing(pod) || self.is_awaited(**pod)),
+            ),
+        );
+        pods.retain(|pod| self.moves(*pod));
+        pods.sort_unstable();
+        pods.dedup();
+        pods
+    }
+}
