@@ -16,7 +16,7 @@ use anyhow::{anyhow, ensure};
 
 use crate::run::{Effect, Outcome, Tool};
 use crate::table::Table;
-use crate::workloads::Workload;
+use crate::workloads::{Kind, Workload};
 
 /// Each upgrade, and for Belay the most time that it may take relative to the first one.
 const UPGRADES: [(&str, Tool, Option<f64>); 4] = [
@@ -113,12 +113,38 @@ fn add_rows(
     }
 }
 
+/// Adds the most members that the application of several StatefulSets lacked. With Belay, a majority must remain.
+fn add_application_row(table: &mut Table, workloads: &[Workload], outcome: &Outcome, tool: Tool) {
+    const LABEL: &str = "… most unavailable members of the application of three StatefulSets";
+    let effects = workloads.iter().zip(&outcome.effects);
+    for (application, effect) in effects.filter(|(it, _)| it.kind == Kind::SetPerZone) {
+        let members = application.nodes.len();
+        let unavailable = members.saturating_sub(effect.fewest_ready);
+        let allowed = members - application.majority();
+        match tool {
+            Tool::Kubectl(_) => table.note(LABEL, unavailable.to_string()),
+            Tool::Belay(_) => table.at_most(LABEL, unavailable as f64, allowed as f64, ""),
+        }
+    }
+}
+
+/// `filter` is a comma-separated list. An entry is the name of one upgrade, or otherwise a part of any names.
+fn is_selected(name: &str, filter: &str) -> bool {
+    filter.split(',').any(|entry| {
+        let is_whole_name = UPGRADES.iter().any(|(other, ..)| *other == entry);
+        name == entry || (!is_whole_name && name.contains(entry))
+    })
+}
+
 fn main() {
     let workloads = &workloads::generate();
     let filter = std::env::var("BELAY_BENCH_UPGRADE").unwrap_or_default();
     let outcomes = std::thread::scope(|scope| {
         let threads = UPGRADES.map(|(name, tool, _)| {
-            ensure!(name.contains(&filter), "BELAY_BENCH_UPGRADE excludes it");
+            ensure!(
+                is_selected(name, &filter),
+                "BELAY_BENCH_UPGRADE excludes it"
+            );
             let thread = scope.spawn(move || run::measure(tool, workloads));
             std::thread::sleep(START_INTERVAL);
             Ok(thread)
@@ -130,7 +156,7 @@ fn main() {
         })
     });
     let mut table = Table::default();
-    for ((name, _, limit), outcome) in UPGRADES.into_iter().zip(&outcomes) {
+    for ((name, tool, limit), outcome) in UPGRADES.into_iter().zip(&outcomes) {
         let label = format!("upgrade of {} nodes: {name}", workloads::NODES);
         let outcome = match outcome {
             Ok(outcome) => outcome,
@@ -169,6 +195,7 @@ fn main() {
             outcome.duration.as_secs()
         );
         table.note(&label, figures);
+        add_application_row(&mut table, workloads, outcome, tool);
         if let Some(requests) = outcome.requests {
             table.note("… API requests, including reads", requests.to_string());
         }

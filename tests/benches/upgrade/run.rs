@@ -16,7 +16,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
-use crate::workloads::{self, CPUS_PER_NODE, NODES, OPEN, Workload, ZONE};
+use crate::workloads::{self, NODES, OPEN, Workload, ZONE};
 
 const MAINTENANCE: Duration = Duration::from_secs(30);
 const SETUP_WITHIN: Duration = Duration::from_mins(5);
@@ -101,7 +101,8 @@ async fn create(
 ) -> anyhow::Result<(Vec<String>, Vec<Availability>)> {
     let mut nodes = Vec::new();
     for index in 0..NODES {
-        let capacity = json!({"cpu": CPUS_PER_NODE.to_string(), "memory": "64Gi", "pods": "110"});
+        let capacity =
+            json!({"cpu": workloads::cpus(index).to_string(), "memory": "64Gi", "pods": "110"});
         let labels = json!({ZONE: workloads::zone(index)});
         nodes.extend(
             ns.nodes_with(
@@ -115,7 +116,7 @@ async fn create(
     ns.pin(&mut pinned);
     let objects = workloads
         .iter()
-        .flat_map(|workload| workload.objects(&nodes, &json!(pinned.tolerations)));
+        .flat_map(|workload| workload.objects(ns.name(), &nodes, &json!(pinned.tolerations)));
     let items: Vec<Value> = objects.chain([workloads::agent()]).collect();
     ns.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
         .await?;

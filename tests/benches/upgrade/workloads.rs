@@ -6,14 +6,16 @@ use serde_json::{Value, json};
 
 pub(crate) const NODES: usize = 16;
 
-/// Each pod requests one CPU, so 100 pods leave 30% of the capacity spare.
-pub(crate) const CPUS_PER_NODE: usize = 9;
-
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// The pods select this label. The nodes get it after the pods were bound, so every run starts with the same placement.
 pub(crate) const OPEN: &str = "test.belay.dev/open";
+
+/// Each pod requests one CPU, so 106 pods leave 30% of the capacity spare.
+pub(crate) fn cpus(node: usize) -> usize {
+    [9, 10][node % 2]
+}
 
 pub(crate) fn zone(node: usize) -> &'static str {
     ["a", "b", "c"][node % 3]
@@ -22,16 +24,26 @@ pub(crate) fn zone(node: usize) -> &'static str {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Deployment,
+    /// A Deployment behind an admission webhook that fails closed.
+    Webhook,
     /// A StatefulSet without volumes.
     Stateful,
     /// A StatefulSet whose volumes can be used in their zone.
     Zonal,
     /// A StatefulSet with local volumes.
     Pinned,
+    /// One StatefulSet per zone, each with one replica and a zonal volume. One Service selects them all.
+    SetPerZone,
+}
+
+impl Kind {
+    fn is_stateful(self) -> bool {
+        !matches!(self, Self::Deployment | Self::Webhook)
+    }
 }
 
 /// The name, the number of workloads, their kind, their replicas, and whether they have `maxUnavailable: 1`.
-const GROUPS: [(&str, usize, Kind, usize, bool); 13] = [
+const GROUPS: [(&str, usize, Kind, usize, bool); 15] = [
     ("single", 9, Kind::Deployment, 1, false),
     ("pair", 8, Kind::Deployment, 2, false),
     ("guarded-pair", 8, Kind::Deployment, 2, true),
@@ -45,6 +57,8 @@ const GROUPS: [(&str, usize, Kind, usize, bool); 13] = [
     ("guarded-quorum", 5, Kind::Zonal, 3, true),
     ("local-quorum", 1, Kind::Pinned, 3, false),
     ("guarded-local-quorum", 1, Kind::Pinned, 3, true),
+    ("webhook", 3, Kind::Webhook, 1, false),
+    ("split-quorum", 1, Kind::SetPerZone, 3, false),
 ];
 
 pub(crate) struct Workload {
@@ -74,10 +88,10 @@ pub(crate) fn generate() -> Vec<Workload> {
                 load[node] += 1;
                 nodes.push(node);
             }
-            let startup_seconds = if kind == Kind::Deployment {
-                rng.choose(&[2, 5, 10])
-            } else {
+            let startup_seconds = if kind.is_stateful() {
                 rng.choose(&[8, 12])
+            } else {
+                rng.choose(&[2, 5, 10])
             };
             let pre_stop_seconds = rng.choose(&[0, 2, 5]);
             all.push(Workload {
@@ -105,15 +119,26 @@ pub(crate) fn agent() -> Value {
     object("apps/v1", "DaemonSet", "agent", &spec)
 }
 
+/// Returns the webhook of an operator. It admits only a custom resource, because a simulated pod cannot respond.
+fn webhook_configuration(namespace: &str, name: &str) -> Value {
+    let group = format!("{name}.test.belay.dev");
+    let rule = json!({"apiGroups": [group], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["widgets"]});
+    let webhook = json!({"name": format!("{name}.example.com"), "failurePolicy": "Fail", "sideEffects": "None",
+        "admissionReviewVersions": ["v1"], "rules": [rule],
+        "clientConfig": {"service": {"namespace": namespace, "name": name, "port": 80}}});
+    json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": name}, "webhooks": [webhook]})
+}
+
 impl Workload {
     /// Returns whether no handover can prevent an outage.
     pub(crate) fn must_restart(&self) -> bool {
-        self.kind != Kind::Deployment && self.nodes.len() == 1
+        self.kind.is_stateful() && self.nodes.len() == 1
     }
 
     /// Returns how many pods must be ready for a quorum, or 0.
     pub(crate) fn majority(&self) -> usize {
-        if self.kind != Kind::Deployment && self.nodes.len() >= 3 {
+        if self.kind.is_stateful() && self.nodes.len() >= 3 {
             self.nodes.len() / 2 + 1
         } else {
             0
@@ -121,7 +146,12 @@ impl Workload {
     }
 
     /// Returns the workload's objects. `nodes` has the names of all nodes, and `tolerations` lets a pod use them.
-    pub(crate) fn objects(&self, nodes: &[String], tolerations: &Value) -> Vec<Value> {
+    pub(crate) fn objects(
+        &self,
+        namespace: &str,
+        nodes: &[String],
+        tolerations: &Value,
+    ) -> Vec<Value> {
         let name = &self.name;
         let labels = json!({"app": name});
         let selector = json!({"matchLabels": labels});
@@ -134,7 +164,7 @@ impl Workload {
             "spec": {"containers": [container], "nodeSelector": {OPEN: "true"}, "tolerations": tolerations,
                 "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [apart]}}},
         });
-        let mut spec =
+        let spec =
             json!({"replicas": self.nodes.len(), "selector": selector, "template": template});
         let mut objects = vec![object(
             "v1",
@@ -150,21 +180,55 @@ impl Workload {
                 &json!({"maxUnavailable": 1, "selector": selector}),
             ));
         }
-        if self.kind == Kind::Deployment {
-            objects.push(object("apps/v1", "Deployment", name, &spec));
-            return objects;
+
+        match self.kind {
+            Kind::Deployment => objects.push(object("apps/v1", "Deployment", name, &spec)),
+            Kind::Webhook => {
+                objects.push(object("apps/v1", "Deployment", name, &spec));
+                objects.push(webhook_configuration(namespace, name));
+            }
+            Kind::Stateful | Kind::Zonal | Kind::Pinned => {
+                objects.extend(self.stateful_set(name, spec, &self.nodes, nodes));
+            }
+            Kind::SetPerZone => {
+                // The pods are bound in the order of their names, so the names have the position and not the zone.
+                for (position, node) in self.nodes.iter().enumerate() {
+                    let mut spec = spec.clone();
+                    spec["replicas"] = json!(1);
+                    spec["selector"]["matchLabels"]["zone"] = json!(zone(*node));
+                    spec["template"]["metadata"]["labels"]["zone"] = json!(zone(*node));
+                    objects.extend(self.stateful_set(
+                        &format!("{name}-{position}"),
+                        spec,
+                        &[*node],
+                        nodes,
+                    ));
+                }
+            }
         }
+        objects
+    }
+
+    /// Returns a StatefulSet and its volumes. `placement` has the initial node of each pod, as an index into `nodes`.
+    fn stateful_set(
+        &self,
+        name: &str,
+        mut spec: Value,
+        placement: &[usize],
+        nodes: &[String],
+    ) -> Vec<Value> {
+        let mut objects = Vec::new();
         spec["podManagementPolicy"] = json!("Parallel");
         if self.kind != Kind::Stateful {
             let size = json!({"storage": "1Gi"});
             let claim = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "", "resources": {"requests": size}});
             spec["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": claim}]);
-            for (ordinal, node) in self.nodes.iter().enumerate() {
+            for (ordinal, node) in placement.iter().enumerate() {
                 let volume = format!("data-{name}-{ordinal}");
-                let (key, value) = if self.kind == Kind::Zonal {
-                    (ZONE, zone(*node))
-                } else {
+                let (key, value) = if self.kind == Kind::Pinned {
                     (HOSTNAME, &*nodes[*node])
+                } else {
+                    (ZONE, zone(*node))
                 };
                 let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
                 let source = json!({"accessModes": ["ReadWriteOnce"], "capacity": size, "local": {"path": "/data"},
