@@ -289,6 +289,11 @@ fn archives(repository: &Path) -> io::Result<Vec<String>> {
             &format!("spec: {{targetRef: {target}, ignoreEvictors: [a]}}"),
         ),
         ("belay.dev/v1alpha1", "EvictionHold", "spec: {}"),
+        (
+            "kubevirt.io/v1",
+            "VirtualMachineInstance",
+            "spec: {evictionStrategy: LiveMigrate}",
+        ),
     ] {
         all.push(format!(
             "plain -\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: a, namespace: b}}\n{fields}\n"

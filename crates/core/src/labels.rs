@@ -12,10 +12,19 @@ pub const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 /// Purchase option of a Karpenter node: `on-demand`, `spot` or `reserved`.
 pub const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 
-/// Labels of control plane nodes. kubeadm used the second one before 1.24.
-pub const CONTROL_PLANE: [&str; 2] = [
+/// Marks the nodes that run etcd in k3s, RKE and RKE2. A dedicated etcd node has no other role (k3s documentation,
+/// "Managing Server Roles").
+pub const ETCD_ROLE: &str = "node-role.kubernetes.io/etcd";
+
+/// Labels of control plane nodes. All except [`ETCD_ROLE`] show that the node runs an API server.
+pub const CONTROL_PLANE: [&str; 5] = [
     "node-role.kubernetes.io/control-plane",
+    // kubeadm before 1.24.
     "node-role.kubernetes.io/master",
+    // RKE.
+    "node-role.kubernetes.io/controlplane",
+    "node.kubernetes.io/microk8s-controlplane",
+    ETCD_ROLE,
 ];
 
 /// Removes a node from the targets of external load balancers.

@@ -65,11 +65,6 @@ impl NonWorker {
         label: impl Fn(&str) -> Option<&'a str>,
         has_taint: impl Fn(&str) -> bool,
     ) -> Option<Self> {
-        /// RKE's spellings, and its dedicated etcd nodes.
-        const RKE_ROLES: [&str; 2] = [
-            "node-role.kubernetes.io/controlplane",
-            "node-role.kubernetes.io/etcd",
-        ];
         if label(node_pool::KARPENTER).is_some_and(|pool| !pool.is_empty()) {
             None
         } else if label(EKS_COMPUTE_TYPE) == Some("fargate") {
@@ -80,10 +75,7 @@ impl NonWorker {
         {
             Some(Self::Virtual)
         } else {
-            let has_role = CONTROL_PLANE
-                .into_iter()
-                .chain(RKE_ROLES)
-                .any(|key| label(key).is_some());
+            let has_role = CONTROL_PLANE.into_iter().any(|key| label(key).is_some());
             (has_role || label("kubernetes.io/role") == Some("master"))
                 .then_some(Self::ControlPlane)
         }

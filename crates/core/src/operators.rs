@@ -1,4 +1,4 @@
-//! The table of operators that own PodDisruptionBudgets, or run pods that belong to their node.
+//! The table of operators that own PodDisruptionBudgets, or run pods that a drain must treat differently.
 
 use crate::labels::CNPG_CLUSTER;
 
@@ -6,9 +6,11 @@ use crate::labels::CNPG_CLUSTER;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     CloudNativePg,
+    KubeVirt,
     Longhorn,
     Rook,
     Strimzi,
+    ZalandoPostgres,
 }
 
 /// What is known about an operator. Sentences have no period.
@@ -19,8 +21,12 @@ pub struct Profile {
     owns_budget: fn(&BudgetIdentity<'_>) -> bool,
     /// The API group and kind of the owner of its pods that belong to their node.
     node_pod_owner: Option<(&'static str, &'static str)>,
+    /// The API group and kind of the owner of its pods that run continuously, although their `restartPolicy` is `Never`.
+    server_pod_owner: Option<(&'static str, &'static str)>,
     /// The name prefix of its budgets whose pods each have a Deployment, although they are replicas of one service.
     spanning_budgets: Option<&'static str>,
+    /// A part of the name of the workload that reacts to a drain, if the budget does not prove that it is installed.
+    pub workload: Option<&'static str>,
     /// What the operator needs to let a drain continue.
     pub requirement: Requirement,
     /// How the operator lets a drain continue.
@@ -37,10 +43,18 @@ pub enum Requirement {
     None,
     /// A ready pod with the same controller on a schedulable node, and no such pod that runs without being ready.
     ReadyStandby,
+    /// Like [`Self::ReadyStandby`], but the operator first moves the standby off a cordoned node. It restarts a single
+    /// instance instead.
+    MovableStandby,
     /// The budget's pods on all other nodes are ready.
     ReadyElsewhere,
-    /// A workload whose name contains this text, and [`Self::ReadyElsewhere`].
-    Workload(&'static str),
+}
+
+impl Requirement {
+    /// Returns whether the budget selects the primary of a database.
+    pub fn is_switchover(self) -> bool {
+        matches!(self, Self::ReadyStandby | Self::MovableStandby)
+    }
 }
 
 /// The fields that show who created a PodDisruptionBudget.
@@ -75,22 +89,43 @@ const CLOUD_NATIVE_PG: Profile = Profile {
             && (budget.has_owner_in("postgresql.cnpg.io") || budget.has_label(CNPG_CLUSTER))
     },
     node_pod_owner: None,
+    server_pod_owner: None,
     spanning_budgets: None,
+    workload: None,
     requirement: Requirement::ReadyStandby,
     reaction: "CloudNativePG promotes a standby once the primary's node is cordoned",
     precondition: "Check that a healthy standby runs on another node",
     fix: "Cordon the node, so that CloudNativePG switches the primary over; this needs a healthy standby on another node",
 };
 
-/// Source: longhorn/longhorn-manager, `generateInstanceManagerPDBManifest`; longhorn/longhorn#5910; Longhorn's
-/// documentation, `high-availability/k8s-cluster-autoscaler`.
+/// Source: kubevirt/kubevirt `pod-eviction-admitter.go` and `pkg/virt-controller/services/template.go`. Only older
+/// versions create a budget. In newer ones, the webhook denies the eviction.
+const KUBE_VIRT: Profile = Profile {
+    name: "KubeVirt",
+    owns_budget: |budget| {
+        budget.has_owner_in("kubevirt.io") && budget.has_label("kubevirt.io/created-by")
+    },
+    node_pod_owner: None,
+    server_pod_owner: Some(("kubevirt.io", "VirtualMachineInstance")),
+    spanning_budgets: None,
+    workload: None,
+    requirement: Requirement::None,
+    reaction: "KubeVirt migrates the virtual machine to another node once its eviction is requested",
+    precondition: "Check that KubeVirt is healthy, and that the drain timeout is long enough for the live migration",
+    fix: "Drain the node, so that KubeVirt migrates the virtual machine",
+};
+
+/// Source: longhorn/longhorn-manager, `generateInstanceManagerPDBManifest` and `share_manager_controller.go`;
+/// longhorn/longhorn#5910; Longhorn's documentation, `high-availability/k8s-cluster-autoscaler`.
 const LONGHORN: Profile = Profile {
     name: "Longhorn",
     owns_budget: |budget| {
         budget.name.starts_with("instance-manager-") && budget.has_label("longhorn.io/component")
     },
     node_pod_owner: Some(("longhorn.io", "InstanceManager")),
+    server_pod_owner: Some(("longhorn.io", "ShareManager")),
     spanning_budgets: None,
+    workload: None,
     requirement: Requirement::None,
     reaction: "Longhorn deletes the budget once its node drain policy allows the drain",
     precondition: "Check that every Longhorn volume has a healthy replica on another node",
@@ -105,7 +140,9 @@ const ROOK: Profile = Profile {
         budget.name == "rook-ceph-osd" || budget.name.starts_with("rook-ceph-osd-")
     },
     node_pod_owner: None,
+    server_pod_owner: None,
     spanning_budgets: Some("rook-ceph-"),
+    workload: None,
     requirement: Requirement::ReadyElsewhere,
     reaction: "Rook allows the drain of one failure domain at a time, once Ceph is healthy",
     precondition: "Check that all Ceph placement groups are active+clean",
@@ -121,27 +158,54 @@ const STRIMZI: Profile = Profile {
             && (budget.has_owner_in("kafka.strimzi.io") || budget.has_label("strimzi.io/cluster"))
     },
     node_pod_owner: None,
+    server_pod_owner: None,
     spanning_budgets: None,
-    requirement: Requirement::Workload("drain-cleaner"),
+    workload: Some("drain-cleaner"),
+    requirement: Requirement::ReadyElsewhere,
     reaction: "Strimzi Drain Cleaner has the operator restart the pod on another node",
     precondition: "Check that Drain Cleaner is running, and that no partition is under-replicated",
     fix: "Drain the node while Strimzi Drain Cleaner is running, so that the operator moves the pod",
 };
 
+/// Source: zalando/postgres-operator `pkg/controller/node.go`, `MigrateMasterPod` and
+/// `generatePrimaryPodDisruptionBudget`. The name and the label are those of the default configuration.
+const ZALANDO_POSTGRES: Profile = Profile {
+    name: "Zalando's Postgres operator",
+    // Without the role, the budget selects all instances or a critical operation, and a switchover does not open it.
+    owns_budget: |budget| {
+        let has_default_name =
+            budget.name.starts_with("postgres-") && budget.name.ends_with("-pdb");
+        budget.has_label("spilo-role") && (has_default_name || budget.has_owner_in("acid.zalan.do"))
+    },
+    node_pod_owner: None,
+    server_pod_owner: None,
+    spanning_budgets: None,
+    workload: Some("postgres-operator"),
+    requirement: Requirement::MovableStandby,
+    reaction: "Zalando's Postgres operator moves the primary once its node is cordoned",
+    precondition: "Check that a healthy standby runs on another node, and that neither node_readiness_label nor \
+                   maintenanceWindows postpones the switchover",
+    fix: "Cordon the node, so that Zalando's Postgres operator moves the primary; without a standby, the database restarts",
+};
+
 impl Operator {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 6] = [
         Self::CloudNativePg,
+        Self::KubeVirt,
         Self::Longhorn,
         Self::Rook,
         Self::Strimzi,
+        Self::ZalandoPostgres,
     ];
 
     pub fn profile(self) -> &'static Profile {
         match self {
             Self::CloudNativePg => &CLOUD_NATIVE_PG,
+            Self::KubeVirt => &KUBE_VIRT,
             Self::Longhorn => &LONGHORN,
             Self::Rook => &ROOK,
             Self::Strimzi => &STRIMZI,
+            Self::ZalandoPostgres => &ZALANDO_POSTGRES,
         }
     }
 
@@ -157,6 +221,13 @@ impl Operator {
         Self::ALL
             .into_iter()
             .find(|operator| operator.profile().node_pod_owner == Some((group, kind)))
+    }
+
+    /// Returns the operator whose pods run continuously if their owner has this API group and kind.
+    pub fn from_server_pod_owner(group: &str, kind: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|operator| operator.profile().server_pod_owner == Some((group, kind)))
     }
 }
 

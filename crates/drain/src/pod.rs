@@ -27,7 +27,7 @@ pub(crate) struct Pod {
     /// The names of its PersistentVolumeClaims.
     pub(crate) claims: Vec<String>,
     pub(crate) runs_to_completion: bool,
-    /// It runs to completion, and all its containers have exited with 0. The kubelet reports the phase later.
+    /// All its containers have exited with 0, and are not restarted. The kubelet reports the phase later.
     pub(crate) has_succeeded: bool,
     /// A value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
     pub(crate) stamp: String,
@@ -90,8 +90,8 @@ impl TryFrom<Value> for Pod {
             .volumes
             .iter()
             .filter_map(|volume| volume.claim_name(metadata));
-        let runs_to_completion = pod.spec.runs_to_completion();
-        let has_succeeded = runs_to_completion
+        let runs_to_completion = pod.runs_to_completion();
+        let has_succeeded = pod.spec.runs_to_completion()
             && (view.phase == PodPhase::Succeeded || has_exited_with_zero(&json));
 
         Ok(Self {
@@ -135,3 +135,6 @@ fn stamp(pod: &belay_objects::Pod) -> String {
         ready_at.map_or(0, Timestamp::as_second),
     )
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::managers::{Manager, ManagerKind};
+use belay_core::operators::Operator;
 use belay_decide::order::LastPod;
 use belay_decide::policy::Mode;
-use belay_objects::{LabelSelector, RelatedKind, ServiceRef};
+use belay_objects::{LabelSelector, RelatedKind, ServiceRef, VmEviction};
 use belay_plan_types::Warning;
 use belay_simulate::fit::Setback;
 
@@ -75,7 +76,7 @@ pub struct ControlPlane {
     pub unready_api_servers: Vec<String>,
     /// The nodes that run either, or have a control plane label.
     pub nodes: Vec<String>,
-    /// The input has no pods of the control plane, so each control plane node is assumed to run both.
+    /// Neither a pod nor a label shows where etcd runs, so each control plane node is assumed to run it.
     pub is_inferred: bool,
 }
 
@@ -136,6 +137,8 @@ pub struct Workload {
     pub creation_webhooks: Vec<usize>,
     /// The webhooks that receive the evictions of the workload's pods, as indexes into [`Facts::webhooks`].
     pub eviction_webhooks: Vec<usize>,
+    /// Set for a virtual machine whose `VirtualMachineInstance` is in the input.
+    pub vm_eviction: Option<VmEviction>,
 }
 
 /// The HorizontalPodAutoscaler or KEDA ScaledObject that sets a workload's replica count.
@@ -164,6 +167,18 @@ impl Workload {
             WorkloadKind::Other { kind, .. } => kind.as_str(),
         };
         WorkloadId::new(kind, &self.namespace, &self.name)
+    }
+
+    /// Returns the operator that runs the workload as a single server, despite `restartPolicy: Never`.
+    pub(crate) fn server_operator(&self) -> Option<Operator> {
+        let WorkloadKind::Other { group, kind } = &self.kind else {
+            return None;
+        };
+        Operator::from_server_pod_owner(group, kind)
+    }
+
+    pub fn is_virtual_machine(&self) -> bool {
+        self.server_operator() == Some(Operator::KubeVirt)
     }
 
     pub fn has_service(&self) -> bool {

@@ -53,6 +53,9 @@ pub(crate) const POD_LEFT_ON_NODE: &str =
 pub(crate) const CONTROL_PLANE_MEMBER: &str =
     "# Repair the member that is not ready before you drain another one.";
 
+pub(crate) const CONTROL_PLANE_OVERLAP: &str =
+    "# Upgrade the control plane nodes one at a time, as `belay drain` does.";
+
 pub(crate) const CONTROL_PLANE: &str =
     "# Run at least three control plane nodes, each in a different failure domain.";
 

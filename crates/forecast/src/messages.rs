@@ -249,7 +249,7 @@ pub(crate) fn held_by_operator(
 ) -> String {
     let (title, name) = (budget_title(inventory, budget), operator.profile().name);
     let cause = match operator.profile().requirement {
-        Requirement::ReadyStandby => {
+        Requirement::ReadyStandby | Requirement::MovableStandby => {
             "no standby is ready on a schedulable node, or an instance is not ready"
         }
         _ => "a pod on another node is Pending or not ready",

@@ -448,7 +448,7 @@ pub enum FindingReason {
     BudgetUsedByUnhealthyPods,
     /// The replacement of an evicted pod is rejected or has no node, which uses up a PodDisruptionBudget.
     BudgetUsedByPendingPods,
-    /// An operator opens a budget only while the other pods are healthy, and they are not.
+    /// An operator opens a budget only while the other pods are healthy, and they are not. Also reported if a virtual machine must migrate, but cannot.
     BudgetHeldByOperator,
     /// A pod does not finish terminating, because of a finalizer or an unreachable node.
     PodNeverTerminates,
@@ -478,7 +478,7 @@ pub enum FindingReason {
     NodeDataLost,
     /// kube-scheduler preempts a pod for a replacement with a higher priority. Other findings report any downtime.
     Preempted,
-    /// A budget allows no eviction now, but its operator is known to allow it once the node is cordoned.
+    /// A budget allows no eviction now, but its operator is known to allow it once the node is cordoned. Also reported if a virtual machine migrates.
     BudgetManagedByOperator,
     /// An `emptyDir` volume is deleted.
     LocalDataLost,

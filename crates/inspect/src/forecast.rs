@@ -20,6 +20,7 @@ mod standalone;
 mod terminations;
 #[cfg(test)]
 mod tests;
+mod virtual_machines;
 pub(crate) mod warnings;
 mod webhooks;
 mod workloads;
@@ -382,6 +383,7 @@ impl<'a> FactsBuilder<'a> {
             ..Facts::default()
         };
         claims.apply(&mut facts);
+        virtual_machines::apply(self.related, &mut facts);
         terminations.apply(now, is_time_known, &mut facts);
         webhooks.apply(&mut facts);
         handovers.decide(&installation, &claims, now, &mut facts);

@@ -57,15 +57,16 @@ impl Forecaster<'_> {
         })
     }
 
-    /// Fails if a list request failed, which can hide findings. Karpenter's metrics and the inputs of busy rules are
-    /// optional, and the forecast warns about them.
+    /// Fails if a list request failed, which can hide findings. Karpenter's metrics, virtual machines and the inputs of
+    /// busy rules are optional, and the forecast warns about them.
     pub fn ensure_listed(&self, cluster: &Cluster) -> anyhow::Result<()> {
         let configuration =
             (self.installation.state == BelayState::Installed).then_some("ConfigMap");
         let kinds = Kind::ALL
             .iter()
             .map(|kind| kind.name())
-            .chain(RelatedKind::ALL.map(RelatedKind::name));
+            .chain(RelatedKind::ALL.map(RelatedKind::name))
+            .filter(|kind| *kind != RelatedKind::VirtualMachineInstance.name());
         let required: Vec<&str> = kinds.chain(configuration).collect();
         match cluster
             .unread()

@@ -43,7 +43,7 @@ enum ManifestKind {
 impl ManifestKind {
     fn new(type_meta: &TypeMeta) -> Self {
         let (group, kind) = (type_meta.group(), type_meta.kind.as_str());
-        let related = RelatedKind::find(group, kind).map(|kind| match kind {
+        let related = related_kind(group, kind).map(|kind| match kind {
             RelatedKind::HorizontalPodAutoscaler | RelatedKind::ScaledObject => {
                 Self::Autoscaler(kind)
             }
@@ -56,6 +56,11 @@ impl ManifestKind {
             .or(related)
             .unwrap_or(Self::Uncounted)
     }
+}
+
+/// A virtual machine is read only from a cluster. In a manifest, it creates a pod that Belay cannot predict.
+fn related_kind(group: &str, kind: &str) -> Option<RelatedKind> {
+    RelatedKind::find(group, kind).filter(|kind| *kind != RelatedKind::VirtualMachineInstance)
 }
 
 /// The identity of an object.
@@ -370,7 +375,7 @@ impl ManifestId {
     }
 
     pub(crate) fn related_kind(&self) -> Option<RelatedKind> {
-        RelatedKind::find(&self.group, &self.kind)
+        related_kind(&self.group, &self.kind)
     }
 
     /// Returns `KIND/NAMESPACE/NAME`, or `KIND/NAME` for a cluster-scoped object.

@@ -38,6 +38,7 @@ mod setting;
 pub mod sizes;
 mod storage;
 mod version;
+mod virtual_machine;
 mod webhook;
 mod workload;
 
@@ -113,6 +114,7 @@ pub use storage::{
     VolumeAttachmentSource, VolumeAttachmentSpec, VolumeNodeAffinity,
 };
 pub use version::KubernetesVersion;
+pub use virtual_machine::{VirtualMachineInstance, VmEviction};
 pub use webhook::{ClientConfig, ServiceRef, Webhook, WebhookConfiguration};
 pub use workload::{
     HandoverSpec, Named, PendingUpdate, Probe, RollingUpdate, SETTINGS, Strategy, TemplateBody,

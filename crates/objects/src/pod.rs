@@ -8,6 +8,7 @@ mod security;
 use std::collections::BTreeMap;
 
 use belay_core::eviction::{PodFields, PodState};
+use belay_core::operators::Operator;
 use belay_core::taints::tolerates_disrupted;
 use belay_core::{PodPhase, pre_stop};
 use jiff::Timestamp;
@@ -39,10 +40,21 @@ pub struct Pod {
 }
 
 impl Pod {
-    /// Returns whether the pod runs a task for a custom controller, which is not assumed to run it again.
+    /// Returns whether the pod has a custom controller that is not assumed to run it again. That includes a virtual
+    /// machine, because its pod does not show whether it migrates or restarts.
     pub fn is_task(&self) -> bool {
-        self.spec.runs_to_completion()
-            && self.metadata.pod_controller() == belay_core::eviction::Controller::Custom
+        self.metadata.pod_controller() == belay_core::eviction::Controller::Custom
+            && (self.runs_to_completion() || self.server_operator() == Some(Operator::KubeVirt))
+    }
+
+    /// Returns whether the pod does work that ends.
+    pub fn runs_to_completion(&self) -> bool {
+        self.spec.runs_to_completion() && self.server_operator().is_none()
+    }
+
+    fn server_operator(&self) -> Option<Operator> {
+        let owner = self.metadata.workload()?;
+        Operator::from_server_pod_owner(owner.group, owner.kind)
     }
 
     /// Returns the state that decides whether the pod is evicted and recreated.
@@ -254,7 +266,7 @@ impl PodSpec {
         allows_preemption(&self.preemption_policy)
     }
 
-    /// Returns whether the pod runs a task that ends.
+    /// Returns whether the `restartPolicy` lets the pod end.
     pub fn runs_to_completion(&self) -> bool {
         !restarts_always(&self.restart_policy)
     }

@@ -9,6 +9,7 @@ use crate::meta::Meta;
 use crate::related_kind::RelatedKind;
 use crate::scaler::Scaler;
 use crate::service::Service;
+use crate::virtual_machine::VirtualMachineInstance;
 use crate::webhook::WebhookConfiguration;
 use crate::workload::Workload;
 
@@ -22,6 +23,7 @@ pub enum RelatedObject {
     WebhookConfiguration(Box<WebhookConfiguration>),
     Policy(Box<HandoverPolicy>),
     Hold(Box<EvictionHold>),
+    VirtualMachine(Box<VirtualMachineInstance>),
 }
 
 impl RelatedObject {
@@ -39,6 +41,7 @@ impl RelatedObject {
             Self::WebhookConfiguration(object) => &object.metadata,
             Self::Policy(object) => &object.metadata,
             Self::Hold(object) => &object.metadata,
+            Self::VirtualMachine(object) => &object.metadata,
         }
     }
 
@@ -50,6 +53,7 @@ impl RelatedObject {
             Self::WebhookConfiguration(object) => &mut object.metadata,
             Self::Policy(object) => &mut object.metadata,
             Self::Hold(object) => &mut object.metadata,
+            Self::VirtualMachine(object) => &mut object.metadata,
         }
     }
 }
@@ -75,6 +79,9 @@ impl<'de> DeserializeSeed<'de> for RelatedKind {
             }
             Self::HandoverPolicy => Box::deserialize(from).map(RelatedObject::Policy),
             Self::EvictionHold => Box::deserialize(from).map(RelatedObject::Hold),
+            Self::VirtualMachineInstance => {
+                Box::deserialize(from).map(RelatedObject::VirtualMachine)
+            }
         }
     }
 }

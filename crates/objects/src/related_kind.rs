@@ -21,10 +21,12 @@ pub enum RelatedKind {
     MutatingWebhookConfiguration,
     HandoverPolicy,
     EvictionHold,
+    /// A running virtual machine of KubeVirt.
+    VirtualMachineInstance,
 }
 
 impl RelatedKind {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Deployment,
         Self::ReplicaSet,
         Self::StatefulSet,
@@ -37,6 +39,7 @@ impl RelatedKind {
         Self::MutatingWebhookConfiguration,
         Self::HandoverPolicy,
         Self::EvictionHold,
+        Self::VirtualMachineInstance,
     ];
 
     pub fn find(group: &str, name: &str) -> Option<Self> {
@@ -67,6 +70,7 @@ impl RelatedKind {
             Self::MutatingWebhookConfiguration => "MutatingWebhookConfiguration",
             Self::HandoverPolicy => "HandoverPolicy",
             Self::EvictionHold => "EvictionHold",
+            Self::VirtualMachineInstance => "VirtualMachineInstance",
         }
     }
 
@@ -82,6 +86,7 @@ impl RelatedKind {
                 "admissionregistration.k8s.io/v1"
             }
             Self::HandoverPolicy | Self::EvictionHold => BELAY_V1ALPHA1,
+            Self::VirtualMachineInstance => "kubevirt.io/v1",
         }
     }
 

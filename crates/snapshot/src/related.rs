@@ -2,7 +2,7 @@
 
 use belay_objects::{
     EvictionHold, HandoverPolicy, RelatedKind, RelatedObject, Scaler, Service,
-    WebhookConfiguration, Workload,
+    VirtualMachineInstance, WebhookConfiguration, Workload,
 };
 
 use super::error::Cause;
@@ -98,6 +98,17 @@ impl Related {
         self.objects(RelatedKind::EvictionHold)
             .filter_map(|object| {
                 if let RelatedObject::Hold(one) = object {
+                    Some(*one)
+                } else {
+                    None
+                }
+            })
+    }
+
+    pub fn virtual_machines(&self) -> impl Iterator<Item = VirtualMachineInstance> {
+        self.objects(RelatedKind::VirtualMachineInstance)
+            .filter_map(|object| {
+                if let RelatedObject::VirtualMachine(one) = object {
                     Some(*one)
                 } else {
                     None

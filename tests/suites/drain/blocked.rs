@@ -112,6 +112,37 @@ fn pool_with_a_cloud_native_pg_primary_on_its_first_node_needs_no_flag() {
 }
 
 #[test]
+fn virtual_machine_that_migrates_needs_no_flag() {
+    test("machine", async |ns: &Namespace| {
+        let nodes = ns.nodes(2).await?;
+        let labels = json!({"kubevirt.io/created-by": "erp"});
+        let metadata = json!({"labels": labels, "ownerReferences": [{"apiVersion": "kubevirt.io/v1",
+            "kind": "VirtualMachineInstance", "name": "erp", "uid": "erp", "controller": true}]});
+        let launch = async |name: &str, node: &str| {
+            let mut pod = template(
+                ns,
+                "erp",
+                &json!({"restartPolicy": "Never", "nodeName": node}),
+            )?;
+            pod["metadata"] = metadata.clone();
+            create::<Pod>(ns.api(), name, pod).await
+        };
+        launch("source", &nodes[0]).await?;
+        let spec = json!({"minAvailable": 1, "selector": {"matchLabels": labels}});
+        add_budget_with(ns, "erp", json!({"metadata": metadata, "spec": spec})).await?;
+
+        // KubeVirt starts the migration only after an eviction request.
+        let run = Operator::create(ns).await?.drain(&[&nodes[0]]).await?;
+        run.event("Waiting", "disruption budget").await?;
+        ns.cluster().finish_pod(ns.name(), "source", 0)?;
+        launch("target", &nodes[1]).await?;
+
+        run.exits_with(0).await?;
+        Ok(())
+    });
+}
+
+#[test]
 fn job_that_starts_during_the_run_is_awaited() {
     test("job", async |ns: &Namespace| {
         let scene = Scene::create(ns).await?;

@@ -26,6 +26,19 @@ fn operator_is_recognized_from_its_budget() {
             Some(Operator::Strimzi),
         ),
         ("events-connect", "strimzi.io/cluster", None),
+        (
+            "postgres-orders-pdb",
+            "spilo-role",
+            Some(Operator::ZalandoPostgres),
+        ),
+        (
+            "postgres-orders-critical-op-pdb",
+            "critical-operation",
+            None,
+        ),
+        ("orders-replicas", "spilo-role", None),
+        // KubeVirt's budget also has an owner.
+        ("erp", "kubevirt.io/created-by", None),
     ];
     for (name, label, expected) in cases {
         let budget = BudgetIdentity {

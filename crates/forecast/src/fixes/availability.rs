@@ -1,6 +1,7 @@
 //! The advice for workloads that have too few ready pods.
 
 use belay_core::managers::ManagerKind;
+use belay_core::operators::Operator;
 use belay_plan_types::Reason;
 use belay_simulate::drain::Obstacle;
 
@@ -73,6 +74,12 @@ pub(crate) fn downtime(
     if workload.has_manager(ManagerKind::Platform) && obstacle.is_none() {
         return "# If it has no setting for more replicas, it is down while its pod restarts."
             .to_owned();
+    }
+    if workload.server_operator() == Some(Operator::Longhorn) && obstacle.is_none() {
+        return comment(
+            "Accept the downtime. Longhorn runs one share manager for each ReadWriteMany volume, and the volume is \
+             unavailable while that pod restarts.",
+        );
     }
     let claim = workload
         .exclusive_claim

@@ -83,7 +83,7 @@ impl Inventory<'_> {
     pub(crate) fn stage(&self, node: &String, pods: &[PodIndex]) -> Stage {
         let is_primary = |pod: &PodIndex| {
             self.operator_of(*pod)
-                .is_some_and(|operator| operator.profile().requirement == Requirement::ReadyStandby)
+                .is_some_and(|operator| operator.profile().requirement.is_switchover())
         };
         if self.control_plane.nodes.contains(node) {
             Stage::ControlPlane
@@ -170,16 +170,26 @@ impl Inventory<'_> {
                     .iter()
                     .any(|pod| pod != primary && self.pod(*pod).is_ready)
         };
-        budget
-            .object
-            .operator()
-            .filter(|operator| match operator.profile().requirement {
-                Requirement::None | Requirement::ReadyElsewhere => true,
-                Requirement::ReadyStandby => budget.pods.iter().any(has_standby),
-                Requirement::Workload(name) => self
-                    .workloads
-                    .iter()
-                    .any(|workload| workload.name.contains(name)),
-            })
+        let operator = budget.object.operator()?;
+        let profile = operator.profile();
+
+        let is_installed = profile.workload.is_none_or(|name| {
+            self.workloads
+                .iter()
+                .any(|workload| workload.name.contains(name))
+        });
+        let can_react = match profile.requirement {
+            Requirement::None | Requirement::ReadyElsewhere => true,
+            Requirement::ReadyStandby => budget.pods.iter().any(has_standby),
+            Requirement::MovableStandby => budget
+                .pods
+                .iter()
+                .any(|pod| has_standby(pod) || self.is_single_instance(*pod)),
+        };
+        (is_installed && can_react).then_some(operator)
+    }
+
+    pub(crate) fn is_single_instance(&self, pod: PodIndex) -> bool {
+        self.has_facts[pod.0] && self.desired_pods(self.pod(pod).workload) == 1
     }
 }

@@ -39,6 +39,7 @@ impl Run<'_> {
                 Denial::Members if self.is_denied_by_budgets(pod) => by_budget.push(pod),
                 Denial::Members => self.report_slow_recovery(pod, node),
                 Denial::Operator { gate, .. } => self.report_stalled_operator(pod, node, gate),
+                Denial::Migration { .. } => self.report_stalled_migration(pod, node),
                 Denial::Busy | Denial::Detached | Denial::Pinned | Denial::Handover { .. } => {}
             }
         }

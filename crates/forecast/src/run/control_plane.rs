@@ -1,6 +1,6 @@
 //! Reports the loss of etcd's quorum, or of all API servers.
 //!
-//! The members are the static pods `etcd` and `kube-apiserver`, or otherwise the nodes with a control plane label.
+//! The members are the static pods `etcd` and `kube-apiserver`, and the nodes whose labels show these roles.
 
 use belay_core::wording::list_at_most;
 use belay_simulate::drain::NodeIndex;
@@ -10,6 +10,26 @@ use crate::fixes;
 use crate::report::{Finding, FindingReason, Fold, Harm, Impact, WorkloadId};
 
 impl Run<'_> {
+    /// Reports the loss that a node's reboot or deletion causes. All nodes in progress can be unavailable together.
+    pub(super) fn check_control_plane(&mut self, node: NodeIndex) {
+        if !self
+            .inventory
+            .control_plane
+            .nodes
+            .contains(&self.node_name(node))
+        {
+            return;
+        }
+        let in_progress: Vec<NodeIndex> = self
+            .drains
+            .keys()
+            .chain(self.maintenances.keys())
+            .copied()
+            .chain([node])
+            .collect();
+        self.report_control_plane(&in_progress, false);
+    }
+
     /// Reports the loss that the absence of these nodes causes, and returns whether there is one. A control plane that
     /// can never lose a member must still be maintained, so only an outage reports it.
     pub(super) fn report_control_plane(&mut self, nodes: &[NodeIndex], is_outage: bool) -> bool {
@@ -57,6 +77,7 @@ impl Run<'_> {
         {
             earlier.nodes.extend(gone);
             earlier.nodes.sort_unstable();
+            earlier.nodes.dedup();
             return true;
         }
         let mut message = format!(
@@ -74,10 +95,14 @@ impl Run<'_> {
                 .is_inferred
                 .then_some(" This assumes that each control plane node runs etcd."),
         );
-        let fix = if unready.is_empty() {
-            fixes::CONTROL_PLANE
-        } else {
+        // The client's order and timing decide whether the nodes really overlap.
+        let is_overlap = !is_outage && gone.len() > 1;
+        let fix = if !unready.is_empty() {
             fixes::CONTROL_PLANE_MEMBER
+        } else if is_overlap {
+            fixes::CONTROL_PLANE_OVERLAP
+        } else {
+            fixes::CONTROL_PLANE
         };
         let finding = Finding::new(
             FindingReason::ControlPlaneLost,
@@ -92,7 +117,7 @@ impl Run<'_> {
             ..Impact::default()
         };
         self.findings.others.push(Finding {
-            certain: !plane.is_inferred,
+            certain: !plane.is_inferred && !is_overlap,
             impact,
             ..finding
         });

@@ -48,6 +48,10 @@ pub(super) enum Denial {
         gate: Gate,
         is_stalled: bool,
     },
+    /// KubeVirt must migrate the pod's virtual machine. `is_stalled` if it cannot.
+    Migration {
+        is_stalled: bool,
+    },
 }
 
 impl Denial {
@@ -59,6 +63,7 @@ impl Denial {
                 | Self::Detached
                 | Self::Pinned
                 | Self::Handover { .. }
+                | Self::Migration { is_stalled: false }
                 | Self::Operator {
                     is_stalled: false,
                     ..
@@ -225,6 +230,7 @@ impl Run<'_> {
         };
         if self.postpone_retry(pod, node)
             || self.hold_for_members(pod)
+            || self.start_migration(pod)
             || self.check_operator(pod, node)
         {
             return;

@@ -16,15 +16,15 @@ use crate::report::FindingReason;
 use crate::{fixes, messages};
 
 /// The assumed time until an operator lets the drain continue.
-const OPERATOR_SECONDS: u64 = 30;
+pub(super) const OPERATOR_SECONDS: u64 = 30;
 
 /// What the operators have done so far.
 #[derive(Default)]
 pub(super) struct Operators {
     /// For each workload that had a switchover, its current primary and the budget that now selects that pod.
     primaries: BTreeMap<usize, (PodIndex, Gate)>,
-    /// The pods whose operator could not open the budget.
-    stalled: Vec<PodIndex>,
+    /// The pods whose operator could not open the budget, or migrate the virtual machine.
+    pub(super) stalled: Vec<PodIndex>,
 }
 
 impl Run<'_> {
@@ -74,6 +74,9 @@ impl Run<'_> {
 
     /// Evicts the pod if its operator can open the budget now.
     pub(super) fn let_operator_react(&mut self, pod: PodIndex) {
+        if matches!(self.denied.get(pod), Some(Denial::Migration { .. })) {
+            return self.migrate(pod);
+        }
         let (Some(Denial::Operator { gate, .. }), Stage::Bound(node)) =
             (self.denied.get(pod), self.replica(pod).stage)
         else {
@@ -82,14 +85,15 @@ impl Run<'_> {
         let can_open = match gate.0.profile().requirement {
             Requirement::None => true,
             Requirement::ReadyStandby => self.promote_standby(pod, gate),
-            Requirement::ReadyElsewhere | Requirement::Workload(_) => {
-                self.inventory.budget_pods(gate.1).all(|other| {
-                    let replica = self.replica(other);
-                    replica.is_ready
-                        || replica.stage == Stage::Bound(node)
-                        || replica.removal.is_some_and(|it| it.node == node)
-                })
+            Requirement::MovableStandby => {
+                self.inventory.is_single_instance(pod) || self.promote_standby(pod, gate)
             }
+            Requirement::ReadyElsewhere => self.inventory.budget_pods(gate.1).all(|other| {
+                let replica = self.replica(other);
+                replica.is_ready
+                    || replica.stage == Stage::Bound(node)
+                    || replica.removal.is_some_and(|it| it.node == node)
+            }),
         };
         if can_open {
             self.evict(pod);
@@ -147,11 +151,20 @@ impl Run<'_> {
                 None
             }
         });
-        let is_settled = running.clone().all(|(pod, _)| self.replica(pod).is_ready);
+        let mut running: Vec<(PodIndex, NodeIndex)> = running.collect();
+        if running.iter().any(|(pod, _)| !self.replica(*pod).is_ready) {
+            return false;
+        }
+
+        // The forecast moves a standby only with its node's drain, although the operator does so earlier.
+        let moves_standby = gate.0.profile().requirement == Requirement::MovableStandby;
+        running.sort_by_key(|(_, node)| self.state.is_cordoned(*node));
         let standby = running
-            .filter(|(_, node)| is_settled && !self.state.is_cordoned(*node))
-            .map(|(pod, _)| pod)
-            .next();
+            .into_iter()
+            .find(|(pod, node)| {
+                !self.state.is_cordoned(*node) || (moves_standby && self.state.fits_alongside(*pod))
+            })
+            .map(|(pod, _)| pod);
         self.operators
             .primaries
             .extend(standby.map(|standby| (workload, (standby, gate))));

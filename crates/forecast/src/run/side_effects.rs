@@ -2,7 +2,6 @@
 
 use belay_core::eviction::Controller;
 use belay_simulate::drain::{NodeIndex, PodIndex};
-use belay_simulate::{NotRecreated, Recreation};
 
 use super::Run;
 use super::drain::ActiveDrain;
@@ -21,6 +20,15 @@ impl Run<'_> {
         is_certain: bool,
     ) {
         let inventory = self.inventory;
+        if inventory.workload_of(pod).is_virtual_machine() {
+            match cause {
+                // A live migration preserves the machine's state.
+                Cause::HandedOver => return,
+                Cause::Assumed => {}
+                _ => self.report_shutdown(pod, node, cause, is_certain),
+            }
+        }
+
         let facts = inventory.pod(pod);
         let controller = inventory.controller(pod);
         let is_real = cause != Cause::Assumed;
@@ -30,10 +38,9 @@ impl Run<'_> {
             && is_drain
             && !(cause == Cause::Forced
                 && matches!(self.denied.get(pod), None | Some(Denial::Busy)));
-        let is_task =
-            *inventory.model.recreation(pod) == Recreation::NotRecreated(NotRecreated::Task);
-        let is_running_job =
-            (controller == Controller::Job || is_task) && !facts.is_pending && !is_job_over;
+        let is_running_job = (controller == Controller::Job || inventory.is_task(pod))
+            && !facts.is_pending
+            && !is_job_over;
         let drain = self.drains.get(&node).filter(|_| is_drain);
         let erases_node = is_real && drain.is_some_and(|drain| drain.erases_node);
         let waits_until_empty = drain.is_some_and(|drain| drain.rollout.waits_until_empty);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::eviction::Controller;
-use belay_core::labels::CONTROL_PLANE;
+use belay_core::labels::{CONTROL_PLANE, ETCD_ROLE};
 use belay_forecast::ControlPlane;
 use belay_objects::{Condition, Node, Pod};
 
@@ -14,17 +14,23 @@ type Members = BTreeMap<String, bool>;
 pub(super) struct ControlPlanes {
     etcd_members: Members,
     api_servers: Members,
-    labeled: Members,
+    labeled_etcd: Members,
+    labeled_api_servers: Members,
 }
 
 impl ControlPlanes {
     pub(super) fn add_node(&mut self, node: &Node) {
-        if CONTROL_PLANE
-            .iter()
-            .any(|key| node.metadata.label(key).is_some())
-        {
-            let is_ready = Condition::find_true(&node.status.conditions, "Ready").is_some();
-            self.labeled.insert(node.metadata.name.clone(), is_ready);
+        let is_ready = Condition::find_true(&node.status.conditions, "Ready").is_some();
+        let roles = CONTROL_PLANE
+            .into_iter()
+            .filter(|key| node.metadata.label(key).is_some());
+        for role in roles {
+            let members = if role == ETCD_ROLE {
+                &mut self.labeled_etcd
+            } else {
+                &mut self.labeled_api_servers
+            };
+            members.insert(node.metadata.name.clone(), is_ready);
         }
     }
 
@@ -42,15 +48,27 @@ impl ControlPlanes {
     }
 
     pub(super) fn finish(self) -> ControlPlane {
-        let all = [&self.etcd_members, &self.api_servers, &self.labeled];
+        let all = [
+            &self.etcd_members,
+            &self.api_servers,
+            &self.labeled_etcd,
+            &self.labeled_api_servers,
+        ];
         let nodes: BTreeSet<String> = all.into_iter().flat_map(Members::keys).cloned().collect();
-        // Talos and k3s run etcd outside of pods.
-        let is_inferred = self.etcd_members.is_empty();
-        let etcd_members = if is_inferred {
-            self.labeled
-        } else {
-            self.etcd_members
-        };
+
+        // k3s runs no control plane pods. If a member has a pod, that pod shows whether it is ready.
+        let mut etcd_members = self.labeled_etcd;
+        etcd_members.extend(self.etcd_members);
+        let mut api_servers = self.api_servers;
+
+        // Talos has neither a pod nor a label for etcd. MicroK8s runs dqlite, which also needs a majority.
+        let is_inferred = etcd_members.is_empty();
+        if is_inferred {
+            etcd_members = self.labeled_api_servers;
+        } else if api_servers.is_empty() {
+            api_servers = self.labeled_api_servers;
+        }
+
         let unready = |members: &Members| {
             members
                 .iter()
@@ -60,9 +78,9 @@ impl ControlPlanes {
         };
         ControlPlane {
             unready_etcd_members: unready(&etcd_members),
-            unready_api_servers: unready(&self.api_servers),
+            unready_api_servers: unready(&api_servers),
             etcd_members: etcd_members.into_keys().collect(),
-            api_servers: self.api_servers.into_keys().collect(),
+            api_servers: api_servers.into_keys().collect(),
             nodes: Vec::from_iter(nodes),
             is_inferred,
         }

@@ -1,12 +1,14 @@
+mod control_planes;
 mod drain_plan;
 mod members;
 mod ongoing;
+mod operators;
 mod releases;
 
 use std::path::Path;
 
 use belay_decide::policy::Mode;
-use belay_forecast::{Workload, WorkloadKind};
+use belay_forecast::{Drain, Forecast, Query, Workload, WorkloadKind};
 use belay_snapshot::{Progress, Source};
 use belay_testing::TempDir;
 use serde_json::{Value, json};
@@ -90,6 +92,30 @@ fn facts_for(cluster: Cluster, config: Option<&str>, client: Option<EvictionClie
     ForecastInput::from_cluster(cluster, installation, client, None)
         .unwrap()
         .facts
+}
+
+fn ready_node(name: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
+        "status": {"allocatable": {"cpu": "4", "memory": "4Gi", "pods": "10"},
+            "conditions": [{"type": "Ready", "status": "True"}]}})
+}
+
+fn drain_by(client: &str) -> Drain {
+    Drain {
+        client: EvictionClient::from_flag(client).unwrap(),
+        ..Drain::default()
+    }
+}
+
+fn forecast_of(cluster: Cluster, query: &Query) -> Forecast {
+    let client = match query {
+        Query::Drain(drain) => Some(drain.client),
+        Query::Outage(_) => None,
+    };
+    let installation = Installation::find(&cluster, None, "belay-system").unwrap();
+    let ForecastInput { input, facts } =
+        ForecastInput::from_cluster(cluster, installation, client, None).unwrap();
+    belay_forecast::forecast(input.builder, input.now, input.options, facts, query).unwrap()
 }
 
 fn warns(facts: &Facts, text: &str) -> bool {

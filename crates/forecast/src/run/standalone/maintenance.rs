@@ -47,7 +47,7 @@ impl Run<'_> {
         let until = self.now + seconds;
         self.maintenances
             .insert(node, Maintenance::Running { until });
-        self.report_control_plane(&[node], false);
+        self.check_control_plane(node);
 
         for pod in self.state.pods_on(node) {
             let replica = self.replica(pod);

@@ -129,17 +129,7 @@ impl Case {
 
     /// Forecasts `kubectl drain` for all nodes.
     fn with_kubectl(&self) -> belay_forecast::Forecast {
-        let cluster = self.cluster();
-        let installation = Installation::find(&cluster, None, "belay-system").unwrap();
-        let ForecastInput { input, facts } = ForecastInput::from_cluster(
-            cluster,
-            installation,
-            Some(EvictionClient::default()),
-            None,
-        )
-        .unwrap();
-        let query = belay_forecast::Query::Drain(belay_forecast::Drain::default());
-        belay_forecast::forecast(input.builder, input.now, input.options, facts, &query).unwrap()
+        forecast_of(self.cluster(), &Query::Drain(Drain::default()))
     }
 
     fn plan(&self) -> DrainPlan {

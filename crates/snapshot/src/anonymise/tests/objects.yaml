@@ -131,6 +131,8 @@
 - {apiVersion: belay.dev/v1alpha1, kind: HandoverPolicy, metadata: *meta,
    spec: {targetRef: *target, handover: Detach, trigger: OnDoom, onBlocked: Wait, onFailure: RollBack, ignoreEvictors: [acme]}}
 - {apiVersion: belay.dev/v1alpha1, kind: EvictionHold, metadata: *meta}
+- {apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, metadata: *meta, spec: {evictionStrategy: LiveMigrate},
+   status: {conditions: [{type: LiveMigratable, status: "True"}]}}
 - {apiVersion: belay.dev/v1alpha1, kind: ClusterSnapshot, format: 1, serverVersion: v1.36.1}
 - apiVersion: v1
   kind: ConfigMap
