@@ -152,7 +152,8 @@ enum Command {
     /// deletes the EvictionHolds of unfinished handovers. If you can list NodeClaims, it also undoes an unfinished
     /// consolidation. Values that other clients set are not modified.
     ///
-    /// After a crash of belay drain, it returns the detached pods and removes the run's progress. It uncordons no node.
+    /// After a crash of belay drain, it returns the detached pods, deletes the pre-pull pods and removes the run's
+    /// progress. It uncordons no node.
     ///
     /// The Helm chart runs this command before an uninstall, and after an upgrade if needed.
     #[command(after_help = cleanup::HELP)]

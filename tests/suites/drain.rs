@@ -15,6 +15,7 @@ mod installed;
 mod operator;
 mod order;
 mod parallel;
+mod pre_pulls;
 mod readme;
 mod refusals;
 mod run;

@@ -8,6 +8,7 @@ mod commands;
 mod drains;
 mod holds;
 mod lists;
+mod pre_pulls;
 mod report;
 mod stop;
 mod surges;
@@ -22,6 +23,7 @@ use belay_decide::cost::{COST_ANNOTATION, HELD_POD_COST};
 use belay_decide::hold::is_in_scope;
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, remove_owned};
 use belay_decide::view::cost::parse_cost;
+use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
@@ -313,11 +315,33 @@ fn read_error(error: ApplyError) -> anyhow::Error {
     }
 }
 
+/// What the cleanup does with a pod.
+enum Remedy {
+    Patch(Changes),
+    Delete,
+}
+
+impl Remedy {
+    /// Returns the keys that the report lists.
+    fn keys(&self) -> Vec<&str> {
+        match self {
+            Self::Patch(changes) => {
+                let owners = changes.owners.as_ref().map(|_| "metadata.ownerReferences");
+                changes.keys.keys().map(Key::name).chain(owners).collect()
+            }
+            Self::Delete => vec![PRE_PULL_LABEL],
+        }
+    }
+}
+
 /// Cleans up every pod once. If `rate` is `None`, only lists the pods that need it.
 async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> anyhow::Result<Pass> {
     let api = Api::<Pod>::all(client.clone());
     let pods = lists::select_metadata(&api, "pods", |pod| {
         let keep = keep.in_namespace(pod.namespace.as_deref().unwrap_or_default());
+        if !keep.drains && pre_pulls::is_leftover(pod) {
+            return Some((object_ref(pod), Remedy::Delete));
+        }
         let is_drained = keep.drains && pod.labels.as_ref().is_some_and(held_pod::is_held_by_drain);
         let mut changes = if keep.held_pods || is_drained {
             Changes::default()
@@ -327,25 +351,25 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep<'_>) -> an
         changes
             .keys
             .extend(cleanup_changes(pod, keep).into_iter().flatten());
-        (!changes.is_empty()).then(|| (object_ref(pod), changes))
+        (!changes.is_empty()).then(|| (object_ref(pod), Remedy::Patch(changes)))
     });
     let mut pass = Pass::default();
-    for (object, changes) in pods.await.map_err(read_error)? {
-        let owners = changes.owners.as_ref().map(|_| "metadata.ownerReferences");
-        let cleaned = Cleaned::new(
-            "Pod",
-            &object,
-            changes.keys.keys().map(Key::name).chain(owners),
-        );
+    for (object, remedy) in pods.await.map_err(read_error)? {
+        let cleaned = Cleaned::new("Pod", &object, remedy.keys());
         let result = match rate {
             None => Ok(()),
             Some(rate) => {
                 rate.take().await;
-                with_timeout(
-                    cleaned.to_string(),
-                    patch_held_pod(client, &object, &changes),
-                )
-                .await
+                match &remedy {
+                    Remedy::Patch(changes) => {
+                        with_timeout(
+                            cleaned.to_string(),
+                            patch_held_pod(client, &object, changes),
+                        )
+                        .await
+                    }
+                    Remedy::Delete => pre_pulls::delete(client, &object).await,
+                }
             }
         };
         pass.record(cleaned, result, is_in_scope(keep.scope, &object.namespace));

@@ -5,6 +5,7 @@ use std::fmt;
 use belay_core::wording::counted;
 use belay_decide::handover::min_ready::MIN_READY_LABEL;
 use belay_decide::view::ObjectRef;
+use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
 use serde::Serialize;
 
 use belay_report::page::{HumanReadable, Page};
@@ -109,7 +110,7 @@ impl HumanReadable for Report {
             .iter()
             .filter(|object| self.dry_run || object.namespace.is_empty())
         {
-            let change = if object.kind == "EvictionHold" {
+            let change = if object.kind == "EvictionHold" || object.keys == [PRE_PULL_LABEL] {
                 "would be deleted".to_owned()
             } else {
                 object.keys.join(", ")

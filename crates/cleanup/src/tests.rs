@@ -85,6 +85,38 @@ async fn pass_removes_only_belay_keys_on_every_page() {
 }
 
 #[tokio::test]
+async fn pass_deletes_only_pre_pull_pods() {
+    let api = cluster(|request| {
+        let mut pods = [pod("belay-pre-pull-1", false), pod("labeled", false)];
+        for pod in &mut pods {
+            pod["metadata"]["labels"][PRE_PULL_LABEL] = json!("1");
+        }
+        let is_list = request.method_and_path == "GET /api/v1/pods";
+        is_list.then(|| list(&pods, ""))
+    })
+    .await;
+    let writes = async |rate: Option<TokenBucket>, drains| -> Vec<String> {
+        let keep = Keep {
+            drains,
+            ..Keep::default()
+        };
+        pass(&api.client, rate.as_ref(), keep).await.unwrap();
+        let requests = api.take_requests().into_iter();
+        requests
+            .map(|request| request.method_and_path)
+            .filter(|line| !line.starts_with("GET"))
+            .collect()
+    };
+
+    assert!(writes(None, false).await.is_empty());
+    assert!(writes(Some(rate()), true).await.is_empty());
+    assert_eq!(
+        writes(Some(rate()), false).await,
+        ["DELETE /api/v1/namespaces/ci/pods/belay-pre-pull-1"]
+    );
+}
+
+#[tokio::test]
 async fn dry_run_pass_only_lists_pods() {
     let api = cluster(|_| None).await;
     let result = pass(&api.client, None, Keep::default()).await.unwrap();

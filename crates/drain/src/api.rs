@@ -1,5 +1,7 @@
 //! The requests to the API server.
 
+pub(crate) mod pre_pulls;
+
 use std::time::Duration;
 
 use belay_cluster::apply::{

@@ -30,7 +30,7 @@ pub(crate) type Claims = BTreeMap<String, Claim>;
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Claim {
     /// A random identifier of the run.
-    run: String,
+    pub(crate) run: String,
     /// Version 0.4.0 skips the nodes before a claim that has its own digest. It must not recognize this one, because the
     /// nodes no longer start in alphabetical order.
     command: String,

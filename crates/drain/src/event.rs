@@ -14,6 +14,8 @@ pub(crate) enum EventKind {
     Waiting,
     Cordoned,
     Detached,
+    PrePullStarted,
+    PrePulled,
     Evicted,
     Deleted,
     Returned,

@@ -17,6 +17,7 @@ mod perform;
 mod permissions;
 mod planning;
 mod pod;
+mod pre_pull;
 mod progress;
 mod prompt;
 mod proposal;

@@ -23,6 +23,7 @@ mod nodes;
 mod outages;
 mod pause;
 mod peers;
+mod pre_pulls;
 mod recheck;
 mod replacements;
 mod requests;
@@ -36,6 +37,7 @@ use self::closing::Closing;
 use self::context::Context;
 use self::dispatch::Dispatcher;
 use self::node_run::{NodeRun, Phase};
+use self::pre_pulls::PrePulls;
 use crate::event::Wait;
 use crate::progress::{Record, Step};
 use crate::proposal::Proposal;
@@ -46,6 +48,7 @@ pub(crate) struct Machine<'a> {
     /// The selected nodes, in the order of the proposal.
     nodes: Vec<NodeRun>,
     dispatcher: Dispatcher,
+    pre_pulls: PrePulls,
     closing: Option<Closing>,
     /// What each node is shown to wait for.
     shown: BTreeMap<String, Vec<Wait>>,
@@ -64,6 +67,7 @@ impl<'a> Machine<'a> {
                 .collect(),
             cx,
             dispatcher: Dispatcher::new(now),
+            pre_pulls: PrePulls::default(),
             closing: None,
             shown: BTreeMap::new(),
         }
@@ -87,10 +91,10 @@ impl<'a> Machine<'a> {
         } else {
             self.update_replacements();
         }
-        let outcome = self
-            .closing
-            .as_mut()
-            .and_then(|closing| closing.advance(&mut self.cx, &mut self.nodes));
+        self.pre_pulls.advance(&mut self.cx);
+        let outcome = self.closing.as_mut().and_then(|closing| {
+            closing.advance(&mut self.cx, &mut self.nodes, &mut self.pre_pulls)
+        });
         self.cx.write_marks();
 
         let mut actions: Vec<Action> = self.cx.events.drain(..).map(Action::Report).collect();

@@ -90,6 +90,9 @@ impl Performer<'_> {
                 api::evict(client, &pod, self.options.query.grace_period_seconds).await?;
                 Reply::Written
             }
+            Request::PrePull { name, request } => {
+                Box::pin(api::pre_pulls::perform(client, &name, request)).await?
+            }
             Request::Forecast { query, .. } => Box::pin(self.forecast(query)).await?,
             Request::Run {
                 flag,

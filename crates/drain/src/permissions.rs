@@ -7,8 +7,11 @@ use kube::{Api, Client};
 
 use crate::node::LEASE_NAMESPACE;
 
-/// The verb, API group and resource of each permission, in all namespaces.
-const REQUIRED: [(&str, &str, &str); 10] = [
+/// A verb, an API group and a resource.
+type Permission = (&'static str, &'static str, &'static str);
+
+/// What a run needs in all namespaces.
+const REQUIRED: [Permission; 10] = [
     ("get", "", "nodes"),
     ("patch", "", "nodes"),
     ("get", "", "pods"),
@@ -24,9 +27,32 @@ const REQUIRED: [(&str, &str, &str); 10] = [
 pub(crate) async fn check(client: &Client, reads_leases: bool) -> anyhow::Result<()> {
     let leases =
         reads_leases.then_some((("get", "coordination.k8s.io", "leases"), LEASE_NAMESPACE));
+    let needed: Vec<_> = REQUIRED
+        .map(|one| (one, ""))
+        .into_iter()
+        .chain(leases)
+        .collect();
+    let missing = missing(client, &needed)
+        .await
+        .context("cannot check your permissions")?;
+    ensure!(
+        missing.is_empty(),
+        "you lack permission to {}, so nothing was changed; ask for the ClusterRole in docs/examples/drain-role.yaml",
+        missing.join(", ")
+    );
+    Ok(())
+}
+
+/// Returns the permissions that the user lacks. Each is needed in one namespace, or in all if that is empty.
+pub(crate) async fn missing(
+    client: &Client,
+    needed: &[(Permission, &str)],
+) -> kube::Result<Vec<String>> {
     let api = &Api::<SelfSubjectAccessReview>::all(client.clone());
-    let reviews = REQUIRED.map(|one| (one, "")).into_iter().chain(leases).map(
-        async |((verb, group, path), namespace)| {
+    let reviews = needed
+        .iter()
+        .copied()
+        .map(async |((verb, group, path), namespace)| {
             let (resource, subresource) = path.split_once('/').unwrap_or((path, ""));
             let permission = format!("{verb} {path}");
             let [verb, group, resource, subresource, namespace] =
@@ -46,18 +72,6 @@ pub(crate) async fn check(client: &Client, reads_leases: bool) -> anyhow::Result
                     .is_none_or(|status| !status.allowed)
                     .then_some(permission),
             )
-        },
-    );
-    let missing: Vec<String> = try_join_all(reviews)
-        .await
-        .context("cannot check your permissions")?
-        .into_iter()
-        .flatten()
-        .collect();
-    ensure!(
-        missing.is_empty(),
-        "you lack permission to {}, so nothing was changed; ask for the ClusterRole in docs/examples/drain-role.yaml",
-        missing.join(", ")
-    );
-    Ok(())
+        });
+    Ok(try_join_all(reviews).await?.into_iter().flatten().collect())
 }

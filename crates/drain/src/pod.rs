@@ -9,9 +9,12 @@ use belay_core::PodPhase;
 use belay_core::eviction::Controller;
 use belay_decide::view::{ObjectRef, PodView};
 use belay_forecast::WorkloadId;
+use belay_inspect::pre_pull_pod::is_pre_pull;
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
+
+use crate::pre_pull::status::Pull;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Value")]
@@ -31,6 +34,8 @@ pub(crate) struct Pod {
     pub(crate) has_succeeded: bool,
     /// A value that changes when the kubelet reports the pod after a reboot, which restarts its containers.
     pub(crate) stamp: String,
+    /// Set if this is a pre-pull pod, which belongs to no workload.
+    pub(crate) pull: Option<Box<Pull>>,
 }
 
 /// Returns `NAMESPACE/NAME`.
@@ -93,8 +98,14 @@ impl TryFrom<Value> for Pod {
         let runs_to_completion = pod.runs_to_completion();
         let has_succeeded = pod.spec.runs_to_completion()
             && (view.phase == PodPhase::Succeeded || has_exited_with_zero(&json));
+        let pull = if is_pre_pull(&metadata.name, &metadata.labels) {
+            Some(Box::new(Pull::of(&serde_json::from_value(json)?)))
+        } else {
+            None
+        };
 
         Ok(Self {
+            pull,
             view,
             workload,
             controller: metadata.pod_controller(),

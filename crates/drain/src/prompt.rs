@@ -6,13 +6,18 @@ mod tests;
 use std::collections::BTreeSet;
 
 use belay_core::wording::{counted, list_at_most, with_omitted};
-use belay_forecast::{Course, Finding, FindingReason, PlannedHandover, Severity, duration};
+use belay_forecast::{
+    Course, Finding, FindingReason, PlannedHandover, Severity, WorkloadId, duration,
+};
 use belay_report::page::Page;
 
 use crate::consent::{argument, outlasts_run};
 
 /// The number of characters for the names of all findings.
 const FINDING_CHARACTERS: usize = 480;
+
+/// The pre-pulls get one row. The forecast above the prompt lists all of them.
+const PRE_PULL_CHARACTERS: usize = 38;
 
 /// The number of characters for any other list.
 const LIST_CHARACTERS: usize = 60;
@@ -99,6 +104,17 @@ pub(crate) fn write_handovers(page: &mut Page, handovers: &[PlannedHandover]) {
         );
     }
     page.paragraph(0, &text);
+}
+
+pub(crate) fn write_pre_pulls(page: &mut Page, workloads: &BTreeSet<WorkloadId>) {
+    let names: Vec<String> = workloads
+        .iter()
+        .map(|workload| argument(workload).to_owned())
+        .collect();
+    if !names.is_empty() {
+        let names = list_within(&names, &mut { PRE_PULL_CHARACTERS });
+        page.paragraph(0, &format!("Temporary pods pre-pull for {names}."));
+    }
 }
 
 pub(crate) fn write_jobs(page: &mut Page, awaited: &[&Finding]) {

@@ -8,12 +8,14 @@ use belay_forecast::WorkloadId;
 use belay_inspect::drain_plan::{DrainPlan, DrainQuery};
 use belay_objects::{DaemonSet, PodDisruptionBudget, Service, VolumeAttachment};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod as Manifest;
 use serde_json::Value;
 use thiserror::Error;
 
 use crate::event::{Event, Wait};
 use crate::node::Node;
 use crate::pod::Pod;
+use crate::pre_pull::manifest::Original;
 use crate::scale::Scale;
 use crate::summary::Summary;
 
@@ -132,6 +134,11 @@ pub(crate) enum Request {
     /// Returns a detached pod to its ReplicaSet.
     Return(ObjectRef),
     Evict(ObjectRef),
+    /// A request for the pre-pull pod with this `NAMESPACE/NAME`.
+    PrePull {
+        name: String,
+        request: PrePullRequest,
+    },
     /// Reads the whole cluster, and plans the drain of `node` or of a node that overtakes it.
     Forecast {
         node: String,
@@ -143,6 +150,24 @@ pub(crate) enum Request {
         node: String,
         is_alone: bool,
     },
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum PrePullRequest {
+    /// Checks the user's permissions, and reads the pod that will move.
+    Prepare {
+        pod: String,
+        workload: WorkloadId,
+    },
+    Create {
+        manifest: Box<Manifest>,
+        is_dry_run: bool,
+    },
+    GetStart,
+    FindCopies {
+        image: String,
+    },
+    Delete,
 }
 
 /// The flag that has a command.
@@ -177,6 +202,13 @@ pub(crate) enum Reply {
     Outlook(Outlook),
     /// Whether an Event reports that the Job has failed.
     JobFailure(bool),
+    Original(Box<Original>),
+    /// A new pod, with the changes of admission.
+    Admitted(Box<Manifest>),
+    /// Whether an Event reports that the kubelet has started a pull.
+    PullStart(bool),
+    /// The nodes that have an image.
+    Copies(Vec<String>),
     /// A write to a pod has succeeded.
     Written,
     Plan(Box<DrainPlan>),

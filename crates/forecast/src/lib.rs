@@ -47,6 +47,6 @@ pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
     BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast, ForecastResult,
     Handovers, Harm, Impact, InputSummary, Location, LongestWait, NodeForecast, NodeResult,
-    NodeSchedule, PlannedHandover, PlannedPod, PodForecast, PodOutcome, ReadyPods, Severity,
-    WorkloadId,
+    NodeSchedule, PlannedHandover, PlannedPod, PlannedPrePull, PodForecast, PodOutcome, ReadyPods,
+    Severity, WorkloadId,
 };

@@ -13,7 +13,7 @@ use belay_plan_types::{ManifestAccount, Warning};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::handovers::{Handovers, PlannedHandover, PlannedPod};
+pub use self::handovers::{Handovers, PlannedHandover, PlannedPod, PlannedPrePull};
 pub use self::impact::{Course, Fold, Harm, Impact};
 pub use self::input::InputSummary;
 pub use self::node_schedule::NodeSchedule;

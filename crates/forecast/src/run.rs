@@ -63,6 +63,8 @@ pub(crate) struct Run<'a> {
     drains: BTreeMap<NodeIndex, ActiveDrain>,
     /// The nodes in progress of `belay drain --exec`.
     maintenances: BTreeMap<NodeIndex, Maintenance>,
+    /// The nodes that a real run is draining or maintaining. Their drains are not simulated.
+    nodes_in_progress: Vec<NodeIndex>,
     /// Several nodes are drained concurrently, so the order of their events is not known.
     is_racing: bool,
     /// A drain was blocked, and its pods are assumed to be deleted.
@@ -123,6 +125,7 @@ impl<'a> Run<'a> {
             fast_clock: FastClock::default(),
             drains: BTreeMap::new(),
             maintenances: BTreeMap::new(),
+            nodes_in_progress: Vec::new(),
             is_racing: false,
             has_assumed_deletion: false,
             is_control_plane_lost: false,

@@ -16,6 +16,7 @@ use crate::forecast::installation::Installation;
 
 /// The arguments of `belay drain` that affect its forecast.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct DrainQuery {
     pub nodes: NodeSelection,
     /// Each node is uncordoned after its drain (`--exec`). Otherwise all are cordoned first, and remain so.
@@ -27,6 +28,7 @@ pub struct DrainQuery {
     pub skipped: Vec<WorkloadId>,
     /// No Deployment is handed over.
     pub skips_all_handovers: bool,
+    pub skips_pre_pulls: bool,
     /// `None` drains one node at a time, and does not check whether more would be faster.
     pub parallel: Option<IntOrPercent>,
     /// Replaces the grace period of each evicted pod.
@@ -70,6 +72,7 @@ impl DrainPlan {
         self.downtime.clear();
         self.warnings.clear();
         self.forecast.nodes.clear();
+        self.forecast.handovers.pre_pulled.clear();
         self.forecast.findings.clear();
         self.forecast.schedule.control_plane_nodes.clear();
     }
@@ -133,6 +136,10 @@ pub fn plan(
         &Query::Drain(drain),
     )?;
     forecast.source = input.about.name;
+    if query.skips_pre_pulls {
+        forecast.handovers.pre_pulls.clear();
+        forecast.handovers.pre_pulled.clear();
+    }
     let timeout = Some(query.timeout_seconds).filter(|seconds| *seconds > 0);
     if let Some(evictor) = &mut forecast.evictor {
         evictor.timeout_seconds = timeout;

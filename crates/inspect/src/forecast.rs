@@ -57,6 +57,7 @@ use self::terminations::Terminations;
 use self::webhooks::Webhooks;
 use self::workloads::Workloads;
 use crate::input::{Input, add_warnings};
+use crate::pre_pull_pod::is_pre_pull;
 
 /// A pod that became ready later than this after its start has probably failed a probe since.
 const MAX_STARTUP_SECONDS: u32 = 30 * 60;
@@ -205,6 +206,8 @@ impl<'a> FactsBuilder<'a> {
         self.defects.add_object(object);
         self.claims.add_object(object);
         match object {
+            // It counts against its node and its quota, but is no workload.
+            Object::Pod(pod) if is_pre_pull(&pod.metadata.name, &pod.metadata.labels) => {}
             Object::Pod(pod) if !PodPhase::parse(Some(&pod.status.phase)).is_finished() => {
                 self.add_pod(pod);
             }

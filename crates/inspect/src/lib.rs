@@ -10,4 +10,5 @@ pub mod explain;
 pub mod forecast;
 pub mod forecaster;
 pub mod input;
+pub mod pre_pull_pod;
 mod related;

@@ -37,6 +37,10 @@ pub fn write_screen(page: &mut Page, forecast: &Forecast) {
 /// Writes the forecast of `belay drain`. Only warnings are collapsed, because a confirmation accepts what is shown.
 pub fn write_for_drain(page: &mut Page, forecast: &Forecast) {
     write_findings(page, forecast, Detail::CollapsedWarnings);
+    if let Some(assumption) = summary::image_pulls(forecast) {
+        page.gap();
+        page.paragraph(0, assumption);
+    }
 }
 
 fn has_commands(finding: &Finding) -> bool {

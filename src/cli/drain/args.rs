@@ -63,6 +63,9 @@ pub(in crate::cli) struct DrainArgs {
     /// Evict the pods of this Deployment without a handover. '*' selects all. Can be repeated.
     #[arg(long, value_name = "NAMESPACE/NAME", value_delimiter = ',', value_parser = parse_deployment)]
     skip_handover: Vec<Deployments>,
+    /// Create no pod that pulls the images of a workload before it restarts. A missing image then does not stop the run.
+    #[arg(long)]
+    skip_pre_pull: bool,
     /// Assume that an autoscaler adds nodes for pods that fit on no existing node.
     #[arg(long)]
     scale_up: bool,
@@ -241,6 +244,7 @@ impl DrainArgs {
             timeout_seconds: whole_seconds(self.timeout),
             skipped: skipped.collect(),
             skips_all_handovers: self.skip_handover.contains(&Deployments::All),
+            skips_pre_pulls: self.skip_pre_pull,
             parallel: Some(self.parallel),
             grace_period_seconds: self
                 .kubectl

@@ -42,6 +42,8 @@ struct Totals {
     avoidable_outages: usize,
     lost_quorums: usize,
     restarts: usize,
+    /// The workloads that are down while they move, and that moved more than once.
+    repeated_restarts: usize,
     moves: usize,
     colocated: usize,
 }
@@ -61,6 +63,10 @@ impl Totals {
                 .filter(|(it, _)| it.must_restart())
                 .map(|(_, effect)| effect.moves)
                 .sum(),
+            repeated_restarts: all()
+                .filter(|(it, _)| it.must_restart() && it.kind != Kind::Pinned)
+                .filter(|(it, effect)| effect.moves > it.nodes.len())
+                .count(),
             moves: all().map(|(_, effect)| effect.moves).sum(),
             colocated: all().map(|(_, effect)| effect.colocated).sum(),
         }
@@ -102,6 +108,11 @@ fn add_rows(
             "… moves of the pods that must restart",
             own.restarts,
             other.restarts,
+        ),
+        (
+            "… movable workloads that restart twice",
+            own.repeated_restarts,
+            0,
         ),
         (
             "… replicas that end on the node of another one",
@@ -188,6 +199,7 @@ fn main() {
             restarts,
             moves,
             colocated,
+            ..
         } = Totals::new(workloads, outcome);
         let figures = format!(
             "{} s; summed outage {outage_seconds:.0} s; {avoidable_outages} avoidable outages; {lost_quorums} lost \

@@ -16,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::pod::States;
 use super::status::{Phase, Run, Termination};
-use super::{FILE_LOCK, Host, READY_AFTER, WEB_IMAGE, peers, program, web};
+use super::{FILE_LOCK, Host, READY_AFTER, WEB_IMAGE, environment, peers, program, web};
 use crate::clock;
 use crate::network::Network;
 
@@ -157,6 +157,12 @@ impl ContainerRunner {
         if self.controls.stop.borrow().is_some() {
             return Termination::with_code(0);
         }
+        tokio::select! {
+            biased;
+            () = environment::wait_for_sources(self) => {}
+            termination = self.wait_for_exit() => return termination,
+        }
+
         let image = self.spec.image.as_deref().unwrap_or_default();
         let program = self.host.programs.read().get(short_name(image)).cloned();
         if let Some(program) = program {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use k8s_openapi::ByteString;
@@ -159,6 +160,16 @@ pub(super) async fn variables(
 }
 
 /// Returns all values of a ConfigMap or a Secret.
+/// Waits until the sources of `envFrom` exist. A kubelet reads them after the pull, and before it creates the container.
+pub(super) async fn wait_for_sources(runner: &ContainerRunner) {
+    for source in runner.spec.env_from.iter().flatten() {
+        while let Err(error) = values_of(runner, source).await {
+            runner.set_waiting("CreateContainerConfigError", format!("{error:#}"));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
 async fn values_of(
     runner: &ContainerRunner,
     source: &EnvFromSource,

@@ -26,15 +26,19 @@ pub(super) struct Operator {
     pub(super) kubeconfig: PathBuf,
 }
 
-/// Returns the rules of the documented ClusterRole.
+/// Returns the rules of the documented ClusterRole that every run needs.
 pub(super) fn documented_rules() -> anyhow::Result<Vec<Value>> {
+    rules_of("belay-drain")
+}
+
+pub(super) fn rules_of(name: &str) -> anyhow::Result<Vec<Value>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/drain-role.yaml");
     let objects: Vec<Value> = serde_saphyr::from_multiple(&std::fs::read_to_string(path)?)?;
     let role = objects
         .iter()
-        .find(|it| it["kind"] == "ClusterRole" && it["metadata"]["name"] == "belay-drain");
+        .find(|it| it["kind"] == "ClusterRole" && it["metadata"]["name"] == name);
     role.and_then(|role| role["rules"].as_array().cloned())
-        .context("the example has no ClusterRole belay-drain")
+        .with_context(|| format!("the example has no ClusterRole {name}"))
 }
 
 impl Operator {

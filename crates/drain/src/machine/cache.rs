@@ -27,6 +27,8 @@ pub(super) struct Cache {
     by_node: BTreeMap<String, Pods>,
     by_workload: BTreeMap<WorkloadId, Pods>,
     unready: Pods,
+    /// The pre-pull pods, which the other fields omit.
+    pub(super) pre_pulls: Pods,
     /// When a pod of each workload last changed in a way that can end a finding.
     changed_at: BTreeMap<WorkloadId, Timestamp>,
     /// The workloads that the run has moved.
@@ -62,6 +64,12 @@ impl Cache {
     pub(super) fn update_pods(&mut self, change: Change<Pod>, now: Timestamp) {
         match change {
             Change::Listed(pods) => self.replace_pods(pods, now),
+            Change::Applied(pod) if pod.pull.is_some() => {
+                self.pre_pulls.insert(pod.name(), pod.into());
+            }
+            Change::Deleted(pod) if pod.pull.is_some() => {
+                self.pre_pulls.remove(&pod.name());
+            }
             Change::Applied(pod) => {
                 let workload = pod.workload.clone();
                 self.update_index(Change::Applied(Box::new(pod.view.clone())));
@@ -76,7 +84,10 @@ impl Cache {
         }
     }
 
-    fn replace_pods(&mut self, pods: Vec<Pod>, now: Timestamp) {
+    fn replace_pods(&mut self, mut pods: Vec<Pod>, now: Timestamp) {
+        let pre_pulls = pods.extract_if(.., |pod| pod.pull.is_some());
+        self.pre_pulls = pre_pulls.map(|pod| (pod.name(), Rc::new(pod))).collect();
+
         self.update_index(Change::Listed(
             pods.iter().map(|pod| pod.view.clone()).collect(),
         ));

@@ -10,6 +10,7 @@ use jiff::SignedDuration;
 use super::context::Context;
 use super::node_run::{NodeRun, UNDO_LIMIT};
 use super::pause::{Flow, Pause, Timer};
+use super::pre_pulls::PrePulls;
 use super::requests::Freshness;
 use super::{health, summarize};
 use crate::consent::outlasts_run;
@@ -69,9 +70,10 @@ impl Closing {
         &mut self,
         cx: &mut Context<'_>,
         nodes: &mut [NodeRun],
+        pre_pulls: &mut PrePulls,
     ) -> Option<Outcome> {
         while self.stage != Stage::Ended {
-            self.stage = match self.next_stage(cx, nodes) {
+            self.stage = match self.next_stage(cx, nodes, pre_pulls) {
                 Ok(next) => next,
                 Err(pause) => {
                     let stop = self.timer.note(pause).or_else(|| self.expiry(cx))?;
@@ -90,8 +92,14 @@ impl Closing {
         })
     }
 
-    fn next_stage(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow<Stage> {
+    fn next_stage(
+        &mut self,
+        cx: &mut Context<'_>,
+        nodes: &mut [NodeRun],
+        pre_pulls: &mut PrePulls,
+    ) -> Flow<Stage> {
         if !matches!(self.stage, Stage::LastChecks | Stage::Summarizing) {
+            pre_pulls.await_removal(cx)?;
             cx.await_all_marks()?;
         }
 

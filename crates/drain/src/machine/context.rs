@@ -6,7 +6,7 @@ mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_forecast::WorkloadId;
+use belay_forecast::{PlannedPrePull, WorkloadId};
 use jiff::{SignedDuration, Timestamp};
 
 use super::cache::Cache;
@@ -56,6 +56,10 @@ pub(super) struct Context<'a> {
     /// When admission last rejected one. An earlier forecast assumes that handover.
     pub(super) rejected_at: Timestamp,
     pub(super) replacements: Replacements,
+    /// The pre-pulls that nodes have requested in this step.
+    pub(super) new_pre_pulls: Vec<PrePullOrder>,
+    /// The workloads whose evictions wait for a pre-pull, each with a description of the wait.
+    pub(super) awaited_images: BTreeMap<WorkloadId, String>,
 
     /// The nodes that are draining or in maintenance. It is derived from their phases.
     pub(super) in_progress: Vec<String>,
@@ -71,6 +75,16 @@ pub(super) struct Context<'a> {
     pub(super) cleanup_problems: Vec<String>,
     pub(super) events: Vec<Event>,
     pub(super) summary: Summary,
+}
+
+/// A node's request for a pre-pull.
+pub(super) struct PrePullOrder {
+    pub(super) planned: PlannedPrePull,
+    pub(super) node: String,
+    /// When the node's drain started.
+    pub(super) started_at: Timestamp,
+    /// The workloads that the node hands over.
+    pub(super) handovers: BTreeSet<WorkloadId>,
 }
 
 /// Returns the series of the earlier attempt, or a new one.
@@ -126,6 +140,8 @@ impl<'a> Context<'a> {
             detachable: BTreeMap::new(),
             rejected_at: now,
             replacements: Replacements::default(),
+            new_pre_pulls: Vec::new(),
+            awaited_images: BTreeMap::new(),
             in_progress: Vec::new(),
             maintained: BTreeMap::new(),
             has_proven_command: false,
@@ -168,6 +184,10 @@ impl<'a> Context<'a> {
                 .earlier_outages
                 .extend(stranded.chain(record.down_since.clone()));
         }
+    }
+
+    pub(super) fn run_id(&self) -> &str {
+        &self.claimant.run
     }
 
     pub(super) fn has_exec(&self) -> bool {

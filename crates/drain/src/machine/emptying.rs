@@ -11,7 +11,7 @@ use belay_forecast::{WorkloadId, label_matcher};
 use jiff::Timestamp;
 
 use self::completion::Completion;
-use super::context::Context;
+use super::context::{Context, PrePullOrder};
 use super::departures::{self, Departures};
 use super::evictions::Evictions;
 use super::handovers::{self, Handovers};
@@ -84,6 +84,29 @@ impl Emptying {
         }
         self.judged_pods = plan.handovers.pods.keys().cloned().collect();
         self.plan = plan;
+        self.order_pre_pulls(cx);
+    }
+
+    fn order_pre_pulls(&self, cx: &mut Context<'_>) {
+        let NodePlan {
+            node, handovers, ..
+        } = &self.plan;
+        let own = handovers.planned.iter().filter(|one| one.node == *node);
+        let handed_over: BTreeSet<WorkloadId> = own.map(|one| one.workload.clone()).collect();
+
+        // A handover can get its quota from a pod that leaves earlier.
+        for planned in handovers
+            .pre_pulls
+            .iter()
+            .filter(|one| !handed_over.contains(&one.workload))
+        {
+            cx.new_pre_pulls.push(PrePullOrder {
+                planned: planned.clone(),
+                node: node.clone(),
+                started_at: self.started_at,
+                handovers: handed_over.clone(),
+            });
+        }
     }
 
     pub(super) fn advance(&mut self, cx: &mut Context<'_>, record: &mut Record) -> Flow<Emptied> {

@@ -81,6 +81,12 @@ impl Timeout {
         self.0 > 0 && elapsed.unsigned_abs().as_secs() >= self.0
     }
 
+    /// Returns `None` if there is no limit.
+    pub(super) fn remaining(self, elapsed: SignedDuration) -> Option<SignedDuration> {
+        let limit = SignedDuration::from_secs(self.0.try_into().ok()?);
+        (self.0 > 0).then(|| limit.saturating_sub(elapsed))
+    }
+
     pub(super) fn message(self, subject: &str, cause: &str) -> String {
         format!(
             "{subject} exceeded --timeout ({}): {cause}",

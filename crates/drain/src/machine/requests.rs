@@ -39,6 +39,8 @@ pub(super) enum Subject {
     /// The detachment or the return of the pod with this UID.
     PodWrite(String),
     Eviction(String),
+    /// Any request for the pre-pull pod with this name, so that its deletion cannot overtake its creation.
+    PrePull(String),
     Forecast(String),
     Command(CommandFlag, String),
 }
@@ -63,6 +65,7 @@ impl Subject {
             Request::TryDetach { workload, .. } => Self::Trial(workload.clone()),
             Request::Detach { pod, .. } | Request::Return(pod) => Self::PodWrite(pod.uid.clone()),
             Request::Evict(pod) => Self::Eviction(pod.uid.clone()),
+            Request::PrePull { name, .. } => Self::PrePull(name.clone()),
             Request::Forecast { node, .. } => Self::Forecast(node.clone()),
             Request::Run { flag, node, .. } => Self::Command(*flag, node.clone()),
         }

@@ -24,6 +24,8 @@ fn screen(findings: &[Finding]) -> String {
         .map(String::from),
     );
     write_handovers(&mut page, &(0..29).map(handover).collect::<Vec<_>>());
+    let workloads = findings.iter().map(|one| one.workload.clone());
+    write_pre_pulls(&mut page, &workloads.collect());
     write_findings(&mut page, &findings.iter().collect::<Vec<_>>());
     page.text().to_owned()
 }

@@ -24,8 +24,12 @@ impl Proposal {
             skipped,
             ..
         } = &self.plan;
-        let fields =
-            json!({"forecast": forecast, "handovers": handovers, "skippedHandovers": skipped});
+        let fields = json!({
+            "forecast": forecast,
+            "handovers": handovers,
+            "skippedHandovers": skipped,
+            "prePulls": forecast.handovers.pre_pulled,
+        });
         reporter.document(EventKind::Forecast, &fields, self);
         for warning in &self.plan.warnings {
             reporter.emit(&Event::new(EventKind::Warning, None).with(warning));
@@ -143,6 +147,7 @@ impl Proposal {
         };
         prompt::write_control_plane(page, &self.plan.forecast.schedule.control_plane_nodes);
         prompt::write_handovers(page, &self.plan.handovers);
+        prompt::write_pre_pulls(page, &self.plan.forecast.handovers.pre_pulled);
         let awaited_jobs = self.awaited_jobs();
         prompt::write_jobs(page, &awaited_jobs);
 
@@ -242,6 +247,14 @@ impl HumanReadable for Proposal {
             page.heading("Not handed over", "");
             for one in skipped {
                 page.bullet(&format!("{}: {}", one.workload, one.why));
+            }
+        }
+        if !forecast.handovers.pre_pulled.is_empty() {
+            page.gap();
+            page.heading("Pre-pulls", "");
+            page.paragraph(2, "Before these workloads restart, a temporary pod pulls their images on the next node. To prevent that, add --skip-pre-pull.");
+            for workload in &forecast.handovers.pre_pulled {
+                page.bullet(workload);
             }
         }
         page.gap();

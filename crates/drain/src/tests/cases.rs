@@ -5,6 +5,7 @@ mod bad_updates;
 mod consent;
 mod evictions;
 mod maintenance;
+mod pre_pulls;
 mod resumption;
 mod stops;
 mod waits;

@@ -12,6 +12,7 @@ use crate::consent::Consent;
 use crate::options::Options;
 
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct Flags {
     /// Empty for `--all`.
     pub(super) nodes: Vec<Name>,
@@ -22,6 +23,7 @@ pub(super) struct Flags {
     pub(super) fail_on: Severity,
     pub(super) until: bool,
     pub(super) skip_blocked: bool,
+    pub(super) skip_pre_pull: bool,
     pub(super) restart: bool,
     pub(super) skip_wait_seconds: Option<u32>,
 }
@@ -37,6 +39,7 @@ impl Default for Flags {
             fail_on: Severity::DataLoss,
             until: false,
             skip_blocked: false,
+            skip_pre_pull: false,
             restart: false,
             skip_wait_seconds: None,
         }
@@ -98,6 +101,7 @@ impl Flags {
             timeout_seconds: self.timeout as u64,
             parallel: Some(IntOrPercent::Int(self.parallel)),
             skip_wait_seconds: self.skip_wait_seconds,
+            skips_pre_pulls: self.skip_pre_pull,
             ..DrainQuery::default()
         };
 

@@ -4,13 +4,16 @@
 //! one difficult situation in a random cluster. Further faults arrive at random steps.
 
 mod applications;
+mod pre_pulls;
 mod themes;
 
 use belay_testing::chance::SeededRng;
 
 use self::themes::THEMES;
 use super::flags::Flags;
-use super::scenario::{FOREVER, Fault, Incident, Maintenance, Name, Scenario, Seconds, Trigger};
+use super::scenario::{
+    FOREVER, Fault, Incident, Maintenance, Name, Pulls, Scenario, Seconds, Trigger,
+};
 use super::workload::{Exposure, Workload};
 
 const WORKERS: [Name; 5] = ["n1", "n2", "n3", "n4", "n5"];
@@ -53,6 +56,7 @@ pub(super) fn generate(seed: u64) -> Scenario {
     }
 
     let mut scenario = generator.scenario;
+    pre_pulls::add_faults(&mut scenario);
     let stops = faults(&scenario)
         .filter(|fault| !passes(fault) && !is_lasting(fault))
         .count();
@@ -107,6 +111,7 @@ fn is_lasting(fault: &Fault) -> bool {
         | Fault::PowerOff { seconds, .. }
         | Fault::BreakAgents { seconds, .. } => *seconds == FOREVER,
         Fault::DeleteNode(_) => true,
+        Fault::SetPulls { pulls, .. } => *pulls == Pulls::NotFound,
         _ => false,
     }
 }
@@ -124,7 +129,9 @@ fn passes(fault: &Fault) -> bool {
         Fault::CloseBudget { seconds, .. } | Fault::BreakAgents { seconds, .. } => {
             *seconds < FOREVER
         }
+        Fault::SetPulls { .. } => !is_lasting(fault),
         Fault::Create(_)
+        | Fault::DeletePrePulls
         | Fault::FinishJob(_)
         | Fault::FailUntil(_)
         | Fault::FailRequests(_)

@@ -9,6 +9,7 @@ mod forecast;
 mod kubelet;
 mod node;
 mod pod;
+mod pulls;
 mod scheduler;
 mod watches;
 
@@ -23,6 +24,7 @@ pub(super) use self::api::error;
 use self::app::App;
 pub(super) use self::node::ModelNode;
 pub(super) use self::pod::ModelPod;
+use self::pulls::Images;
 use super::scenario::{Name, Scenario, Seconds};
 use super::trace::{Line, Trace};
 use super::workload::{Kind, Workload};
@@ -70,6 +72,7 @@ pub(super) struct Model {
     pub(super) pods: Vec<ModelPod>,
     pub(super) apps: Vec<App>,
     pub(super) attachments: Vec<Attachment>,
+    pub(super) images: Images,
     /// When each future node joins.
     pub(super) joining: BTreeMap<String, Seconds>,
     /// The watch events that have not been sent yet.
@@ -92,6 +95,7 @@ impl Model {
             pods: Vec::new(),
             apps: Vec::new(),
             attachments: Vec::new(),
+            images: Images::default(),
             joining: BTreeMap::new(),
             events: Vec::new(),
             trace: Trace::default(),
@@ -133,6 +137,7 @@ impl Model {
         self.run_workload_controllers();
         self.run_scheduler();
         self.run_kubelets();
+        self.report_pre_pulls();
         self.attachments
             .retain(|attachment| self.now < attachment.detaches_at);
         self.publish();

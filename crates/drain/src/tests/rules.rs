@@ -6,6 +6,7 @@ mod endings;
 mod harm;
 mod jobs;
 mod load_balancers;
+mod pre_pulls;
 mod returns;
 mod stops;
 
@@ -219,6 +220,7 @@ impl Referee {
 
         self.check_returned_nodes_are_uncordoned(model)?;
         self.check_stranded_pods_return(model)?;
+        self.check_pre_pulls_are_allowed(model)?;
         self.check_job_delays_only_its_node(model)
     }
 
@@ -265,6 +267,7 @@ impl Referee {
             self.check_traffic_has_left(&pod.node, &action, model)?;
         }
         self.check_overlap_keeps_spread(pod, model)?;
+        self.check_images_are_awaited(pod, model)?;
         self.check_harm_is_accepted(pod, model)
     }
 
@@ -350,6 +353,7 @@ impl Referee {
         self.check_bad_update_is_reported(outcome, model)?;
         self.check_failed_nodes_are_cordoned(model)?;
         self.check_no_pod_is_stranded(model)?;
+        self.check_no_pre_pull_remains(outcome, model)?;
         self.check_ending(outcome, model)
     }
 }

@@ -57,6 +57,23 @@ impl Maintenance {
     };
 }
 
+/// What happens to the pulls of an image. Only the first two also affect the workload's own pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pulls {
+    Take(Seconds),
+    NotFound,
+    RateLimited,
+    /// The pod gets no sandbox.
+    NeverStart,
+    PodFails,
+    /// The user lacks the permissions.
+    Forbidden,
+    /// Admission rejects the pod.
+    Rejected,
+    /// Admission adds a sidecar.
+    Injected,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Incident {
     pub(super) trigger: Trigger,
@@ -111,6 +128,15 @@ pub(super) enum Fault {
         seconds: Seconds,
     },
     DeleteNode(Name),
+    SetPulls {
+        workload: Name,
+        pulls: Pulls,
+    },
+    CopyImage {
+        workload: Name,
+        node: Name,
+    },
+    DeletePrePulls,
     /// Another client applies a merge patch.
     PatchNode {
         node: Name,

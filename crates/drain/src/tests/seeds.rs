@@ -105,6 +105,14 @@ const SITUATIONS: &[Situation] = &[
         lines: &["Detached shop/late-0"],
     },
     Situation {
+        name: "a pre-pull succeeds",
+        lines: &["PrePulled", "Evicted", "pre-pull of*is gone"],
+    },
+    Situation {
+        name: "a pre-pull fails",
+        lines: &["without a pre-pull", "exit with 0"],
+    },
+    Situation {
         name: "a command fails",
         lines: &["--exec fails", "exit with 5", "exit with 0"],
     },

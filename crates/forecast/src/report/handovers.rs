@@ -18,6 +18,22 @@ pub struct Handovers {
     pub stranded: BTreeSet<WorkloadId>,
     /// The pods of the first node, by `NAMESPACE/NAME`. The command forecasts again before each node.
     pub pods: BTreeMap<String, PlannedPod>,
+    /// The pods of the first node that are down while they move.
+    pub pre_pulls: Vec<PlannedPrePull>,
+    /// The workloads that are to get a pre-pull, on any node.
+    pub pre_pulled: BTreeSet<WorkloadId>,
+}
+
+/// A pod whose replacement's images are pulled before its eviction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedPrePull {
+    /// `NAMESPACE/NAME`.
+    pub pod: String,
+    pub workload: WorkloadId,
+    /// The replacement is created from a newer template of its StatefulSet.
+    pub has_newer_template: bool,
+    /// The nodes that fit the replacement, with the best first, or why there is no pre-pull.
+    pub targets: Result<Vec<String>, String>,
 }
 
 /// What `belay drain` must know about a pod to take the same steps as its forecast.

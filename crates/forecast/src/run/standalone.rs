@@ -4,6 +4,7 @@ mod input;
 mod load_balancers;
 mod maintenance;
 mod nodes;
+mod pre_pulls;
 mod resumed;
 mod rules;
 mod upgrade;
@@ -76,6 +77,7 @@ impl Run<'_> {
             };
             self.set_departure(node, pod, Departure { rules, phase });
         }
+        self.plan_pre_pulls(node);
     }
 
     /// Takes every step that is due. Returns whether a pod still waits for its turn.

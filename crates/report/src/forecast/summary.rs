@@ -297,7 +297,17 @@ pub(crate) fn assumptions(forecast: &Forecast) -> Vec<String> {
     omitted
         .map(|(why, entries)| format!("Not checked: {}. {why}", list_at_most(entries, 5)))
         .chain(scenario(forecast))
+        .chain(image_pulls(forecast).map(str::to_owned))
         .collect()
+}
+
+/// Returns what the duration of an outage omits, if there is one.
+pub(crate) fn image_pulls(forecast: &Forecast) -> Option<&'static str> {
+    let has_outage = forecast
+        .findings
+        .iter()
+        .any(|finding| finding.severity == Severity::Downtime);
+    has_outage.then_some("Outages exclude the time to pull images.")
 }
 
 /// Describes the assumed eviction client and whether Belay takes part, or what an outage assumes.

@@ -54,6 +54,14 @@ impl<'a> Admission<'a> {
         rejection
     }
 
+    /// Returns a ResourceQuota that counts pre-pull pods, and does not allow this many more pods than the input has.
+    pub fn quota_without_capacity(&self, namespace: &str, pods: usize) -> Option<&'a str> {
+        self.model
+            .replacements
+            .quotas
+            .without_capacity(namespace, pods)
+    }
+
     /// Deletes the newest replacement.
     pub fn cancel(&mut self, pod: PodIndex) {
         if let Some((_, template)) = self.template(pod) {

@@ -232,6 +232,27 @@ impl<'a> State<'a> {
             .collect()
     }
 
+    /// Returns the nodes that fit each `restarting` pod and one more pod without requests, after the replacements of the
+    /// `others`. The best node is first, and is one of the `avoided` only if no other fits. Changes nothing.
+    pub fn pre_pull_targets(
+        &mut self,
+        others: &[PodIndex],
+        restarting: &[PodIndex],
+        avoided: &[NodeIndex],
+    ) -> Vec<Vec<NodeIndex>> {
+        let ids = |pods: &[PodIndex]| pods.iter().map(|pod| pod.id()).collect::<Vec<_>>();
+        let mut avoided_ids = self.model.cluster.selection.none();
+        for node in avoided.iter().filter_map(|node| self.existing(*node)) {
+            avoided_ids.insert(node);
+        }
+
+        self.placer
+            .pre_pull_targets(&ids(others), &ids(restarting), &avoided_ids)
+            .into_iter()
+            .map(|nodes| nodes.into_iter().map(NodeIndex::from_id).collect())
+            .collect()
+    }
+
     /// Returns whether an autoscaler adds nodes for pods that fit nowhere.
     pub fn scales_up(&self) -> bool {
         self.scale_up

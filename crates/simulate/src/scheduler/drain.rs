@@ -7,6 +7,7 @@ mod occupancy;
 mod preemption;
 
 mod refusal;
+mod restarts;
 
 use std::collections::{HashMap, HashSet};
 

@@ -37,6 +37,7 @@ impl Context<'_> {
         Ok(())
     }
 
+    /// Lists a node's pods, except pre-pull pods.
     pub(in crate::machine) fn live_pods(
         &mut self,
         node: &str,
@@ -48,7 +49,11 @@ impl Context<'_> {
             },
             freshness,
         )? {
-            Reply::Pods(pods) => Ok(pods.clone()),
+            Reply::Pods(pods) => Ok(pods
+                .iter()
+                .filter(|pod| pod.pull.is_none())
+                .cloned()
+                .collect()),
             _ => Err(Pause::wrong_reply()),
         }
     }

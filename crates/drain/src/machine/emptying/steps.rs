@@ -55,6 +55,10 @@ impl Emptying {
                         "its replacement's node is not back in the load balancers yet",
                     ));
                 }
+                Step::Evict if cx.awaited_images.contains_key(&decision.workload) => {
+                    let message = cx.awaited_images.get(&decision.workload);
+                    waits.extend(message.map(|message| Wait::for_pod(pod, message)));
+                }
                 Step::HandOver | Step::Evict => due.push(decision),
                 Step::Wait(
                     wait @ (order::Wait::Scheduling

@@ -30,7 +30,9 @@ impl Model {
                 Reply::Lease(self.node(node).map(|node| timestamp(node.renewed_at)))
             }
             Request::ListPods { node } => {
-                Reply::Pods(self.pods_on(node).map(ModelPod::object).collect())
+                let pre_pulls = self.pre_pull_objects().filter(|pod| pod.is_on(node));
+                let pods = self.pods_on(node).map(ModelPod::object);
+                Reply::Pods(pods.chain(pre_pulls).collect())
             }
             Request::ListBudgets => {
                 Reply::Budgets(self.objects("PodDisruptionBudget").map(parse).collect())
@@ -52,6 +54,7 @@ impl Model {
             }),
             Request::Return(pod) => self.update_pod(&pod.uid, held_pod::unmark),
             Request::Evict(pod) => self.evict(&pod.uid)?,
+            Request::PrePull { name, request } => self.respond_to_pre_pull(name, request)?,
             Request::Forecast { node, query } => self.plan(node, query)?,
             Request::Run { .. } => unreachable!("a command is no request to the API server"),
         })

@@ -61,6 +61,7 @@ pub(super) fn pod_spec(workload: &Workload) -> Value {
         "terminationGracePeriodSeconds": grace_period(workload),
         "containers": [{
             "name": "main",
+            "image": workload.name,
             "resources": {"requests": {"cpu": format!("{}m", workload.millicores)}},
             "readinessProbe": {"tcpSocket": {"port": 80}},
         }],

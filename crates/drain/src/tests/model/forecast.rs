@@ -37,6 +37,7 @@ impl Model {
         let mut lists = Lists::default();
         let nodes = self.nodes.iter().flat_map(|node| &node.rendered);
         let pods = self.pods.iter().flat_map(|pod| &pod.rendered);
+        let pods = pods.chain(self.images.pods.iter().map(|pod| &pod.rendered));
         add_list(&mut lists, "Node", nodes.map(|node| node.json.as_str()));
         add_list(&mut lists, "Pod", pods.map(|pod| pod.json.as_str()));
         for kind in WORKLOAD_KINDS {

@@ -70,6 +70,8 @@ impl Model {
             match pod.deleted_at {
                 Some(time) if now >= time + pod.workload.shutdown => stopped.push(pod.uid.clone()),
                 Some(_) => {}
+                None if pod.stage == Stage::Scheduled
+                    && !self.images.pull(&node.name, pod.workload.name, now) => {}
                 None => {
                     let app = self
                         .apps

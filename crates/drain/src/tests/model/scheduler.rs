@@ -1,4 +1,5 @@
-//! A scheduler that chooses randomly among the feasible nodes with the fewest pods of the workload.
+//! A scheduler that chooses randomly among the feasible nodes with the fewest pods of the workload. A pre-pull pod
+//! outweighs that.
 
 use super::pod::Stage;
 use super::{Model, ModelNode};
@@ -36,9 +37,11 @@ impl Model {
         let rotated = self.nodes[first..].iter().chain(&self.nodes[..first]);
         let feasible = rotated.filter(|node| self.fits(workload, node));
         let best = feasible.min_by_key(|node| {
-            self.pods_of(workload.name)
+            let replicas = self
+                .pods_of(workload.name)
                 .filter(|pod| pod.is_on(&node.name))
-                .count()
+                .count();
+            (!self.images.attracts(&node.name, workload.name), replicas)
         })?;
         Some(best.name.clone())
     }

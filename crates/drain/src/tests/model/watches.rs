@@ -20,7 +20,11 @@ impl Model {
 
     /// Returns the first event of each watch.
     pub(crate) fn list(&self) -> Vec<Observation> {
-        let pods = self.pods.iter().map(ModelPod::object);
+        let pods = self
+            .pods
+            .iter()
+            .map(ModelPod::object)
+            .chain(self.pre_pull_objects());
         let replica_sets = self
             .objects("ReplicaSet")
             .map(|json| project::replica_set(&parse(json)));

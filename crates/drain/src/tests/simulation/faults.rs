@@ -93,6 +93,14 @@ impl Simulation {
                 model.update_node(node, |node| node.patch(&patch, now));
             }
 
+            Fault::SetPulls { workload, pulls } => {
+                model.images.pulls.insert(workload, pulls);
+            }
+            Fault::CopyImage { workload, node } => {
+                model.images.copies.insert((node.to_owned(), workload), now);
+            }
+            Fault::DeletePrePulls => model.remove_pre_pulls(|_| true),
+
             Fault::FailCommand(node) => {
                 self.commands.failing_nodes.insert(node);
             }

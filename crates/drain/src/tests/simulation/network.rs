@@ -3,7 +3,9 @@
 use std::mem::{discriminant, take};
 
 use super::Simulation;
-use crate::protocol::{ErrorKind, Observation, Reply, Request, RequestError, RequestId};
+use crate::protocol::{
+    ErrorKind, Observation, PrePullRequest, Reply, Request, RequestError, RequestId,
+};
 use crate::tests::model::{Model, error};
 use crate::tests::scenario::Seconds;
 
@@ -32,7 +34,14 @@ fn take_arrived<T>(messages: &mut Vec<InFlight<T>>, now: Seconds) -> Vec<T> {
 fn is_write(request: &Request) -> bool {
     matches!(
         request,
-        Request::PatchNode { .. } | Request::Detach { .. } | Request::Return(_) | Request::Evict(_)
+        Request::PatchNode { .. }
+            | Request::Detach { .. }
+            | Request::Return(_)
+            | Request::Evict(_)
+            | Request::PrePull {
+                request: PrePullRequest::Create { .. } | PrePullRequest::Delete,
+                ..
+            }
     )
 }
 
@@ -63,6 +72,11 @@ impl Network {
             && patch["spec"]["unschedulable"] == true
         {
             model.log(format!("request to cordon {node}"));
+        }
+        if let Request::PrePull { request, .. } = &request
+            && matches!(request, PrePullRequest::Create { is_dry_run, .. } if !is_dry_run)
+        {
+            model.log("request to create a pre-pull pod");
         }
         self.requests.push(InFlight {
             arrives_at: self.arrival(model),

@@ -60,6 +60,7 @@ impl Run<'_> {
         for node in &in_progress {
             self.state.cordon(*node);
         }
+        self.nodes_in_progress.clone_from(&in_progress);
         let missing = inventory.workloads.iter().enumerate();
         let missing = missing.filter_map(|(index, workload)| {
             Some((index, *progress.missing_pods.get(&workload.id())?))

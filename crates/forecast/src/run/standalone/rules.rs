@@ -162,7 +162,7 @@ impl Run<'_> {
             .count() as u32
     }
 
-    fn will_serve(&self, pod: PodIndex) -> bool {
+    pub(super) fn will_serve(&self, pod: PodIndex) -> bool {
         (self.replica(pod).is_ready || self.is_starting(pod)) && !self.has_placed_replacement(pod)
     }
 }

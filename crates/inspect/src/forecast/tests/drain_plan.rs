@@ -1,5 +1,7 @@
 //! Plans of `belay drain` for the nodes `n1`, `n2` and `n3`, which share a zone.
 
+mod pre_pulls;
+
 use belay_forecast::FindingReason::{self, *};
 use belay_forecast::{Baseline, NodeSelection, Severity, WorkloadId};
 

@@ -73,6 +73,21 @@ impl Quotas {
         self.by_namespace.values().flatten()
     }
 
+    /// Returns a quota that does not allow this many more pods that have a deadline and no requests.
+    pub(crate) fn without_capacity(&self, namespace: &str, pods: usize) -> Option<&str> {
+        let mut usage = Usage::of_pod(&PodSpec {
+            active_deadline_seconds: Some(1),
+            ..PodSpec::default()
+        });
+        for amount in usage.amounts.values_mut() {
+            *amount = Quantity::from_milli(amount.milli() * pods as i64);
+        }
+
+        let mut quotas = self.by_namespace.get(namespace)?.iter();
+        let full = quotas.find(|quota| violation(quota, &usage).is_some())?;
+        Some(&full.metadata.name)
+    }
+
     /// Copies a namespace's quotas from `source`, unless they were copied before.
     pub(crate) fn load(&mut self, source: &Self, namespace: &str) {
         if let Some(quotas) = source

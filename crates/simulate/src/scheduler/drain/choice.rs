@@ -57,6 +57,15 @@ impl<'a> Placer<'a> {
 
     /// Returns the uncordoned node of each pod's replacement if all are placed in this order. Changes nothing.
     pub(crate) fn try_together(&mut self, pods: &[PodId]) -> Vec<Option<NodeId>> {
+        self.try_among(pods, |_, _, _, _| {})
+    }
+
+    /// Like [`Self::try_together`], but `narrow` can exclude nodes for each pod. It receives the nodes of the earlier pods.
+    pub(super) fn try_among(
+        &mut self,
+        pods: &[PodId],
+        mut narrow: impl FnMut(&Self, PodId, &[Option<NodeId>], &mut NodeSet),
+    ) -> Vec<Option<NodeId>> {
         let levels = self.scheduler.state.levels();
         let terminated: Vec<PodId> = pods
             .iter()
@@ -69,6 +78,7 @@ impl<'a> Placer<'a> {
             let required = levels.required(pod);
             let mut open = self.feasible(pod, required, &required.groups);
             open.subtract(&self.cordoned);
+            narrow(self, pod, &nodes, &mut open);
             let fallback = self.best_node(pod, required, &open);
             let node = fallback.map(|node| {
                 self.preferred_node(pod, levels.with_preferences(pod), &open)

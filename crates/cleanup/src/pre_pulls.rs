@@ -1,0 +1,25 @@
+//! Deletes the pre-pull pods of a `belay drain` that crashed.
+
+use belay_cluster::apply::{ApplyError, describe_pod, with_timeout};
+use belay_decide::view::ObjectRef;
+use belay_inspect::pre_pull_pod::is_pre_pull;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, ObjectMeta, Preconditions};
+use kube::{Api, Client};
+
+pub(super) fn is_leftover(pod: &ObjectMeta) -> bool {
+    let identity = pod.name.as_ref().zip(pod.labels.as_ref());
+    identity.is_some_and(|(name, labels)| is_pre_pull(name, labels))
+        && pod.deletion_timestamp.is_none()
+}
+
+pub(super) async fn delete(client: &Client, pod: &ObjectRef) -> Result<(), ApplyError> {
+    let api = Api::<Pod>::namespaced(client.clone(), &pod.namespace);
+    let params = DeleteParams::default().preconditions(Preconditions {
+        uid: Some(pod.uid.clone()),
+        resource_version: None,
+    });
+    with_timeout(describe_pod(pod), api.delete(&pod.name, &params))
+        .await
+        .map(drop)
+}

@@ -1,0 +1,103 @@
+//! The requests of a pre-pull.
+
+use belay_cluster::apply::{FIELD_MANAGER, with_timeout};
+use belay_forecast::WorkloadId;
+use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::{Event, Node, Pod};
+use kube::api::{DeleteParams, PostParams};
+use kube::{Api, Client};
+
+use super::{find, list};
+use crate::permissions;
+use crate::pre_pull::images;
+use crate::pre_pull::manifest::Original;
+use crate::protocol::{ErrorKind, PrePullRequest, Reply, RequestError};
+
+/// `name` is the `NAMESPACE/NAME` of the pre-pull pod.
+pub(crate) async fn perform(
+    client: &Client,
+    name: &str,
+    request: PrePullRequest,
+) -> Result<Reply, RequestError> {
+    let object = format!("Pod {name}");
+    let (namespace, name) = name.split_once('/').unwrap_or_default();
+    let pods = Api::<Pod>::namespaced(client.clone(), namespace);
+
+    Ok(match request {
+        PrePullRequest::Prepare { pod, workload } => {
+            check_permissions(client, namespace).await?;
+            Reply::Original(Box::new(original(client, &pod, &workload).await?))
+        }
+        PrePullRequest::Create {
+            manifest,
+            is_dry_run,
+        } => {
+            let params = PostParams {
+                dry_run: is_dry_run,
+                field_manager: Some(FIELD_MANAGER.to_owned()),
+            };
+            Reply::Admitted(Box::new(
+                with_timeout(object, pods.create(&params, &manifest)).await?,
+            ))
+        }
+        PrePullRequest::GetStart => {
+            let fields =
+                format!("metadata.namespace={namespace},involvedObject.name={name},reason=Pulling");
+            let events = list::<Event, belay_objects::Event>(client, &fields).await?;
+            Reply::PullStart(!events.is_empty())
+        }
+        PrePullRequest::FindCopies { image } => {
+            let mut nodes = list::<Node, Node>(client, "").await?;
+            nodes.retain(|node| images::is_listed(node, &image));
+            Reply::Copies(
+                nodes
+                    .into_iter()
+                    .filter_map(|node| node.metadata.name)
+                    .collect(),
+            )
+        }
+        PrePullRequest::Delete => {
+            with_timeout(object, pods.delete(name, &DeleteParams::default())).await?;
+            Reply::Written
+        }
+    })
+}
+
+/// A dry run would not show whether the user can also delete the pod.
+async fn check_permissions(client: &Client, namespace: &str) -> Result<(), RequestError> {
+    let needed = ["create", "delete"].map(|verb| ((verb, "", "pods"), namespace));
+    let missing = with_timeout(
+        "your permissions".to_owned(),
+        permissions::missing(client, &needed),
+    )
+    .await?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(RequestError {
+        kind: ErrorKind::Rejected,
+        message: format!(
+            "you lack permission to {}; ask for the ClusterRole belay-drain-pre-pull, or add --skip-pre-pull",
+            missing.join(" and ")
+        ),
+    })
+}
+
+async fn original(
+    client: &Client,
+    name: &str,
+    workload: &WorkloadId,
+) -> Result<Original, RequestError> {
+    let owner = match workload.kind() {
+        "Deployment" => find::<Deployment, _>(client, workload.path()).await?,
+        "StatefulSet" => find::<StatefulSet, _>(client, workload.path()).await?,
+        _ => None,
+    };
+    let pod = find::<Pod, Pod>(client, name)
+        .await?
+        .ok_or_else(|| RequestError {
+            kind: ErrorKind::Gone,
+            message: format!("pod {name} no longer exists"),
+        })?;
+    Ok(Original { pod, owner })
+}

@@ -1,0 +1,249 @@
+//! Creates one pre-pull pod, and follows its status.
+
+use std::rc::Rc;
+
+use belay_forecast::PlannedPrePull;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::Pod as Manifest;
+
+use crate::machine::context::Context;
+use crate::machine::requests::{Failure, Freshness};
+use crate::pre_pull::manifest::{self, Settings};
+use crate::pre_pull::status::{Pull, PullError};
+use crate::protocol::{ErrorKind, PrePullRequest, Reply, Request};
+
+/// How long a request is retried, and how long a kubelet can take to start a pull.
+const PATIENCE: SignedDuration = SignedDuration::from_mins(1);
+
+/// How long a registry must refuse an image. A kubelet tries three times within it.
+const REFUSAL_LIMIT: SignedDuration = SignedDuration::from_mins(1);
+
+/// What an attempt has found out in one step.
+pub(super) enum News {
+    NothingToPull,
+    Created,
+    Pulled,
+    /// The pod is evicted without its images, for this reason.
+    Failed(String),
+    /// The registry keeps refusing the image. These nodes have a copy that a pod could use.
+    Refused(PullError, Vec<String>),
+}
+
+#[derive(Clone)]
+enum Stage {
+    Preparing,
+    DryRun(Box<Manifest>),
+    Creating(Box<Manifest>),
+    /// The pod exists, but nothing shows a pull yet.
+    Starting,
+    Pulling,
+    Refusing(PullError),
+    FindingCopies(PullError),
+}
+
+pub(super) struct Attempt {
+    /// The `NAMESPACE/NAME` of the pre-pull pod.
+    pub(super) name: String,
+    pub(super) target: String,
+    stage: Stage,
+    /// When the stage started.
+    since: Timestamp,
+    /// The watch has shown the pod.
+    was_seen: bool,
+}
+
+impl Attempt {
+    pub(super) fn new(name: String, target: String, now: Timestamp) -> Self {
+        Self {
+            name,
+            target,
+            stage: Stage::Preparing,
+            since: now,
+            was_seen: false,
+        }
+    }
+
+    pub(super) fn may_have_pod(&self) -> bool {
+        !matches!(self.stage, Stage::Preparing | Stage::DryRun(_))
+    }
+
+    /// Returns the registry's latest response, if that is a refusal.
+    pub(super) fn refusal(&self) -> Option<&PullError> {
+        match &self.stage {
+            Stage::Refusing(error) | Stage::FindingCopies(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        planned: &PlannedPrePull,
+    ) -> Option<News> {
+        match self.stage.clone() {
+            Stage::Preparing => self.prepare(cx, planned),
+            Stage::DryRun(manifest) => self.create(cx, manifest, true),
+            Stage::Creating(manifest) => self.create(cx, manifest, false),
+            Stage::Starting | Stage::Pulling | Stage::Refusing(_) => self.follow(cx),
+            Stage::FindingCopies(error) => self.find_copies(cx, error),
+        }
+    }
+
+    fn enter(&mut self, cx: &Context<'_>, stage: Stage) {
+        self.stage = stage;
+        // A request that was sent in this step belongs to the previous stage.
+        self.since = cx.now + SignedDuration::from_nanos(1);
+    }
+
+    /// Returns `None` until the request of this stage has its final result.
+    fn result(
+        &self,
+        cx: &mut Context<'_>,
+        request: PrePullRequest,
+    ) -> Option<Result<Rc<Reply>, Failure>> {
+        let request = Request::PrePull {
+            name: self.name.clone(),
+            request,
+        };
+        let result = cx
+            .requests
+            .fetch(request, Freshness::Since(self.since), cx.now)
+            .ok()?;
+        let is_retried = result.as_ref().is_err_and(|failure| {
+            failure.is_transient
+                && failure.kind != ErrorKind::Conflict
+                && cx.elapsed(self.since) < PATIENCE
+        });
+        (!is_retried).then_some(result)
+    }
+
+    fn prepare(&mut self, cx: &mut Context<'_>, planned: &PlannedPrePull) -> Option<News> {
+        let request = PrePullRequest::Prepare {
+            pod: planned.pod.clone(),
+            workload: planned.workload.clone(),
+        };
+        let result = self.result(cx, request)?;
+        let Ok(Reply::Original(original)) = result.as_deref() else {
+            return Some(failed(&result));
+        };
+
+        let settings = Settings {
+            name: self.name.rsplit('/').next().unwrap_or_default(),
+            run: cx.run_id(),
+            node: &self.target,
+            has_newer_template: planned.has_newer_template,
+        };
+        let Some(manifest) = manifest::build(original, &settings) else {
+            return Some(News::NothingToPull);
+        };
+        self.enter(cx, Stage::DryRun(Box::new(manifest)));
+        None
+    }
+
+    fn create(
+        &mut self,
+        cx: &mut Context<'_>,
+        manifest: Box<Manifest>,
+        is_dry_run: bool,
+    ) -> Option<News> {
+        let request = PrePullRequest::Create {
+            manifest: manifest.clone(),
+            is_dry_run,
+        };
+        let result = self.result(cx, request)?;
+        match result.as_deref() {
+            Ok(Reply::Admitted(admitted)) => {
+                if let Some(objection) = manifest::objection(&manifest, admitted) {
+                    return Some(News::Failed(objection));
+                }
+            }
+            // The response to an earlier request was lost.
+            Err(failure) if failure.kind == ErrorKind::Conflict && !is_dry_run => {}
+            _ => return Some(failed(&result)),
+        }
+
+        if is_dry_run {
+            self.enter(cx, Stage::Creating(manifest));
+            return None;
+        }
+        self.enter(cx, Stage::Starting);
+        Some(News::Created)
+    }
+
+    fn follow(&mut self, cx: &mut Context<'_>) -> Option<News> {
+        let pull = match cx.cache.pre_pulls.get(&self.name) {
+            Some(pod) if pod.view.is_active() => pod.pull.as_deref()?.clone(),
+            None if !self.was_seen && cx.elapsed(self.since) < PATIENCE => return None,
+            _ => {
+                return Some(News::Failed(format!(
+                    "the pre-pull pod on node {} has failed or was deleted",
+                    self.target
+                )));
+            }
+        };
+        self.was_seen = true;
+
+        match (pull, &self.stage) {
+            (Pull::Complete, _) => return Some(News::Pulled),
+            (Pull::Failed(error), _) => return Some(News::Failed(self.describe(&error))),
+            (_, Stage::Refusing(error)) if cx.elapsed(self.since) >= REFUSAL_LIMIT => {
+                self.enter(cx, Stage::FindingCopies(error.clone()));
+            }
+            (Pull::Refused(error), Stage::Starting | Stage::Pulling) => {
+                self.enter(cx, Stage::Refusing(error))
+            }
+            (_, Stage::Starting) if cx.elapsed(self.since) >= PATIENCE => {
+                return self.check_start(cx);
+            }
+            _ => {}
+        }
+        None
+    }
+
+    fn check_start(&mut self, cx: &mut Context<'_>) -> Option<News> {
+        let result = self.result(cx, PrePullRequest::GetStart)?;
+        match result.as_deref() {
+            Ok(Reply::PullStart(true)) => {
+                self.enter(cx, Stage::Pulling);
+                None
+            }
+            Ok(Reply::PullStart(false)) => Some(News::Failed(format!(
+                "node {} has started no pull within a minute",
+                self.target
+            ))),
+            // The deadline of the pre-pull limits the retries.
+            Err(failure) if failure.is_transient => None,
+            _ => Some(failed(&result)),
+        }
+    }
+
+    fn find_copies(&self, cx: &mut Context<'_>, error: PullError) -> Option<News> {
+        if error.needs_registry {
+            return Some(News::Refused(error, Vec::new()));
+        }
+        let request = PrePullRequest::FindCopies {
+            image: error.image.clone(),
+        };
+        let nodes = match self.result(cx, request)?.as_deref() {
+            Ok(Reply::Copies(nodes)) => nodes.clone(),
+            _ => Vec::new(),
+        };
+        Some(News::Refused(error, nodes))
+    }
+
+    pub(super) fn describe(&self, error: &PullError) -> String {
+        let message = error.message.replace('\n', " ");
+        format!(
+            "node {} cannot pull image {} ({message})",
+            self.target, error.image
+        )
+    }
+}
+
+fn failed(result: &Result<Rc<Reply>, Failure>) -> News {
+    let cause = match result {
+        Ok(_) => "Belay has a bug: a response does not match its request",
+        Err(failure) => failure.first_line(),
+    };
+    News::Failed(cause.to_owned())
+}

@@ -1,0 +1,110 @@
+//! Deletes the pre-pull pods that are no longer needed, including those of a crashed run.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::claim::Claim;
+use crate::event::{Event, EventKind};
+use crate::machine::context::Context;
+use crate::machine::pause::{Flow, Pause};
+use crate::machine::requests::Freshness;
+use crate::pod::Pod;
+use crate::protocol::{ErrorKind, PrePullRequest, Request};
+
+#[derive(Default)]
+pub(super) struct Deletions {
+    /// Since when each pod must be deleted, by `NAMESPACE/NAME`.
+    due: BTreeMap<String, Timestamp>,
+    /// When the run first saw the pods of other runs, and those that it has yet to check.
+    foreign: Option<(Timestamp, Vec<Rc<Pod>>)>,
+}
+
+impl Deletions {
+    /// The deletion follows any request about the pod that is in flight, because they share their subject.
+    pub(super) fn add(&mut self, name: String, now: Timestamp) {
+        // A request that was sent in this step must not count as the deletion.
+        self.due.insert(name, now + SignedDuration::from_nanos(1));
+    }
+
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.add_leftovers(cx);
+        self.due
+            .retain(|name, since| cx.now < *since || delete(cx, name, *since).is_err());
+    }
+
+    pub(super) fn await_all(&self) -> Flow {
+        if self
+            .foreign
+            .as_ref()
+            .is_some_and(|(_, pods)| !pods.is_empty())
+        {
+            return Err(Pause::Pending);
+        }
+        match self.due.keys().next() {
+            Some(name) => Err(Pause::waiting(format!(
+                "pre-pull pod {name} is not deleted yet"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits for the first write, because a run that is refused changes nothing.
+    fn add_leftovers(&mut self, cx: &mut Context<'_>) {
+        if !cx.has_written || cx.await_watches().is_err() {
+            return;
+        }
+        let (since, pods) = self
+            .foreign
+            .get_or_insert_with(|| (cx.now, cx.cache.pre_pulls.values().cloned().collect()));
+        if pods.is_empty()
+            || cx
+                .read(Request::ListNodes, Freshness::Since(*since))
+                .is_err()
+        {
+            return;
+        }
+
+        for pod in std::mem::take(pods) {
+            if pod.view.is_finished() || !may_be_in_use(cx, &pod) {
+                self.add(pod.name(), cx.now);
+            }
+        }
+    }
+}
+
+/// An active run always has a claim. Those on the selected nodes were found to be abandoned before this run started.
+fn may_be_in_use(cx: &Context<'_>, pod: &Pod) -> bool {
+    let is_owner = |claim: &Claim| pod.labels.get(PRE_PULL_LABEL) == Some(&claim.run);
+    let mut claims = cx
+        .nodes
+        .iter()
+        .filter_map(|node| Claim::read(&node.metadata));
+    !cx.proposal.claims.values().any(is_owner) && claims.any(|claim| is_owner(&claim))
+}
+
+fn delete(cx: &mut Context<'_>, name: &str, since: Timestamp) -> Flow {
+    let request = Request::PrePull {
+        name: name.to_owned(),
+        request: PrePullRequest::Delete,
+    };
+    match cx
+        .requests
+        .fetch(request, Freshness::Since(since), cx.now)?
+    {
+        Ok(_) => {}
+        Err(failure) if failure.kind == ErrorKind::Gone => {}
+        Err(failure) if failure.is_transient => return Err(failure.into()),
+        Err(failure) => {
+            let message = format!(
+                "pre-pull pod {name} remains until you run `belay cleanup`: {}",
+                failure.first_line()
+            );
+            cx.events
+                .push(Event::new(EventKind::Warning, None).with(message));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,302 @@
+//! Decides when one pod's pre-pull starts, how long it delays the eviction, and when it ends.
+
+use belay_core::PodPhase;
+use belay_decide::view::STALL_WAIT;
+use belay_forecast::WorkloadId;
+use belay_inspect::pre_pull_pod::NAME_PREFIX;
+use jiff::{SignedDuration, Timestamp};
+
+use super::attempt::{Attempt, News};
+use super::deletions::Deletions;
+use crate::consent;
+use crate::event::{Event, EventKind};
+use crate::machine::context::{Context, PrePullOrder};
+use crate::pod::Pod;
+use crate::protocol::Stop;
+
+/// The longest time for which a slow pull delays an eviction.
+const MAX_WAIT: SignedDuration = SignedDuration::from_mins(10);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The node's own handovers pull first. The eviction would wait for them anyway.
+    Queued,
+    Pulling {
+        deadline: Timestamp,
+    },
+    /// The pod can leave. A pre-pull pod that still exists attracts the replacement.
+    Released,
+    /// The run stops, because the replacement could not start.
+    Refused,
+}
+
+pub(super) struct PrePull {
+    order: PrePullOrder,
+    number: usize,
+    phase: Phase,
+    /// The nodes that fit and were not tried, with the best first.
+    targets: Vec<String>,
+    attempt: Option<Attempt>,
+    /// Set while the pre-pull tries a node with a copy of an image that the registry has refused.
+    refusal: Option<String>,
+    /// When the pod was last on its node.
+    seen_at: Option<Timestamp>,
+}
+
+impl PrePull {
+    pub(super) fn new(order: PrePullOrder, number: usize) -> Self {
+        Self {
+            targets: order.planned.targets.clone().unwrap_or_default(),
+            order,
+            number,
+            phase: Phase::Queued,
+            attempt: None,
+            refusal: None,
+            seen_at: None,
+        }
+    }
+
+    pub(super) fn fulfills(&self, order: &PrePullOrder) -> bool {
+        self.order.planned.pod == order.planned.pod && self.order.started_at == order.started_at
+    }
+
+    /// Returns the workload whose evictions must wait, and for what.
+    pub(super) fn wait(&self) -> Option<(WorkloadId, String)> {
+        let message = match &self.attempt {
+            _ if self.phase == Phase::Released => return None,
+            None => "its images are pulled after those of the handovers".to_owned(),
+            Some(attempt) => match attempt.refusal() {
+                Some(error) => attempt.describe(error),
+                None => format!("node {} is pulling its images", attempt.target),
+            },
+        };
+        Some((self.order.planned.workload.clone(), message))
+    }
+
+    /// Returns whether the pre-pull is still needed.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions) -> bool {
+        let PrePullOrder { node, planned, .. } = &self.order;
+        let pod = cx
+            .cache
+            .pod(&planned.pod)
+            .filter(|pod| pod.is_on(node))
+            .cloned();
+        if pod.is_some() {
+            self.seen_at = Some(cx.now);
+        }
+
+        let is_needed = match pod {
+            Some(pod) if pod.view.is_active() && !cx.evicted.contains(pod.uid()) => {
+                let is_draining = cx.in_progress.contains(node);
+                if is_draining && cx.stop.is_none() && cx.replacements.departing.contains(pod.uid())
+                {
+                    self.prepare_target(cx, deletions);
+                }
+                is_draining
+            }
+            // The watch can be behind the forecast.
+            None if self.seen_at.is_none() => cx.elapsed(self.order.started_at) < STALL_WAIT,
+            _ => {
+                self.phase = Phase::Released;
+                self.awaits_binding(cx)
+            }
+        };
+        if !is_needed {
+            self.end(cx, deletions);
+        }
+        is_needed
+    }
+
+    /// Deletes the pre-pull pod.
+    pub(super) fn end(&mut self, cx: &Context<'_>, deletions: &mut Deletions) {
+        if let Some(attempt) = self.attempt.take().filter(Attempt::may_have_pod) {
+            deletions.add(attempt.name, cx.now);
+        }
+    }
+
+    fn awaits_binding(&self, cx: &Context<'_>) -> bool {
+        let is_recent = self.seen_at.is_some_and(|at| cx.elapsed(at) < STALL_WAIT);
+        is_recent && !is_bound_elsewhere(cx, &self.order.planned.workload, &self.order.node)
+    }
+
+    fn prepare_target(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions) {
+        if self.phase == Phase::Queued {
+            if let Err(cause) = self.order.planned.targets.clone() {
+                return self.give_up(cx, &cause);
+            }
+            if self.awaits_own_handovers(cx) {
+                return;
+            }
+            self.phase = Phase::Pulling {
+                deadline: cx.now + self.patience(cx),
+            };
+        }
+        let Phase::Pulling { deadline } = self.phase else {
+            return;
+        };
+
+        self.choose_target(cx, deletions);
+        let news = match &mut self.attempt {
+            Some(attempt) => attempt.advance(cx, &self.order.planned),
+            None if self.targets.is_empty() => Some(News::Failed(
+                "each node that fits is being drained".to_owned(),
+            )),
+            None => None,
+        };
+        if let Some(news) = news {
+            return self.react(cx, deletions, news);
+        }
+
+        // A refusal gets its full minute, because that outage would not end.
+        let is_refused = self.refusal.is_some() || self.is_refusing();
+        if cx.now >= deadline && !is_refused {
+            self.give_up(cx, "the pull takes too long");
+        }
+    }
+
+    fn is_refusing(&self) -> bool {
+        self.attempt.as_ref().and_then(Attempt::refusal).is_some()
+    }
+
+    /// Leaves half of the node's remaining time for the evictions.
+    fn patience(&self, cx: &Context<'_>) -> SignedDuration {
+        match cx.timeout.remaining(cx.elapsed(self.order.started_at)) {
+            Some(remaining) => MAX_WAIT.min(remaining / 2),
+            None => MAX_WAIT,
+        }
+    }
+
+    /// A kubelet pulls one image at a time, so an earlier pre-pull would delay a handover's replacement.
+    fn awaits_own_handovers(&self, cx: &Context<'_>) -> bool {
+        let PrePullOrder {
+            node, handovers, ..
+        } = &self.order;
+        let Some(target) = self.targets.first() else {
+            return false;
+        };
+        handovers.iter().any(|workload| {
+            let pods = || cx.cache.active_pods(workload);
+            let may_pull = !is_bound_elsewhere(cx, workload, node)
+                || pods().any(|pod| pod.is_on(target) && lacks_images(pod));
+            may_pull && pods().any(|pod| pod.is_on(node))
+        })
+    }
+
+    /// Starts an attempt if there is none, or if the run has started to drain its target.
+    fn choose_target(&mut self, cx: &Context<'_>, deletions: &mut Deletions) {
+        let is_closed = |name: &str| {
+            cx.nodes
+                .get(name)
+                .is_some_and(|node| node.spec.unschedulable)
+        };
+        if let Some(attempt) = &self.attempt
+            && (self.is_refusing() || !is_closed(&attempt.target))
+        {
+            return;
+        }
+        self.end(cx, deletions);
+
+        self.targets.retain(|name| !is_closed(name));
+        if self
+            .targets
+            .first()
+            .is_none_or(|target| pulls_for_handover(cx, target))
+        {
+            return;
+        }
+        let name = format!(
+            "{}/{NAME_PREFIX}{}-{}-{}",
+            self.order.planned.workload.namespace().unwrap_or_default(),
+            cx.run_id(),
+            self.number,
+            self.targets.len()
+        );
+        self.attempt = Some(Attempt::new(name, self.targets.remove(0), cx.now));
+    }
+
+    fn react(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions, news: News) {
+        match news {
+            News::NothingToPull => self.phase = Phase::Released,
+            News::Created => self.report(cx, EventKind::PrePullStarted),
+            News::Pulled => {
+                self.report(cx, EventKind::PrePulled);
+                self.phase = Phase::Released;
+            }
+            News::Failed(cause) => {
+                self.end(cx, deletions);
+                self.give_up(cx, &cause);
+            }
+            News::Refused(error, copies) => {
+                // Only a pre-pull shows that a copy is usable, because a kubelet can require credentials for it (KEP-2535).
+                let has_tried_copy = self.refusal.is_some();
+                self.refusal = self
+                    .attempt
+                    .as_ref()
+                    .map(|attempt| attempt.describe(&error));
+                self.end(cx, deletions);
+                self.targets.retain(|node| copies.contains(node));
+                if has_tried_copy || self.targets.is_empty() {
+                    self.give_up(cx, &error.message);
+                }
+            }
+        }
+    }
+
+    /// Lets the pod leave without its images, unless the registry has refused one.
+    fn give_up(&mut self, cx: &mut Context<'_>, cause: &str) {
+        let PrePullOrder { node, planned, .. } = &self.order;
+        if let Some(refusal) = &self.refusal
+            && !cx.options.consent.covers(&planned.workload)
+        {
+            self.phase = Phase::Refused;
+            let message = format!(
+                "pod {} was not evicted, because its replacement would not start: {refusal}. Restore the image or its \
+                 credentials. To accept an outage that does not end, add --accept {}",
+                planned.pod,
+                consent::argument(&planned.workload)
+            );
+            return cx.stop(node, Stop::Failed(message));
+        }
+
+        self.phase = Phase::Released;
+        let cause = self.refusal.as_deref().unwrap_or(cause);
+        cx.warn(
+            node,
+            format!("pod {} is evicted without a pre-pull: {cause}", planned.pod),
+        );
+    }
+
+    fn report(&self, cx: &mut Context<'_>, kind: EventKind) {
+        cx.events.push(Event {
+            pod: Some(self.order.planned.pod.clone()),
+            message: self
+                .attempt
+                .as_ref()
+                .map(|attempt| format!("on node {}", attempt.target)),
+            ..Event::new(kind, Some(&self.order.node))
+        });
+    }
+}
+
+/// Returns whether all replicas of the workload have a node other than this one.
+fn is_bound_elsewhere(cx: &Context<'_>, workload: &WorkloadId, node: &str) -> bool {
+    let replicas = cx.cache.scale(workload).map_or(1, |scale| scale.replicas);
+    let bound = cx
+        .cache
+        .active_pods(workload)
+        .filter(|pod| pod.view.node.is_some() && !pod.is_on(node));
+    bound.count() >= replicas as usize
+}
+
+/// A pod's phase is `Pending` until all its containers have started.
+fn lacks_images(pod: &Pod) -> bool {
+    pod.view.phase == PodPhase::Pending && pod.view.is_active()
+}
+
+/// Returns whether the node is starting the replacement of a detached pod, which can be from any node in progress.
+fn pulls_for_handover(cx: &Context<'_>, node: &str) -> bool {
+    let starting = cx.cache.pods_on(node).filter(|pod| lacks_images(pod));
+    starting
+        .flat_map(|pod| cx.cache.active_pods(&pod.workload))
+        .any(|pod| pod.is_detached_by_drain())
+}

@@ -1,0 +1,212 @@
+//! Builds a pod whose containers cannot be created.
+//!
+//! A kubelet pulls a container's image before it resolves the environment, and continues with the next regular container
+//! after an error (`startContainer` and `SyncPod` in `pkg/kubelet/kuberuntime`). So it pulls every image, and runs none.
+
+use std::collections::BTreeMap;
+
+use belay_core::labels::{HOSTNAME, REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_inspect::pre_pull_pod::PRE_PULL_LABEL;
+use k8s_openapi::api::core::v1::{
+    Affinity, ConfigMapEnvSource, Container, EnvFromSource, Pod, PodAffinity, PodAffinityTerm,
+    PodSpec, PodTemplateSpec, ResourceRequirements, WeightedPodAffinityTerm,
+};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use serde::Deserialize;
+
+const ISTIO_LABEL: &str = "sidecar.istio.io/inject";
+const LINKERD_ANNOTATION: &str = "linkerd.io/inject";
+
+/// After this time, the kubelet fails the pod of a crashed run, which frees its quota.
+const LIFETIME_SECONDS: i64 = 30 * 60;
+
+/// The objects that show what a pod's replacement will be.
+#[derive(Clone, Debug)]
+pub(crate) struct Original {
+    pub(crate) pod: Pod,
+    pub(crate) owner: Option<Owner>,
+}
+
+/// A Deployment or a StatefulSet.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Owner {
+    spec: OwnerSpec,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct OwnerSpec {
+    selector: LabelSelector,
+    template: PodTemplateSpec,
+}
+
+/// What the run decides about a pre-pull pod.
+pub(crate) struct Settings<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) run: &'a str,
+    pub(crate) node: &'a str,
+    pub(crate) has_newer_template: bool,
+}
+
+/// Returns `None` if the replacement pulls no image.
+pub(crate) fn build(original: &Original, settings: &Settings<'_>) -> Option<Pod> {
+    // Unlike its template, the running pod has the sidecars and the registry mirrors that admission adds.
+    let source = match &original.owner {
+        Some(owner) if settings.has_newer_template => owner.spec.template.spec.as_ref()?,
+        _ => original.pod.spec.as_ref()?,
+    };
+    let containers = containers(source, settings.name);
+    if containers.is_empty() {
+        return None;
+    }
+
+    let metadata = ObjectMeta {
+        name: Some(settings.name.to_owned()),
+        namespace: original.pod.metadata.namespace.clone(),
+        labels: Some(BTreeMap::from([
+            (PRE_PULL_LABEL.to_owned(), settings.run.to_owned()),
+            (ISTIO_LABEL.to_owned(), "false".to_owned()),
+        ])),
+        annotations: Some([(LINKERD_ANNOTATION.to_owned(), "disabled".to_owned())].into()),
+        ..ObjectMeta::default()
+    };
+    let spec = PodSpec {
+        containers,
+        node_name: Some(settings.node.to_owned()),
+        affinity: attraction(original),
+        active_deadline_seconds: Some(LIFETIME_SECONDS),
+        termination_grace_period_seconds: Some(0),
+        restart_policy: Some("Never".to_owned()),
+        automount_service_account_token: Some(false),
+        enable_service_links: Some(false),
+        service_account_name: source.service_account_name.clone(),
+        image_pull_secrets: source.image_pull_secrets.clone(),
+        tolerations: source.tolerations.clone(),
+        runtime_class_name: source.runtime_class_name.clone(),
+        security_context: source.security_context.clone(),
+        host_users: source.host_users,
+        os: source.os.clone(),
+        ..PodSpec::default()
+    };
+    Some(Pod {
+        metadata,
+        spec: Some(spec),
+        status: None,
+    })
+}
+
+/// Returns one container for each image and pull policy. `absent` is the name of no ConfigMap and no file.
+fn containers(source: &PodSpec, absent: &str) -> Vec<Container> {
+    let environment = EnvFromSource {
+        config_map_ref: Some(ConfigMapEnvSource {
+            name: absent.to_owned(),
+            optional: None,
+        }),
+        ..EnvFromSource::default()
+    };
+
+    let mut containers: Vec<Container> = Vec::new();
+    for real in source
+        .containers
+        .iter()
+        .chain(source.init_containers.iter().flatten())
+    {
+        let is_repeated = containers
+            .iter()
+            .any(|one| one.image == real.image && one.image_pull_policy == real.image_pull_policy);
+        if is_repeated || real.image.is_none() || real.image_pull_policy.as_deref() == Some("Never")
+        {
+            continue;
+        }
+        containers.push(Container {
+            name: format!("image-{}", containers.len()),
+            image: real.image.clone(),
+            image_pull_policy: real.image_pull_policy.clone(),
+            command: Some(vec![format!("/{absent}")]),
+            env_from: Some(vec![environment.clone()]),
+            resources: Some(no_resources()),
+            security_context: real.security_context.clone(),
+            ..Container::default()
+        });
+    }
+    containers
+}
+
+/// A quota requires explicit values, and a LimitRange would add its defaults. With 0, the pod competes with no replacement.
+fn no_resources() -> ResourceRequirements {
+    let zero = |name: &str| (name.to_owned(), Quantity("0".to_owned()));
+    ResourceRequirements {
+        requests: Some(["cpu", "memory", "ephemeral-storage"].map(zero).into()),
+        limits: Some(["cpu", "memory"].map(zero).into()),
+        ..ResourceRequirements::default()
+    }
+}
+
+/// Attracts the replacement, because kube-scheduler also scores the preferences of existing pods (`processExistingPod` in
+/// `pkg/scheduler/framework/plugins/interpodaffinity`).
+fn attraction(original: &Original) -> Option<Affinity> {
+    let term = WeightedPodAffinityTerm {
+        weight: 100,
+        pod_affinity_term: PodAffinityTerm {
+            label_selector: Some(replacement_selector(original)?),
+            topology_key: HOSTNAME.to_owned(),
+            ..PodAffinityTerm::default()
+        },
+    };
+    Some(Affinity {
+        pod_affinity: Some(PodAffinity {
+            preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
+            ..PodAffinity::default()
+        }),
+        ..Affinity::default()
+    })
+}
+
+/// Prefers the owner's selector, because a running pod can have labels that a new one lacks, such as a database's role.
+fn replacement_selector(original: &Original) -> Option<LabelSelector> {
+    if let Some(owner) = &original.owner {
+        return Some(owner.spec.selector.clone());
+    }
+
+    let mut labels = original.pod.metadata.labels.clone()?;
+    for revision in [REVISION_HASH, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL] {
+        labels.remove(revision);
+    }
+    (!labels.is_empty()).then_some(LabelSelector {
+        match_labels: Some(labels),
+        match_expressions: None,
+    })
+}
+
+/// Returns why the pod must not exist with the changes that admission has made.
+pub(crate) fn objection(sent: &Pod, admitted: &Pod) -> Option<String> {
+    let Some((sent, admitted)) = sent.spec.as_ref().zip(admitted.spec.as_ref()) else {
+        return Some("the API server returned a pod without a spec".to_owned());
+    };
+
+    let is_own =
+        |container: &Container| sent.containers.iter().any(|own| own.name == container.name);
+    let mut added = admitted
+        .containers
+        .iter()
+        .filter(|container| !is_own(container))
+        .chain(admitted.init_containers.iter().flatten());
+    if let Some(container) = added.next() {
+        return Some(format!(
+            "admission adds the container {}, which would run",
+            container.name
+        ));
+    }
+
+    let requests = admitted
+        .containers
+        .iter()
+        .filter_map(|container| container.resources.as_ref()?.requests.as_ref());
+    let (resource, _) = requests
+        .chain(&admitted.overhead)
+        .flatten()
+        .find(|(_, amount)| amount.0 != "0")?;
+    Some(format!(
+        "admission adds a request for {resource}, which a replacement could need"
+    ))
+}

@@ -1,0 +1,90 @@
+//! Interprets the status of a pre-pull pod. A kubelet passes on a registry's response only as text.
+
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
+
+/// Parts of the errors for an image that does not exist, or for denied credentials, in lowercase. They are the error codes of
+/// the OCI distribution specification, and the wording of containerd's resolver.
+const REFUSALS: [&str; 10] = [
+    ": not found",
+    "manifest unknown",
+    "name unknown",
+    "401 unauthorized",
+    "403 forbidden",
+    "unauthorized:",
+    ": denied:",
+    "pull access denied",
+    "requested access to the resource is denied",
+    "no basic auth credentials",
+];
+
+/// A registry can also report its rate limit as a denial.
+const RATE_LIMITS: [&str; 3] = ["toomanyrequests", "too many requests", "rate limit"];
+
+/// The state of a pull. That of a pod is the greatest of its containers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pull {
+    Complete,
+    /// The status is the same before and during a pull.
+    Unfinished,
+    /// The error can end, or is not known.
+    Failed(PullError),
+    /// The kubelet waits after an error. Older versions do not repeat its message.
+    BackingOff,
+    /// The image does not exist, or the registry denies the credentials.
+    Refused(PullError),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PullError {
+    /// With the policy `Always`, a copy on the node does not help.
+    pub(crate) needs_registry: bool,
+    pub(crate) image: String,
+    pub(crate) message: String,
+}
+
+impl Pull {
+    pub(crate) fn of(pod: &Pod) -> Self {
+        let statuses = pod
+            .status
+            .iter()
+            .flat_map(|status| status.container_statuses.iter().flatten());
+        let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+        let pulls = containers.map(|container| {
+            let status = statuses
+                .clone()
+                .find(|status| status.name == container.name);
+            Self::of_container(container, status)
+        });
+        pulls.max().unwrap_or(Self::Unfinished)
+    }
+
+    /// The reasons are from `pkg/kubelet/images/types.go`.
+    fn of_container(container: &Container, status: Option<&ContainerStatus>) -> Self {
+        let Some(waiting) = status.and_then(|status| status.state.as_ref()?.waiting.as_ref())
+        else {
+            return Self::Unfinished;
+        };
+        let error = PullError {
+            needs_registry: container.image_pull_policy.as_deref() == Some("Always"),
+            image: container.image.clone().unwrap_or_default(),
+            message: waiting.message.clone().unwrap_or_default(),
+        };
+
+        match waiting.reason.as_deref().unwrap_or_default() {
+            "CreateContainerConfigError" => Self::Complete,
+            "" | "ContainerCreating" => Self::Unfinished,
+            "InvalidImageName" => Self::Refused(error),
+            "ErrImagePull" | "ImagePullBackOff" if error.is_refusal() => Self::Refused(error),
+            "ImagePullBackOff" if !error.message.contains("ErrImagePull") => Self::BackingOff,
+            _ => Self::Failed(error),
+        }
+    }
+}
+
+impl PullError {
+    fn is_refusal(&self) -> bool {
+        let text = self.message.to_lowercase();
+        let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+        has_any(&REFUSALS) && !has_any(&RATE_LIMITS)
+    }
+}

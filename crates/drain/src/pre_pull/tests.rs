@@ -1,0 +1,182 @@
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, from_value, json};
+
+use super::images::is_listed;
+use super::manifest::{Original, Settings, build, objection};
+use super::status::Pull;
+
+fn manifest(has_newer_template: bool) -> Pod {
+    let pod = json!({
+        "metadata": {"namespace": "shop", "labels": {"app": "db", "role": "primary"}},
+        "spec": {
+            "serviceAccountName": "db",
+            "imagePullSecrets": [{"name": "registry"}],
+            "volumes": [{"name": "data", "emptyDir": {}}],
+            "containers": [
+                {"name": "db", "image": "db:1", "imagePullPolicy": "Always", "securityContext": {"runAsUser": 7}},
+                {"name": "local", "image": "local:1", "imagePullPolicy": "Never"},
+            ],
+            "initContainers": [
+                {"name": "migrate", "image": "db:1", "imagePullPolicy": "Always"},
+                {"name": "restore", "image": "restore:1", "imagePullPolicy": "IfNotPresent"},
+            ],
+        },
+    });
+    let owner = json!({"spec": {
+        "selector": {"matchLabels": {"app": "db"}},
+        "template": {"spec": {"containers": [{"name": "db", "image": "db:2", "imagePullPolicy": "IfNotPresent"}]}},
+    }});
+    let original = Original {
+        pod: from_value(pod).unwrap(),
+        owner: from_value(owner).unwrap(),
+    };
+    let settings = Settings {
+        name: "absent",
+        run: "1",
+        node: "n2",
+        has_newer_template,
+    };
+    build(&original, &settings).unwrap()
+}
+
+fn images(pod: Pod) -> Vec<String> {
+    let containers = pod.spec.unwrap().containers.into_iter();
+    containers
+        .map(|one| format!("{} {}", one.image.unwrap(), one.image_pull_policy.unwrap()))
+        .collect()
+}
+
+#[test]
+fn pod_has_each_image_that_the_replacement_pulls() {
+    assert_eq!(
+        images(manifest(false)),
+        ["db:1 Always", "restore:1 IfNotPresent"]
+    );
+    assert_eq!(images(manifest(true)), ["db:2 IfNotPresent"]);
+}
+
+#[test]
+fn pod_has_the_credentials_but_cannot_run_or_be_selected() {
+    let pod = json!(manifest(false));
+    let spec = &pod["spec"];
+
+    assert_eq!(
+        pod["metadata"]["labels"],
+        json!({"belay.dev/pre-pull": "1", "sidecar.istio.io/inject": "false"})
+    );
+    assert_eq!(spec["serviceAccountName"], "db");
+    assert_eq!(spec["imagePullSecrets"][0]["name"], "registry");
+    assert_eq!(spec["containers"][0]["securityContext"]["runAsUser"], 7);
+    assert!(spec["volumes"].is_null() && spec["initContainers"].is_null());
+    for container in spec["containers"].as_array().unwrap() {
+        assert_eq!(
+            container["envFrom"],
+            json!([{"configMapRef": {"name": "absent"}}])
+        );
+    }
+    assert!(!spec["affinity"].to_string().contains("primary"));
+}
+
+#[test]
+fn admission_can_add_neither_containers_nor_requests() {
+    struct Case {
+        spec: Value,
+        is_allowed: bool,
+    }
+    let cases = [
+        Case {
+            spec: json!({"containers": [{"name": "image-0", "image": "mirror/db:1"}]}),
+            is_allowed: true,
+        },
+        Case {
+            spec: json!({"containers": [{"name": "image-0"}, {"name": "proxy"}]}),
+            is_allowed: false,
+        },
+        Case {
+            spec: json!({"containers": [{"name": "image-0", "resources": {"requests": {"cpu": "50m"}}}]}),
+            is_allowed: false,
+        },
+        Case {
+            spec: json!({"containers": [{"name": "image-0"}], "overhead": {"memory": "120Mi"}}),
+            is_allowed: false,
+        },
+    ];
+    for Case { spec, is_allowed } in cases {
+        let admitted = from_value(json!({"spec": spec})).unwrap();
+        assert_eq!(
+            objection(&manifest(true), &admitted).is_none(),
+            is_allowed,
+            "{spec}"
+        );
+    }
+}
+
+/// Returns the state of a pod whose first image is there, and whose second container waits like this.
+fn pull(reason: &str, message: &str) -> Pull {
+    let mut pod = manifest(false);
+    let status = json!({"containerStatuses": [
+        {"name": "image-0", "state": {"waiting": {"reason": "CreateContainerConfigError"}}},
+        {"name": "image-1", "state": {"waiting": {"reason": reason, "message": message}}},
+    ]});
+    pod.status = from_value(status).unwrap();
+    Pull::of(&pod)
+}
+
+#[test]
+fn pull_is_complete_only_with_all_images() {
+    assert_eq!(Pull::of(&manifest(false)), Pull::Unfinished);
+    assert_eq!(pull("ContainerCreating", ""), Pull::Unfinished);
+    assert_eq!(
+        pull("CreateContainerConfigError", "configmap not found"),
+        Pull::Complete
+    );
+}
+
+#[test]
+fn only_a_missing_image_and_denied_credentials_are_refusals() {
+    for message in [
+        r#"failed to resolve reference "example.com/db:1": example.com/db:1: not found"#,
+        "reading manifest 1 in example.com/db: manifest unknown",
+        "failed with status code [manifests 1]: 401 Unauthorized",
+        "pull access denied, repository does not exist or may require authorization",
+    ] {
+        assert!(
+            matches!(pull("ErrImagePull", message), Pull::Refused(_)),
+            "{message}"
+        );
+    }
+    for message in [
+        "429 Too Many Requests",
+        "403 Forbidden: rate limit exceeded",
+        "failed to authorize: failed to fetch token: 503 Service Unavailable",
+        "dial tcp: lookup example.com: no such host",
+        "failed to extract layer: permission denied: unknown",
+    ] {
+        assert!(
+            matches!(pull("ErrImagePull", message), Pull::Failed(_)),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn copy_is_found_under_its_full_name() {
+    let names = [
+        "docker.io/library/db:1",
+        "docker.io/library/db@sha256:ab",
+        "example.com:5000/web:latest",
+    ];
+    let node = from_value(json!({"status": {"images": [{"names": names}]}})).unwrap();
+
+    for image in [
+        "db:1",
+        "docker.io/db:1",
+        "db:2@sha256:ab",
+        "example.com:5000/web",
+    ] {
+        assert!(is_listed(&node, image), "{image}");
+    }
+    for image in ["db", "db:1@sha256:cd", "example.com/db:1", "web"] {
+        assert!(!is_listed(&node, image), "{image}");
+    }
+}

@@ -1,0 +1,318 @@
+//! Pods that are down while they move, and whose images are pulled first.
+
+use super::{Case, Outage, SLEEP, check, database, web};
+use crate::tests::flags::Flags;
+use crate::tests::scenario::{Fault, Pulls};
+use crate::tests::simulation::CRASHED;
+use crate::tests::workload::Workload;
+
+fn flags() -> Flags {
+    Flags::named(&["n1"]).accept("restarts")
+}
+
+fn set(pulls: Pulls) -> Fault {
+    Fault::SetPulls {
+        workload: "db",
+        pulls,
+    }
+}
+
+fn moving_database() -> Case {
+    Case {
+        workloads: vec![database("n1")],
+        flags: flags(),
+        ..Case::default()
+    }
+}
+
+fn with(pulls: Pulls) -> Case {
+    Case {
+        incidents: vec![set(pulls).at_setup()],
+        ..moving_database()
+    }
+}
+
+#[test]
+fn pre_pull_shortens_the_outage() {
+    check(&[
+        Case {
+            name: "pull takes longer than a minute",
+            outage: Some(Outage {
+                at_least: 10,
+                at_most: 15,
+            }),
+            lines: &[
+                "n1 PrePullStarted shop/db-0: on node n2",
+                "n1 PrePulled shop/db-0",
+                "Evicted shop/db-0",
+                "pod db-0 is not ready on n2",
+                "pre-pull of db is gone",
+            ],
+            absent: &["Warning"],
+            ..with(Pulls::Take(90))
+        },
+        Case {
+            name: "--skip-pre-pull",
+            flags: Flags {
+                skip_pre_pull: true,
+                ..flags()
+            },
+            outage: Some(Outage {
+                at_least: 100,
+                at_most: 105,
+            }),
+            absent: &["PrePull", "Warning"],
+            ..with(Pulls::Take(90))
+        },
+        Case {
+            name: "finished node is preferred to queued ones",
+            nodes: &["n1", "n2", "n3", "n4"],
+            flags: Flags::named(&["n3", "n1", "n2", "n4"])
+                .exec(SLEEP)
+                .accept("restarts"),
+            outage: Some(Outage {
+                at_least: 10,
+                at_most: 15,
+            }),
+            lines: &[
+                "n3 NodeFinished",
+                "pre-pull of db is created on n3",
+                "pod db-0 is ready on n3",
+            ],
+            ..with(Pulls::Take(20))
+        },
+        Case {
+            name: "target fits the real pod",
+            nodes: &["n1", "n2", "small"],
+            workloads: vec![
+                database("n1").large(),
+                Workload::deployment("api", &["n2"]).large(),
+            ],
+            lines: &["pre-pull of db is created on n2"],
+            ..with(Pulls::Take(20))
+        },
+        Case {
+            name: "handover pulls first",
+            incidents: vec![
+                set(Pulls::Take(20)).at_setup(),
+                Fault::SetPulls {
+                    workload: "web",
+                    pulls: Pulls::Take(30),
+                }
+                .at_setup(),
+            ],
+            nodes: &["n1", "n2"],
+            workloads: vec![database("n1"), web("n1")],
+            lines: &[
+                "pod web-new*is not ready on n2",
+                "pre-pull of db is created",
+                "Evicted shop/web-0",
+                "Evicted shop/db-0",
+            ],
+            ..moving_database()
+        },
+        Case {
+            name: "pinned pod",
+            workloads: vec![database("n1").pinned()],
+            flags: flags().exec(SLEEP),
+            absent: &["pre-pull"],
+            ..with(Pulls::Take(20))
+        },
+        Case {
+            name: "another member remains ready",
+            workloads: vec![Workload::stateful_set("db", &["n1", "n1"])],
+            absent: &["pre-pull"],
+            ..with(Pulls::Take(20))
+        },
+    ]);
+}
+
+#[test]
+fn failed_pre_pull_only_warns() {
+    check(&[
+        Case {
+            name: "half of the timeout passes",
+            outage: Some(Outage {
+                at_least: 60,
+                at_most: 70,
+            }),
+            lines: &["Warning*takes too long", "Evicted shop/db-0"],
+            ..with(Pulls::Take(200))
+        },
+        Case {
+            name: "ten minutes pass",
+            flags: Flags {
+                timeout: 3600,
+                ..flags()
+            },
+            outage: Some(Outage {
+                at_least: 60,
+                at_most: 70,
+            }),
+            lines: &["Warning*takes too long", "Evicted shop/db-0"],
+            ..with(Pulls::Take(650))
+        },
+        Case {
+            name: "rate limit",
+            lines: &["Warning*429", "Evicted shop/db-0"],
+            ..with(Pulls::RateLimited)
+        },
+        Case {
+            name: "no pull starts",
+            lines: &["Warning*started no pull", "Evicted shop/db-0"],
+            ..with(Pulls::NeverStart)
+        },
+        Case {
+            name: "kubelet rejects the pod",
+            lines: &["Warning*has failed", "Evicted shop/db-0"],
+            ..with(Pulls::PodFails)
+        },
+        Case {
+            name: "another client deletes the pod",
+            incidents: vec![
+                set(Pulls::Take(40)).at_setup(),
+                Fault::DeletePrePulls.at("PrePullStarted").delayed(5),
+            ],
+            lines: &["Warning*was deleted", "Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "missing permission",
+            lines: &["Warning*lack permission", "Evicted shop/db-0"],
+            absent: &["pre-pull of db is created"],
+            ..with(Pulls::Forbidden)
+        },
+        Case {
+            name: "admission rejects the pod",
+            lines: &["Warning*requires probes", "Evicted shop/db-0"],
+            absent: &["pre-pull of db is created"],
+            ..with(Pulls::Rejected)
+        },
+        Case {
+            name: "admission adds a sidecar",
+            lines: &["Warning*adds the container proxy", "Evicted shop/db-0"],
+            absent: &["pre-pull of db is created"],
+            ..with(Pulls::Injected)
+        },
+    ]);
+}
+
+#[test]
+fn missing_image_keeps_the_pod() {
+    check(&[
+        Case {
+            name: "--accept restarts",
+            exit_codes: &[5],
+            lines: &["exit with 5*image db (manifest unknown)*--accept shop/db"],
+            absent: &["Evicted"],
+            ..with(Pulls::NotFound)
+        },
+        Case {
+            name: "half of the timeout is less than a minute",
+            flags: Flags {
+                timeout: 40,
+                ..flags()
+            },
+            exit_codes: &[5],
+            lines: &["exit with 5*manifest unknown"],
+            absent: &["Evicted"],
+            ..with(Pulls::NotFound)
+        },
+        Case {
+            name: "--accept specifies the workload",
+            flags: flags().accept("shop/db"),
+            lines: &["Warning*manifest unknown", "Evicted shop/db-0"],
+            ..with(Pulls::NotFound)
+        },
+        Case {
+            name: "image returns within a minute",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                set(Pulls::Take(5)).at("PrePullStarted").delayed(40),
+            ],
+            lines: &["PrePulled", "Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "another node has a copy",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                Fault::CopyImage {
+                    workload: "db",
+                    node: "n3",
+                }
+                .at_setup(),
+            ],
+            lines: &[
+                "pre-pull of db is created on n2",
+                "PrePulled*n3",
+                "Evicted shop/db-0",
+                "pod db-0 is ready on n3",
+            ],
+            ..moving_database()
+        },
+        Case {
+            name: "node with the copy is too small",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                Fault::CopyImage {
+                    workload: "db",
+                    node: "small",
+                }
+                .at_setup(),
+            ],
+            nodes: &["n1", "n2", "small"],
+            workloads: vec![database("n1").large()],
+            exit_codes: &[5],
+            absent: &["Evicted"],
+            ..moving_database()
+        },
+    ]);
+}
+
+#[test]
+fn no_pre_pull_pod_remains() {
+    check(&[
+        Case {
+            name: "interrupt during the creation",
+            incidents: vec![
+                set(Pulls::Take(40)).at_setup(),
+                Fault::Interrupt.at("request to create a pre-pull"),
+            ],
+            exit_codes: &[130],
+            lines: &["pre-pull of db is created", "pre-pull of db is gone"],
+            absent: &["Evicted"],
+            ..moving_database()
+        },
+        Case {
+            name: "response to the creation is lost",
+            incidents: vec![
+                set(Pulls::Take(40)).at_setup(),
+                Fault::LoseResponses(1).at("request to create a pre-pull"),
+            ],
+            lines: &[
+                "pre-pull of db is created",
+                "response to a write is lost",
+                "PrePulled",
+            ],
+            absent: &["Warning"],
+            ..moving_database()
+        },
+        Case {
+            name: "next run drains the target of a crashed one",
+            incidents: vec![
+                set(Pulls::Take(40)).at_setup(),
+                Fault::Crash.at("PrePullStarted"),
+            ],
+            reruns: vec![Flags::named(&["n2", "n1"]).accept("restarts")],
+            exit_codes: &[CRASHED, 0],
+            lines: &[
+                "pre-pull of db is created on n2",
+                "attempt 2",
+                "pre-pull of db is gone from n2",
+            ],
+            absent: &["Evicted*pre-pull", "UnmanagedPod"],
+            ..moving_database()
+        },
+    ]);
+}

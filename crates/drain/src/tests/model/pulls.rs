@@ -1,0 +1,211 @@
+//! The registry, the nodes' images, and the pre-pull pods.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::{Model, Rendered, error, parse};
+use crate::pod::Pod;
+use crate::pre_pull::manifest::Original;
+use crate::protocol::{Change, ErrorKind, Observation, PrePullRequest, Reply, RequestError};
+use crate::tests::scenario::{Name, Pulls, Seconds};
+
+/// How long a kubelet shows the registry's error, and how often it tries again.
+const ERROR_SHOWN_FOR: Seconds = 3;
+const BACKOFF: Seconds = 25;
+
+pub(crate) struct PrePullPod {
+    pub(crate) name: String,
+    pub(crate) node: String,
+    /// Each workload has one image with its name.
+    pub(crate) image: Name,
+    pub(crate) created_at: Seconds,
+    document: Value,
+    pub(super) rendered: Rendered<Pod>,
+}
+
+#[derive(Default)]
+pub(crate) struct Images {
+    /// Any other image is pulled immediately.
+    pub(crate) pulls: BTreeMap<Name, Pulls>,
+    /// From when each node has an image.
+    pub(crate) copies: BTreeMap<(String, Name), Seconds>,
+    pub(crate) pods: Vec<PrePullPod>,
+}
+
+impl Images {
+    /// Starts a pull if one is needed and possible. Returns whether the node has the image.
+    pub(super) fn pull(&mut self, node: &str, image: Name, now: Seconds) -> bool {
+        let key = (node.to_owned(), image);
+        let seconds = match self.pulls.get(image) {
+            Some(Pulls::NotFound) => return self.copies.get(&key).is_some_and(|at| *at <= now),
+            Some(Pulls::Take(seconds)) => *seconds,
+            _ => 0,
+        };
+        *self.copies.entry(key).or_insert(now + seconds) <= now
+    }
+
+    /// Returns whether a pre-pull pod on the node has an affinity to the workload.
+    pub(super) fn attracts(&self, node: &str, workload: Name) -> bool {
+        self.pods.iter().any(|pod| {
+            let affinity = &pod.document["spec"]["affinity"]["podAffinity"];
+            let term = &affinity["preferredDuringSchedulingIgnoredDuringExecution"][0];
+            pod.node == node
+                && term["podAffinityTerm"]["labelSelector"]["matchLabels"]
+                    == json!({"app": workload})
+        })
+    }
+
+    fn status(&mut self, pod: &PrePullPod, now: Seconds) -> Value {
+        let shows_error = (now - pod.created_at) % BACKOFF <= ERROR_SHOWN_FOR;
+        let (reason, message) = match self.pulls.get(pod.image).copied() {
+            Some(Pulls::PodFails) => return json!({"phase": "Failed", "reason": "OutOfpods"}),
+            Some(Pulls::NeverStart) => ("ContainerCreating", ""),
+            Some(Pulls::RateLimited) => ("ErrImagePull", "429 Too Many Requests"),
+            _ if self.pull(&pod.node, pod.image, now) => {
+                ("CreateContainerConfigError", "no ConfigMap")
+            }
+            Some(Pulls::NotFound) if shows_error => ("ErrImagePull", "manifest unknown"),
+            Some(Pulls::NotFound) => ("ImagePullBackOff", "Back-off pulling image"),
+            _ => ("ContainerCreating", ""),
+        };
+        let name = &pod.document["spec"]["containers"][0]["name"];
+        let state = json!({"waiting": {"reason": reason, "message": message}});
+        json!({"phase": "Pending", "containerStatuses": [{"name": name, "state": state}]})
+    }
+}
+
+impl Model {
+    pub(super) fn report_pre_pulls(&mut self) {
+        let mut pods = std::mem::take(&mut self.images.pods);
+        for pod in &mut pods {
+            if self
+                .node(&pod.node)
+                .is_none_or(|node| self.now < node.kubelet.reports_pods_at)
+            {
+                continue;
+            }
+            let status = self.images.status(pod, self.now);
+            if pod.document["status"] != status {
+                pod.document["status"] = status;
+                pod.rendered = Rendered::new(pod.document.clone());
+                self.announce(pod, Change::Applied);
+            }
+        }
+        self.images.pods = pods;
+    }
+
+    fn announce(&mut self, pod: &PrePullPod, change: fn(Box<Pod>) -> Change<Pod>) {
+        let object = Box::new(pod.rendered.object.clone());
+        self.events.push(Observation::Pods(change(object)));
+    }
+
+    pub(super) fn pre_pull_objects(&self) -> impl Iterator<Item = Pod> {
+        self.images
+            .pods
+            .iter()
+            .map(|pod| pod.rendered.object.clone())
+    }
+
+    pub(crate) fn remove_pre_pulls(&mut self, is_removed: impl Fn(&PrePullPod) -> bool) {
+        let removed: Vec<_> = self
+            .images
+            .pods
+            .extract_if(.., |pod| is_removed(pod))
+            .collect();
+        for pod in removed {
+            self.announce(&pod, Change::Deleted);
+            self.log(format!(
+                "pre-pull of {} is gone from {}",
+                pod.image, pod.node
+            ));
+        }
+    }
+
+    pub(super) fn respond_to_pre_pull(
+        &mut self,
+        name: &str,
+        request: &PrePullRequest,
+    ) -> Result<Reply, RequestError> {
+        let existing = self.images.pods.iter().find(|pod| pod.name == name);
+        match request {
+            PrePullRequest::Prepare { pod, workload } => self.original(pod, workload.kind()),
+            PrePullRequest::Create { .. } if existing.is_some() => {
+                Err(error(ErrorKind::Conflict, "the pod already exists"))
+            }
+            PrePullRequest::Create {
+                manifest,
+                is_dry_run,
+            } => self.create_pre_pull(name, json!(manifest), *is_dry_run),
+            PrePullRequest::GetStart => {
+                let copy =
+                    existing.and_then(|pod| self.images.copies.get(&(pod.node.clone(), pod.image)));
+                Ok(Reply::PullStart(copy.is_some()))
+            }
+            PrePullRequest::FindCopies { image } => {
+                let copies = self.images.copies.keys().filter(|(_, copy)| copy == image);
+                Ok(Reply::Copies(
+                    copies.map(|(node, _)| node.clone()).collect(),
+                ))
+            }
+            PrePullRequest::Delete if existing.is_none() => {
+                Err(error(ErrorKind::Gone, "the pod does not exist"))
+            }
+            PrePullRequest::Delete => {
+                self.remove_pre_pulls(|pod| pod.name == name);
+                Ok(Reply::Written)
+            }
+        }
+    }
+
+    fn original(&mut self, name: &str, kind: &str) -> Result<Reply, RequestError> {
+        let Some(pod) = self.pods.iter().find(|pod| pod.object().name() == name) else {
+            return Err(error(ErrorKind::Gone, "the pod does not exist"));
+        };
+        let workload = pod.workload.name;
+        if self.images.pulls.get(workload) == Some(&Pulls::Forbidden) {
+            return Err(error(ErrorKind::Rejected, "you lack permission"));
+        }
+
+        let pod = parse(&pod.rendered.as_ref().unwrap().json);
+        let owner = Some(parse(&self.app_mut(workload).objects[kind]));
+        Ok(Reply::Original(Box::new(Original { pod, owner })))
+    }
+
+    fn create_pre_pull(
+        &mut self,
+        name: &str,
+        mut document: Value,
+        is_dry_run: bool,
+    ) -> Result<Reply, RequestError> {
+        let image = document["spec"]["containers"][0]["image"].as_str().unwrap();
+        let image = self.app_mut(image).workload.name;
+        match self.images.pulls.get(image) {
+            Some(Pulls::Rejected) => {
+                return Err(error(ErrorKind::Rejected, "a policy requires probes"));
+            }
+            Some(Pulls::Injected) => {
+                document["spec"]["initContainers"] = json!([{"name": "proxy"}])
+            }
+            _ => {}
+        }
+
+        document["metadata"]["uid"] = json!(name);
+        document["status"] = json!({"phase": "Pending"});
+        let admitted = parse(&document.to_string());
+        if !is_dry_run {
+            let pod = PrePullPod {
+                name: name.to_owned(),
+                node: document["spec"]["nodeName"].as_str().unwrap().to_owned(),
+                image,
+                created_at: self.now,
+                rendered: Rendered::new(document.clone()),
+                document,
+            };
+            self.announce(&pod, Change::Applied);
+            self.log(format!("pre-pull of {image} is created on {}", pod.node));
+            self.images.pods.push(pod);
+        }
+        Ok(Reply::Admitted(admitted))
+    }
+}

@@ -1,0 +1,79 @@
+//! A pre-pull runs nothing, precedes its eviction, and leaves no pod behind.
+
+use anyhow::ensure;
+
+use super::Referee;
+use crate::protocol::Outcome;
+use crate::tests::model::{Model, ModelPod};
+use crate::tests::scenario::{Pulls, Seconds};
+
+/// Every pre-pull of the scenarios gets at least this long.
+const SHORTEST_WAIT: Seconds = 30;
+
+impl Referee {
+    pub(super) fn check_pre_pulls_are_allowed(&self, model: &Model) -> anyhow::Result<()> {
+        for pod in &model.images.pods {
+            let image = pod.image;
+            ensure!(
+                !self.flags.skip_pre_pull,
+                "{image} gets a pre-pull despite --skip-pre-pull"
+            );
+            ensure!(
+                model.images.pulls.get(image) != Some(&Pulls::Injected),
+                "the pre-pull of {image} runs a sidecar"
+            );
+            ensure!(
+                model.pods_of(image).all(|pod| !pod.workload.is_pinned),
+                "the pinned workload {image} gets a pre-pull"
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_images_are_awaited(
+        &self,
+        pod: &ModelPod,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        let image = pod.workload.name;
+        let own = model
+            .images
+            .pods
+            .iter()
+            .filter(|one| one.image == image && one.created_at > self.attempt.started_at);
+        for pre_pull in own {
+            let target = &pre_pull.node;
+            let is_usable = model.node(target).is_some_and(|node| {
+                !node.is_cordoned && node.kubelet.reports_pods_at <= pre_pull.created_at
+            });
+            let copy = model.images.copies.get(&(target.clone(), image));
+            let must_wait = match model.images.pulls.get(image) {
+                Some(Pulls::NotFound) => !self.flags.accepts(image),
+                Some(Pulls::Take(_)) => model.now - pre_pull.created_at < SHORTEST_WAIT,
+                _ => false,
+            };
+            ensure!(
+                !is_usable || !must_wait || copy.is_some_and(|at| *at <= model.now),
+                "{} is evicted before {target} has its image",
+                pod.name
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_no_pre_pull_remains(
+        &self,
+        outcome: &Outcome,
+        model: &Model,
+    ) -> anyhow::Result<()> {
+        for pod in &model.images.pods {
+            let is_inherited = pod.created_at <= self.attempt.started_at;
+            ensure!(
+                is_inherited && outcome.result.is_err(),
+                "leftover: the pre-pull pod {} remains",
+                pod.name
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,125 @@
+//! Decides which pods get a pre-pull, and on which node.
+//!
+//! The simulated replacement does not follow its pre-pull, because the user can lack the permission for one.
+
+use belay_decide::order::{Handover, PodRules};
+use belay_simulate::drain::{NodeIndex, PodIndex};
+
+use crate::report::PlannedPrePull;
+use crate::run::Run;
+use crate::run::health::Stage;
+
+impl Run<'_> {
+    /// Records the pre-pulls of a node whose drain starts.
+    pub(super) fn plan_pre_pulls(&mut self, node: NodeIndex) {
+        let inventory = self.inventory;
+        let mut restarting = Vec::new();
+        for (pod, departure) in self.departures(node).collect::<Vec<_>>() {
+            if self.is_down_while_moving(pod, node, departure.rules) {
+                restarting.push(pod);
+            }
+        }
+
+        // The command forecasts again before each node, so only the first one needs targets.
+        if self.nodes.len() > 1 {
+            let workloads = restarting
+                .iter()
+                .map(|pod| inventory.workload_of(*pod).id());
+            self.handovers.pre_pulled.extend(workloads);
+        } else if !restarting.is_empty() {
+            self.choose_targets(node, &restarting);
+        }
+    }
+
+    fn is_down_while_moving(&mut self, pod: PodIndex, node: NodeIndex, rules: PodRules) -> bool {
+        let inventory = self.inventory;
+        if !rules.needs_ready_pod || rules.is_pinned || !self.must_move(pod, node) {
+            return false;
+        }
+
+        // The members of a StatefulSet leave one at a time.
+        let leaves_alone = inventory.workload_of(pod).is_stateful_set();
+        let has_survivor = self.siblings(pod).iter().any(|other| {
+            *other != pod
+                && self.will_serve(*other)
+                && (leaves_alone || self.replica(*other).stage != Stage::Bound(node))
+        });
+        if has_survivor || !self.will_serve(pod) {
+            return false;
+        }
+        rules.handover == Handover::Never || self.admission.dry_run(pod).is_some()
+    }
+
+    /// Returns whether the pod's replacement will need capacity on another node.
+    fn must_move(&self, pod: PodIndex, node: NodeIndex) -> bool {
+        let inventory = self.inventory;
+        inventory.is_evictable(pod)
+            && inventory.is_replaced(pod)
+            && !inventory.pod(pod).needs_own_node
+            && self.replica(pod).stage == Stage::Bound(node)
+    }
+
+    fn choose_targets(&mut self, node: NodeIndex, restarting: &[PodIndex]) {
+        let inventory = self.inventory;
+        let mut moving = Vec::new();
+        for &source in self.nodes_in_progress.iter().chain([&node]) {
+            let pods = self.state.pods_on(source).into_iter();
+            moving.extend(pods.filter(|pod| self.must_move(*pod, source)));
+        }
+
+        let mut others = moving.clone();
+        others.retain(|pod| !restarting.contains(pod));
+        let replacements: Vec<PodIndex> = restarting
+            .iter()
+            .map(|pod| inventory.updated(*pod).unwrap_or(*pod))
+            .collect();
+        let targets =
+            self.state
+                .pre_pull_targets(&others, &replacements, inventory.model.targets());
+
+        // Each entry stands for a pod that a quota counts alongside the old pods.
+        let mut additional = moving;
+        additional.retain(|pod| !inventory.is_created_after_termination(*pod));
+        for (&pod, nodes) in restarting.iter().zip(targets) {
+            let workload = inventory.workload_of(pod);
+            let targets = self.check_capacity(pod, &nodes, &additional);
+            if targets.is_ok() {
+                additional.push(pod);
+                self.handovers.pre_pulled.insert(workload.id());
+            }
+            self.handovers.pre_pulls.push(PlannedPrePull {
+                pod: inventory.pod_name(pod),
+                workload: workload.id(),
+                has_newer_template: workload.is_stateful_set() && inventory.updated(pod).is_some(),
+                targets,
+            });
+        }
+    }
+
+    /// Returns the value of [`PlannedPrePull::targets`].
+    fn check_capacity(
+        &self,
+        pod: PodIndex,
+        nodes: &[NodeIndex],
+        additional: &[PodIndex],
+    ) -> Result<Vec<String>, String> {
+        if nodes.is_empty() {
+            return Err("no node has capacity for its replacement and one more pod".to_owned());
+        }
+
+        let inventory = self.inventory;
+        let namespace = &inventory.workload_of(pod).namespace;
+        let neighbors = additional
+            .iter()
+            .filter(|other| inventory.workload_of(**other).namespace == *namespace);
+        if let Some(quota) = self
+            .admission
+            .quota_without_capacity(namespace, neighbors.count() + 1)
+        {
+            return Err(format!(
+                "ResourceQuota {quota} allows no further pod alongside the replacements"
+            ));
+        }
+        Ok(nodes.iter().map(|node| self.node_name(*node)).collect())
+    }
+}

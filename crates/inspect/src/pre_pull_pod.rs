@@ -1,0 +1,14 @@
+//! Recognizes the pod with which `belay drain` pulls images.
+
+use std::collections::BTreeMap;
+
+/// Marks a pre-pull pod. The value identifies its run.
+pub const PRE_PULL_LABEL: &str = "belay.dev/pre-pull";
+
+/// The start of a pre-pull pod's name.
+pub const NAME_PREFIX: &str = "belay-pre-pull-";
+
+/// Anyone who can edit a pod can set the label, which alone must not get that pod ignored or deleted. A name cannot change.
+pub fn is_pre_pull(name: &str, labels: &BTreeMap<String, String>) -> bool {
+    name.starts_with(NAME_PREFIX) && labels.contains_key(PRE_PULL_LABEL)
+}
