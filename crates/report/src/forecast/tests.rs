@@ -39,6 +39,7 @@ Warnings
 
 Assumed eviction client (--evictor): kubectl. It adds no surge nodes and waits indefinitely.
 Belay is installed, so its policies and busy rules apply.
+Outages exclude the time to pull images.
 Use -o wide for every finding, fix and pod, or -o html for a timeline.
 
 Commands
@@ -185,10 +186,11 @@ fn assumptions_describe_the_client_and_belay() {
         ..blocked("")
     });
     assert!(
-        outage.len() == 2 && outage[0].starts_with("An outage"),
+        outage.len() == 3 && outage[0].starts_with("An outage"),
         "{outage:?}"
     );
     assert!(outage[1].contains("add about 6 min"), "{outage:?}");
+    assert!(outage[2].contains("pull images"), "{outage:?}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ impl PrePull {
     pub(super) fn wait(&self) -> Option<(WorkloadId, String)> {
         let message = match &self.attempt {
             _ if self.phase == Phase::Released => return None,
-            None => "its images are pulled after those of the handovers".to_owned(),
+            None => "its pre-pull has not started yet".to_owned(),
             Some(attempt) => match attempt.refusal() {
                 Some(error) => attempt.describe(error),
                 None => format!("node {} is pulling its images", attempt.target),
