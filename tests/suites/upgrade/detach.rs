@@ -75,7 +75,7 @@ async fn complete_handover(
     web.only_pod().await
 }
 
-/// The third release cannot return a detached pod, so docs/operations/upgrade.md has steps to take before a rollback.
+/// The third release cannot return a detached pod, so CHANGELOG.md has steps to take before a rollback.
 #[expect(clippy::unwrap_used, reason = "it is the body of a test")]
 pub(super) fn roll_back_as_documented_and_uninstall() {
     let (old_source, binary) = (
