@@ -6,7 +6,7 @@ use belay_objects::Options;
 use belay_simulate::Builder;
 use belay_simulate::drain::{Model, NodeIndex, NotFound, selected_nodes};
 
-use crate::query::{Drain, Query};
+use crate::query::{Drain, NodeSelection, Query};
 use crate::report::ClientSettings;
 
 /// Returns the clients that the labels of the selected nodes identify, in order of precedence.
@@ -61,6 +61,13 @@ impl ClientSettings {
 }
 
 impl Drain {
+    /// Returns whether `belay drain` selects all nodes, and none returns.
+    pub(crate) fn cordons_all_nodes(&self, model: &Model) -> bool {
+        let selects_all =
+            self.nodes == NodeSelection::All || model.targets().len() == model.node_count();
+        selects_all && self.maintenance_seconds.is_none()
+    }
+
     pub(crate) fn has_surge(&self) -> bool {
         self.surge
             .map_or(self.client.rollout.surge > 0, |surge| !surge.is_zero())

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use crate::changes::{self, Trial};
 use crate::facts::{ControlPlane, Facts};
 use crate::inventory::Inventory;
-use crate::query::{Drain, NodeSelection, Progress, Query};
+use crate::query::{Drain, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
 use crate::{dependents, fixes, harm, node_order};
@@ -183,9 +183,7 @@ fn client_warnings(drain: &Drain, model: &Model, forecast: &Forecast) -> Vec<War
         )];
     }
     let mut warnings = Vec::new();
-    let selects_all =
-        drain.nodes == NodeSelection::All || model.targets().len() == model.node_count();
-    if selects_all && drain.maintenance_seconds.is_none() {
+    if drain.cordons_all_nodes(model) {
         warnings.push(assumed(
             "All nodes remain cordoned. Select fewer nodes, or use `belay drain --exec`, which `belay forecast \
              --maintenance` simulates.",

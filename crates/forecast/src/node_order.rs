@@ -71,6 +71,14 @@ pub(crate) fn choose(inventory: &Inventory<'_>, drain: &Drain) -> NodeOrder {
     };
     let mut ranked = targets.to_vec();
     ranked.sort_by_cached_key(rank);
+    // No order helps the pods then.
+    if drain.cordons_all_nodes(inventory.model) && !drain.scale_up {
+        return NodeOrder {
+            queue: ranked,
+            can_reorder: false,
+        };
+    }
+
     let mut alphabetical = targets.to_vec();
     alphabetical.sort_by_cached_key(|node| (rank(node).stage, rank(node).is_started));
     let mut best = simulate(ranked, true);

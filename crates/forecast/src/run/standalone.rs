@@ -87,11 +87,15 @@ impl Run<'_> {
             self.omit_failed_handovers(node);
             self.decide_exclusion(node);
 
+            if !self
+                .departures(node)
+                .any(|(pod, _)| self.awaits_turn(pod, node))
+            {
+                return false;
+            }
+
             let mut steps = self.next_steps(node, None, std::mem::take(&mut is_stalled));
-            steps.retain(|(pod, _)| {
-                self.is_running_on(*pod, node) && self.denied.get(*pod).is_none()
-            });
-            let has_queued_pods = !steps.is_empty();
+            steps.retain(|(pod, _)| self.awaits_turn(*pod, node));
             if self.awaits_load_balancers(node) {
                 steps.retain(|(pod, step)| *step != Step::Evict || !self.is_pinned(*pod));
             }
@@ -99,7 +103,7 @@ impl Run<'_> {
                 .iter()
                 .all(|(_, step)| matches!(step, Step::Wait(_) | Step::Stop(_)))
             {
-                return has_queued_pods;
+                return true;
             }
 
             for (pod, step) in steps {
@@ -107,6 +111,10 @@ impl Run<'_> {
             }
             self.place_replacements();
         }
+    }
+
+    fn awaits_turn(&self, pod: PodIndex, node: NodeIndex) -> bool {
+        self.is_running_on(pod, node) && self.denied.get(pod).is_none()
     }
 
     fn take_step(&mut self, node: NodeIndex, pod: PodIndex, step: Step) {

@@ -18,18 +18,23 @@ impl Run<'_> {
         is_stalled: bool,
     ) -> Vec<(PodIndex, Step)> {
         let mut positions = BTreeMap::new();
-        let mut workloads = Vec::new();
+        // The step of a terminating pod does not depend on its workload, so those pods share the first entry.
+        let mut workloads = vec![order::Workload::default()];
         let mut pods = Vec::new();
         for (pod, departure) in self.departures(node) {
             let Some(state) = self.departure_state(pod, node, departure.phase) else {
                 continue;
             };
-            let workload = *positions
-                .entry(self.inventory.pod(pod).workload)
-                .or_insert_with_key(|index| {
-                    workloads.push(self.workload_state(*index, node, is_stalled));
-                    workloads.len() - 1
-                });
+            let workload = if let State::Terminating { .. } = state {
+                0
+            } else {
+                *positions
+                    .entry(self.inventory.pod(pod).workload)
+                    .or_insert_with_key(|index| {
+                        workloads.push(self.workload_state(*index, node, is_stalled));
+                        workloads.len() - 1
+                    })
+            };
             let readiness = match self.replica(pod).is_ready {
                 _ if self.inventory.runs_to_completion(pod) => Readiness::Working,
                 false => Readiness::Unready,
@@ -87,6 +92,15 @@ impl Run<'_> {
         })
     }
 
+    /// Returns whether the node's drain removes the pod, and expects its replacement on another node.
+    fn leaves_unpinned(&self, pod: PodIndex, node: NodeIndex) -> bool {
+        let departure = self
+            .drains
+            .get(&node)
+            .and_then(|drain| drain.departures.get(&pod));
+        departure.is_some_and(|departure| !departure.rules.is_pinned)
+    }
+
     /// Every harm has consent, so that it happens and becomes a finding.
     fn workload_state(&self, index: usize, node: NodeIndex, is_stalled: bool) -> order::Workload {
         let inventory = self.inventory;
@@ -108,9 +122,7 @@ impl Run<'_> {
                     replica.stage,
                     Stage::Uncreated | Stage::Rejected | Stage::Unplaced
                 ) && inventory.becomes_ready(pod)
-                    && self
-                        .departures(node)
-                        .any(|(other, departure)| other == pod && !departure.rules.is_pinned)
+                    && self.leaves_unpinned(pod, node)
             };
             recovery.ready += u32::from(replica.is_ready);
             recovery.available += u32::from(replica.is_ready && !is_warming);
@@ -142,10 +154,8 @@ impl Run<'_> {
     /// Returns whether a workload lacks a pod that can become available before the node returns.
     fn is_recovering(&self, workload: usize, node: NodeIndex) -> bool {
         self.inventory.members(workload).iter().any(|&pod| {
-            let is_moving = self.terminating.contains(&(pod, node))
-                && self
-                    .departures(node)
-                    .any(|(other, departure)| other == pod && !departure.rules.is_pinned);
+            let is_moving =
+                self.terminating.contains(&(pod, node)) && self.leaves_unpinned(pod, node);
             is_moving || self.is_starting(pod) || self.is_warming(pod)
         })
     }

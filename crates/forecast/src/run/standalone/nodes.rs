@@ -52,11 +52,12 @@ impl Run<'_> {
     ) -> Result<(u64, Option<LongestWait>), NodeDelay> {
         self.prepare_standalone(client, maintenance);
         let inventory = self.inventory;
-        let (in_progress, queue): (Vec<NodeIndex>, Vec<NodeIndex>) = inventory
+        let (mut in_progress, queue): (Vec<NodeIndex>, Vec<NodeIndex>) = inventory
             .model
             .targets()
             .iter()
             .partition(|node| progress.nodes.contains(&self.node_name(**node)));
+        in_progress.sort_unstable();
         for node in &in_progress {
             self.state.cordon(*node);
         }

@@ -22,6 +22,7 @@ pub(super) enum Group {
 pub(super) struct View<'r, 'a> {
     run: &'r mut Run<'a>,
     queue: &'r [NodeIndex],
+    /// In ascending order.
     in_progress: &'r [NodeIndex],
     /// A node has a maintenance, which also stops the pods that are not evicted.
     has_maintenance: bool,
@@ -66,6 +67,10 @@ impl<'r, 'a> View<'r, 'a> {
         pods
     }
 
+    fn is_in_progress(&self, node: NodeIndex) -> bool {
+        self.in_progress.binary_search(&node).is_ok()
+    }
+
     fn occupants(&self) -> &[PodIndex] {
         self.occupants.get_or_init(|| {
             let nodes = self.in_progress.iter();
@@ -76,7 +81,7 @@ impl<'r, 'a> View<'r, 'a> {
     }
 
     fn is_leaving(&self, pod: PodIndex) -> bool {
-        matches!(self.run.replica(pod).stage, Stage::Bound(node) if self.in_progress.contains(&node))
+        matches!(self.run.replica(pod).stage, Stage::Bound(node) if self.is_in_progress(node))
             && self.stops_with_node(pod)
     }
 
@@ -90,7 +95,7 @@ impl<'r, 'a> View<'r, 'a> {
         match replica.stage {
             Stage::Bound(_) => run.is_starting(pod) || run.is_warming(pod),
             Stage::Uncreated | Stage::Rejected | Stage::Unplaced => {
-                self.in_progress.contains(&removal.node)
+                self.is_in_progress(removal.node)
             }
             Stage::Absent => false,
         }
@@ -136,11 +141,10 @@ impl<'r, 'a> View<'r, 'a> {
             .filter(|pod| self.run.replica(**pod).is_ready);
         let remaining = self.run.health.ready_pods(workload) - ready_here.count() as u32;
         let is_affected = missing > 0 || !stopped.is_empty();
-        let any_pod = inventory.members(workload).get(..1).unwrap_or_default();
         Replicas {
             redundancy: Redundancy::PerNode,
             desired,
-            allowed_by_budget: self.allowed_by_budget(any_pod),
+            allowed_by_budget: self.allowed_by_budget(workload),
             unavailable: if is_affected {
                 desired.saturating_sub(remaining).max(missing)
             } else {
@@ -149,15 +153,12 @@ impl<'r, 'a> View<'r, 'a> {
         }
     }
 
-    fn allowed_by_budget(&self, pods: &[PodIndex]) -> Option<u32> {
+    /// The pods of a workload usually have the same budgets. Each budget is also a group, so no other one is exceeded.
+    fn allowed_by_budget(&self, workload: usize) -> Option<u32> {
         let inventory = self.run.inventory;
-        let mut budgets: Vec<&BudgetIndex> = pods
-            .iter()
-            .flat_map(|pod| inventory.budgets.of(*pod))
-            .collect();
-        budgets.dedup();
+        let first = inventory.members(workload).first()?;
+        let budgets = inventory.budgets.of(*first).iter();
         budgets
-            .into_iter()
             .map(|budget| inventory.allowed_unavailable(*budget))
             .min()
     }
@@ -180,7 +181,7 @@ impl<'r, 'a> View<'r, 'a> {
                 Replicas {
                     redundancy,
                     desired,
-                    allowed_by_budget: self.allowed_by_budget(members),
+                    allowed_by_budget: self.allowed_by_budget(index),
                     unavailable: self.unavailable(members, desired),
                 }
             }
@@ -253,22 +254,19 @@ impl Upgrade for View<'_, '_> {
 
     fn groups(&self, node: usize) -> Vec<(Group, u32)> {
         let inventory = self.run.inventory;
-        let mut groups = BTreeMap::new();
+        let mut groups = Vec::new();
         for pod in self.pods_on(node) {
-            let workload = (!inventory.runs_to_completion(pod))
-                .then_some(Group::Workload(inventory.pod(pod).workload));
-            for group in inventory
-                .budgets
-                .of(pod)
-                .iter()
-                .copied()
-                .map(Group::Budget)
-                .chain(workload)
-            {
-                *groups.entry(group).or_insert(0) += 1;
+            if !inventory.runs_to_completion(pod) {
+                groups.push(Group::Workload(inventory.pod(pod).workload));
             }
+            groups.extend(inventory.budgets.of(pod).iter().copied().map(Group::Budget));
         }
-        groups.into_iter().collect()
+
+        groups.sort_unstable();
+        groups
+            .chunk_by(Group::eq)
+            .map(|same| (same[0], same.len() as u32))
+            .collect()
     }
 
     fn replicas(&mut self, group: Group) -> Replicas {
