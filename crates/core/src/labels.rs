@@ -17,15 +17,22 @@ pub const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 pub const ETCD_ROLE: &str = "node-role.kubernetes.io/etcd";
 
 /// Labels of control plane nodes. All except [`ETCD_ROLE`] show that the node runs an API server.
-pub const CONTROL_PLANE: [&str; 5] = [
+pub const CONTROL_PLANE: [&str; 4] = [
     "node-role.kubernetes.io/control-plane",
     // kubeadm before 1.24.
     "node-role.kubernetes.io/master",
     // RKE.
     "node-role.kubernetes.io/controlplane",
-    "node.kubernetes.io/microk8s-controlplane",
     ETCD_ROLE,
 ];
+
+/// Returns the labels of the nodes whose reboot stops a part of the control plane. MicroK8s runs that on its ordinary
+/// nodes by default, so plans and deletion costs ignore its label.
+pub fn control_plane_members() -> impl Iterator<Item = &'static str> + Clone {
+    CONTROL_PLANE
+        .into_iter()
+        .chain(["node.kubernetes.io/microk8s-controlplane"])
+}
 
 /// Removes a node from the targets of external load balancers.
 pub const EXCLUDE_FROM_LOAD_BALANCERS: &str =

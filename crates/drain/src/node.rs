@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use belay_cluster::apply::FIELD_MANAGER;
 pub(crate) use belay_core::labels::EXCLUDED_BY_DRAIN;
-use belay_core::labels::{CONTROL_PLANE, EXCLUDE_FROM_LOAD_BALANCERS};
+use belay_core::labels::{EXCLUDE_FROM_LOAD_BALANCERS, control_plane_members};
 use belay_core::taints::REMOVING;
 use belay_objects::{Condition, NodeSpec};
 use jiff::Timestamp;
@@ -66,9 +66,7 @@ impl Node {
     }
 
     pub(crate) fn is_ready_control_plane(&self) -> bool {
-        let has_label = CONTROL_PLANE
-            .iter()
-            .any(|key| self.labels().contains_key(*key));
+        let has_label = control_plane_members().any(|key| self.labels().contains_key(key));
         has_label && self.is_ready() && !self.is_being_removed()
     }
 
@@ -108,7 +106,7 @@ pub fn leftovers(node: &ObjectMeta) -> (Vec<&'static str>, Value) {
     keys.retain(|key| {
         node.annotations
             .as_ref()
-            .is_some_and(|annotations| annotations.contains_key(*key))
+            .is_some_and(|annotations| annotations.contains_key(key))
     });
     let mut metadata = json!({"annotations": {CLAIM_ANNOTATION: null, PROGRESS_ANNOTATION: null}});
     if exclusion(node) == Some(EXCLUDED_BY_DRAIN) {

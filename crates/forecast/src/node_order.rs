@@ -167,7 +167,9 @@ fn is_no_worse(forecast: &Forecast, current: &Forecast) -> bool {
         .filter(|one| one.severity != Severity::Warning);
     harms.all(|new| {
         known.get(&(&new.workload, new.reason)).is_some_and(|old| {
+            // The worst severity and the worst harm sort first.
             new.severity >= old.severity
+                && new.ready.map(|pods| pods.fewest) >= old.ready.map(|pods| pods.fewest)
                 && new.impact.harm >= old.impact.harm
                 && new.impact.times <= old.impact.times
                 && new.impact.seconds <= old.impact.seconds

@@ -18,6 +18,8 @@ pub struct Peer<'a> {
     pub min_ready_seconds: i32,
     /// How many available pods it had before the run moved one. 0 if the run does not wait for it.
     pub needed: u32,
+    /// When the node's drain started. An older pod is no replacement, and can have been unready before.
+    pub drained_since: Timestamp,
     /// One of its pods is terminating, and is not pinned to this node.
     pub is_terminating: bool,
     /// A replacement that is missing or unschedulable can get a node before this node returns.
@@ -41,9 +43,10 @@ impl Peer<'_> {
             return true;
         }
 
-        // The run's own replacement is awaited even if it is slow or crashes. Older pods can have been unready before.
-        let newest = unavailable.iter().max_by_key(|pod| pod.created_at);
-        let can_start = self.expects_node || newest.is_some_and(|pod| pod.node.is_some());
-        (available.len() as u32) < self.needed && can_start
+        // The drain's own replacement is awaited even if it is slow or crashes. Creation times have whole seconds.
+        let has_replacement = unavailable.iter().any(|pod| {
+            pod.node.is_some() && pod.created_at.as_second() >= self.drained_since.as_second()
+        });
+        (available.len() as u32) < self.needed && (has_replacement || self.expects_node)
     }
 }

@@ -54,6 +54,7 @@ pub(super) fn is_recovering(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId
             .scale(peer)
             .map_or(0, |scale| scale.min_ready_seconds),
         needed: awaited.map_or(0, |one| one.needed),
+        drained_since: plan.read_at + cx.skew,
         is_terminating,
         expects_node: expects_node(cx, plan, peer),
     };
@@ -84,8 +85,17 @@ fn is_pinned(plan: &NodePlan, pod: &Pod) -> bool {
 }
 
 fn expects_node(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId) -> bool {
+    // The forecast shows only that some pod of the peer is stranded, and another one can still be moving.
     if plan.handovers.stranded.contains(peer) {
-        return false;
+        let mut planned = plan
+            .handovers
+            .pods
+            .values()
+            .filter(|pod| pod.workload == *peer);
+        let is_unschedulable = cx.cache.active_pods(peer).any(|pod| pod.view.unschedulable);
+        if is_unschedulable || planned.all(|pod| pod.rules.is_pinned) {
+            return false;
+        }
     }
 
     let other_node_returns =

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::eviction::Controller;
-use belay_core::labels::{CONTROL_PLANE, ETCD_ROLE};
+use belay_core::labels::{ETCD_ROLE, control_plane_members};
 use belay_forecast::ControlPlane;
 use belay_objects::{Condition, Node, Pod};
 
@@ -21,9 +21,7 @@ pub(super) struct ControlPlanes {
 impl ControlPlanes {
     pub(super) fn add_node(&mut self, node: &Node) {
         let is_ready = Condition::find_true(&node.status.conditions, "Ready").is_some();
-        let roles = CONTROL_PLANE
-            .into_iter()
-            .filter(|key| node.metadata.label(key).is_some());
+        let roles = control_plane_members().filter(|key| node.metadata.label(key).is_some());
         for role in roles {
             let members = if role == ETCD_ROLE {
                 &mut self.labeled_etcd

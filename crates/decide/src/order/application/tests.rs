@@ -12,6 +12,7 @@ const UNTOUCHED: Peer<'static> = Peer {
     pods: &[],
     min_ready_seconds: 30,
     needed: 0,
+    drained_since: Timestamp::UNIX_EPOCH,
     is_terminating: false,
     expects_node: false,
 };
@@ -96,6 +97,15 @@ fn peer_is_awaited_only_if_its_pod_can_become_available() {
             pod: Some(crashing.clone()),
             peer: MOVED,
             is_recovering: true,
+        },
+        Case {
+            name: "a broken member prevents the replacement",
+            pod: Some(crashing.clone()),
+            peer: Peer {
+                drained_since: after(-10),
+                ..MOVED
+            },
+            is_recovering: false,
         },
         Case {
             name: "unready before the run",

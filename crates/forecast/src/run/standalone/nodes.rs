@@ -220,7 +220,9 @@ impl Run<'_> {
             );
             let next = nodes::next_node(&mut view, window, queue.len(), order.can_reorder).ok();
             if window.is_open() {
-                next_forecast = self.now + forecast_seconds;
+                // After a forecast that starts no node, the command pauses for as long again.
+                let pause = if next.is_none() { forecast_seconds } else { 0 };
+                next_forecast = self.now + forecast_seconds + pause;
             }
 
             // A replacement that never becomes available stops the real run, but the forecast shows the later nodes too.

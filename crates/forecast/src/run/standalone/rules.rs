@@ -25,10 +25,23 @@ impl Run<'_> {
             is_pinned: inventory.pod(pod).needs_own_node
                 || inventory.controller(pod).belongs_to_node()
                 || (is_single || inventory.model.tolerates_cordon(pod))
-                    && !self.state.fits_alongside(pod),
+                    && !self.state.fits_alongside(pod)
+                || self.is_stranded_beside_peer(pod),
             needs_ready_pod,
             allowed_by_budget: allowed.min().unwrap_or(0),
         }
+    }
+
+    /// Returns whether the pod has no other node, and its application has another StatefulSet on this one. If the pod left
+    /// first, both StatefulSets would lack a pod together.
+    fn is_stranded_beside_peer(&mut self, pod: PodIndex) -> bool {
+        let inventory = self.inventory;
+        let has_peer = inventory
+            .applications
+            .peers(inventory.pod(pod).workload)
+            .flat_map(|peer| inventory.members(peer))
+            .any(|other| self.replica(*other).stage == self.replica(pod).stage);
+        has_peer && !self.state.scales_up() && self.state.try_together(&[pod]) == [None]
     }
 
     /// Returns whether a ready pod is expected to serve until its replacement is available.

@@ -40,6 +40,7 @@ fn stateful_sets_of_one_service_lose_their_pods_in_turn() {
             .workload(PARALLEL, "b", &[second])
     };
     let pinned_first = || pin_all(Cluster::new(3).pinned(PARALLEL, "a", 1));
+    let large = serde_json::json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "3"}}}]});
     let chained = pair(1).workload(PARALLEL, "c", &[3]).with(|facts| {
         facts.workloads[0].services = strings(&["left"]);
         facts.workloads[1].services = strings(&["right"]);
@@ -79,6 +80,16 @@ fn stateful_sets_of_one_service_lose_their_pods_in_turn() {
         Case {
             name: "a pinned pod waits for the movable one",
             cluster: with_service(pinned_first().workload(PARALLEL, "b", &[1])),
+            evictions: &[40, 0],
+            warns: false,
+        },
+        Case {
+            name: "a pod without capacity elsewhere waits for the movable one",
+            cluster: with_service(
+                Cluster::new(3)
+                    .with_spec(PARALLEL, "a", &[1, 3], &large)
+                    .workload(PARALLEL, "b", &[1]),
+            ),
             evictions: &[40, 0],
             warns: false,
         },

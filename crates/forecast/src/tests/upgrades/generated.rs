@@ -115,10 +115,11 @@ fn regressions(seed: u64, parallel: &Forecast, serial: &Forecast) -> Vec<String>
     problems
 }
 
-/// In about 3% of further seeds, a replacement still starts on a queued node, because no trial predicts every placement.
+/// This is a regression test of fixed clusters. In about 3% of others, a replacement starts on a queued node, because no
+/// trial predicts every placement. Only a suggested limit excludes that, as the next test checks.
 #[test]
 fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
-    let seeds = std::env::var("PROPTEST_CASES").map_or(20, |cases| cases.parse().unwrap());
+    let seeds = 20;
     let mut problems = Vec::new();
     let mut faster = 0;
     for seed in 0..seeds {
@@ -167,7 +168,8 @@ fn no_workload_is_worse_off_than_with_one_node_at_a_time() {
 fn higher_limit_is_suggested_only_if_no_workload_is_worse_off() {
     let mut suggested = 0;
     let mut harmful = 0;
-    for seed in 0..60 {
+    let seeds = std::env::var("PROPTEST_CASES").map_or(60, |cases| cases.parse().unwrap());
+    for seed in 0..seeds {
         let mut rng = SeededRng::from_seed(seed);
         let nodes = 6 + rng.below(3);
         let cluster = generate(&mut rng, nodes);
