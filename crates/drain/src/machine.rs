@@ -119,6 +119,9 @@ impl<'a> Machine<'a> {
     fn update_in_progress(&mut self) {
         let in_progress = self.nodes.iter().filter(|node| node.phase.is_in_progress());
         self.cx.in_progress = in_progress.map(|node| node.name.clone()).collect();
+
+        let queued = self.nodes.iter().filter(|node| node.phase.is_queued());
+        self.cx.queued = queued.map(|node| node.name.clone()).collect();
     }
 
     fn update_replacements(&mut self) {

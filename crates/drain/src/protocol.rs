@@ -164,6 +164,10 @@ pub(crate) enum PrePullRequest {
         is_dry_run: bool,
     },
     GetStart,
+    /// Whether the kubelet has started a pull of this image that has not failed.
+    GetRetry {
+        image: String,
+    },
     FindCopies {
         image: String,
     },

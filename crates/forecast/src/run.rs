@@ -45,7 +45,7 @@ use crate::inventory::Inventory;
 use crate::query::OutageScope;
 use crate::report::{
     Finding, FindingReason, Handovers, LongestWait, NodeForecast, NodeResult, PodForecast,
-    PodOutcome, Severity,
+    PodOutcome, Severity, WorkloadId,
 };
 
 /// The changing state of a forecast.
@@ -103,6 +103,8 @@ pub(crate) struct Run<'a> {
     /// Replaces the client's rule for pods that never finish terminating.
     pub(crate) stuck_pods: Option<StuckPods>,
     pub(crate) handovers: Handovers,
+    /// For each draining node, the workloads that get a pre-pull unless they are handed over.
+    pre_pull_candidates: BTreeMap<NodeIndex, BTreeSet<WorkloadId>>,
 }
 
 impl<'a> Run<'a> {
@@ -148,6 +150,7 @@ impl<'a> Run<'a> {
             findings,
             stuck_pods: None,
             handovers: Handovers::default(),
+            pre_pull_candidates: BTreeMap::new(),
         }
     }
 

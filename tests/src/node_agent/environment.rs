@@ -159,7 +159,6 @@ pub(super) async fn variables(
     Ok(variables)
 }
 
-/// Returns all values of a ConfigMap or a Secret.
 /// Waits until the sources of `envFrom` exist. A kubelet reads them after the pull, and before it creates the container.
 pub(super) async fn wait_for_sources(runner: &ContainerRunner) {
     for source in runner.spec.env_from.iter().flatten() {
@@ -170,6 +169,7 @@ pub(super) async fn wait_for_sources(runner: &ContainerRunner) {
     }
 }
 
+/// Returns all values of a ConfigMap or a Secret.
 async fn values_of(
     runner: &ContainerRunner,
     source: &EnvFromSource,

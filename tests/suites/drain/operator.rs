@@ -32,13 +32,18 @@ pub(super) fn documented_rules() -> anyhow::Result<Vec<Value>> {
 }
 
 pub(super) fn rules_of(name: &str) -> anyhow::Result<Vec<Value>> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/drain-role.yaml");
+    rules_in("../docs/examples/drain-role.yaml", name)
+}
+
+/// `file` is relative to this package.
+pub(super) fn rules_in(file: &str, name: &str) -> anyhow::Result<Vec<Value>> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
     let objects: Vec<Value> = serde_saphyr::from_multiple(&std::fs::read_to_string(path)?)?;
     let role = objects
         .iter()
         .find(|it| it["kind"] == "ClusterRole" && it["metadata"]["name"] == name);
     role.and_then(|role| role["rules"].as_array().cloned())
-        .with_context(|| format!("the example has no ClusterRole {name}"))
+        .with_context(|| format!("{file} has no ClusterRole {name}"))
 }
 
 impl Operator {

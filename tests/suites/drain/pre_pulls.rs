@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use serde_json::json;
 
-use super::operator::{Operator, documented_rules, rules_of};
+use super::operator::{Operator, documented_rules, rules_in, rules_of};
 use super::run::Run;
 use super::scene::{add_node, start_database, test};
 
@@ -50,9 +50,7 @@ fn replacement_starts_on_the_node_of_its_pre_pull() {
 #[test]
 fn user_who_cannot_create_pods_drains_without_a_pre_pull() {
     test("no-pre-pull", async |ns: &Namespace| {
-        // These are the rules of version 0.5.0.
-        let mut rules = documented_rules()?;
-        rules.retain(|rule| rule["apiGroups"] != json!(["kubevirt.io"]));
+        let rules = rules_in("fixtures/drain-role-0.5.0.yaml", "belay-drain")?;
         let operator = Operator::with_rules(ns, "operator", &rules).await?;
         let run = move_database(ns, &operator).await?;
 

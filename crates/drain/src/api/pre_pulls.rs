@@ -9,8 +9,8 @@ use kube::{Api, Client};
 
 use super::{find, list};
 use crate::permissions;
-use crate::pre_pull::images;
 use crate::pre_pull::manifest::Original;
+use crate::pre_pull::{images, status};
 use crate::protocol::{ErrorKind, PrePullRequest, Reply, RequestError};
 
 /// `name` is the `NAMESPACE/NAME` of the pre-pull pod.
@@ -45,6 +45,11 @@ pub(crate) async fn perform(
                 format!("metadata.namespace={namespace},involvedObject.name={name},reason=Pulling");
             let events = list::<Event, belay_objects::Event>(client, &fields).await?;
             Reply::PullStart(!events.is_empty())
+        }
+        PrePullRequest::GetRetry { image } => {
+            let fields = format!("metadata.namespace={namespace},involvedObject.name={name}");
+            let events = list::<Event, Event>(client, &fields).await?;
+            Reply::PullStart(status::is_retrying(&events, &image))
         }
         PrePullRequest::FindCopies { image } => {
             let mut nodes = list::<Node, Node>(client, "").await?;

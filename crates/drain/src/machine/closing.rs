@@ -32,6 +32,8 @@ enum Stage {
     MarkingCompletion,
     RemovingRecords,
     RemovingLastRecord,
+    /// The deletions start after the last checks, but do not delay the stages in between.
+    DeletingPrePulls,
     Summarizing,
     Ended,
 }
@@ -77,7 +79,7 @@ impl Closing {
                 Ok(next) => next,
                 Err(pause) => {
                     let stop = self.timer.note(pause).or_else(|| self.expiry(cx))?;
-                    self.fail(cx, nodes, stop)
+                    self.fail(cx, nodes, pre_pulls, stop)
                 }
             };
             self.timer = Timer::start(cx.now);
@@ -98,8 +100,11 @@ impl Closing {
         nodes: &mut [NodeRun],
         pre_pulls: &mut PrePulls,
     ) -> Flow<Stage> {
-        if !matches!(self.stage, Stage::LastChecks | Stage::Summarizing) {
-            pre_pulls.await_removal(cx)?;
+        if !matches!(
+            self.stage,
+            Stage::LastChecks | Stage::DeletingPrePulls | Stage::Summarizing
+        ) {
+            pre_pulls.end_all(cx);
             cx.await_all_marks()?;
         }
 
@@ -127,7 +132,11 @@ impl Closing {
                 }
                 Ok(Stage::RemovingLastRecord)
             }
-            Stage::ReleasingClaims | Stage::RemovingLastRecord => Ok(Stage::Summarizing),
+            Stage::ReleasingClaims | Stage::RemovingLastRecord => Ok(Stage::DeletingPrePulls),
+            Stage::DeletingPrePulls => {
+                pre_pulls.await_deletions()?;
+                Ok(Stage::Summarizing)
+            }
             Stage::Summarizing | Stage::Ended => {
                 cx.forget_marks();
                 summarize::read_cluster(cx, self.timer.since)?;
@@ -148,7 +157,8 @@ impl Closing {
             });
         }
 
-        let is_best_effort = self.stage == Stage::Summarizing || !cx.cleanup_problems.is_empty();
+        let is_best_effort = matches!(self.stage, Stage::DeletingPrePulls | Stage::Summarizing)
+            || !cx.cleanup_problems.is_empty();
         let limit = if is_best_effort {
             BEST_EFFORT_LIMIT
         } else {
@@ -158,11 +168,21 @@ impl Closing {
         must_end.then(|| Stop::Failed(self.timer.cause()))
     }
 
-    fn fail(&mut self, cx: &mut Context<'_>, nodes: &mut [NodeRun], stop: Stop) -> Stage {
+    fn fail(
+        &mut self,
+        cx: &mut Context<'_>,
+        nodes: &mut [NodeRun],
+        pre_pulls: &mut PrePulls,
+        stop: Stop,
+    ) -> Stage {
         match self.stage {
             Stage::LastChecks => {
                 cx.stop = Some((cx.summary.finished.last().cloned(), stop));
                 release_claims(cx, nodes)
+            }
+            Stage::DeletingPrePulls => {
+                pre_pulls.abandon_deletions(cx);
+                Stage::Summarizing
             }
             Stage::Summarizing => {
                 let message = format!(
@@ -174,7 +194,7 @@ impl Closing {
             }
             _ => {
                 self.record_problem = Some(stop.to_string());
-                Stage::Summarizing
+                Stage::DeletingPrePulls
             }
         }
     }

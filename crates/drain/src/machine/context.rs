@@ -63,6 +63,8 @@ pub(super) struct Context<'a> {
 
     /// The nodes that are draining or in maintenance. It is derived from their phases.
     pub(super) in_progress: Vec<String>,
+    /// The nodes that have yet to start. It is also derived from their phases.
+    pub(super) queued: Vec<String>,
     /// The nodes that are back from their maintenance, in this attempt or an earlier one.
     pub(super) maintained: BTreeMap<String, Residents>,
     /// `--exec` has succeeded for a node in this attempt, and that node is back.
@@ -143,6 +145,7 @@ impl<'a> Context<'a> {
             new_pre_pulls: Vec::new(),
             awaited_images: BTreeMap::new(),
             in_progress: Vec::new(),
+            queued: Vec::new(),
             maintained: BTreeMap::new(),
             has_proven_command: false,
             signal: None,

@@ -94,12 +94,7 @@ impl Emptying {
         let own = handovers.planned.iter().filter(|one| one.node == *node);
         let handed_over: BTreeSet<WorkloadId> = own.map(|one| one.workload.clone()).collect();
 
-        // A handover can get its quota from a pod that leaves earlier.
-        for planned in handovers
-            .pre_pulls
-            .iter()
-            .filter(|one| !handed_over.contains(&one.workload))
-        {
+        for planned in &handovers.pre_pulls {
             cx.new_pre_pulls.push(PrePullOrder {
                 planned: planned.clone(),
                 node: node.clone(),

@@ -39,12 +39,19 @@ impl PrePulls {
         self.deletions.advance(cx);
     }
 
-    /// Ends all pre-pulls, and waits until their pods are deleted.
-    pub(super) fn await_removal(&mut self, cx: &mut Context<'_>) -> Flow {
+    /// Ends all pre-pulls, and starts to delete their pods.
+    pub(super) fn end_all(&mut self, cx: &mut Context<'_>) {
         for mut pre_pull in self.current.drain(..) {
             pre_pull.end(cx, &mut self.deletions);
         }
         self.deletions.advance(cx);
+    }
+
+    pub(super) fn await_deletions(&self) -> Flow {
         self.deletions.await_all()
+    }
+
+    pub(super) fn abandon_deletions(&mut self, cx: &mut Context<'_>) {
+        self.deletions.abandon(cx);
     }
 }

@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
 const ISTIO_LABEL: &str = "sidecar.istio.io/inject";
@@ -180,9 +181,14 @@ fn replacement_selector(original: &Original) -> Option<LabelSelector> {
 
 /// Returns why the pod must not exist with the changes that admission has made.
 pub(crate) fn objection(sent: &Pod, admitted: &Pod) -> Option<String> {
+    let labels = admitted.metadata.labels.clone().unwrap_or_default();
     let Some((sent, admitted)) = sent.spec.as_ref().zip(admitted.spec.as_ref()) else {
         return Some("the API server returned a pod without a spec".to_owned());
     };
+
+    if attracted_pods(sent).is_some_and(|selector| selector.matches(&labels)) {
+        return Some("the workload's selector matches the labels of the pre-pull pod".to_owned());
+    }
 
     let is_own =
         |container: &Container| sent.containers.iter().any(|own| own.name == container.name);
@@ -198,6 +204,16 @@ pub(crate) fn objection(sent: &Pod, admitted: &Pod) -> Option<String> {
         ));
     }
 
+    let absent = sent.containers.iter().flat_map(required_config_maps).next();
+    for container in &admitted.containers {
+        if !required_config_maps(container).any(|name| Some(name) == absent) {
+            return Some(format!(
+                "admission changes envFrom of the container {}, which could then run",
+                container.name
+            ));
+        }
+    }
+
     let requests = admitted
         .containers
         .iter()
@@ -209,4 +225,22 @@ pub(crate) fn objection(sent: &Pod, admitted: &Pod) -> Option<String> {
     Some(format!(
         "admission adds a request for {resource}, which a replacement could need"
     ))
+}
+
+/// Returns the selector of a pre-pull pod's [`attraction`].
+fn attracted_pods(spec: &PodSpec) -> Option<Selector> {
+    let affinity = spec.affinity.as_ref()?.pod_affinity.as_ref()?;
+    let terms = affinity
+        .preferred_during_scheduling_ignored_during_execution
+        .as_ref()?;
+    let selector = terms.first()?.pod_affinity_term.label_selector.clone()?;
+    selector.try_into().ok()
+}
+
+fn required_config_maps(container: &Container) -> impl Iterator<Item = &str> {
+    let sources = container.env_from.iter().flatten();
+    sources
+        .filter_map(|source| source.config_map_ref.as_ref())
+        .filter(|config_map| config_map.optional != Some(true))
+        .map(|config_map| config_map.name.as_str())
 }

@@ -1,6 +1,6 @@
 //! Interprets the status of a pre-pull pod. A kubelet passes on a registry's response only as text.
 
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Event, Pod};
 
 /// Parts of the errors for an image that does not exist, or for denied credentials, in lowercase. They are the error codes of
 /// the OCI distribution specification, and the wording of containerd's resolver.
@@ -19,6 +19,9 @@ const REFUSALS: [&str; 10] = [
 
 /// A registry can also report its rate limit as a denial.
 const RATE_LIMITS: [&str; 3] = ["toomanyrequests", "too many requests", "rate limit"];
+
+/// containerd also reports "not found" for a blob that its local store lacks.
+const LOCAL_BLOB: &str = "content digest ";
 
 /// The state of a pull. That of a pod is the greatest of its containers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +88,26 @@ impl PullError {
     fn is_refusal(&self) -> bool {
         let text = self.message.to_lowercase();
         let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
-        has_any(&REFUSALS) && !has_any(&RATE_LIMITS)
+        has_any(&REFUSALS) && !has_any(&RATE_LIMITS) && !text.contains(LOCAL_BLOB)
     }
+}
+
+/// Returns whether a pod's Events show a pull of the image that has not failed. During such a retry, the status still has
+/// the previous error (`pkg/kubelet/reason_cache.go`).
+pub(crate) fn is_retrying(events: &[Event], image: &str) -> bool {
+    count_events(events, &format!("Pulling image \"{image}\""))
+        > count_events(events, &format!("Failed to pull image \"{image}\""))
+}
+
+fn count_events(events: &[Event], text: &str) -> i64 {
+    events
+        .iter()
+        .filter(|event| {
+            event
+                .message
+                .as_ref()
+                .is_some_and(|message| message.contains(text))
+        })
+        .map(|event| i64::from(event.count.unwrap_or(1)))
+        .sum()
 }

@@ -1,9 +1,9 @@
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Event, Pod};
 use serde_json::{Value, from_value, json};
 
 use super::images::is_listed;
 use super::manifest::{Original, Settings, build, objection};
-use super::status::Pull;
+use super::status::{Pull, is_retrying};
 
 fn manifest(has_newer_template: bool) -> Pod {
     let pod = json!({
@@ -64,6 +64,12 @@ fn pod_has_the_credentials_but_cannot_run_or_be_selected() {
         pod["metadata"]["labels"],
         json!({"belay.dev/pre-pull": "1", "sidecar.istio.io/inject": "false"})
     );
+    assert_eq!(
+        pod["metadata"]["annotations"]["linkerd.io/inject"],
+        "disabled"
+    );
+    assert_eq!(spec["activeDeadlineSeconds"], 1800);
+    assert_eq!(spec["automountServiceAccountToken"], false);
     assert_eq!(spec["serviceAccountName"], "db");
     assert_eq!(spec["imagePullSecrets"][0]["name"], "registry");
     assert_eq!(spec["containers"][0]["securityContext"]["runAsUser"], 7);
@@ -78,37 +84,102 @@ fn pod_has_the_credentials_but_cannot_run_or_be_selected() {
 }
 
 #[test]
-fn admission_can_add_neither_containers_nor_requests() {
+fn admission_cannot_make_the_pod_run_compete_or_be_selected() {
     struct Case {
-        spec: Value,
-        is_allowed: bool,
+        parent: &'static str,
+        key: &'static str,
+        value: Value,
+        cause: Option<&'static str>,
     }
     let cases = [
         Case {
-            spec: json!({"containers": [{"name": "image-0", "image": "mirror/db:1"}]}),
-            is_allowed: true,
+            parent: "/spec/containers/0",
+            key: "image",
+            value: json!("mirror/db:1"),
+            cause: None,
         },
         Case {
-            spec: json!({"containers": [{"name": "image-0"}, {"name": "proxy"}]}),
-            is_allowed: false,
+            parent: "/metadata/labels",
+            key: "team",
+            value: json!("shop"),
+            cause: None,
         },
         Case {
-            spec: json!({"containers": [{"name": "image-0", "resources": {"requests": {"cpu": "50m"}}}]}),
-            is_allowed: false,
+            parent: "/metadata/labels",
+            key: "app",
+            value: json!("db"),
+            cause: Some("selector"),
         },
         Case {
-            spec: json!({"containers": [{"name": "image-0"}], "overhead": {"memory": "120Mi"}}),
-            is_allowed: false,
+            parent: "/spec",
+            key: "containers",
+            value: json!([{"name": "image-0"}, {"name": "proxy"}]),
+            cause: Some("adds the container proxy"),
+        },
+        Case {
+            parent: "/spec/containers/0/resources/requests",
+            key: "cpu",
+            value: json!("50m"),
+            cause: Some("request for cpu"),
+        },
+        Case {
+            parent: "/spec",
+            key: "overhead",
+            value: json!({"memory": "120Mi"}),
+            cause: Some("request for memory"),
+        },
+        Case {
+            parent: "/spec/containers/0",
+            key: "envFrom",
+            value: json!([]),
+            cause: Some("envFrom"),
+        },
+        Case {
+            parent: "/spec/containers/0/envFrom/0/configMapRef",
+            key: "optional",
+            value: json!(true),
+            cause: Some("envFrom"),
+        },
+        Case {
+            parent: "/spec/containers/0/envFrom/0/configMapRef",
+            key: "name",
+            value: json!("settings"),
+            cause: Some("envFrom"),
         },
     ];
-    for Case { spec, is_allowed } in cases {
-        let admitted = from_value(json!({"spec": spec})).unwrap();
-        assert_eq!(
-            objection(&manifest(true), &admitted).is_none(),
-            is_allowed,
-            "{spec}"
-        );
+    for Case {
+        parent,
+        key,
+        value,
+        cause,
+    } in cases
+    {
+        let sent = manifest(true);
+        let mut admitted = json!(sent);
+        admitted.pointer_mut(parent).unwrap()[key] = value;
+
+        match (objection(&sent, &from_value(admitted).unwrap()), cause) {
+            (Some(actual), Some(cause)) => assert!(actual.contains(cause), "{key}: {actual}"),
+            (actual, cause) => assert_eq!(actual.as_deref(), cause, "{key}"),
+        }
     }
+}
+
+#[test]
+fn retry_is_a_pull_of_the_same_image_without_a_failure() {
+    let events = |pulls: i32| -> Vec<Event> {
+        let list = json!([
+            {"message": "Pulling image \"db:1\"", "count": pulls},
+            {"message": "Failed to pull image \"db:1\": 401 Unauthorized", "count": 2},
+            {"message": "Back-off pulling image \"db:1\""},
+            {"message": "Pulling image \"db:10\""},
+        ]);
+        from_value(list).unwrap()
+    };
+
+    assert!(is_retrying(&events(3), "db:1"));
+    assert!(!is_retrying(&events(2), "db:1"));
+    assert!(!is_retrying(&[], "db:1"));
 }
 
 /// Returns the state of a pod whose first image is there, and whose second container waits like this.
@@ -147,6 +218,7 @@ fn only_a_missing_image_and_denied_credentials_are_refusals() {
     }
     for message in [
         "429 Too Many Requests",
+        "failed to pull and unpack image: content digest sha256:ab: not found",
         "403 Forbidden: rate limit exceeded",
         "failed to authorize: failed to fetch token: 503 Service Unavailable",
         "dial tcp: lookup example.com: no such host",

@@ -25,6 +25,8 @@ pub(super) struct Flags {
     pub(super) skip_blocked: bool,
     pub(super) skip_pre_pull: bool,
     pub(super) restart: bool,
+    /// `--pod-selector` excludes the pod with this name.
+    pub(super) excluded_pod: Option<Name>,
     pub(super) skip_wait_seconds: Option<u32>,
 }
 
@@ -41,6 +43,7 @@ impl Default for Flags {
             skip_blocked: false,
             skip_pre_pull: false,
             restart: false,
+            excluded_pod: None,
             skip_wait_seconds: None,
         }
     }
@@ -102,6 +105,7 @@ impl Flags {
             parallel: Some(IntOrPercent::Int(self.parallel)),
             skip_wait_seconds: self.skip_wait_seconds,
             skips_pre_pulls: self.skip_pre_pull,
+            pod_selector: self.excluded_pod.map(|name| format!("pod!={name}")),
             ..DrainQuery::default()
         };
 

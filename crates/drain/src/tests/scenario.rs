@@ -72,6 +72,8 @@ pub(super) enum Pulls {
     Rejected,
     /// Admission adds a sidecar.
     Injected,
+    /// Each deletion of the pod fails with a server error.
+    Undeletable,
 }
 
 #[derive(Clone, Debug)]
@@ -133,6 +135,11 @@ pub(super) enum Fault {
         pulls: Pulls,
     },
     CopyImage {
+        workload: Name,
+        node: Name,
+    },
+    /// The node lists the image, but its kubelet requires the credentials for it.
+    CopyProtectedImage {
         workload: Name,
         node: Name,
     },

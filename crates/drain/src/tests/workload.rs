@@ -16,6 +16,12 @@ pub(super) enum Kind {
     BarePod,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Strategy {
+    RollingUpdate,
+    Recreate,
+}
+
 /// The Service that selects a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exposure {
@@ -30,6 +36,7 @@ pub(super) enum Exposure {
 pub(super) struct Workload {
     pub(super) name: Name,
     pub(super) kind: Kind,
+    pub(super) strategy: Strategy,
     /// The first node of each replica. Empty for a DaemonSet.
     pub(super) nodes: Vec<Name>,
     /// The pods can run only on the first node.
@@ -54,6 +61,7 @@ impl Workload {
         Self {
             name,
             kind,
+            strategy: Strategy::RollingUpdate,
             nodes: nodes.to_vec(),
             is_pinned: false,
             has_volume: false,

@@ -243,6 +243,7 @@ impl Run<'_> {
                 );
             }
         }
+        self.confirm_pre_pulls(node, &planned);
         planned.sort_by(|one, other| one.pod.cmp(&other.pod));
         self.handovers.planned.extend(planned);
     }

@@ -112,7 +112,7 @@ fn late_recheck(cx: &Context<'_>, node: &str, late: &BTreeSet<WorkloadId>) -> Re
     Recheck {
         since: cx.now,
         node: node.to_owned(),
-        later_nodes: Vec::new(),
+        later_nodes: cx.queued.clone(),
         is_alone: progress.nodes.is_empty() && progress.missing_pods.is_empty(),
         progress,
         late_workloads: None,

@@ -33,6 +33,9 @@ impl Emptying {
         let decisions = self
             .departures
             .decide(cx, &self.plan, &self.handovers, &self.evictions);
+        let awaits_images = decisions
+            .iter()
+            .any(|one| cx.awaited_images.contains_key(&one.workload));
         let mut due = Vec::new();
         let mut waits = Vec::new();
         let mut queued = Vec::new();
@@ -59,6 +62,13 @@ impl Emptying {
                     let message = cx.awaited_images.get(&decision.workload);
                     waits.extend(message.map(|message| Wait::for_pod(pod, message)));
                 }
+                // This waits for the images, because the neighbor's eviction can wait for this pod as its peer.
+                Step::Evict if awaits_images && self.is_stranded(decision) => {
+                    queued.push(Wait::for_pod(
+                        pod,
+                        "its replacement will have no node, so it is evicted after the pre-pulls",
+                    ));
+                }
                 Step::HandOver | Step::Evict => due.push(decision),
                 Step::Wait(
                     wait @ (order::Wait::Scheduling
@@ -82,6 +92,12 @@ impl Emptying {
         waits.extend(self.evict(cx, record, &due)?);
         waits.append(&mut queued);
         Ok(waits)
+    }
+
+    /// An early eviction would prolong such a pod's outage, or give it the capacity that is planned for a neighbor.
+    fn is_stranded(&self, decision: &Decision) -> bool {
+        self.plan.handovers.stranded.contains(&decision.workload)
+            && !decision.pod.is_detached_by_drain()
     }
 
     /// Removes the pinned pods from `due` while the command could not follow them.

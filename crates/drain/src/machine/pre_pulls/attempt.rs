@@ -79,12 +79,13 @@ impl Attempt {
         &mut self,
         cx: &mut Context<'_>,
         planned: &PlannedPrePull,
+        is_overdue: bool,
     ) -> Option<News> {
         match self.stage.clone() {
             Stage::Preparing => self.prepare(cx, planned),
             Stage::DryRun(manifest) => self.create(cx, manifest, true),
             Stage::Creating(manifest) => self.create(cx, manifest, false),
-            Stage::Starting | Stage::Pulling | Stage::Refusing(_) => self.follow(cx),
+            Stage::Starting | Stage::Pulling | Stage::Refusing(_) => self.follow(cx, is_overdue),
             Stage::FindingCopies(error) => self.find_copies(cx, error),
         }
     }
@@ -170,7 +171,7 @@ impl Attempt {
         Some(News::Created)
     }
 
-    fn follow(&mut self, cx: &mut Context<'_>) -> Option<News> {
+    fn follow(&mut self, cx: &mut Context<'_>, is_overdue: bool) -> Option<News> {
         let pull = match cx.cache.pre_pulls.get(&self.name) {
             Some(pod) if pod.view.is_active() => pod.pull.as_deref()?.clone(),
             None if !self.was_seen && cx.elapsed(self.since) < PATIENCE => return None,
@@ -187,10 +188,15 @@ impl Attempt {
             (Pull::Complete, _) => return Some(News::Pulled),
             (Pull::Failed(error), _) => return Some(News::Failed(self.describe(&error))),
             (_, Stage::Refusing(error)) if cx.elapsed(self.since) >= REFUSAL_LIMIT => {
-                self.enter(cx, Stage::FindingCopies(error.clone()));
+                let error = error.clone();
+                if !is_overdue && self.is_retrying(cx, &error)? {
+                    self.enter(cx, Stage::Refusing(error));
+                } else {
+                    self.enter(cx, Stage::FindingCopies(error));
+                }
             }
             (Pull::Refused(error), Stage::Starting | Stage::Pulling) => {
-                self.enter(cx, Stage::Refusing(error))
+                self.enter(cx, Stage::Refusing(error));
             }
             (_, Stage::Starting) if cx.elapsed(self.since) >= PATIENCE => {
                 return self.check_start(cx);
@@ -198,6 +204,15 @@ impl Attempt {
             _ => {}
         }
         None
+    }
+
+    /// Returns `None` until the response arrives. Events can be lost, so a retry only postpones the refusal.
+    fn is_retrying(&self, cx: &mut Context<'_>, error: &PullError) -> Option<bool> {
+        let request = PrePullRequest::GetRetry {
+            image: error.image.clone(),
+        };
+        let result = self.result(cx, request)?;
+        Some(matches!(result.as_deref(), Ok(Reply::PullStart(true))))
     }
 
     fn check_start(&mut self, cx: &mut Context<'_>) -> Option<News> {

@@ -51,6 +51,13 @@ impl Deletions {
         }
     }
 
+    /// Stops the retries, and reports each pod that remains.
+    pub(super) fn abandon(&mut self, cx: &mut Context<'_>) {
+        for name in std::mem::take(&mut self.due).keys() {
+            report_leftover(cx, name, "the API server has not confirmed its deletion");
+        }
+    }
+
     /// Waits for the first write, because a run that is refused changes nothing.
     fn add_leftovers(&mut self, cx: &mut Context<'_>) {
         if !cx.has_written || cx.await_watches().is_err() {
@@ -97,14 +104,13 @@ fn delete(cx: &mut Context<'_>, name: &str, since: Timestamp) -> Flow {
         Ok(_) => {}
         Err(failure) if failure.kind == ErrorKind::Gone => {}
         Err(failure) if failure.is_transient => return Err(failure.into()),
-        Err(failure) => {
-            let message = format!(
-                "pre-pull pod {name} remains until you run `belay cleanup`: {}",
-                failure.first_line()
-            );
-            cx.events
-                .push(Event::new(EventKind::Warning, None).with(message));
-        }
+        Err(failure) => report_leftover(cx, name, failure.first_line()),
     }
     Ok(())
+}
+
+fn report_leftover(cx: &mut Context<'_>, name: &str, cause: &str) {
+    let message = format!("pre-pull pod {name} remains until you run `belay cleanup`: {cause}");
+    cx.events
+        .push(Event::new(EventKind::Warning, None).with(message));
 }

@@ -11,19 +11,29 @@ use super::deletions::Deletions;
 use crate::consent;
 use crate::event::{Event, EventKind};
 use crate::machine::context::{Context, PrePullOrder};
+use crate::machine::requests::Freshness;
 use crate::pod::Pod;
-use crate::protocol::Stop;
+use crate::protocol::{Request, Stop};
 
 /// The longest time for which a slow pull delays an eviction.
 const MAX_WAIT: SignedDuration = SignedDuration::from_mins(10);
+
+/// The longest time for which the handovers of other nodes delay the start of a pull.
+const MAX_START_DELAY: SignedDuration = SignedDuration::from_secs(30);
+
+/// How often the target is read, because no watch shows another client's cordon.
+const TARGET_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// The node's own handovers pull first. The eviction would wait for them anyway.
     Queued,
     Pulling {
+        latest_start: Timestamp,
         deadline: Timestamp,
     },
+    /// The pod can leave as long as its target is schedulable.
+    Pulled,
     /// The pod can leave. A pre-pull pod that still exists attracts the replacement.
     Released,
     /// The run stops, because the replacement could not start.
@@ -63,7 +73,7 @@ impl PrePull {
     /// Returns the workload whose evictions must wait, and for what.
     pub(super) fn wait(&self) -> Option<(WorkloadId, String)> {
         let message = match &self.attempt {
-            _ if self.phase == Phase::Released => return None,
+            _ if matches!(self.phase, Phase::Pulled | Phase::Released) => return None,
             None => "its pre-pull has not started yet".to_owned(),
             Some(attempt) => match attempt.refusal() {
                 Some(error) => attempt.describe(error),
@@ -90,14 +100,17 @@ impl PrePull {
                 let is_draining = cx.in_progress.contains(node);
                 if is_draining && cx.stop.is_none() && cx.replacements.departing.contains(pod.uid())
                 {
-                    self.prepare_target(cx, deletions);
+                    self.prepare_target(cx, deletions, &pod);
                 }
                 is_draining
             }
             // The watch can be behind the forecast.
             None if self.seen_at.is_none() => cx.elapsed(self.order.started_at) < STALL_WAIT,
             _ => {
-                self.phase = Phase::Released;
+                // An eviction that is in flight can still be denied.
+                if self.phase != Phase::Pulled {
+                    self.phase = Phase::Released;
+                }
                 self.awaits_binding(cx)
             }
         };
@@ -119,39 +132,72 @@ impl PrePull {
         is_recent && !is_bound_elsewhere(cx, &self.order.planned.workload, &self.order.node)
     }
 
-    fn prepare_target(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions) {
-        if self.phase == Phase::Queued {
-            if let Err(cause) = self.order.planned.targets.clone() {
-                return self.give_up(cx, &cause);
+    fn prepare_target(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions, pod: &Pod) {
+        self.poll_target(cx);
+
+        let must_start = match self.phase {
+            Phase::Queued => {
+                if let Err(cause) = self.order.planned.targets.clone() {
+                    return self.give_up(cx, &cause);
+                }
+                !self.awaits_own_handovers(cx)
             }
-            if self.awaits_own_handovers(cx) {
-                return;
-            }
+            // Each target is tried once, so the deadline cannot be renewed indefinitely.
+            Phase::Pulled => !self.has_open_target(cx),
+            Phase::Pulling { .. } | Phase::Released | Phase::Refused => false,
+        };
+        if must_start {
+            self.end(cx, deletions);
+            let patience = self.patience(cx);
             self.phase = Phase::Pulling {
-                deadline: cx.now + self.patience(cx),
+                latest_start: cx.now + MAX_START_DELAY.min(patience / 2),
+                deadline: cx.now + patience,
             };
         }
-        let Phase::Pulling { deadline } = self.phase else {
+        let Phase::Pulling {
+            latest_start,
+            deadline,
+        } = self.phase
+        else {
             return;
         };
 
-        self.choose_target(cx, deletions);
+        let is_overdue = cx.now >= deadline;
+        self.choose_target(cx, deletions, latest_start);
         let news = match &mut self.attempt {
-            Some(attempt) => attempt.advance(cx, &self.order.planned),
+            Some(attempt) => attempt.advance(cx, &self.order.planned, is_overdue),
             None if self.targets.is_empty() => Some(News::Failed(
                 "each node that fits is being drained".to_owned(),
             )),
             None => None,
         };
         if let Some(news) = news {
-            return self.react(cx, deletions, news);
+            return self.react(cx, deletions, news, is_overdue);
         }
 
         // A refusal gets its full minute, because that outage would not end.
-        let is_refused = self.refusal.is_some() || self.is_refusing();
-        if cx.now >= deadline && !is_refused {
-            self.give_up(cx, "the pull takes too long");
+        if self.refusal.is_some() || self.is_refusing() {
+            return;
         }
+        if is_overdue {
+            self.give_up(cx, "the pull takes too long");
+        } else if is_down(cx, pod) {
+            self.give_up(cx, "it is no longer ready");
+        }
+    }
+
+    fn poll_target(&self, cx: &mut Context<'_>) {
+        if let Some(attempt) = &self.attempt {
+            let freshness = Freshness::Polled(self.order.started_at, TARGET_POLL_INTERVAL);
+            // The response updates `cx.nodes`. Until then, the last known state applies.
+            let _ = cx.read(Request::GetNode(attempt.target.clone()), freshness);
+        }
+    }
+
+    fn has_open_target(&self, cx: &Context<'_>) -> bool {
+        self.attempt
+            .as_ref()
+            .is_some_and(|attempt| !is_closed(cx, &attempt.target))
     }
 
     fn is_refusing(&self) -> bool {
@@ -178,32 +224,31 @@ impl PrePull {
             let pods = || cx.cache.active_pods(workload);
             let may_pull = !is_bound_elsewhere(cx, workload, node)
                 || pods().any(|pod| pod.is_on(target) && lacks_images(pod));
-            may_pull && pods().any(|pod| pod.is_on(node))
+            let departing = &cx.replacements.departing;
+            may_pull && pods().any(|pod| pod.is_on(node) && departing.contains(pod.uid()))
         })
     }
 
     /// Starts an attempt if there is none, or if the run has started to drain its target.
-    fn choose_target(&mut self, cx: &Context<'_>, deletions: &mut Deletions) {
-        let is_closed = |name: &str| {
-            cx.nodes
-                .get(name)
-                .is_some_and(|node| node.spec.unschedulable)
-        };
-        if let Some(attempt) = &self.attempt
-            && (self.is_refusing() || !is_closed(&attempt.target))
-        {
+    fn choose_target(
+        &mut self,
+        cx: &Context<'_>,
+        deletions: &mut Deletions,
+        latest_start: Timestamp,
+    ) {
+        if self.is_refusing() || self.has_open_target(cx) {
             return;
         }
         self.end(cx, deletions);
 
-        self.targets.retain(|name| !is_closed(name));
-        if self
-            .targets
-            .first()
-            .is_none_or(|target| pulls_for_handover(cx, target))
-        {
+        self.targets.retain(|name| !is_closed(cx, name));
+        let Some(target) = self.targets.first() else {
+            return;
+        };
+        if cx.now < latest_start && pulls_for_handover(cx, target) {
             return;
         }
+
         let name = format!(
             "{}/{NAME_PREFIX}{}-{}-{}",
             self.order.planned.workload.namespace().unwrap_or_default(),
@@ -214,17 +259,26 @@ impl PrePull {
         self.attempt = Some(Attempt::new(name, self.targets.remove(0), cx.now));
     }
 
-    fn react(&mut self, cx: &mut Context<'_>, deletions: &mut Deletions, news: News) {
+    fn react(
+        &mut self,
+        cx: &mut Context<'_>,
+        deletions: &mut Deletions,
+        news: News,
+        is_overdue: bool,
+    ) {
         match news {
             News::NothingToPull => self.phase = Phase::Released,
             News::Created => self.report(cx, EventKind::PrePullStarted),
             News::Pulled => {
                 self.report(cx, EventKind::PrePulled);
-                self.phase = Phase::Released;
+                self.phase = Phase::Pulled;
             }
             News::Failed(cause) => {
                 self.end(cx, deletions);
-                self.give_up(cx, &cause);
+                let has_other_copy = self.refusal.is_some() && !self.targets.is_empty();
+                if is_overdue || !has_other_copy {
+                    self.give_up(cx, &cause);
+                }
             }
             News::Refused(error, copies) => {
                 // Only a pre-pull shows that a copy is usable, because a kubelet can require credentials for it (KEP-2535).
@@ -235,7 +289,7 @@ impl PrePull {
                     .map(|attempt| attempt.describe(&error));
                 self.end(cx, deletions);
                 self.targets.retain(|node| copies.contains(node));
-                if has_tried_copy || self.targets.is_empty() {
+                if (has_tried_copy && is_overdue) || self.targets.is_empty() {
                     self.give_up(cx, &error.message);
                 }
             }
@@ -276,6 +330,21 @@ impl PrePull {
             ..Event::new(kind, Some(&self.order.node))
         });
     }
+}
+
+fn is_closed(cx: &Context<'_>, name: &str) -> bool {
+    cx.nodes.is_deleted(name)
+        || cx
+            .nodes
+            .get(name)
+            .is_some_and(|node| node.spec.unschedulable)
+}
+
+/// A pod that was ready a moment ago can be ready again.
+fn is_down(cx: &Context<'_>, pod: &Pod) -> bool {
+    pod.view
+        .unready_since
+        .is_some_and(|at| cx.server_time().duration_since(at) >= STALL_WAIT)
 }
 
 /// Returns whether all replicas of the workload have a node other than this one.

@@ -1,10 +1,12 @@
 //! Pods that are down while they move, and whose images are pulled first.
 
+use serde_json::json;
+
 use super::{Case, Outage, SLEEP, check, database, web};
 use crate::tests::flags::Flags;
-use crate::tests::scenario::{Fault, Pulls};
+use crate::tests::scenario::{Fault, Name, Pulls};
 use crate::tests::simulation::CRASHED;
-use crate::tests::workload::Workload;
+use crate::tests::workload::{Strategy, Workload};
 
 fn flags() -> Flags {
     Flags::named(&["n1"]).accept("restarts")
@@ -14,6 +16,20 @@ fn set(pulls: Pulls) -> Fault {
     Fault::SetPulls {
         workload: "db",
         pulls,
+    }
+}
+
+fn cordon(node: Name) -> Fault {
+    Fault::PatchNode {
+        node,
+        patch: json!({"spec": {"unschedulable": true}}),
+    }
+}
+
+fn copy(node: Name) -> Fault {
+    Fault::CopyImage {
+        workload: "db",
+        node,
     }
 }
 
@@ -112,6 +128,124 @@ fn pre_pull_shortens_the_outage() {
             ..moving_database()
         },
         Case {
+            name: "Recreate Deployment",
+            workloads: vec![Workload {
+                strategy: Strategy::Recreate,
+                ..Workload::deployment("db", &["n1"])
+            }],
+            lines: &[
+                "PrePulled*n2",
+                "Evicted shop/db-0",
+                "pod db-new*is ready on n2",
+            ],
+            absent: &["Detached", "Warning"],
+            ..with(Pulls::Take(40))
+        },
+        Case {
+            name: "--parallel",
+            workloads: vec![database("n1"), Workload::stateful_set("queue", &["n2"])],
+            flags: Flags::named(&["n1", "n2"]).parallel(2).accept("restarts"),
+            outage: Some(Outage {
+                at_least: 10,
+                at_most: 15,
+            }),
+            lines: &["n2 PrePulled*n3", "n1 PrePulled*n3"],
+            ..with(Pulls::Take(40))
+        },
+        Case {
+            name: "stranded neighbor does not take the target",
+            nodes: &["n1", "n2"],
+            workloads: vec![
+                Workload {
+                    millicores: 3000,
+                    ..database("n1")
+                },
+                Workload {
+                    millicores: 3000,
+                    ..Workload::stateful_set("queue", &["n1"])
+                },
+                Workload {
+                    millicores: 3000,
+                    ..web("n2")
+                },
+            ],
+            flags: flags().exec(SLEEP).accept("shop/queue"),
+            lines: &[
+                "PrePulled shop/db-0",
+                "Evicted shop/queue-0",
+                "pod db-0 is ready on n2",
+            ],
+            ..with(Pulls::Take(40))
+        },
+        Case {
+            name: "stranded neighbor is a peer",
+            nodes: &["n1", "n2"],
+            workloads: vec![
+                Workload {
+                    millicores: 3000,
+                    ..Workload::zone("db", &["n1"])
+                },
+                Workload {
+                    millicores: 3000,
+                    ..Workload::zone("queue", &["n1"])
+                },
+                Workload {
+                    millicores: 3000,
+                    ..web("n2")
+                },
+            ],
+            flags: flags().exec(SLEEP).accept("shop/queue"),
+            lines: &[
+                "PrePulled shop/db-0",
+                "pod db-0 is ready on n2",
+                "Evicted shop/queue-0",
+            ],
+            ..with(Pulls::Take(40))
+        },
+        Case {
+            name: "target is cordoned after the pull",
+            workloads: vec![database("n1"), web("n1").startup(60)],
+            incidents: vec![
+                set(Pulls::Take(10)).at_setup(),
+                cordon("n3").at("PrePulled*n3"),
+            ],
+            lines: &["PrePulled*n3", "PrePulled*n2", "Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "late pod avoids the queued nodes",
+            nodes: &["n1", "n2", "n3"],
+            workloads: Vec::new(),
+            flags: Flags::named(&["n3", "n1", "n2"])
+                .exec(SLEEP)
+                .accept("restarts"),
+            incidents: vec![Fault::Create(database("n1")).at("request to cordon n1")],
+            lines: &["n1 PrePulled*n3"],
+            absent: &["n2 Evicted"],
+            ..moving_database()
+        },
+        Case {
+            name: "--pod-selector excludes a pod of a handed-over workload",
+            workloads: vec![
+                database("n1"),
+                Workload::deployment("web", &["n1", "n1"]).min_available(2),
+            ],
+            flags: Flags {
+                excluded_pod: Some("web-1"),
+                ..flags()
+            },
+            // The rules require an empty node at the end.
+            incidents: vec![
+                Fault::DeletePod {
+                    workload: "web",
+                    node: "n1",
+                }
+                .at("Evicted shop/db-0"),
+            ],
+            lines: &["Detached shop/web-0", "PrePulled", "Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
             name: "pinned pod",
             workloads: vec![database("n1").pinned()],
             flags: flags().exec(SLEEP),
@@ -151,6 +285,26 @@ fn failed_pre_pull_only_warns() {
             }),
             lines: &["Warning*takes too long", "Evicted shop/db-0"],
             ..with(Pulls::Take(650))
+        },
+        Case {
+            name: "pod becomes unready",
+            incidents: vec![
+                set(Pulls::Take(100)).at_setup(),
+                Fault::FailProbes {
+                    workload: "db",
+                    seconds: 90,
+                }
+                .at("PrePullStarted"),
+            ],
+            lines: &["Warning*no longer ready", "Evicted shop/db-0"],
+            absent: &["PrePulled"],
+            ..moving_database()
+        },
+        Case {
+            name: "deletion keeps failing",
+            flags: flags().exec(SLEEP),
+            lines: &["Warning*remains until you run `belay cleanup`"],
+            ..with(Pulls::Undeletable)
         },
         Case {
             name: "rate limit",
@@ -235,14 +389,7 @@ fn missing_image_keeps_the_pod() {
         },
         Case {
             name: "another node has a copy",
-            incidents: vec![
-                set(Pulls::NotFound).at_setup(),
-                Fault::CopyImage {
-                    workload: "db",
-                    node: "n3",
-                }
-                .at_setup(),
-            ],
+            incidents: vec![set(Pulls::NotFound).at_setup(), copy("n3").at_setup()],
             lines: &[
                 "pre-pull of db is created on n2",
                 "PrePulled*n3",
@@ -252,15 +399,117 @@ fn missing_image_keeps_the_pod() {
             ..moving_database()
         },
         Case {
-            name: "node with the copy is too small",
+            name: "slow pull follows one refusal",
             incidents: vec![
                 set(Pulls::NotFound).at_setup(),
-                Fault::CopyImage {
+                set(Pulls::Take(90)).at("PrePullStarted").delayed(10),
+            ],
+            lines: &["PrePulled*n2", "Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "retry outlasts the deadline",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                set(Pulls::Take(900)).at("PrePullStarted").delayed(10),
+            ],
+            exit_codes: &[5],
+            lines: &["exit with 5*would not start"],
+            absent: &["Evicted"],
+            ..moving_database()
+        },
+        Case {
+            name: "pod becomes unready",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                Fault::FailProbes {
                     workload: "db",
-                    node: "small",
+                    seconds: 90,
+                }
+                .at("PrePullStarted"),
+            ],
+            exit_codes: &[5],
+            absent: &["Evicted"],
+            ..moving_database()
+        },
+        Case {
+            name: "only the second copy is usable",
+            nodes: &["n1", "n2", "n3", "n4"],
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                Fault::CopyProtectedImage {
+                    workload: "db",
+                    node: "n3",
+                }
+                .at_setup(),
+                copy("n4").at_setup(),
+            ],
+            lines: &[
+                "PrePullStarted*n3",
+                "PrePulled*n4",
+                "pod db-0 is ready on n4",
+            ],
+            ..moving_database()
+        },
+        Case {
+            name: "copy that followed a refusal is cordoned",
+            workloads: vec![database("n1"), web("n1").startup(120)],
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                copy("n2").at_setup(),
+                cordon("n2").at("PrePulled"),
+            ],
+            exit_codes: &[5],
+            lines: &[
+                "PrePullStarted*n3",
+                "PrePulled*n2",
+                "exit with 5*would not start",
+            ],
+            absent: &["Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "node with the only copy is cordoned",
+            workloads: vec![database("n1"), web("n1").startup(120)],
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                copy("n3").at_setup(),
+                cordon("n3").at("PrePulled"),
+            ],
+            exit_codes: &[5],
+            lines: &["PrePulled*n3", "exit with 5*would not start"],
+            absent: &["Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "handover of another node keeps pulling on the target",
+            workloads: vec![
+                database("n1"),
+                Workload::deployment("api", &["n1"]),
+                web("n2"),
+            ],
+            flags: Flags::named(&["n2", "n1"]).parallel(2).accept("restarts"),
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                Fault::SetPulls {
+                    workload: "web",
+                    pulls: Pulls::Take(45),
                 }
                 .at_setup(),
             ],
+            exit_codes: &[5],
+            lines: &[
+                "pod web-new*is pending on n3",
+                "PrePullStarted",
+                "pod web-new*is not ready on n3",
+                "exit with 5*would not start",
+            ],
+            absent: &["Evicted shop/db-0"],
+            ..moving_database()
+        },
+        Case {
+            name: "node with the copy is too small",
+            incidents: vec![set(Pulls::NotFound).at_setup(), copy("small").at_setup()],
             nodes: &["n1", "n2", "small"],
             workloads: vec![database("n1").large()],
             exit_codes: &[5],

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{ModelPod, timestamp};
 use crate::tests::scenario::Seconds;
-use crate::tests::workload::{Exposure, Kind, NAMESPACE, Workload};
+use crate::tests::workload::{Exposure, Kind, NAMESPACE, Strategy, Workload};
 
 pub(super) const TEMPLATE_HASH: &str = "5d4f8";
 
@@ -144,6 +144,9 @@ impl App {
             "template": {"metadata": {"labels": labels}},
         }));
         object["spec"]["template"]["spec"] = pod_spec(&self.workload);
+        if self.workload.strategy == Strategy::Recreate {
+            object["spec"]["strategy"] = json!({"type": "Recreate"});
+        }
         object["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"});
         object["status"] = json!({
             "observedGeneration": 1,

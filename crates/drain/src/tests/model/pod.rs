@@ -54,7 +54,7 @@ impl ModelPod {
             "name": name,
             "uid": uid,
             "creationTimestamp": timestamp(now),
-            "labels": {"app": workload.name},
+            "labels": {"app": workload.name, "pod": name},
         });
         if let Some(application) = workload.application {
             metadata["labels"]["part-of"] = json!(application);

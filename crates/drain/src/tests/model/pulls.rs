@@ -67,6 +67,10 @@ impl Images {
             }
             Some(Pulls::NotFound) if shows_error => ("ErrImagePull", "manifest unknown"),
             Some(Pulls::NotFound) => ("ImagePullBackOff", "Back-off pulling image"),
+            // A kubelet keeps the previous error during a retry.
+            _ if pod.document["status"]["containerStatuses"].is_array() => {
+                return pod.document["status"].clone();
+            }
             _ => ("ContainerCreating", ""),
         };
         let name = &pod.document["spec"]["containers"][0]["name"];
@@ -128,6 +132,7 @@ impl Model {
         request: &PrePullRequest,
     ) -> Result<Reply, RequestError> {
         let existing = self.images.pods.iter().find(|pod| pod.name == name);
+        let pulls = existing.and_then(|pod| self.images.pulls.get(pod.image).copied());
         match request {
             PrePullRequest::Prepare { pod, workload } => self.original(pod, workload.kind()),
             PrePullRequest::Create { .. } if existing.is_some() => {
@@ -142,6 +147,9 @@ impl Model {
                     existing.and_then(|pod| self.images.copies.get(&(pod.node.clone(), pod.image)));
                 Ok(Reply::PullStart(copy.is_some()))
             }
+            PrePullRequest::GetRetry { .. } => {
+                Ok(Reply::PullStart(matches!(pulls, Some(Pulls::Take(_)))))
+            }
             PrePullRequest::FindCopies { image } => {
                 let copies = self.images.copies.keys().filter(|(_, copy)| copy == image);
                 Ok(Reply::Copies(
@@ -150,6 +158,9 @@ impl Model {
             }
             PrePullRequest::Delete if existing.is_none() => {
                 Err(error(ErrorKind::Gone, "the pod does not exist"))
+            }
+            PrePullRequest::Delete if pulls == Some(Pulls::Undeletable) => {
+                Err(error(ErrorKind::Unavailable, "a webhook does not respond"))
             }
             PrePullRequest::Delete => {
                 self.remove_pre_pulls(|pod| pod.name == name);

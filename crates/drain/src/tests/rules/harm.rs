@@ -5,7 +5,7 @@ use belay_forecast::Severity;
 
 use super::{NOTICE, Referee, is_known_to_serve};
 use crate::tests::model::{Model, ModelNode, ModelPod};
-use crate::tests::workload::Kind;
+use crate::tests::workload::{Kind, Strategy};
 
 /// Returns whether only agents and completed pods remain on the node, and no volume.
 pub(super) fn is_empty(node: &str, model: &Model) -> bool {
@@ -118,6 +118,9 @@ impl Referee {
             let is_reliable = node.is_ready() && node.kubelet.fails_until == 0;
             is_reliable || self.attempt.in_maintenance.contains(&node.name)
         });
-        pod.workload.kind == Kind::Deployment && !pod.workload.is_pinned && has_target
+        pod.workload.kind == Kind::Deployment
+            && pod.workload.strategy == Strategy::RollingUpdate
+            && !pod.workload.is_pinned
+            && has_target
     }
 }

@@ -49,7 +49,9 @@ impl Referee {
             let copy = model.images.copies.get(&(target.clone(), image));
             let must_wait = match model.images.pulls.get(image) {
                 Some(Pulls::NotFound) => !self.flags.accepts(image),
-                Some(Pulls::Take(_)) => model.now - pre_pull.created_at < SHORTEST_WAIT,
+                Some(Pulls::Take(_)) => {
+                    pod.is_serving() && model.now - pre_pull.created_at < SHORTEST_WAIT
+                }
                 _ => false,
             };
             ensure!(
@@ -67,6 +69,9 @@ impl Referee {
         model: &Model,
     ) -> anyhow::Result<()> {
         for pod in &model.images.pods {
+            if model.images.pulls.get(pod.image) == Some(&Pulls::Undeletable) {
+                continue;
+            }
             let is_inherited = pod.created_at <= self.attempt.started_at;
             ensure!(
                 is_inherited && outcome.result.is_err(),

@@ -3,7 +3,7 @@
 use super::{CRASHED, Simulation};
 use crate::protocol::{Observation, Signal};
 use crate::tests::model::Model;
-use crate::tests::scenario::{Fault, Incident, Seconds, Trigger};
+use crate::tests::scenario::{FOREVER, Fault, Incident, Seconds, Trigger};
 
 #[derive(Default)]
 pub(super) struct Injector {
@@ -98,6 +98,12 @@ impl Simulation {
             }
             Fault::CopyImage { workload, node } => {
                 model.images.copies.insert((node.to_owned(), workload), now);
+            }
+            Fault::CopyProtectedImage { workload, node } => {
+                model
+                    .images
+                    .copies
+                    .insert((node.to_owned(), workload), FOREVER);
             }
             Fault::DeletePrePulls => model.remove_pre_pulls(|_| true),
 

@@ -5,7 +5,7 @@
 use belay_decide::order::{Handover, PodRules};
 use belay_simulate::drain::{NodeIndex, PodIndex};
 
-use crate::report::PlannedPrePull;
+use crate::report::{PlannedHandover, PlannedPrePull};
 use crate::run::Run;
 use crate::run::health::Stage;
 
@@ -25,10 +25,28 @@ impl Run<'_> {
             let workloads = restarting
                 .iter()
                 .map(|pod| inventory.workload_of(*pod).id());
-            self.handovers.pre_pulled.extend(workloads);
+            self.pre_pull_candidates.insert(node, workloads.collect());
         } else if !restarting.is_empty() {
             self.choose_targets(node, &restarting);
         }
+    }
+
+    /// Omits the workloads that the node has handed over after all, with the quota of a pod that left earlier.
+    pub(super) fn confirm_pre_pulls(&mut self, node: NodeIndex, handovers: &[PlannedHandover]) {
+        let mut workloads = self.pre_pull_candidates.remove(&node).unwrap_or_default();
+        for handover in handovers {
+            workloads.remove(&handover.workload);
+            if self
+                .nodes
+                .first()
+                .is_some_and(|first| first.name == handover.node)
+            {
+                self.handovers
+                    .pre_pulls
+                    .retain(|one| one.workload != handover.workload);
+            }
+        }
+        self.handovers.pre_pulled.extend(workloads);
     }
 
     fn is_down_while_moving(&mut self, pod: PodIndex, node: NodeIndex, rules: PodRules) -> bool {
@@ -85,7 +103,10 @@ impl Run<'_> {
             let targets = self.check_capacity(pod, &nodes, &additional);
             if targets.is_ok() {
                 additional.push(pod);
-                self.handovers.pre_pulled.insert(workload.id());
+                self.pre_pull_candidates
+                    .entry(node)
+                    .or_default()
+                    .insert(workload.id());
             }
             self.handovers.pre_pulls.push(PlannedPrePull {
                 pod: inventory.pod_name(pod),

@@ -97,3 +97,14 @@ fn pre_pull_needs_an_outage_and_capacity() {
         }
     }
 }
+
+#[test]
+fn handover_with_the_quota_of_a_terminating_pod_needs_no_pre_pull() {
+    let mut case = on(&["n1", "n1"]).spec(0, "replicas", json!(1)).quota(2, 2);
+    case.objects[3]["metadata"]["deletionTimestamp"] = json!("2100-01-01T00:00:00Z");
+
+    let handovers = case.plan().forecast.handovers;
+    assert_eq!(handovers.planned.len(), 1, "{handovers:?}");
+    assert_eq!(handovers.pre_pulls, []);
+    assert!(handovers.pre_pulled.is_empty());
+}
