@@ -106,7 +106,7 @@ pub fn leftovers(node: &ObjectMeta) -> (Vec<&'static str>, Value) {
     keys.retain(|key| {
         node.annotations
             .as_ref()
-            .is_some_and(|annotations| annotations.contains_key(key))
+            .is_some_and(|annotations| annotations.contains_key(*key))
     });
     let mut metadata = json!({"annotations": {CLAIM_ANNOTATION: null, PROGRESS_ANNOTATION: null}});
     if exclusion(node) == Some(EXCLUDED_BY_DRAIN) {
