@@ -200,12 +200,9 @@ impl Proposal {
                 };
                 self.plan = forecast(query).await?;
             }
-            // A member on a node that has yet to return is not ready. The forecast before the next node checks it again.
-            if self
-                .unfinished()
-                .values()
-                .any(|record| record.step == Step::Maintained)
-            {
+            // A member that the earlier attempt has rebooted or replaced can still be starting. The forecast before each
+            // node checks the quorum again, and the run waits for it.
+            if self.earlier.is_some() {
                 self.plan
                     .forecast
                     .findings

@@ -12,9 +12,13 @@ use super::simulation::{Report, simulate};
 
 const FIXED_SEEDS: Range<u64> = 0..90;
 
-/// Seeds with rare situations: a volume that detaches after a crash, a taint that outlasts a node's failure, and a crash
-/// during a repeated wait for load balancers.
-const RARE_SEEDS: [u64; 3] = [21454, 21668, 30089];
+/// Seeds with rare situations.
+const RARE_SEEDS: &[u64] = &[
+    1048,  // A run continues while a new etcd member starts.
+    21454, // A volume detaches after a crash.
+    21668, // A taint outlasts a node's failure.
+    30089, // The run crashes during a repeated wait for load balancers.
+];
 
 /// Something that at least one fixed seed must reach.
 struct Situation {
@@ -210,7 +214,7 @@ fn generated_runs_follow_the_rules() {
         print(seed, &report);
         assert_eq!(report.violation, None);
     } else {
-        check(FIXED_SEEDS.chain(RARE_SEEDS), SITUATIONS);
+        check(FIXED_SEEDS.chain(RARE_SEEDS.iter().copied()), SITUATIONS);
     }
 }
 
