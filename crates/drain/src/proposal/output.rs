@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use belay_core::wording::{counted, list_at_most};
-use belay_forecast::{Course, Finding, FindingReason, Severity, duration};
+use belay_forecast::{Course, Finding, FindingReason, Forecast, Severity, duration};
 use belay_inspect::drain_plan::DrainPlan;
 use belay_report::forecast::write_for_drain;
 use belay_report::page::{HumanReadable, Page, Row};
@@ -249,6 +249,7 @@ impl HumanReadable for Proposal {
                 page.bullet(&format!("{}: {}", one.workload, one.why));
             }
         }
+        write_applications(page, forecast);
         if !forecast.handovers.pre_pulled.is_empty() {
             page.gap();
             page.heading("Pre-pulls", "");
@@ -259,5 +260,23 @@ impl HumanReadable for Proposal {
         }
         page.gap();
         self.write_nodes(page);
+    }
+}
+
+/// Lists the applications that lose pods, because the findings of their StatefulSets do not show that they take turns.
+fn write_applications(page: &mut Page, forecast: &Forecast) {
+    let pods = forecast.nodes.iter().flat_map(|node| &node.pods);
+    let moved: BTreeSet<_> = pods.map(|pod| &pod.workload).collect();
+    let mut applications = forecast.schedule.applications.clone();
+    applications.retain(|sets| sets.iter().any(|set| moved.contains(set)));
+    if applications.is_empty() {
+        return;
+    }
+
+    page.gap();
+    page.heading("Applications", "");
+    page.paragraph(2, "These StatefulSets share a Service. Each waits for the others to recover, unless their pods need the same node.");
+    for sets in &applications {
+        page.bullet(&list_at_most(sets, 5));
     }
 }

@@ -39,6 +39,15 @@ pub(super) fn has_progressed(
         return false;
     }
 
+    // A forecast that directly follows another node's start precedes that node's evictions, so `before` lacks them.
+    let has_moved_since = delay.workloads.iter().any(|workload| {
+        !now.progress.missing_pods.contains_key(workload)
+            && cx.cache.has_changed_since(workload, before.since)
+    });
+    if has_moved_since && !delay.is_blocked && age >= POLL_INTERVAL {
+        return true;
+    }
+
     let can_overtake = now.progress.can_reorder && age >= OVERTAKING_TTL;
     let mut recovered = before
         .progress

@@ -115,6 +115,13 @@ fn nodes_overlap_if_their_pods_remain_available_and_spread() {
             ..Case::default()
         },
         Case {
+            name: "node starts when the other StatefulSet has recovered",
+            workloads: vec![zone("a", "n2").startup(10), zone("b", "n3")],
+            flags: flags().exec(Maintenance::Sleep(35)).accept("restarts"),
+            lines: &["pod a-0 is ready", "n3 Cordoned", "n2 ExecFinished"],
+            ..Case::default()
+        },
+        Case {
             name: "three members would end on one node",
             workloads: vec![Workload::stateful_set("quorum", &["n1", "n2", "n3"])],
             flags: flags(),

@@ -46,7 +46,7 @@ fn stateful_sets_of_one_service_lose_their_pods_in_turn() {
         facts.workloads[1].services = strings(&["right"]);
         facts.workloads[2].services = strings(&["left", "right"]);
     });
-    let cases = [
+    let cases = vec![
         Case {
             name: "no common Service",
             cluster: pair(1),
