@@ -64,7 +64,9 @@ impl Totals {
                 .map(|(_, effect)| effect.moves)
                 .sum(),
             repeated_restarts: all()
-                .filter(|(it, _)| it.must_restart() && it.kind != Kind::Pinned)
+                .filter(|(it, _)| {
+                    it.kind == Kind::SetPerZone || (it.must_restart() && it.kind != Kind::Pinned)
+                })
                 .filter(|(it, effect)| effect.moves > it.nodes.len())
                 .count(),
             moves: all().map(|(_, effect)| effect.moves).sum(),

@@ -176,6 +176,11 @@ impl Attempt {
             Some(pod) if pod.view.is_active() => pod.pull.as_deref()?.clone(),
             None if !self.was_seen && cx.elapsed(self.since) < PATIENCE => return None,
             _ => {
+                // Users delete pods in ImagePullBackOff, which does not restore the image.
+                if let Some(error) = self.refusal().cloned() {
+                    self.enter(cx, Stage::FindingCopies(error));
+                    return None;
+                }
                 return Some(News::Failed(format!(
                     "the pre-pull pod on node {} has failed or was deleted",
                     self.target

@@ -176,11 +176,12 @@ impl PrePull {
         }
 
         // A refusal gets its full minute, because that outage would not end.
-        if self.refusal.is_some() || self.is_refusing() {
+        let is_refused = self.refusal.is_some() || self.is_refusing();
+        if is_refused && !cx.options.consent.covers(&self.order.planned.workload) {
             return;
         }
         if is_overdue {
-            self.give_up(cx, "the pull takes too long");
+            self.give_up(cx, "the pull takes too long (half of --timeout, or ten minutes), so its images are not verified");
         } else if is_down(cx, pod) {
             self.give_up(cx, "it is no longer ready");
         }
@@ -316,7 +317,10 @@ impl PrePull {
         let cause = self.refusal.as_deref().unwrap_or(cause);
         cx.warn(
             node,
-            format!("pod {} is evicted without a pre-pull: {cause}", planned.pod),
+            format!(
+                "pod {} will be evicted without a pre-pull: {cause}",
+                planned.pod
+            ),
         );
     }
 

@@ -152,6 +152,12 @@ fn pre_pull_shortens_the_outage() {
             lines: &["n2 PrePulled*n3", "n1 PrePulled*n3"],
             ..with(Pulls::Take(40))
         },
+    ]);
+}
+
+#[test]
+fn pre_pull_considers_the_other_pods_and_nodes() {
+    check(&[
         Case {
             name: "stranded neighbor does not take the target",
             nodes: &["n1", "n2"],
@@ -379,6 +385,26 @@ fn missing_image_keeps_the_pod() {
             ..with(Pulls::NotFound)
         },
         Case {
+            name: "accepted workload does not wait beyond a short timeout",
+            flags: Flags {
+                timeout: 40,
+                ..flags().accept("shop/db")
+            },
+            exit_codes: &[5],
+            lines: &["Evicted shop/db-0", "exit with 5*after the last node"],
+            ..with(Pulls::NotFound)
+        },
+        Case {
+            name: "another client deletes the pod that shows the refusal",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                Fault::DeletePrePulls.at("Waiting*manifest unknown"),
+            ],
+            exit_codes: &[5],
+            absent: &["Evicted"],
+            ..moving_database()
+        },
+        Case {
             name: "image returns within a minute",
             incidents: vec![
                 set(Pulls::NotFound).at_setup(),
@@ -432,6 +458,12 @@ fn missing_image_keeps_the_pod() {
             absent: &["Evicted"],
             ..moving_database()
         },
+    ]);
+}
+
+#[test]
+fn missing_image_needs_a_usable_target() {
+    check(&[
         Case {
             name: "only the second copy is usable",
             nodes: &["n1", "n2", "n3", "n4"],

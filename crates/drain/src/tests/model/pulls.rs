@@ -196,7 +196,7 @@ impl Model {
                 return Err(error(ErrorKind::Rejected, "a policy requires probes"));
             }
             Some(Pulls::Injected) => {
-                document["spec"]["initContainers"] = json!([{"name": "proxy"}])
+                document["spec"]["initContainers"] = json!([{"name": "proxy"}]);
             }
             _ => {}
         }
