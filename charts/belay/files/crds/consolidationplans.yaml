@@ -1259,6 +1259,7 @@ spec:
                       - EstimatedPrices
                       - StuckAttachment
                       - ExtraNode
+                      - ApplicationDown
                       type: string
                   required:
                   - message
