@@ -15,6 +15,7 @@ const FIXED_SEEDS: Range<u64> = 0..90;
 /// Seeds with rare situations.
 const RARE_SEEDS: &[u64] = &[
     1048,  // A run continues while a new etcd member starts.
+    3076,  // A rebooting node is unreachable, and a workload has only one other node.
     21454, // A volume detaches after a crash.
     21668, // A taint outlasts a node's failure.
     30089, // The run crashes during a repeated wait for load balancers.

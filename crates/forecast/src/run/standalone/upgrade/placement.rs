@@ -9,7 +9,6 @@ use crate::run::health::Stage;
 
 /// Where the replacements would start if a node started now.
 pub(super) struct Trial {
-    node: NodeIndex,
     pods: Vec<PodIndex>,
     /// The node of each pod's replacement.
     targets: Vec<Option<NodeIndex>>,
@@ -43,7 +42,6 @@ impl View<'_, '_> {
             state.uncordon(node);
         }
         Trial {
-            node,
             pods,
             targets,
             earlier,
@@ -99,7 +97,8 @@ impl View<'_, '_> {
         }
     }
 
-    /// Checks that no workload gets all its pods on one node, although it would have another node without the overlap.
+    /// Checks that no workload gets all its pods on one node. Any node in progress can be the alternative, because the
+    /// taints of a reboot hide which pods it accepts afterward.
     pub(super) fn check_spread(&self, trial: &Trial) -> Result<(), Misplaced<Group>> {
         // Without a maintenance, no node returns, so the pods have the same nodes in any order.
         if !self.has_maintenance {
@@ -108,19 +107,9 @@ impl View<'_, '_> {
 
         for (pod, target) in trial.placements() {
             let workload = self.run.inventory.pod(pod).workload;
-            if self.run.inventory.runs_to_completion(pod)
-                || !target.is_some_and(|node| self.has_only_node(workload, node, trial))
-            {
-                continue;
-            }
-
-            let overlapping = if trial.earlier.contains(&pod) {
-                &[trial.node]
-            } else {
-                self.in_progress
-            };
-            let matching = self.run.state.matching_nodes(pod);
-            if overlapping.iter().any(|node| matching.contains(node)) {
+            let is_concentrated =
+                target.is_some_and(|node| self.has_only_node(workload, node, trial));
+            if is_concentrated && !self.run.inventory.runs_to_completion(pod) {
                 return Err(Misplaced::OneNode(Group::Workload(workload)));
             }
         }
