@@ -60,7 +60,9 @@ impl Referee {
                 now,
             );
 
-            update.has_kubelet |= now >= node.kubelet.starts_at;
+            // A kubelet can start and lose power in the same second, which only its Lease shows.
+            update.has_kubelet |=
+                now >= node.kubelet.starts_at || node.renewed_at > update.started_at;
             if now >= node.kubelet.reports_pods_at {
                 update
                     .awaited_agents
