@@ -191,7 +191,10 @@ impl Attempt {
 
         match (pull, &self.stage) {
             (Pull::Complete, _) => return Some(News::Pulled),
-            (Pull::Failed(error), _) => return Some(News::Failed(self.describe(&error))),
+            // After a refusal, another error such as a rate limit does not show that the image is back.
+            (Pull::Failed(error), Stage::Starting | Stage::Pulling) => {
+                return Some(News::Failed(self.describe(&error)));
+            }
             (_, Stage::Refusing(error)) if cx.elapsed(self.since) >= REFUSAL_LIMIT => {
                 let error = error.clone();
                 if !is_overdue && self.is_retrying(cx, &error)? {

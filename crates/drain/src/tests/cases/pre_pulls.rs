@@ -405,6 +405,17 @@ fn missing_image_keeps_the_pod() {
             ..moving_database()
         },
         Case {
+            name: "rate limit follows the refusal",
+            incidents: vec![
+                set(Pulls::NotFound).at_setup(),
+                set(Pulls::RateLimited).at("PrePullStarted").delayed(20),
+            ],
+            exit_codes: &[5],
+            lines: &["exit with 5*manifest unknown"],
+            absent: &["Evicted"],
+            ..moving_database()
+        },
+        Case {
             name: "image returns within a minute",
             incidents: vec![
                 set(Pulls::NotFound).at_setup(),
