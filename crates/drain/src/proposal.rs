@@ -200,13 +200,8 @@ impl Proposal {
                 };
                 self.plan = forecast(query).await?;
             }
-            // A member that the earlier attempt has rebooted or replaced can still be starting. The forecast before each
-            // node checks the quorum again, and the run waits for it.
             if self.earlier.is_some() {
-                self.plan
-                    .forecast
-                    .findings
-                    .retain(|finding| finding.reason != FindingReason::ControlPlaneLost);
+                self.defer_quorum_check();
             }
 
             let blocked = self.blocked_nodes();
@@ -215,6 +210,22 @@ impl Proposal {
             }
             nodes.retain(|node| !blocked.contains(node));
             self.blocked.extend(blocked);
+        }
+    }
+
+    /// A member that an earlier attempt has rebooted or replaced can still be starting, so a continued run is not refused.
+    /// The forecast before each node checks the quorum again, and the run waits for it.
+    fn defer_quorum_check(&mut self) {
+        let is_deferred = |finding: &mut Finding| {
+            finding.reason == FindingReason::ControlPlaneLost
+                && !self.options.consent.accepts(finding)
+        };
+        for finding in self.plan.forecast.findings.extract_if(.., is_deferred) {
+            self.plan.warnings.push(format!(
+                "the run waits up to --timeout before node {}, while its maintenance has this result: {}",
+                list_at_most(&finding.nodes, 3),
+                finding.message
+            ));
         }
     }
 

@@ -253,6 +253,27 @@ fn deleted_control_plane_node_needs_a_successor() {
             ..Case::default()
         },
         Case {
+            name: "continued run announces its wait for an etcd member",
+            nodes: &["cp1", "cp2", "cp3", "n1"],
+            flags: Flags::named(CONTROL_PLANE).exec(SLEEP),
+            incidents: vec![
+                Fault::Crash.at("cp1 NodeFinished"),
+                Fault::BreakAgents {
+                    node: "cp1",
+                    seconds: 100,
+                }
+                .at("exit with 137"),
+            ],
+            exit_codes: &[CRASHED, 0],
+            lines: &[
+                "warning: *etcd is not ready on cp1",
+                "attempt 2",
+                "pod etcd*is ready on cp1",
+                "cp2 ExecStarted",
+            ],
+            ..Case::default()
+        },
+        Case {
             name: "workers need no successor",
             workloads: vec![web("n1")],
             flags: Flags::named(&["n1", "n2"]).exec(DELETE),
