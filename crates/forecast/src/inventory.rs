@@ -319,6 +319,11 @@ impl<'a> Inventory<'a> {
         self.is_replaced(pod) || self.vm_eviction(pod) == Some(VmEviction::Migrates)
     }
 
+    /// Returns whether a drain of the pod's node needs capacity for the pod on another node.
+    pub(crate) fn moves(&self, pod: PodIndex) -> bool {
+        self.is_evictable(pod) && self.needs_capacity(pod) && !self.pod(pod).needs_own_node
+    }
+
     pub(crate) fn is_detached(&self, pod: PodIndex) -> bool {
         *self.model.recreation(pod) == Recreation::AlreadyReplaced
     }
@@ -434,7 +439,7 @@ impl<'a> Inventory<'a> {
 
     /// Returns whether the pod's workload is down while `belay drain` moves the pod.
     pub(crate) fn is_fragile(&self, pod: PodIndex) -> bool {
-        self.desired_pods(self.pod(pod).workload) == 1
+        self.is_single_instance(pod)
             && !matches!(self.workload_of(pod).standalone, Some(Ok(_)))
             && self.downtime_reason(pod).is_some()
     }

@@ -51,7 +51,8 @@ impl Run<'_> {
 
     fn is_down_while_moving(&mut self, pod: PodIndex, node: NodeIndex, rules: PodRules) -> bool {
         let inventory = self.inventory;
-        if !rules.needs_ready_pod || rules.is_pinned || !self.must_move(pod, node) {
+        let restarts_elsewhere = self.must_move(pod, node) && inventory.is_replaced(pod);
+        if !rules.needs_ready_pod || rules.is_pinned || !restarts_elsewhere {
             return false;
         }
 
@@ -68,13 +69,9 @@ impl Run<'_> {
         rules.handover == Handover::Never || self.admission.dry_run(pod).is_some()
     }
 
-    /// Returns whether the pod's replacement will need capacity on another node.
+    /// Returns whether the pod is still on the node, and will need capacity on another one.
     fn must_move(&self, pod: PodIndex, node: NodeIndex) -> bool {
-        let inventory = self.inventory;
-        inventory.is_evictable(pod)
-            && inventory.is_replaced(pod)
-            && !inventory.pod(pod).needs_own_node
-            && self.replica(pod).stage == Stage::Bound(node)
+        self.inventory.moves(pod) && self.replica(pod).stage == Stage::Bound(node)
     }
 
     fn choose_targets(&mut self, node: NodeIndex, restarting: &[PodIndex]) {

@@ -19,7 +19,7 @@ impl Run<'_> {
             .iter()
             .map(|budget| inventory.allowed_evictions(*budget));
         // A single replica without capacity elsewhere also depends on this node. So does a pod that would return to it.
-        let is_single = needs_ready_pod && inventory.desired_pods(inventory.pod(pod).workload) == 1;
+        let is_single = needs_ready_pod && inventory.is_single_instance(pod);
         PodRules {
             handover: self.handover_rule(pod, needs_ready_pod),
             is_pinned: inventory.pod(pod).needs_own_node

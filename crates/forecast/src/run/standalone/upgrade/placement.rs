@@ -27,7 +27,7 @@ impl View<'_, '_> {
     pub(super) fn place_with(&mut self, position: usize) -> Trial {
         let mut earlier = self.unplaced();
         let mut own = self.pods_on(position);
-        own.retain(|pod| self.moves(*pod) && !earlier.contains(pod));
+        own.retain(|pod| self.run.inventory.moves(*pod) && !earlier.contains(pod));
         let mut pods = [earlier.as_slice(), &own].concat();
         // A pod whose eviction causes an outage leaves after the others.
         earlier.sort_by_key(|pod| self.run.inventory.is_fragile(*pod));
@@ -58,7 +58,7 @@ impl View<'_, '_> {
         }
 
         let mut pods = self.pods_on(position).into_iter().chain(self.unplaced());
-        match pods.find(|pod| self.moves(*pod) && inventory.is_fragile(*pod)) {
+        match pods.find(|pod| inventory.moves(*pod) && inventory.is_fragile(*pod)) {
             Some(pod) => Err(Misplaced::QueuedNode(Group::Workload(
                 inventory.pod(pod).workload,
             ))),
@@ -137,14 +137,6 @@ impl View<'_, '_> {
         }
     }
 
-    /// Returns whether a pod's replacement needs capacity on another node.
-    fn moves(&self, pod: PodIndex) -> bool {
-        let inventory = self.run.inventory;
-        inventory.is_evictable(pod)
-            && inventory.needs_capacity(pod)
-            && !inventory.pod(pod).needs_own_node
-    }
-
     /// Returns the pods of the nodes in progress whose replacements have no node yet.
     fn unplaced(&self) -> Vec<PodIndex> {
         let run = &*self.run;
@@ -170,7 +162,7 @@ impl View<'_, '_> {
                     .filter(|pod| is_missing(pod) || self.is_awaited(**pod)),
             ),
         );
-        pods.retain(|pod| self.moves(*pod));
+        pods.retain(|pod| run.inventory.moves(*pod));
         pods.sort_unstable();
         pods.dedup();
         pods
