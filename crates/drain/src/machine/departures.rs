@@ -19,6 +19,9 @@ use super::recheck::NodePlan;
 use crate::event::EventKind;
 use crate::pod::Pod;
 
+/// Pods by `NAMESPACE/NAME`, and their Jobs.
+pub(super) type JobPods = BTreeMap<String, WorkloadId>;
+
 #[derive(Default)]
 pub(super) struct Departures {
     /// By UID.
@@ -168,6 +171,27 @@ impl Departures {
         self.pods
             .values()
             .any(|one| !one.is_gone && !one.view.rules.is_pinned)
+    }
+
+    /// Returns the awaited pods of running Jobs, if no other pod can leave before they finish.
+    pub(super) fn blocking_jobs(&self) -> Option<JobPods> {
+        let mut jobs = JobPods::new();
+        for departure in self.pods.values().filter(|one| !one.is_gone) {
+            let order::Pod {
+                workload,
+                rules,
+                state,
+                ..
+            } = departure.view;
+            let leaves_last = rules.is_pinned && state == State::Running;
+
+            if departure.is_running_awaited_job() {
+                jobs.insert(departure.pod.name(), self.workloads[workload].id.clone());
+            } else if !leaves_last {
+                return None;
+            }
+        }
+        (!jobs.is_empty()).then_some(jobs)
     }
 
     pub(super) fn add(&mut self, cx: &mut Context<'_>, plan: &NodePlan, pod: Rc<Pod>) {
@@ -414,6 +438,12 @@ impl Departures {
 impl Departure {
     fn is_serving(&self) -> bool {
         !self.is_gone && self.view.is_serving()
+    }
+
+    fn is_running_awaited_job(&self) -> bool {
+        self.view.state == State::Finishing
+            && self.pod.view.phase == PodPhase::Running
+            && !self.pod.has_succeeded
     }
 
     fn is_stranded(&self) -> bool {

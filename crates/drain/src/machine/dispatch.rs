@@ -222,7 +222,7 @@ impl Dispatcher {
         for node in &queue {
             if node.running_jobs(cx).is_empty() {
                 candidates.push(*node);
-            } else if !can_be_overtaken(cx, node) {
+            } else if !node.can_be_overtaken(cx) {
                 break;
             }
         }
@@ -262,12 +262,6 @@ fn queued<'n>(nodes: &'n mut [NodeRun], name: &str) -> Option<&'n mut NodeRun> {
     nodes
         .iter_mut()
         .find(|node| node.name == name && node.phase.is_queued())
-}
-
-/// Named nodes keep their order, and no kubelet may become newer than an API server.
-fn can_be_overtaken(cx: &Context<'_>, node: &NodeRun) -> bool {
-    let control_plane = &cx.proposal.plan.forecast.schedule.control_plane_nodes;
-    cx.proposal.can_reorder && !control_plane.contains(&node.name) && !node.has_started_command()
 }
 
 /// Only one node at a time is cordoned for its Jobs, because a cluster for CI has Jobs on all nodes.

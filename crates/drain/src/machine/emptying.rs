@@ -12,20 +12,20 @@ use jiff::Timestamp;
 
 use self::completion::Completion;
 use super::context::{Context, PrePullOrder};
-use super::departures::{self, Departures};
+use super::departures::{self, Departures, JobPods};
 use super::evictions::Evictions;
 use super::handovers::{self, Handovers};
 use super::health;
 use super::load_balancers::Deregistration;
 use super::pause::{Flow, Pause};
 use super::recheck::{NodePlan, Recheck};
+use crate::event::Wait;
 use crate::pod::Pod;
 use crate::progress::Record;
 
 #[derive(Default)]
 pub(super) struct Emptying {
     plan: NodePlan,
-    started_at: Timestamp,
     /// The UIDs of the pods that were on the node directly after its cordon.
     first_pods: Option<BTreeSet<String>>,
     /// The pods whose findings in `plan` are accepted, by `NAMESPACE/NAME`.
@@ -47,6 +47,11 @@ pub(super) enum Emptied {
     Completely,
     /// A late pod cannot leave now for this reason, so the node must wait like one that has not started.
     Delayed(String),
+    /// Only running Jobs remain, and the pinned pods that leave after them.
+    ExceptJobs {
+        jobs: JobPods,
+        waits: Vec<Wait>,
+    },
 }
 
 /// Returns the pods that a drain removes.
@@ -70,10 +75,7 @@ fn evictable<'a>(cx: &Context<'_>, pods: impl Iterator<Item = &'a Pod>) -> Flow<
 
 impl Emptying {
     pub(super) fn new(cx: &mut Context<'_>, plan: NodePlan) -> Self {
-        let mut emptying = Self {
-            started_at: cx.now,
-            ..Self::default()
-        };
+        let mut emptying = Self::default();
         emptying.set_plan(cx, plan);
         emptying
     }
@@ -98,7 +100,7 @@ impl Emptying {
             cx.new_pre_pulls.push(PrePullOrder {
                 planned: planned.clone(),
                 node: node.clone(),
-                started_at: self.started_at,
+                started_at: self.plan.started_at,
                 handovers: handed_over.clone(),
             });
         }
@@ -115,7 +117,7 @@ impl Emptying {
             self.recheck = None;
         } else {
             // Pods can arrive constantly, so only the first new forecast pauses the other pods.
-            let is_first = self.plan.read_at <= self.started_at;
+            let is_first = self.plan.read_at <= self.plan.started_at;
             let is_idle =
                 arrivals.judged.is_empty() && self.departures.remaining().next().is_none();
             match self.forecast_again(cx, &arrivals) {
@@ -133,7 +135,11 @@ impl Emptying {
         }
         if self.departures.remaining().next().is_some() {
             self.completion = None;
-            return Err(Pause::Waiting(self.take_steps(cx, record)?));
+            let waits = self.take_steps(cx, record)?;
+            return match self.departures.blocking_jobs() {
+                Some(jobs) => Ok(Emptied::ExceptJobs { jobs, waits }),
+                None => Err(Pause::Waiting(waits)),
+            };
         }
 
         let completion = self.completion.get_or_insert(Completion::Volumes(cx.now));
@@ -157,7 +163,7 @@ impl Emptying {
         }
         let has_movable_pods = self.departures.has_movable_pods();
         self.deregistration
-            .advance(cx, &self.plan.node, has_movable_pods, self.started_at)
+            .advance(cx, &self.plan.node, has_movable_pods, self.plan.started_at)
     }
 
     /// Waits until nothing but the node's pods would delay the command. The pinned pods leave only then.

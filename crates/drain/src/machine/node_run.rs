@@ -3,13 +3,11 @@
 mod maintenance;
 mod withdrawal;
 
-use std::collections::BTreeMap;
-
 use belay_core::PodPhase;
-use belay_forecast::WorkloadId;
 use jiff::SignedDuration;
 
 use super::context::Context;
+use super::departures::JobPods;
 use super::emptying::{Emptied, Emptying};
 use super::node_return::NodeReturn;
 use super::pause::{Flow, Pause, Timer};
@@ -99,8 +97,8 @@ pub(super) struct NodeRun {
     execution: Execution,
     /// This attempt or an earlier one has cordoned the node.
     pub(super) is_cordoned: bool,
-    /// The pods that must finish before the node starts, by `NAMESPACE/NAME`, and their Jobs.
-    jobs: BTreeMap<String, WorkloadId>,
+    /// The pods that must finish before the node starts.
+    jobs: JobPods,
     emptying: Emptying,
     node_return: NodeReturn,
     withdrawal: withdrawal::Withdrawal,
@@ -129,7 +127,7 @@ impl NodeRun {
             },
             is_cordoned: earlier.is_some() && cx.proposal.cordoned.contains(name),
             record,
-            jobs: BTreeMap::new(),
+            jobs: JobPods::new(),
             emptying: Emptying::default(),
             node_return: NodeReturn::default(),
             withdrawal: withdrawal::Withdrawal::default(),
@@ -281,8 +279,15 @@ impl NodeRun {
         }
 
         // A pod can also arrive while an empty node waits for its command.
-        if let Emptied::Delayed(cause) = self.emptying.advance(cx, &mut self.record)? {
-            return self.requeue(cx, &format!("a pod arrived after the forecast: {cause}"));
+        match self.emptying.advance(cx, &mut self.record)? {
+            Emptied::Completely => {}
+            Emptied::Delayed(cause) => {
+                return self.requeue(cx, &format!("a pod arrived after the forecast: {cause}"));
+            }
+            Emptied::ExceptJobs { jobs, .. } if self.can_yield(cx) => {
+                return Ok(self.yield_to_queue(cx, jobs));
+            }
+            Emptied::ExceptJobs { waits, .. } => return Err(Pause::Waiting(waits)),
         }
         if self.phase == Phase::Drained {
             return self.start_command(cx);
@@ -415,6 +420,14 @@ impl NodeRun {
 
     pub(super) fn has_started_command(&self) -> bool {
         self.execution != Execution::None
+    }
+
+    /// Named nodes keep their order, and no kubelet may become newer than an API server.
+    pub(super) fn can_be_overtaken(&self, cx: &Context<'_>) -> bool {
+        let control_plane = &cx.proposal.plan.forecast.schedule.control_plane_nodes;
+        cx.proposal.can_reorder
+            && !control_plane.contains(&self.name)
+            && !self.has_started_command()
     }
 
     /// Returns whether the node is back from its maintenance, but is not Ready or lacks an agent.

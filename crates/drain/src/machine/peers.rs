@@ -54,7 +54,7 @@ pub(super) fn is_recovering(cx: &Context<'_>, plan: &NodePlan, peer: &WorkloadId
             .scale(peer)
             .map_or(0, |scale| scale.min_ready_seconds),
         needed: awaited.map_or(0, |one| one.needed),
-        drained_since: plan.read_at + cx.skew,
+        drained_since: plan.started_at + cx.skew,
         is_terminating,
         expects_node: expects_node(cx, plan, peer),
     };

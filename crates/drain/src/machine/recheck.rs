@@ -48,6 +48,8 @@ pub(super) struct NodePlan {
     pub(super) node: String,
     /// The forecast knows every pod that the cache had at this time.
     pub(super) read_at: Timestamp,
+    /// When the node's drain started. The forecast for a late pod does not change it.
+    pub(super) started_at: Timestamp,
     pub(super) handovers: Handovers,
     pub(super) applications: Vec<Vec<WorkloadId>>,
     pub(super) findings: Vec<Finding>,
@@ -220,6 +222,7 @@ impl Recheck {
             return Ok(Verdict::Drain(NodePlan {
                 node,
                 read_at: self.since,
+                started_at: cx.now,
                 handovers: plan.forecast.handovers,
                 applications: plan.forecast.schedule.applications,
                 findings: plan.forecast.findings,

@@ -19,6 +19,8 @@ const RARE_SEEDS: &[u64] = &[
     21454, // A volume detaches after a crash.
     21668, // A taint outlasts a node's failure.
     30089, // The run crashes during a repeated wait for load balancers.
+    40754, // A kubelet starts and loses power in the same second.
+    41213, // A Job arrives while its node is being cordoned.
 ];
 
 /// Something that at least one fixed seed must reach.

@@ -33,6 +33,7 @@ pub(super) enum Exposure {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Workload {
     pub(super) name: Name,
     pub(super) kind: Kind,
@@ -41,6 +42,8 @@ pub(super) struct Workload {
     pub(super) nodes: Vec<Name>,
     /// The pods can run only on the first node.
     pub(super) is_pinned: bool,
+    /// The first pods have a `nodeName`, so they start on a cordoned node too.
+    pub(super) is_bound: bool,
     pub(super) has_volume: bool,
     pub(super) millicores: u32,
     pub(super) startup: Seconds,
@@ -64,6 +67,7 @@ impl Workload {
             strategy: Strategy::RollingUpdate,
             nodes: nodes.to_vec(),
             is_pinned: false,
+            is_bound: false,
             has_volume: false,
             millicores: 10,
             startup: 10,
@@ -121,6 +125,13 @@ impl Workload {
     pub(super) fn pinned(self) -> Self {
         Self {
             is_pinned: true,
+            ..self
+        }
+    }
+
+    pub(super) fn bound(self) -> Self {
+        Self {
+            is_bound: true,
             ..self
         }
     }

@@ -8,7 +8,7 @@ use belay_forecast::WorkloadId;
 use super::{Emptying, evictable};
 use crate::machine::context::Context;
 use crate::machine::pause::Flow;
-use crate::machine::recheck::{self, Recheck, Verdict};
+use crate::machine::recheck::{self, NodePlan, Recheck, Verdict};
 use crate::machine::requests::Freshness;
 use crate::pod::Pod;
 use crate::progress::Record;
@@ -27,7 +27,7 @@ impl Emptying {
     pub(super) fn arrivals(&mut self, cx: &mut Context<'_>) -> Flow<Arrivals> {
         // The watch can show a pod late, which must not make it look like a replacement.
         if self.first_pods.is_none() {
-            let live = cx.live_pods(&self.plan.node, Freshness::Since(self.started_at))?;
+            let live = cx.live_pods(&self.plan.node, Freshness::Since(self.plan.started_at))?;
             self.first_pods = Some(live.iter().map(|pod| pod.uid().to_owned()).collect());
         }
 
@@ -72,7 +72,10 @@ impl Emptying {
         recheck.late_workloads = Some(workloads);
 
         match recheck.verdict(cx)? {
-            Verdict::Drain(plan) => self.set_plan(cx, plan),
+            Verdict::Drain(plan) => {
+                let started_at = self.plan.started_at;
+                self.set_plan(cx, NodePlan { started_at, ..plan });
+            }
             Verdict::Delay(delay) => return Ok(Some(delay.message)),
         }
         let names: BTreeSet<String> = pods.map(|pod| pod.name()).collect();
@@ -91,7 +94,9 @@ impl Emptying {
         if pods.is_empty() {
             return Ok(());
         }
-        record.volumes.extend(cx.volumes(&pods, self.started_at)?);
+        record
+            .volumes
+            .extend(cx.volumes(&pods, self.plan.started_at)?);
         cx.save(&self.plan.node, record)?;
 
         for pod in pods {

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::{Holder, NodeRun, Phase};
 use crate::event::{Event, EventKind, Wait};
 use crate::machine::context::Context;
+use crate::machine::departures::JobPods;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::Freshness;
 use crate::progress::Step;
@@ -18,6 +19,8 @@ pub(super) struct Withdrawal {
     /// Since when no write to a pod is in flight, so that a list shows every detached pod.
     settled_at: Option<Timestamp>,
     requeues: u32,
+    /// The node has given up its turn for a Job. It does so once, because Jobs that ignore the cordon can keep arriving.
+    has_yielded: bool,
 }
 
 impl NodeRun {
@@ -82,6 +85,28 @@ impl NodeRun {
         Ok(self.withdraw(cx))
     }
 
+    /// Returns whether another node could use the turn of this one, without prolonging an outage.
+    pub(super) fn can_yield(&self, cx: &Context<'_>) -> bool {
+        self.can_be_overtaken(cx)
+            && !cx.queued.is_empty()
+            && !self.strands_pods(cx)
+            && !self.withdrawal.has_yielded
+    }
+
+    /// Queues a node that only Jobs delay. It has no detached pod to return, and keeps its cordon.
+    pub(super) fn yield_to_queue(&mut self, cx: &mut Context<'_>, jobs: JobPods) -> Phase {
+        cx.warn(
+            &self.name,
+            "the node is queued again, because a Job started after the forecast".to_owned(),
+        );
+        cx.marks(&self.name).set_exclusion(false);
+        self.leave_remaining_pods(cx);
+
+        self.withdrawal.has_yielded = true;
+        self.jobs = jobs;
+        Phase::AwaitingJobs
+    }
+
     /// Applies `--skip-blocked` to a queued node.
     pub(in crate::machine) fn skip(&mut self, cx: &mut Context<'_>, cause: &str) {
         if self.can_revert_cordon(cx) || self.strands_pods(cx) {
@@ -141,13 +166,17 @@ impl NodeRun {
     }
 
     pub(super) fn end_withdrawal(&mut self, cx: &mut Context<'_>, is_skipped: bool) -> Phase {
-        self.emptying.cancel(cx);
-        cx.replacements.finish_node(&self.name, cx.server_time());
+        self.leave_remaining_pods(cx);
         if is_skipped {
             Phase::Skipped
         } else {
             Phase::Queued
         }
+    }
+
+    fn leave_remaining_pods(&self, cx: &mut Context<'_>) {
+        self.emptying.cancel(cx);
+        cx.replacements.finish_node(&self.name, cx.server_time());
     }
 }
 

@@ -67,6 +67,21 @@ fn application_loses_one_stateful_set_at_a_time() {
             ..Case::default()
         },
         Case {
+            name: "late pod does not end the wait for a slow replacement",
+            workloads: vec![zone("a", "n1").startup(400), zone("b", "n1")],
+            flags: Flags {
+                timeout: 900,
+                ..first()
+            },
+            incidents: vec![
+                Fault::Create(Workload::job("backup", "n1", 20).bound())
+                    .at("pod a-0 is terminating")
+                    .delayed(30),
+            ],
+            lines: IN_TURN,
+            ..Case::default()
+        },
+        Case {
             name: "pinned pods of one node leave together",
             workloads: vec![zone("a", "n1").pinned(), zone("b", "n1").pinned()],
             flags: first().exec(SLEEP),

@@ -186,6 +186,35 @@ fn job_delays_only_its_node() {
             ..Case::default()
         },
         Case {
+            name: "other nodes overtake a Job that arrives during the drain",
+            workloads: vec![web("n1"), database("n1").pinned()],
+            flags: Flags::all().exec(SLEEP).accept("restarts"),
+            incidents: vec![
+                Fault::Create(Workload::job("backup", "n1", 250).bound()).at("Detached shop/web-0"),
+            ],
+            lines: &[
+                "Evicted shop/web-0",
+                "n1 Warning*queued again",
+                "NodeFinished",
+                "pod backup-0 is complete",
+                "Evicted shop/db-0",
+                "n1 ExecStarted",
+            ],
+            summary: &[r#""jobs":[]"#, r#""cordoned":[]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "named node keeps its turn if a Job arrives during the drain",
+            workloads: vec![web("n1")],
+            flags: Flags::named(&["n1", "n2"]).exec(SLEEP),
+            incidents: vec![
+                Fault::Create(Workload::job("backup", "n1", 100).bound()).at("Detached shop/web-0"),
+            ],
+            lines: &["pod backup-0 is complete", "n1 NodeFinished", "n2 Cordoned"],
+            absent: &["queued again"],
+            ..Case::default()
+        },
+        Case {
             name: "Job outlasts the timeout",
             workloads: vec![Workload::job("backup", "n1", FOREVER)],
             exit_codes: &[5],

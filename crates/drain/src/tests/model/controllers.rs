@@ -29,7 +29,9 @@ impl Model {
         }
 
         for (ordinal, name) in workload.nodes.iter().enumerate() {
-            let node = self.node(name).filter(|node| self.fits(&workload, node));
+            let node = self
+                .node(name)
+                .filter(|node| workload.is_bound || self.fits(&workload, node));
             let boot = node.map(|node| node.kubelet.boot);
             let pod = self.add_pod(&workload, &ordinal.to_string());
             if let Some(boot) = boot {
