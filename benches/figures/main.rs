@@ -46,7 +46,7 @@ fn main() -> ExitCode {
             _ => {}
         }
     }
-    let parts: [(&str, Measure); 12] = [
+    let parts: [(&str, Measure); 13] = [
         ("load", load::measure),
         ("waits", waits::measure),
         ("costs", costs::measure),
@@ -59,6 +59,7 @@ fn main() -> ExitCode {
         ("forecast", forecast::measure),
         ("serve", repeated::measure),
         ("shapes", shapes::measure),
+        ("order", shapes::order::measure),
     ];
     // Cargo passes `--bench` to every benchmark.
     let selected: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();

@@ -3,6 +3,7 @@
 //! The clusters have no pending pods, so `belay fit` only reads them.
 
 mod dump;
+pub(crate) mod order;
 
 use anyhow::ensure;
 

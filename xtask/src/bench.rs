@@ -24,7 +24,7 @@ pub(crate) struct BenchArgs {
     /// Run only these benchmarks. `execute` takes about three hours, and runs only if you specify it.
     #[arg(value_parser = [
         "load", "waits", "costs", "baseline", "ready", "memory", "planner", "budgets", "read", "forecast", "shapes",
-        "serve", "plan", "savings", "devices", "advise", "related", "upgrade", EXECUTE,
+        "order", "serve", "plan", "savings", "devices", "advise", "related", "upgrade", EXECUTE,
     ])]
     parts: Vec<String>,
     /// The build to measure. The image and the release archives use `dist`, and `cargo install` uses `release`.
