@@ -222,9 +222,8 @@ impl Proposal {
         };
         for finding in self.plan.forecast.findings.extract_if(.., is_deferred) {
             self.plan.warnings.push(format!(
-                "the run waits up to --timeout before node {}, while its maintenance has this result: {}",
-                list_at_most(&finding.nodes, 3),
-                finding.message
+                "{} Belay waits up to --timeout for the control plane to recover. To accept the loss instead, add --accept {}",
+                finding.message, finding.workload
             ));
         }
     }

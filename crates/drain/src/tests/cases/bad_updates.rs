@@ -266,7 +266,7 @@ fn deleted_control_plane_node_needs_a_successor() {
             ],
             exit_codes: &[CRASHED, 0],
             lines: &[
-                "warning: *etcd is not ready on cp1",
+                "warning: etcd is not ready on cp1*--accept ControlPlane/etcd",
                 "attempt 2",
                 "pod etcd*is ready on cp1",
                 "cp2 ExecStarted",
