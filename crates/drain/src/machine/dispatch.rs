@@ -179,6 +179,7 @@ impl Dispatcher {
         }
         cx.await_watches()?;
         check_overdue_replacements(cx)?;
+        requeue_for_jobs(cx, nodes)?;
         await_window(cx, nodes)?;
         await_failing_replacements(cx)?;
 
@@ -265,8 +266,26 @@ fn queued<'n>(nodes: &'n mut [NodeRun], name: &str) -> Option<&'n mut NodeRun> {
 }
 
 /// Only one node at a time is cordoned for its Jobs, because a cluster for CI has Jobs on all nodes.
+fn has_cordon_for_jobs(nodes: &[NodeRun]) -> bool {
+    nodes.iter().any(|node| node.phase == Phase::AwaitingJobs)
+}
+
+/// Frees the turn of a node that got a Job after its forecast.
+fn requeue_for_jobs(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
+    if has_cordon_for_jobs(nodes) {
+        return Ok(());
+    }
+    for node in nodes {
+        if node.yield_for_jobs(cx) {
+            // The next step knows which nodes remain in progress.
+            return Err(Pause::IDLE);
+        }
+    }
+    Ok(())
+}
+
 fn cordon_for_jobs(cx: &mut Context<'_>, nodes: &mut [NodeRun]) -> Flow {
-    if nodes.iter().any(|node| node.phase == Phase::AwaitingJobs) {
+    if has_cordon_for_jobs(nodes) {
         return Ok(());
     }
     if let Some(node) = nodes

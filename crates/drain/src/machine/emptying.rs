@@ -19,7 +19,6 @@ use super::health;
 use super::load_balancers::Deregistration;
 use super::pause::{Flow, Pause};
 use super::recheck::{NodePlan, Recheck};
-use crate::event::Wait;
 use crate::pod::Pod;
 use crate::progress::Record;
 
@@ -47,11 +46,6 @@ pub(super) enum Emptied {
     Completely,
     /// A late pod cannot leave now for this reason, so the node must wait like one that has not started.
     Delayed(String),
-    /// Only running Jobs remain, and the pinned pods that leave after them.
-    ExceptJobs {
-        jobs: JobPods,
-        waits: Vec<Wait>,
-    },
 }
 
 /// Returns the pods that a drain removes.
@@ -135,11 +129,7 @@ impl Emptying {
         }
         if self.departures.remaining().next().is_some() {
             self.completion = None;
-            let waits = self.take_steps(cx, record)?;
-            return match self.departures.blocking_jobs() {
-                Some(jobs) => Ok(Emptied::ExceptJobs { jobs, waits }),
-                None => Err(Pause::Waiting(waits)),
-            };
+            return Err(Pause::Waiting(self.take_steps(cx, record)?));
         }
 
         let completion = self.completion.get_or_insert(Completion::Volumes(cx.now));
@@ -182,6 +172,17 @@ impl Emptying {
             Err(Pause::Pending | Pause::Stop(_)) => {}
         }
         health
+    }
+
+    /// Returns the running Jobs if nothing else is in progress: no other pod can leave, and the moved ones have recovered.
+    pub(super) fn blocking_jobs(&mut self, cx: &mut Context<'_>) -> Option<JobPods> {
+        let jobs = self.departures.blocking_jobs()?;
+        let awaited = &cx.replacements.awaited;
+        if awaited.iter().any(|one| self.moved.contains(&one.workload)) {
+            return None;
+        }
+        self.await_writes(cx).ok()?;
+        Some(jobs)
     }
 
     pub(super) fn forget_handovers(&mut self) {

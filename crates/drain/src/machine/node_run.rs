@@ -279,15 +279,8 @@ impl NodeRun {
         }
 
         // A pod can also arrive while an empty node waits for its command.
-        match self.emptying.advance(cx, &mut self.record)? {
-            Emptied::Completely => {}
-            Emptied::Delayed(cause) => {
-                return self.requeue(cx, &format!("a pod arrived after the forecast: {cause}"));
-            }
-            Emptied::ExceptJobs { jobs, .. } if self.can_yield(cx) => {
-                return Ok(self.yield_to_queue(cx, jobs));
-            }
-            Emptied::ExceptJobs { waits, .. } => return Err(Pause::Waiting(waits)),
+        if let Emptied::Delayed(cause) = self.emptying.advance(cx, &mut self.record)? {
+            return self.requeue(cx, &format!("a pod arrived after the forecast: {cause}"));
         }
         if self.phase == Phase::Drained {
             return self.start_command(cx);

@@ -5,7 +5,6 @@ use jiff::Timestamp;
 use super::{Holder, NodeRun, Phase};
 use crate::event::{Event, EventKind, Wait};
 use crate::machine::context::Context;
-use crate::machine::departures::JobPods;
 use crate::machine::pause::{Flow, Pause};
 use crate::machine::requests::Freshness;
 use crate::progress::Step;
@@ -85,26 +84,32 @@ impl NodeRun {
         Ok(self.withdraw(cx))
     }
 
-    /// Returns whether another node could use the turn of this one, without prolonging an outage.
-    pub(super) fn can_yield(&self, cx: &Context<'_>) -> bool {
-        self.can_be_overtaken(cx)
-            && !cx.queued.is_empty()
-            && !self.strands_pods(cx)
+    /// Queues a draining node again if only Jobs delay it, and returns whether it did. The node has no detached pod to
+    /// return, and keeps its cordon.
+    pub(in crate::machine) fn yield_for_jobs(&mut self, cx: &mut Context<'_>) -> bool {
+        let can_yield = matches!(self.phase, Phase::Draining | Phase::Drained)
             && !self.withdrawal.has_yielded
-    }
+            && self.can_be_overtaken(cx)
+            && !self.strands_pods(cx);
+        if !can_yield {
+            return false;
+        }
+        let Some(jobs) = self.emptying.blocking_jobs(cx) else {
+            return false;
+        };
 
-    /// Queues a node that only Jobs delay. It has no detached pod to return, and keeps its cordon.
-    pub(super) fn yield_to_queue(&mut self, cx: &mut Context<'_>, jobs: JobPods) -> Phase {
         cx.warn(
             &self.name,
             "the node is queued again, because a Job started after the forecast".to_owned(),
         );
         cx.marks(&self.name).set_exclusion(false);
+        self.forget_unstarted_command(cx);
         self.leave_remaining_pods(cx);
 
         self.withdrawal.has_yielded = true;
         self.jobs = jobs;
-        Phase::AwaitingJobs
+        self.enter(cx, Phase::AwaitingJobs);
+        true
     }
 
     /// Applies `--skip-blocked` to a queued node.

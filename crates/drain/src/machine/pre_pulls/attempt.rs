@@ -67,7 +67,7 @@ impl Attempt {
         !matches!(self.stage, Stage::Preparing | Stage::DryRun(_))
     }
 
-    /// Returns the registry's latest response, if that is a refusal.
+    /// Returns the registry's refusal, unless the image was pulled since.
     pub(super) fn refusal(&self) -> Option<&PullError> {
         match &self.stage {
             Stage::Refusing(error) | Stage::FindingCopies(error) => Some(error),

@@ -1,5 +1,7 @@
 //! Obstacles that can pass.
 
+use serde_json::json;
+
 use super::{Case, SLEEP, check, database, web};
 use crate::tests::flags::Flags;
 use crate::tests::scenario::{FOREVER, Fault};
@@ -201,6 +203,27 @@ fn job_delays_only_its_node() {
                 "n1 ExecStarted",
             ],
             summary: &[r#""jobs":[]"#, r#""cordoned":[]"#],
+            ..Case::default()
+        },
+        Case {
+            name: "node keeps its turn while an evicted pod needs it",
+            workloads: vec![
+                database("n1"),
+                Workload::stateful_set("queue", &["n2"]),
+                Workload::stateful_set("cache", &["n2"]),
+            ],
+            nodes: &["n1", "n2"],
+            flags: Flags::all().exec(SLEEP).accept("restarts"),
+            incidents: vec![
+                Fault::Create(Workload::job("backup", "n1", 60).bound()).at("Evicted shop/db-0"),
+                Fault::PatchNode {
+                    node: "n2",
+                    patch: json!({"spec": {"unschedulable": true}}),
+                }
+                .at("Evicted shop/db-0"),
+            ],
+            lines: &["Evicted shop/db-0", "n1 NodeFinished", "n2 Drained"],
+            absent: &["a Job started after the forecast"],
             ..Case::default()
         },
         Case {
