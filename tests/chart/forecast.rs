@@ -116,6 +116,10 @@ fn mistakes_are_rejected() {
             "exceeds 1 MB",
         ),
         (
+            json!({"forecast": {"baseline": r#"{"findings": [{}"#}}),
+            "truncated",
+        ),
+        (
             json!({"webhook": {"serviceAccount": {"name": "belay-forecast"}}}),
             "read-only ServiceAccount",
         ),

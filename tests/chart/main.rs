@@ -28,6 +28,7 @@ mod program;
 mod rbac;
 mod refusals;
 mod render;
+mod resources;
 mod schemas;
 mod security;
 mod upgrade;

@@ -4,7 +4,11 @@ keys. Every template calls this first. The defaults come from files/defaults.jso
 */}}
 {{- define "belay.defaults" -}}
 {{- if not .belayHasDefaults -}}
-{{- include "belay.defaults.fill" (dict "values" .Values "defaults" (.Files.Get "files/defaults.json" | fromJson) "path" "") -}}
+{{- $defaults := .Files.Get "files/defaults.json" | fromJson -}}
+{{- include "belay.defaults.fill" (dict "values" .Values "defaults" $defaults "path" "") -}}
+{{- range $component := list "webhook" "controller" "forecast" -}}
+{{- include "belay.resources.capRequests" (dict "values" (get $.Values $component) "defaults" (get $defaults $component)) -}}
+{{- end -}}
 {{- $_ := set . "belayHasDefaults" true -}}
 {{- end -}}
 {{- end -}}

@@ -11,6 +11,9 @@
 {{- if gt (len $values.baseline) 1000000 -}}
 {{- fail "forecast.baseline exceeds 1 MB, which is the limit of a ConfigMap. Use /baseline.json of the forecast's page, which omits pods and fixes" -}}
 {{- end -}}
+{{- if and $values.baseline (not (include "belay.forecast.isCompleteJson" $values.baseline)) -}}
+{{- fail "forecast.baseline is truncated or is not valid JSON. Save /baseline.json of the forecast's page again" -}}
+{{- end -}}
 {{- if eq (int .Values.adminPort) 65535 -}}
 {{- fail "adminPort is 65535, but the forecast's page needs the next port. Use a lower port" -}}
 {{- end -}}
@@ -18,5 +21,14 @@
 {{- if eq (index $.Values $component).serviceAccount.name (printf "%s-forecast" (include "belay.fullname" $)) -}}
 {{- fail (printf "%s.serviceAccount.name is the name of the forecast's read-only ServiceAccount. Use another name" $component) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Like `--baseline`, this ignores comment lines and a byte order mark. Helm cannot parse UTF-16, so only its end is checked. */}}
+{{- define "belay.forecast.isCompleteJson" -}}
+{{- $text := replace "\x00" "" . | trimPrefix "\ufeff" -}}
+{{- $json := regexReplaceAll `(?m)^\s*(#|//).*$` $text "" | trim -}}
+{{- if ternary (hasSuffix "}" $json) (hasKey (fromJson $json) "findings") (contains "\x00" .) -}}
+true
 {{- end -}}
 {{- end -}}
