@@ -24,6 +24,20 @@ async fn list_nodes(client: &Client) -> anyhow::Result<Vec<Node>> {
         .context("cannot read the cluster")
 }
 
+/// Fails if a command cannot start. A dry run returns warnings instead, because it often runs on another machine.
+fn check_commands(commands: [(&str, Option<&str>); 2], mode: Mode) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for (flag, text) in commands {
+        let Some(Err(error)) = text.map(command::check) else {
+            continue;
+        };
+        let problem = format!("cannot run the command of {flag}: {error}");
+        ensure!(mode == Mode::DryRun, problem);
+        warnings.push(format!("{problem}; without --dry-run, this is an error"));
+    }
+    Ok(warnings)
+}
+
 impl Proposal {
     /// Reads the cluster and forecasts the drains. If only findings that starting pods can explain prevent the run, it
     /// forecasts again, for at most `--timeout`.
@@ -33,21 +47,21 @@ impl Proposal {
         mode: Mode,
         reporter: &Reporter,
     ) -> anyhow::Result<Self> {
-        if let Some(text) = &options.exec {
-            command::check(text).context("cannot run the command of --exec")?;
-        }
-        if let Some(text) = &options.until {
-            command::check(text).context("cannot run the command of --until")?;
-        }
+        let commands = [
+            ("--exec", options.exec.as_deref()),
+            ("--until", options.until.as_deref()),
+        ];
+        let command_warnings = check_commands(commands, mode)?;
 
         let limit = options.query.timeout_seconds;
         let started = Instant::now();
         let mut last_message = String::new();
         loop {
-            let proposal = Box::pin(Self::read(client, options)).await?;
+            let mut proposal = Box::pin(Self::read(client, options)).await?;
             let findings = proposal.passing_obstacles(mode);
             let has_timed_out = limit > 0 && started.elapsed().as_secs() >= limit;
             if findings.is_empty() || mode == Mode::DryRun || has_timed_out {
+                proposal.plan.warnings.extend(command_warnings);
                 return Ok(proposal);
             }
 
@@ -94,3 +108,6 @@ impl Proposal {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;
