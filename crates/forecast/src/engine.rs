@@ -12,7 +12,7 @@ use crate::inventory::Inventory;
 use crate::query::{Drain, Progress, Query};
 use crate::report::Forecast;
 use crate::simulation::Simulation;
-use crate::{dependents, fixes, harm, node_order};
+use crate::{dependents, fixes, gaps, harm, node_order};
 
 /// Forecasts the drains or outages of a query. `builder` must be from [`Builder::for_evictions`].
 ///
@@ -64,7 +64,10 @@ pub fn forecast(
             .warnings
             .extend(small_control_plane(drain, &facts.control_plane, &forecast));
     }
-    forecast.is_input_incomplete |= facts.lacks_pods;
+    forecast.input.missing_pods.clone_from(&facts.missing_pods);
+    forecast
+        .warnings
+        .extend(gaps::missing_pods_warning(&facts.missing_pods));
     forecast.input.is_assumed = facts.is_cluster_assumed;
     dependents::add(&facts, &mut forecast.findings);
     let trial = Trial {

@@ -10,7 +10,7 @@ use belay_objects::{LabelSelector, RelatedKind, ServiceRef, VmEviction};
 use belay_plan_types::Warning;
 use belay_simulate::fit::Setback;
 
-use crate::report::{BelayState, FindingReason, WorkloadId};
+use crate::report::{BelayState, FindingReason, MissingPods, WorkloadId};
 
 /// The value of the handover annotation that a fix sets.
 pub const OPT_IN: &str = "Auto";
@@ -45,8 +45,8 @@ pub struct Facts {
     pub kubectl_flags: String,
     /// The workloads that refer to each Service, as indexes into [`Self::workloads`].
     pub service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
-    /// A workload of a dump reports available replicas, but the dump has none of its pods.
-    pub lacks_pods: bool,
+    /// The workloads of which a dump lacks pods.
+    pub missing_pods: Vec<MissingPods>,
     /// The nodes are those of `--assume-cluster`.
     pub is_cluster_assumed: bool,
     /// The input does not show who manages an object, so no command is known to be safe.

@@ -1,9 +1,9 @@
 //! Decides whether a forecast has read all input that can change its result. The headline and the exit code both follow it.
 
-use belay_core::wording::with_omitted;
-use belay_plan_types::WarningReason;
+use belay_core::wording::{counted, with_omitted};
+use belay_plan_types::{Warning, WarningReason};
 
-use crate::report::{Forecast, Severity};
+use crate::report::{Forecast, MissingPods, Severity};
 
 /// The most serious thing that a forecast did not check. The text says what that is, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +43,7 @@ impl Forecast {
                 .to_owned()
         });
         let proven = incomplete
+            .or_else(|| self.workload_without_pods())
             .or_else(|| self.unknown_namespace())
             .or_else(|| self.hidden_finding(threshold));
         proven.map(Gap::Proven).or_else(|| {
@@ -55,6 +56,20 @@ impl Forecast {
             let signs: Vec<&str> = signs.map(|warning| warning.message.as_str()).collect();
             (!signs.is_empty()).then(|| Gap::Suspected(signs.join(" ")))
         })
+    }
+
+    /// Fewer pods than a status reports prove nothing, because a pod can end while kubectl writes a dump.
+    fn workload_without_pods(&self) -> Option<String> {
+        let mut workloads = self
+            .input
+            .missing_pods
+            .iter()
+            .filter(|one| !one.has_any_pod);
+        let first = workloads.next()?.workload();
+        Some(format!(
+            "the workload {}, whose available pods are not in the dump. Export the cluster again, with -A.",
+            with_omitted(&first, workloads.count())
+        ))
     }
 
     fn unknown_namespace(&self) -> Option<String> {
@@ -76,4 +91,21 @@ impl Forecast {
             ))
         })
     }
+}
+
+/// Returns the warning about the workloads that have only some of their pods. Those without pods have another one.
+pub(crate) fn missing_pods_warning(missing: &[MissingPods]) -> Option<Warning> {
+    let partial = || missing.iter().filter(|one| one.found > 0);
+    let first = partial().next()?;
+    let message = format!(
+        "The dump lacks pods of some workloads, so findings can be missing or wrong. For example, {} reports {}, but \
+         the dump has {}. Export the cluster again.",
+        first.workload(),
+        counted(first.available as usize, "available pod"),
+        first.found
+    );
+    Some(
+        Warning::new(WarningReason::PartialInput, message)
+            .with_objects(partial().map(MissingPods::workload)),
+    )
 }

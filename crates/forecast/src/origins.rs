@@ -26,6 +26,9 @@ impl Forecast {
     pub fn compare_with(&mut self, before: &Self, changes: &[Change]) {
         self.removed = Some(self.fixed_since(before));
         self.is_input_incomplete |= before.is_input_incomplete;
+        self.input
+            .missing_pods
+            .clone_from(&before.input.missing_pods);
         self.input.changed_namespaces = changes
             .iter()
             .map(|change| change.namespace.clone())

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::handovers::{Handovers, PlannedHandover, PlannedPod, PlannedPrePull};
 pub use self::impact::{Course, Fold, Harm, Impact};
-pub use self::input::InputSummary;
+pub use self::input::{InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
 
@@ -151,6 +151,9 @@ impl Forecast {
             removed.retain(|one| is_selected(&one.workload));
         }
         self.guaranteed.retain(|workload, _| is_selected(workload));
+        self.input
+            .missing_pods
+            .retain(|one| namespaces.contains(&one.namespace));
         self.count_preventable();
     }
 

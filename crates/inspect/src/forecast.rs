@@ -94,8 +94,10 @@ impl ForecastInput {
                 .as_ref()
                 .is_some_and(|header| header.taken_at.is_some());
         let mut facts = builder.finish(input.now, is_time_known);
-        // Belay's own read lists all pods, so a workload without any was created or deleted meanwhile.
-        facts.lacks_pods &= input.about.context().source.is_dump;
+        // Belay's own read lists all pods, so a missing one was created or deleted meanwhile.
+        if !input.about.context().source.is_dump {
+            facts.missing_pods.clear();
+        }
         // The same snapshots lack both.
         facts.lacks_managers = input.about.lacks_security_contexts;
         facts.warnings.extend(warnings::anonymised(&input.about));
@@ -218,6 +220,7 @@ impl<'a> FactsBuilder<'a> {
                 self.add_pod(&pod);
                 self.finalizing.push(pod);
             }
+            Object::Pod(pod) => self.workloads.add_finished_pod(&pod.metadata),
             Object::Namespace(namespace) => {
                 self.installation.add_namespace(&namespace.metadata);
                 self.webhooks.add_namespace(&namespace.metadata);
@@ -369,7 +372,7 @@ impl<'a> FactsBuilder<'a> {
         warnings.extend(defects.into_warnings());
         warnings.extend(warnings::missing_pods(workloads.without_pods()));
         warnings.extend(workloads.parse_accepted());
-        let lacks_pods = workloads.lacks_available_pods();
+        let missing_pods = workloads.missing_pods();
         let workloads = workloads.finish();
         warnings.extend(warnings::inferred_replicas(&workloads));
         let control_plane = control_planes.finish();
@@ -382,7 +385,7 @@ impl<'a> FactsBuilder<'a> {
             load_balancers,
             karpenter_minor,
             service_clients,
-            lacks_pods,
+            missing_pods,
             ..Facts::default()
         };
         claims.apply(&mut facts);

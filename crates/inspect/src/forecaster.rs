@@ -136,7 +136,7 @@ impl Forecaster<'_> {
         let facts = &mut prepared.facts;
         facts.is_cluster_assumed = is_assumed;
         // The rollout has set the status of the workloads, so only the unchanged cluster can prove that pods are missing.
-        facts.lacks_pods = false;
+        facts.missing_pods.clear();
         facts.setbacks = Some(applied.setbacks);
         facts.warnings.extend(applied.warnings);
         facts.warnings.extend(

@@ -22,7 +22,30 @@ pub struct InputSummary {
     /// The namespaces in which manifests add, change or delete an object.
     #[serde(skip)]
     pub changed_namespaces: BTreeSet<String>,
+    /// The workloads of which the dump lacks pods.
+    #[serde(skip)]
+    pub missing_pods: Vec<MissingPods>,
     /// The warning that the nodes identify another eviction client. It is also one of the forecast's warnings.
     #[serde(skip)]
     pub other_client: Option<belay_plan_types::Warning>,
+}
+
+/// A workload whose status reports more available pods than a dump has.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MissingPods {
+    pub namespace: String,
+    pub name: String,
+    /// The number of available pods in the workload's status.
+    pub available: u32,
+    /// The number of the workload's pods in the dump that have not finished.
+    pub found: u32,
+    /// The dump has a pod of the workload, which can be a finished one.
+    pub has_any_pod: bool,
+}
+
+impl MissingPods {
+    /// Returns `NAMESPACE/NAME`.
+    pub fn workload(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
 }

@@ -59,8 +59,8 @@ pub(super) struct Spec {
     pub(super) is_recreated: bool,
     pub(super) selector: LabelSelector,
     pub(super) autoscaler: Option<Autoscaler>,
-    /// The status reports an available pod.
-    pub(super) is_available: bool,
+    /// The number of available pods in the status.
+    pub(super) available: u32,
     pub(super) manager: Option<Manager>,
     /// The value of the annotation `belay.dev/accept-findings`.
     pub(super) accepted: Option<String>,
@@ -87,7 +87,7 @@ impl Spec {
             is_parallel: spec.pod_management_policy == "Parallel",
             selector: spec.selector,
             autoscaler: None,
-            is_available: status.available_replicas > 0,
+            available: u32::try_from(status.available_replicas).unwrap_or(0),
             is_recreated: kind == RelatedKind::Deployment && spec.strategy.type_ == "Recreate",
             manager: metadata.manager(),
             accepted: metadata.annotation(ACCEPT_FINDINGS).map(str::to_owned),

@@ -1,13 +1,13 @@
 //! Groups pods into workloads by their owner chain, and determines each workload's replica count.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_cluster::watch::subset::selector;
 use belay_core::annotations::{ACCEPT_FINDINGS, MIRROR};
 use belay_core::eviction::Controller;
 use belay_core::labels::APP_NAME;
 use belay_core::managers::{Manager, ManagerKind};
-use belay_forecast::{FindingReason, Workload, WorkloadKind};
+use belay_forecast::{FindingReason, MissingPods, Workload, WorkloadKind};
 use belay_objects::{Meta, Pod, PodDisruptionBudget, ReplicaSetOwners, ServiceRef, WorkloadRef};
 use belay_plan_types::{Warning, WarningReason};
 use kube::core::{Selector, SelectorExt as _};
@@ -26,6 +26,7 @@ const DNS_LABELS: [(&str, &str); 3] = [
 /// A workload whose pods are being counted.
 pub(super) struct Tracked {
     pub(super) workload: Workload,
+    pod_count: u32,
     /// The Services that select the workload's first pod.
     pub(super) services: Vec<ServiceRef>,
     /// The labels of the first pod, if the controller is of a custom kind.
@@ -57,6 +58,7 @@ pub(super) struct Workloads {
     set_owners: ReplicaSetOwners,
     positions: HashMap<Key, usize>,
     tracked: Vec<Tracked>,
+    with_finished_pods: HashSet<Key>,
     /// The selectors of the budgets that report `SyncFailed`, by namespace.
     failed_budgets: HashMap<String, Vec<Selector>>,
     /// The DaemonSets that accept findings, with the annotation.
@@ -71,6 +73,7 @@ impl Workloads {
             set_owners,
             positions: HashMap::new(),
             tracked: Vec::new(),
+            with_finished_pods: HashSet::new(),
             failed_budgets: HashMap::new(),
             accepting_daemon_sets: Vec::new(),
         }
@@ -90,6 +93,7 @@ impl Workloads {
             self.positions.insert(key, position);
         }
         let tracked = &mut self.tracked[position];
+        tracked.pod_count += 1;
         // A detached pod has already been replaced.
         let is_replica = pod.metadata.deletion_timestamp.is_none()
             && pod.metadata.pod_controller() != Controller::Detached;
@@ -97,6 +101,10 @@ impl Workloads {
             tracked.workload.replicas = tracked.workload.replicas.map(|count| count + 1);
         }
         (WorkloadIndex(position), &*tracked)
+    }
+
+    pub(super) fn add_finished_pod(&mut self, pod: &Meta) {
+        self.with_finished_pods.insert(self.top_controller(pod));
     }
 
     fn top_controller(&self, pod: &Meta) -> Key {
@@ -160,6 +168,7 @@ impl Workloads {
         ];
         Tracked {
             workload,
+            pod_count: 0,
             accepted: accepted.into_iter().flatten().map(str::to_owned).collect(),
             services: services
                 .iter()
@@ -241,11 +250,28 @@ impl Workloads {
         names
     }
 
-    /// Returns whether one of [those controllers](Self::without_pods) reports that a pod is available.
-    pub(super) fn lacks_available_pods(&self) -> bool {
-        self.specs.iter().any(|(key, spec)| {
-            spec.replicas != 0 && spec.is_available && !self.positions.contains_key(key)
-        })
+    /// Returns the sorted controllers whose status reports more available pods than were added.
+    pub(super) fn missing_pods(&self) -> Vec<MissingPods> {
+        let mut missing = Vec::new();
+        for (key, spec) in &self.specs {
+            // After a scale-down, the status still counts the pods that were deleted.
+            let available = spec.available.min(spec.replicas);
+            let found = self
+                .positions
+                .get(key)
+                .map_or(0, |position| self.tracked[*position].pod_count);
+            if found < available {
+                missing.push(MissingPods {
+                    namespace: key.namespace.clone(),
+                    name: key.name.clone(),
+                    available,
+                    found,
+                    has_any_pod: found > 0 || self.with_finished_pods.contains(key),
+                });
+            }
+        }
+        missing.sort_unstable();
+        missing
     }
 
     /// Returns the workloads in the order of their positions.

@@ -52,6 +52,74 @@ fn missing_pods_are_proven_missing_budgets_are_suspected_and_a_deleted_node_is_n
 }
 
 #[test]
+fn dump_with_fewer_pods_than_a_status_reports_fails_only_for_a_selected_workload_without_pods() {
+    struct Case {
+        dump: Dump,
+        flags: &'static str,
+        code: i32,
+        warning: &'static str,
+    }
+    let status =
+        |count: u32| json!({"spec": {"replicas": count}, "status": {"availableReplicas": count}});
+    let elsewhere = || {
+        let fields = with(
+            controller("other", 2),
+            &json!({"metadata": {"namespace": "pay"}}),
+        );
+        protected().object("apps/v1", "Deployment", "other", &with(fields, &status(2)))
+    };
+    let failed = protected()
+        .deployment("other", &[3])
+        .edit("Deployment", "other", &status(1))
+        .edit("Pod", "other", &json!({"status": {"phase": "Failed"}}));
+    let table = [
+        Case {
+            dump: protected().edit("Deployment", "web", &status(3)),
+            flags: "node-3",
+            code: 0,
+            warning: "apps/web reports 3 available pods, but the dump has 2",
+        },
+        Case {
+            dump: elsewhere(),
+            flags: "node-3",
+            code: 1,
+            warning: "have no pods",
+        },
+        Case {
+            dump: elsewhere(),
+            flags: "node-3 -n pay",
+            code: 1,
+            warning: "have no pods",
+        },
+        Case {
+            dump: elsewhere(),
+            flags: "node-3 -n apps",
+            code: 0,
+            warning: "have no pods",
+        },
+        Case {
+            dump: failed,
+            flags: "node-3",
+            code: 0,
+            warning: "have no pods",
+        },
+    ];
+    for Case {
+        dump,
+        flags,
+        code,
+        warning,
+    } in table
+    {
+        let check = check(&dump, &[], flags);
+        assert!(
+            check.code == code && check.warns(warning),
+            "{flags}: {check:?}"
+        );
+    }
+}
+
+#[test]
 fn ignore_excludes_and_counts_the_paths_that_end_with_a_pattern() {
     let web = deployment("web", 2).to_string();
     let files = [
