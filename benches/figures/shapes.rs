@@ -4,6 +4,7 @@
 
 mod dump;
 pub(crate) mod order;
+mod yaml;
 
 use anyhow::ensure;
 
@@ -11,6 +12,7 @@ use crate::cli::{self, Run};
 use crate::process::TempDir;
 use crate::table::{Table, Turns};
 use dump::Shape;
+use yaml::Quotes;
 
 const READ: &str = "fit --from dump.json";
 const FORECAST: &str = "forecast --from dump.json";
@@ -41,6 +43,28 @@ pub(crate) fn measure_reading(table: &mut Table) -> anyhow::Result<()> {
         ratio_to_jq(&directory, FORECAST)?,
         1.7,
         "times",
+    );
+    measure_yaml(table)
+}
+
+/// Unquoted and folded environment values must not make Belay read a pod with its slower YAML parser.
+fn measure_yaml(table: &mut Table) -> anyhow::Result<()> {
+    let directory = TempDir::new("yaml")?;
+    dump::write(&directory, Shape::Spread, 1000)?;
+    yaml::write(&directory, "kubectl.yaml", Quotes::LikeKubectl)?;
+    yaml::write(&directory, "quoted.yaml", Quotes::AroundEnvironmentValues)?;
+
+    let read = |file: &str| cli::run(directory.path(), &format!("fit --from {file}"));
+    table.at_most(
+        "reading 1000 nodes as kubectl's YAML with environment variables: CPU time, compared with quoted values",
+        ratio(|| read("kubectl.yaml"), || read("quoted.yaml"))?,
+        1.2,
+        "times",
+    );
+    let slowdown = ratio(|| read("kubectl.yaml"), || read("dump.json"))?;
+    table.note(
+        "… compared with JSON without those variables",
+        format!("{slowdown:.2} times"),
     );
     Ok(())
 }

@@ -34,7 +34,7 @@ pub(crate) struct Document {
 impl Document {
     pub(crate) fn parse(text: &str, syntax: Syntax) -> Result<Self, Malformed> {
         let mut value = match syntax {
-            // The fast parser supports few values without a target type, and does not limit their nesting depth.
+            // The fast parser supports few values without a target type.
             Syntax::Block => full_yaml::read_erased(text, PhantomData::<Value>)?,
             Syntax::Flow => read(text, syntax, PhantomData::<Value>)?,
         };

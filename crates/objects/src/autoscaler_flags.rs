@@ -6,6 +6,7 @@
 
 use serde::Deserialize;
 
+use crate::lenient_text::LenientText;
 use crate::version::KubernetesVersion;
 
 /// The retained image name of a Cluster Autoscaler container. A tag such as `:1.34` follows if the version is known.
@@ -226,24 +227,14 @@ fn parse_bool(text: &str) -> Option<bool> {
 #[serde(expecting = "an environment variable")]
 pub(crate) struct EnvVar {
     name: Option<String>,
-    value: Option<EnvValue>,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum EnvValue {
-    Text(String),
-    /// For example, YAML reads an unquoted `{{ NAME }}` as a map.
-    Other(serde::de::IgnoredAny),
+    #[serde(default)]
+    value: LenientText,
 }
 
 impl EnvVar {
     /// Returns the name and the value, unless the value is in another object.
     pub(crate) fn literal(&self) -> Option<(&str, &str)> {
-        let Some(EnvValue::Text(value)) = &self.value else {
-            return None;
-        };
-        Some((self.name.as_deref()?, value))
+        Some((self.name.as_deref()?, self.value.0.as_deref()?))
     }
 
     /// Returns the equivalent flag, if Karpenter reads the variable.

@@ -15,6 +15,7 @@ mod input_context;
 mod instance_type;
 mod karpenter;
 mod karpenter_metrics;
+mod lenient_text;
 mod meta;
 mod namespace;
 mod node;
@@ -73,6 +74,7 @@ pub use karpenter::{
     TemplateSpec,
 };
 pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
+pub use lenient_text::LenientText;
 pub use meta::{Annotations, Condition, Meta, Owner};
 pub use namespace::Namespace;
 pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};

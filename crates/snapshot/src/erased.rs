@@ -7,7 +7,9 @@ mod error;
 mod parser;
 
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
-use serde::de::{DeserializeSeed, Error as _, Expected, MapAccess, SeqAccess, Unexpected, Visitor};
+use serde::de::{
+    DeserializeSeed, Error as _, Expected, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor,
+};
 use serde::{Deserializer, forward_to_deserialize_any};
 
 use self::error::Error;
@@ -113,18 +115,19 @@ impl<'de> Deserializer<'de> for Erased<'_, 'de> {
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        name: &'static str,
-        fields: &'static [&'static str],
+        _: &'static str,
+        _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.read(
-            Hint::Struct(name, fields),
-            visitor,
-            |token, visitor| match token {
-                Token::Map(entries) => visitor.visit_map(entries),
-                other => Err(invalid_type(&other, &visitor)),
+        self.read(Hint::Any, visitor, |token, visitor| match token {
+            Token::Map(entries) => visitor.visit_map(entries),
+            // People also write `[]` for an empty struct, as in `affinity: []`.
+            Token::Seq(mut items) => match items.next_element::<IgnoredAny>()? {
+                None => visitor.visit_map(Collection(&mut |_, _| Ok(()))),
+                Some(_) => Err(Error::invalid_type(Unexpected::Seq, &visitor)),
             },
-        )
+            other => Err(invalid_type(&other, &visitor)),
+        })
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

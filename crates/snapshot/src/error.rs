@@ -313,9 +313,24 @@ impl Malformed {
     pub fn new(line: u64, message: &str) -> Self {
         Self {
             line,
-            flaw: Flaw::Other(without_value(message)),
+            flaw: Flaw::Other(without_rust_terms(&without_value(message))),
         }
     }
+}
+
+/// Replaces the Rust type at the end of a serde error, such as `expected u32`.
+pub fn without_rust_terms(message: &str) -> String {
+    let Some((found, expected)) = message.rsplit_once(", expected ") else {
+        return message.to_owned();
+    };
+    let expected = match expected {
+        "u32" | "u64" => "a whole number, 0 or greater",
+        "i32" | "i64" => "a whole number",
+        "a sequence" => "a list",
+        _ if expected.starts_with("struct ") => "a map",
+        _ => expected,
+    };
+    format!("{found}, expected {expected}")
 }
 
 /// What is wrong with malformed text.

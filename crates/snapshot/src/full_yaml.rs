@@ -1,5 +1,7 @@
 //! The full YAML parser, for input that the fast parser in `plain` does not support.
 
+mod wording;
+
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -11,10 +13,7 @@ use serde_saphyr::{Error, MessageFormatter as _, Options, UserMessageFormatter, 
 
 use super::erased::deserialize_erased;
 use super::error::{Flaw, Malformed, TAB};
-use super::limits::{self, EXPANSION_TOO_LARGE};
-
-/// Maximum nesting depth: more than any object needs, and small enough for a thread's stack.
-const MAX_DEPTH: usize = 64;
+use super::limits::{self, EXPANSION_TOO_LARGE, MAX_DEPTH};
 
 /// Maximum size of a document in bytes, after aliases are expanded.
 const MAX_EXPANDED_BYTES: usize = 8 * limits::MAX_DOCUMENT_BYTES;
@@ -46,8 +45,8 @@ fn parser_options(alias_limit: usize) -> Options {
 
 fn to_malformed(error: &Error, text: &str) -> Malformed {
     let line = error.location().map_or(1, |location| location.line());
-    if let Some(problem) = whitespace_problem(text, line) {
-        return Malformed::new(line, problem);
+    if let Some(error) = whitespace_error(text, line) {
+        return error;
     }
     let mut cause = error;
     while let Error::AliasError { error, .. } | Error::WithSnippet { error, .. } = cause {
@@ -88,15 +87,28 @@ fn to_malformed(error: &Error, text: &str) -> Malformed {
             flaw: Flaw::MissingKey,
         }
     } else {
-        Malformed::new(line, message)
+        Malformed::new(line, wording::for_users(message))
     }
 }
 
-/// Returns a message if the failing line has a no-break space or is indented with a tab.
-fn whitespace_problem(text: &str, line: u64) -> Option<&'static str> {
-    let line = text
+/// Returns an error if wrong whitespace explains the failure. A value of the wrong type is reported at its key, so the
+/// line after a key is also checked.
+fn whitespace_error(text: &str, line: u64) -> Option<Malformed> {
+    let mut lines = text
         .lines()
-        .nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
+        .skip(usize::try_from(line).ok()?.checked_sub(1)?);
+    let failing = lines.next()?;
+    if let Some(problem) = whitespace_problem(failing) {
+        return Some(Malformed::new(line, problem));
+    }
+    if !failing.ends_with(':') {
+        return None;
+    }
+    whitespace_problem(lines.next()?).map(|problem| Malformed::new(line + 1, problem))
+}
+
+/// Returns a message if the line has a no-break space or is indented with a tab.
+fn whitespace_problem(line: &str) -> Option<&'static str> {
     let indent = line.len() - line.trim_start().len();
     if line.contains('\u{a0}') {
         Some("found a no-break space (U+00A0) instead of a space, possibly copied from a web page")
@@ -128,21 +140,6 @@ pub fn read_erased<'de, S: DeserializeSeed<'de>>(
     .map_err(|error| recover(&error.to_string(), text))
 }
 
-/// The starts of the parser's messages that address Rust programmers, and what [`read`] reports for the same errors.
-const FOR_USERS: [(&str, &str); 5] = [
-    (
-        "invalid u32",
-        "invalid number (a whole number, 0 or greater, expected)",
-    ),
-    ("invalid i32", "invalid number (a whole number expected)"),
-    ("invalid i64", "invalid number (a whole number expected)"),
-    ("cannot deserialize null", "null is not allowed here"),
-    (
-        "invalid boolean",
-        "invalid boolean (true or false expected)",
-    ),
-];
-
 /// Recovers the cause of an error that the trait object has turned into a string.
 fn recover(error: &str, text: &str) -> Malformed {
     // Each level of nesting can append its own location. The first one is the location of the cause.
@@ -155,16 +152,8 @@ fn recover(error: &str, text: &str) -> Malformed {
         Err(syntax) if line.is_none_or(|line| syntax.line <= line) => syntax,
         _ => {
             let line = line.unwrap_or(1);
-            let for_users = FOR_USERS
-                .iter()
-                .find(|(start, _)| message.starts_with(start))
-                .map(|(_, text)| *text);
-            Malformed::new(
-                line,
-                whitespace_problem(text, line)
-                    .or(for_users)
-                    .unwrap_or(message),
-            )
+            whitespace_error(text, line)
+                .unwrap_or_else(|| Malformed::new(line, wording::for_users(message)))
         }
     }
 }

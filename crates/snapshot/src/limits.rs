@@ -38,6 +38,9 @@ pub const MAX_NAMES_PER_WARNING: usize = 20;
 /// Maximum number of warnings that are kept from snapshots. One run of Belay adds fewer than ten.
 pub(super) const MAX_SNAPSHOT_WARNINGS: usize = 100;
 
+/// Maximum nesting depth of YAML values: more than any object needs, and small enough for a thread's stack.
+pub(super) const MAX_DEPTH: usize = 64;
+
 /// Maximum nesting depth of lists.
 pub(super) const MAX_LIST_DEPTH: u8 = 4;
 

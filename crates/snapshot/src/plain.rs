@@ -5,6 +5,7 @@
 //! anything else, and never gives a different result than the full parser (see the tests). Ignored values are scanned
 //! only to find their end.
 
+mod lenient;
 mod lines;
 mod scalar;
 #[cfg(test)]
@@ -12,6 +13,7 @@ mod tests;
 
 use std::fmt;
 
+use belay_objects::LenientText;
 use memchr::memchr_iter;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -20,6 +22,7 @@ use serde::forward_to_deserialize_any;
 pub(super) use self::lines::block_line_has_content;
 use self::lines::{Line, Lines};
 use self::scalar::{Scalar, entry, is_item};
+use crate::limits::MAX_DEPTH;
 
 /// An error for text that is unsupported or does not match the target type. The full parser determines which.
 #[derive(Debug)]
@@ -51,6 +54,7 @@ pub(super) fn read<'de, S: DeserializeSeed<'de>>(
     let value = seed.deserialize(Node {
         lines: &mut lines,
         min_indent: 0,
+        depth: 0,
         position: Position::Below { is_value: false },
     })?;
     if lines.line.is_some() {
@@ -70,6 +74,8 @@ struct Node<'a, 'de> {
     lines: &'a mut Lines<'de>,
     /// The minimum indentation of the value's lines.
     min_indent: usize,
+    /// The number of maps and lists that enclose the value.
+    depth: usize,
     position: Position<'de>,
 }
 
@@ -106,7 +112,7 @@ impl<'de> Node<'_, 'de> {
                 }
                 _ => Shape::Scalar(Scalar::parse(text)?),
             };
-            self.lines.next()?;
+            self.lines.advance();
             // An indented next line would continue the scalar, which is not supported.
             return if self.current_line().is_some() {
                 Err(NeedsFullParser)
@@ -115,7 +121,7 @@ impl<'de> Node<'_, 'de> {
             };
         }
         if let Position::Below { is_value } = self.position {
-            self.lines.next()?;
+            self.lines.advance();
             match self.lines.line {
                 Some(line)
                     if is_value && line.indent + 1 == self.min_indent && is_item(line.text) =>
@@ -134,6 +140,15 @@ impl<'de> Node<'_, 'de> {
         } else {
             Shape::Map { indent }
         })
+    }
+
+    /// Returns the depth of the value's entries or items. Reading them recurses, so it is limited as in the full parser.
+    fn inner_depth(&self) -> Result<usize, NeedsFullParser> {
+        if self.depth < MAX_DEPTH {
+            Ok(self.depth + 1)
+        } else {
+            Err(NeedsFullParser)
+        }
     }
 
     /// Returns the current line if it belongs to the value.
@@ -162,19 +177,20 @@ impl<'de> Node<'_, 'de> {
                 [quote @ (b'"' | b'\''), ..] if Scalar::parse(text).is_err() => {
                     // The quoted string continues on the following lines.
                     let last = self.lines.skip(self.min_indent, false);
-                    return if last.as_bytes().last() == Some(quote) {
-                        self.lines.next()
-                    } else {
-                        Err(NeedsFullParser)
-                    };
+                    if last.as_bytes().last() != Some(quote) {
+                        return Err(NeedsFullParser);
+                    }
                 }
                 b"{}" | b"[]" => {}
-                [b'{' | b'[' | b'&' | b'*' | b'!' | b'#', ..] => return Err(NeedsFullParser),
+                [b'{' | b'[' | b'&' | b'*' | b'!' | b'#' | b'\t', ..] => {
+                    return Err(NeedsFullParser);
+                }
                 _ => {}
             }
         }
         self.lines.skip(self.min_indent, is_list);
-        self.lines.next()
+        self.lines.advance();
+        Ok(())
     }
 }
 
@@ -193,11 +209,13 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
         match self.shape()? {
             Shape::Scalar(scalar) => scalar.visit(visitor),
             Shape::Map { indent } => visitor.visit_map(Entries {
+                depth: self.inner_depth()?,
                 lines: self.lines,
                 indent,
                 value: "",
             }),
             Shape::List { indent } => visitor.visit_seq(Items {
+                depth: self.inner_depth()?,
                 lines: self.lines,
                 indent,
             }),
@@ -220,6 +238,7 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
             return Err(NeedsFullParser);
         };
         visitor.visit_map(Entries {
+            depth: self.inner_depth()?,
             lines: self.lines,
             indent,
             value: "",
@@ -242,6 +261,7 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
                     visitor.visit_some(Node {
                         lines: self.lines,
                         min_indent,
+                        depth: self.depth,
                         position: Position::Here,
                     })
                 }
@@ -270,10 +290,22 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, NeedsFullParser> {
-        visitor.visit_newtype_struct(self)
+        let first_line = match self.position {
+            _ if name != LenientText::NAME => return visitor.visit_newtype_struct(self),
+            Position::Inline(text) => text,
+            Position::Below { is_value: true } => "",
+            Position::Below { is_value: false } | Position::Here => return Err(NeedsFullParser),
+        };
+
+        let text = lenient::read_text(self.lines, first_line, self.min_indent)?;
+        self.lines.advance();
+        match text {
+            Some(text) => visitor.visit_str(&text),
+            None => visitor.visit_unit(),
+        }
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(
@@ -293,6 +325,7 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
 struct Entries<'a, 'de> {
     lines: &'a mut Lines<'de>,
     indent: usize,
+    depth: usize,
     /// The text after the most recent key.
     value: &'de str,
 }
@@ -328,6 +361,7 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
         seed.deserialize(Node {
             lines: self.lines,
             min_indent: self.indent + 1,
+            depth: self.depth,
             position,
         })
     }
@@ -337,6 +371,7 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
 struct Items<'a, 'de> {
     lines: &'a mut Lines<'de>,
     indent: usize,
+    depth: usize,
 }
 
 impl<'de> SeqAccess<'de> for Items<'_, 'de> {
@@ -370,6 +405,7 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
         seed.deserialize(Node {
             lines: self.lines,
             min_indent: self.indent + 1,
+            depth: self.depth,
             position,
         })
         .map(Some)

@@ -1,9 +1,9 @@
 //! Deserializes a part of a parsed manifest, and reports the path of an invalid value.
 
 use belay_core::wording::without_value;
-use belay_snapshot::parsing::{deserialize_erased, whole_float};
+use belay_snapshot::parsing::{deserialize_erased, whole_float, without_rust_terms};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, Unexpected, Visitor};
+use serde::de::{DeserializeSeed, IntoDeserializer, Visitor};
 use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
 use serde_path_to_error::{Segment, Track};
@@ -34,23 +34,9 @@ fn to_invalid_field(start: &Path, rest: &serde_path_to_error::Path, message: &st
             Segment::Map { key } => Some(Step::Key(key.clone())),
             Segment::Enum { .. } | Segment::Unknown => None,
         }));
-    let problem = match message.rsplit_once(", expected ") {
-        Some((found, expected)) => format!("{found}, expected {}", without_rust_terms(expected)),
-        None => message.to_owned(),
-    };
     InvalidField {
         path,
-        problem: problem.replace(['\n', '\r'], " "),
-    }
-}
-
-fn without_rust_terms(expected: &str) -> &str {
-    match expected {
-        "u32" | "u64" => "a whole number, 0 or greater",
-        "i32" | "i64" => "a whole number",
-        "a sequence" => "a list",
-        _ if expected.starts_with("struct ") => "a map",
-        _ => expected,
+        problem: without_rust_terms(message).replace(['\n', '\r'], " "),
     }
 }
 
@@ -125,24 +111,6 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
 
     integers! { deserialize_i32 deserialize_i64 deserialize_u32 deserialize_u64 }
 
-    /// Rejects a list, whose items a derived implementation would assign to the struct's fields in order.
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        _: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, Error> {
-        match self.0 {
-            Value::Array(items) if !items.is_empty() => {
-                Err(Error::invalid_type(Unexpected::Seq, &"a map"))
-            }
-            Value::Array(_) => {
-                visitor.visit_map(MapDeserializer::new(std::iter::empty::<(&str, Self)>()))
-            }
-            _ => self.deserialize_any(visitor),
-        }
-    }
-
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
         _: &'static str,
@@ -156,6 +124,6 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     }
 
     forward_to_deserialize_any! {
-        i8 i16 i128 u8 u16 u128 f32 f64 char bytes byte_buf unit unit_struct seq tuple tuple_struct map enum identifier
+        i8 i16 i128 u8 u16 u128 f32 f64 char bytes byte_buf unit unit_struct seq tuple tuple_struct map struct enum identifier
     }
 }

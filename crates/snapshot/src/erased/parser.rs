@@ -42,7 +42,6 @@ pub(super) enum Hint {
     Option,
     Seq,
     Map,
-    Struct(&'static str, &'static [&'static str]),
 }
 
 /// What the parser found.
@@ -82,7 +81,6 @@ pub(super) fn erase<'de, D: Deserializer<'de>>(
             Hint::Option => parser.deserialize_option(visitor),
             Hint::Seq => parser.deserialize_seq(visitor),
             Hint::Map => parser.deserialize_map(visitor),
-            Hint::Struct(name, fields) => parser.deserialize_struct(name, fields, visitor),
         }
         .map_err(Error::custom)
     }))

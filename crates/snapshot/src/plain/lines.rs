@@ -2,8 +2,6 @@
 
 use memchr::memchr;
 
-use super::NeedsFullParser;
-
 /// A line without its indentation and trailing whitespace.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Line<'de> {
@@ -28,21 +26,16 @@ impl<'de> Lines<'de> {
     }
 
     /// Advances to the next line that is not blank or a comment.
-    pub(super) fn next(&mut self) -> Result<(), NeedsFullParser> {
+    pub(super) fn advance(&mut self) {
         self.line = None;
         while !self.rest.is_empty() {
             let (line, indent) = self.next_raw();
             let text = line.get(indent..).unwrap_or_default().trim_ascii_end();
-            match text.as_bytes().first() {
-                None | Some(b'#') => {}
-                Some(_) if memchr(b'\t', text.as_bytes()).is_some() => return Err(NeedsFullParser),
-                Some(_) => {
-                    self.line = Some(Line { indent, text });
-                    break;
-                }
+            if !text.is_empty() && !text.starts_with('#') {
+                self.line = Some(Line { indent, text });
+                break;
             }
         }
-        Ok(())
     }
 
     /// Consumes the next line, and returns it untrimmed with its indentation.
@@ -66,6 +59,13 @@ impl<'de> Lines<'de> {
             }
         }
         last.trim_ascii_end()
+    }
+
+    /// Like [`Self::skip`], but returns all skipped lines.
+    pub(super) fn take_block(&mut self, min_indent: usize, is_list: bool) -> &'de str {
+        let before = self.rest;
+        self.skip(min_indent, is_list);
+        before.split_at(before.len() - self.rest.len()).0
     }
 
     /// Consumes a literal block scalar that is indented by `min_indent` or more, including its trailing line feeds.

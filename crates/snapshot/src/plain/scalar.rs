@@ -57,7 +57,7 @@ pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser>
                 colon += 1;
             }
             let (key, from_colon) = text.split_at(colon);
-            if key.ends_with(' ') || has_comment(key) || is_null(key) {
+            if key.ends_with(' ') || has_tab(key) || has_comment(key) || is_null(key) {
                 return Err(NeedsFullParser);
             }
             (key, from_colon.get(1..).unwrap_or_default())
@@ -82,6 +82,11 @@ fn has_comment(text: &str) -> bool {
         offset += 1;
     }
     false
+}
+
+/// A tab can separate tokens like a space, which only the full parser supports.
+fn has_tab(text: &str) -> bool {
+    memchr(b'\t', text.as_bytes()).is_some()
 }
 
 fn is_null(text: &str) -> bool {
@@ -122,6 +127,7 @@ impl<'de> Scalar<'de> {
     /// Parses the text after a key or dash.
     pub(super) fn parse(text: &'de str) -> Result<Self, NeedsFullParser> {
         match text.as_bytes() {
+            _ if has_tab(text) => Err(NeedsFullParser),
             [quote @ (b'"' | b'\''), ..] => match quoted(text, *quote) {
                 Some((text, "")) => Ok(Self::Text(text)),
                 _ => Err(NeedsFullParser),
@@ -148,6 +154,14 @@ impl<'de> Scalar<'de> {
             _ => {}
         }
         Self::Text(Cow::Owned(text))
+    }
+
+    pub(super) fn into_text(self) -> Option<Cow<'de, str>> {
+        match self {
+            Self::Null => None,
+            Self::Plain(text) => Some(Cow::Borrowed(text)),
+            Self::Text(text) => Some(text),
+        }
     }
 
     /// Parses a decimal integer.

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use belay_objects::Quantity;
+use belay_objects::{LenientText, Quantity};
 use proptest::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -83,6 +83,76 @@ fn unsupported_syntax_needs_full_parser() {
             parse_fast(text).filter(|thing| thing.text.is_some()),
             None,
             "{text}"
+        );
+    }
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+struct Variable {
+    value: LenientText,
+    name: String,
+}
+
+fn variables(value: &str) -> String {
+    format!("- value: {value}\n  name: a\n")
+}
+
+#[test]
+fn lenient_text_is_read_like_the_full_parser_reads_it() {
+    for value in [
+        "info",
+        "8080",
+        "true",
+        "",
+        "null",
+        "a # b",
+        "a\tb",
+        "'it''s'",
+        "\"\\u00e9\"",
+        "-Xa -Xb\n    -Xc",
+        "\"a \\\n    \\ b\"",
+        "'a\n\n    b'",
+        "|\n    a\n\n    \tb",
+        "|2-\n      a",
+        ">-\n    a\n    b",
+        "\n    a",
+        "\n  - a",
+        "\n    a: b",
+        "{{ NAME }}",
+        "[a,\n    b]",
+        "&a b",
+        "!!str a",
+    ] {
+        let text = variables(value);
+        let seed = std::marker::PhantomData::<Vec<Variable>>;
+        let full = crate::full_yaml::read_erased(&text, seed).unwrap();
+        assert_eq!(read(&text, seed).ok(), Some(full), "{text}");
+    }
+}
+
+#[test]
+fn invalid_lenient_text_is_skipped() {
+    let deep = format!("\n    {}a", "- ".repeat(30_000));
+    for value in ["%X%", "@x", "a: b", "{{ A }}-b", "'a' b", &deep] {
+        let read = read(&variables(value), std::marker::PhantomData::<Vec<Variable>>);
+        let expected = Variable {
+            value: LenientText(None),
+            name: "a".to_owned(),
+        };
+        assert_eq!(read.ok(), Some(vec![expected]), "{value}");
+    }
+}
+
+#[test]
+fn both_parsers_have_the_same_depth_limit() {
+    for (depth, is_read) in [(MAX_DEPTH, true), (MAX_DEPTH + 1, false), (30_000, false)] {
+        let text = format!("{}1\n", "- ".repeat(depth));
+        let seed = std::marker::PhantomData::<Value>;
+        assert_eq!(read(&text, seed).is_ok(), is_read, "{depth}");
+        assert_eq!(
+            crate::full_yaml::read_erased(&text, seed).is_ok(),
+            is_read,
+            "{depth}"
         );
     }
 }

@@ -341,13 +341,20 @@ fn empty_list_is_read_as_an_empty_struct() {
         "  securityContext: []",
         "    resources: []",
     ] {
-        let pod = format!(
-            "apiVersion: v1\nkind: Pod\nmetadata:\n  name: a\n  namespace: b\nspec:\n  containers:\n  - name: a\n{field}\n"
-        );
-        assert_eq!(
-            names(&read_bytes("pod.yaml", pod.as_bytes()).unwrap().0),
-            ["Pod b/a"],
-            "{field}"
-        );
+        // The fast parser, the full parser, and the full parser for a whole document.
+        for metadata in [
+            "\n  name: a\n  namespace: b",
+            " {name: a, namespace: b}",
+            " {name: &a a, uid: *a, namespace: b}",
+        ] {
+            let pod = format!(
+                "apiVersion: v1\nkind: Pod\nmetadata:{metadata}\nspec:\n  containers:\n  - name: a\n{field}\n"
+            );
+            assert_eq!(
+                names(&read_bytes("pod.yaml", pod.as_bytes()).unwrap().0),
+                ["Pod b/a"],
+                "{pod}"
+            );
+        }
     }
 }

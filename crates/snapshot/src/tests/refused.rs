@@ -100,6 +100,16 @@ fn invalid_input_is_rejected_with_line_and_fix() {
                 .into(),
         ),
         (
+            LIST.replace("name: a", "name: a\n     uid: a") + "kind: List\n",
+            ", line 7: unexpected `:`, so the value needs quotes, or this line or the previous one is indented wrongly or \
+             lacks a `:` or `- `; fix the input, or export it again"
+                .into(),
+        ),
+        (
+            LIST.replace("name: a", "name: a\n    labels: a") + "kind: List\n",
+            ", line 7: expected a map; fix the input, or export it again".into(),
+        ),
+        (
             LIST.replace("name: a", "name:") + "kind: List\n",
             ", line 6: null is not allowed here; fix the input, or export it again".into(),
         ),
