@@ -14,6 +14,7 @@ mod tests;
 use std::process::ExitCode;
 
 use belay_forecast::{Forecast, Gap, Severity};
+use belay_plan_types::ManifestAccount;
 use belay_report::forecast::{github_annotations, markdown, write_screen, write_wide};
 use belay_report::html;
 use belay_report::page::{HumanReadable, Page};
@@ -22,7 +23,7 @@ use serde::Serialize;
 use super::output::{OutputArgs, write_err, write_out};
 pub(super) use args::ForecastArgs;
 use args::Format;
-use compute::compute;
+use compute::{IGNORE_HINT, compute};
 
 /// Exit code for a finding that `--fail-on` selects.
 pub(super) const HAS_FINDING: u8 = 4;
@@ -94,18 +95,17 @@ fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
         .manifests
         .iter()
         .flat_map(|account| &account.not_checked);
-    let is_in_directory = |file: &str| {
-        args.manifests
-            .iter()
-            .chain(&args.base)
-            .any(|path| path.is_dir() && std::path::Path::new(file).starts_with(path))
-    };
-    let can_ignore = entries.any(|entry| entry.fails_check && is_in_directory(&entry.file));
+    let can_ignore = entries.any(|entry| entry.fails_check && args.is_in_directory(&entry.file));
     let hint = if can_ignore {
-        " To skip an unrelated file, pass --ignore GLOB."
+        format!(" {IGNORE_HINT}")
     } else {
-        ""
+        String::new()
     };
+    let has_no_manifests = forecast
+        .manifests
+        .as_ref()
+        .is_some_and(ManifestAccount::has_no_objects);
+
     let threshold = args.fail_on.map(args::Threshold::severity);
     if threshold.is_some_and(|threshold| forecast.has_finding_at_least(threshold)) {
         write_err(
@@ -114,7 +114,9 @@ fn exit_code(args: &ForecastArgs, forecast: &Forecast) -> anyhow::Result<u8> {
         return Ok(HAS_FINDING);
     }
     match forecast.gap(threshold.unwrap_or(Severity::Blocked)) {
-        Some(Gap::FailedRender(cause)) if threshold.is_some() || args.allow_partial => {
+        Some(Gap::FailedRender(cause))
+            if threshold.is_some() || (args.allow_partial && has_no_manifests) =>
+        {
             anyhow::bail!("cannot check {cause}{hint}")
         }
         Some(Gap::Proven(cause)) if threshold.is_some() => {

@@ -27,8 +27,15 @@ pub(crate) enum Omission {
     ChangedSelector,
     /// A document without a `kind`, which is unrelated data.
     Data,
+    /// A document without a `kind` that has `metadata` or `spec`.
+    Patch,
     /// Any other document without a `kind`.
     NotAnObject,
+    /// Another object starts at this line, without `---` before it. Belay applies both objects.
+    MissingSeparator {
+        line: u64,
+        is_harmless: bool,
+    },
     /// A built-in API group has no such kind.
     UnknownKind,
     /// Belay has no rules for the kind.
@@ -64,7 +71,12 @@ impl Omission {
                         | UnreadFile::NoDocuments
                         | UnreadFile::NoWorkloads
                         | UnreadFile::OtherFormat
+                        | UnreadFile::UnchangedInvalid
                 )
+                | Self::MissingSeparator {
+                    is_harmless: true,
+                    ..
+                }
                 | Self::Data
                 | Self::OtherKind
                 | Self::Job
@@ -106,7 +118,7 @@ impl Omission {
             Self::File(UnreadFile::Empty) => {
                 "The input is empty. Check whether the command that renders it failed."
             }
-            Self::File(UnreadFile::NoObjects) => {
+            Self::File(UnreadFile::NoObjects | UnreadFile::NoKinds) => {
                 "The input has no Kubernetes objects. Render the manifests, for example with `helm template` or \
                  `kubectl kustomize`, and pass the output."
             }
@@ -142,6 +154,15 @@ impl Omission {
                 "The API server rejects a change of spec.selector. Restore the selector, or rename the workload."
             }
             Self::Data => "The document has no kind.",
+            Self::Patch => "The document has no kind, so it may be a patch. Render or remove it.",
+            Self::MissingSeparator { line, .. } => {
+                return Some(format!(
+                    "The separator `---` is missing before line {line}, so kubectl ignores the previous object. Add it."
+                ));
+            }
+            Self::File(UnreadFile::UnchangedInvalid) => {
+                "The manifest is invalid, but the change does not touch it."
+            }
             Self::NotAnObject => {
                 "The document has no kind, so it may be truncated or an error message. Render or remove it."
             }

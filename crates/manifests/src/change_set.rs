@@ -2,6 +2,7 @@
 
 mod assumed;
 mod cron_job;
+mod invalid;
 mod validate;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -9,11 +10,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use belay_core::wording::abbreviated_list;
 use belay_objects::Object;
 use belay_plan_types::{ManifestAccount, NotChecked, Warning};
-use belay_snapshot::parsing::UnreadFile;
+use belay_snapshot::parsing::{UnreadFile, is_harmless_kind};
 
 pub(crate) use self::cron_job::CronJob;
 use crate::account::{self, Omission};
-use crate::manifest_object::{Content, Lifetime, Manifest, ManifestId, unread_kind};
+use crate::manifest_object::{
+    Content, Lifetime, Manifest, ManifestId, are_helm_values, unread_kind,
+};
 use crate::workload::WorkloadKind;
 use crate::{Manifests, may_create_pods, set_namespace, warnings};
 
@@ -59,12 +62,19 @@ impl ChangeSet {
         {
             set_namespace(manifest, namespace);
         }
+        let mut warnings = warnings::uncounted(&manifests.items);
+        let mut packaged_files = std::mem::take(&mut manifests.packaged_files);
+        if let Some(base) = &mut base {
+            warnings.extend(invalid::omit_unchanged(&mut manifests, base));
+            packaged_files.extend(base.packaged_files.drain());
+        }
+
         let mut set = Self {
             cron_jobs: CronJob::all(
                 &manifests.items,
                 base.as_ref().map_or(&[], |base| &base.items),
             ),
-            warnings: warnings::uncounted(&manifests.items),
+            warnings,
             assumed_namespace: selected.is_empty().then(|| namespace.to_owned()),
             ..Self::default()
         };
@@ -73,19 +83,23 @@ impl ChangeSet {
             .iter()
             .map(|manifest| manifest.id.clone())
             .collect();
-        let (input, invalid) = (
-            abbreviated_list(&manifests.names),
-            manifests.items.iter().find_map(validate::error),
-        );
+        let input = abbreviated_list(&manifests.names);
+        let invalid = manifests.items.iter().find_map(validate::error);
+        for manifest in &manifests.items {
+            if let Some(why) = missing_separator(manifest, &present) {
+                why.record(manifest.place(), &mut set.account);
+            }
+        }
         set.manifests = select(manifests, &mut |why, place, _| {
             why.record(place, &mut set.account);
         });
-        if present.iter().all(|id| id.kind.is_empty()) {
-            set.account
-                .not_checked
-                .iter_mut()
-                .for_each(|entry| entry.is_failed_render = entry.fails_check);
+        let has_objects = present.iter().any(|id| !id.kind.is_empty());
+        if !has_objects {
+            for entry in &mut set.account.not_checked {
+                entry.is_failed_render = entry.fails_check;
+            }
         }
+
         if let Some(error) = invalid {
             // A patch of a kustomization, for example, is not a valid object.
             let causes = account::warnings(&set.account)
@@ -102,6 +116,12 @@ impl ChangeSet {
         }
         if let Some(base) = base {
             set.add_base(base, &present);
+        }
+        if has_objects {
+            // The files of a chart or a kustomization can be empty, or hold any data.
+            for entry in &mut set.account.not_checked {
+                entry.is_failed_render &= !packaged_files.contains(&entry.file);
+            }
         }
         if set.is_outside(selected) {
             Omission::OutsideNamespaces.record(account::file(input), &mut set.account);
@@ -247,9 +267,12 @@ fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> 
         ))
     };
     match &manifest.content {
-        Content::Omitted(Omission::Data) if has_helm_values(&manifest.file) => {
+        Content::Data { has_workload_key }
+            if are_helm_values(&manifest.file, *has_workload_key) =>
+        {
             Some(Omission::Values)
         }
+        Content::Data { .. } => Some(Omission::Data),
         Content::Omitted(why) => Some(why.clone()),
         _ if manifest.lifetime == Lifetime::Temporary => Some(Omission::Irrelevant),
         Content::Uncounted(_) => Some(unread_kind(&id.group, &id.kind)),
@@ -270,11 +293,10 @@ fn omission(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> 
     }
 }
 
-/// Recognizes names such as `values.yaml` and `production-values.yaml`.
-fn has_helm_values(file: &str) -> bool {
-    let name = std::path::Path::new(file)
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy();
-    name.split(['.', '-', '_']).any(|word| word == "values") && !name.contains(".json")
+/// Returns an omission if kubectl would ignore the object because no `---` follows it.
+fn missing_separator(manifest: &Manifest, ids: &HashSet<ManifestId>) -> Option<Omission> {
+    let line = manifest.missing_separator?;
+    let is_harmless = is_harmless_kind(&manifest.id.kind)
+        || omission(manifest, ids).is_some_and(|why| why.is_harmless());
+    Some(Omission::MissingSeparator { line, is_harmless })
 }

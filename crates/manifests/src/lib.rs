@@ -19,7 +19,7 @@ mod tests;
 mod warnings;
 mod workload;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_objects::{DaemonSet, FitQuery, Kind, Object, Pod, QueriedWorkload, RelatedKind};
 use belay_plan_types::Warning;
@@ -45,6 +45,10 @@ pub struct Manifests {
     items: Vec<Manifest>,
     /// The files and sources that provide no objects.
     unread_files: Vec<(String, UnreadFile)>,
+    /// The files that belong to a chart or a kustomization.
+    packaged_files: HashSet<String>,
+    /// The errors of the unreadable files that the other revision has too.
+    unchanged_errors: Vec<String>,
     /// The sources in which no object can create pods.
     without_pods: Vec<String>,
     /// The warnings about the skipped entries of directories.
@@ -101,20 +105,21 @@ impl Manifests {
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        Self::read_for(Purpose::Fit, sources, &mut Ignore::default())
+        Self::read_for(Purpose::Fit, sources, &[], &mut Ignore::default())
     }
 
-    /// Reads all sources.
+    /// Reads all sources. `other_revision` is the sources of `--base` if these are of `-f`, and the reverse.
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read_for(
         purpose: Purpose,
         sources: &[Source],
+        other_revision: &[Source],
         ignore: &mut Ignore,
     ) -> Result<Self, ReadError> {
         let ManifestFiles { sources, warnings } =
-            ManifestFiles::<Manifest>::read(sources, ignore, purpose)?;
+            ManifestFiles::<Manifest>::read(sources, other_revision, ignore, purpose)?;
         let mut all = Self {
             warnings,
             ..Self::default()
@@ -123,6 +128,8 @@ impl Manifests {
             name,
             objects,
             unread_files,
+            packaged_files,
+            unchanged_errors,
         } in sources
         {
             let is_explained = unread_files
@@ -130,8 +137,16 @@ impl Manifests {
                 .any(|(_, why)| !Omission::File(*why).is_harmless());
             all.unread_files.extend(unread_files);
             if !is_explained && objects.iter().all(|object| object.id.kind.is_empty()) {
-                all.unread_files.push((name.clone(), UnreadFile::NoObjects));
+                let why = if objects.is_empty() {
+                    UnreadFile::NoObjects
+                } else {
+                    UnreadFile::NoKinds
+                };
+                all.unread_files.push((name.clone(), why));
             }
+            all.packaged_files.extend(packaged_files);
+            all.unchanged_errors
+                .extend(unchanged_errors.iter().map(ToString::to_string));
             all.names.push(name.clone());
             if !objects.iter().any(may_create_pods) {
                 all.without_pods.push(name);

@@ -1,5 +1,7 @@
 //! Reads one object of a manifest.
 
+mod helm_values;
+mod labels;
 mod lifetime;
 mod podless;
 mod unread;
@@ -18,6 +20,7 @@ use belay_snapshot::parsing::{
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+pub(crate) use self::helm_values::are_helm_values;
 pub(crate) use self::lifetime::Lifetime;
 use self::podless::is_podless;
 pub(crate) use self::unread::unread_kind;
@@ -101,6 +104,8 @@ pub(crate) struct Manifest {
     /// Whether it has no `name`, which makes each occurrence a separate object.
     pub(crate) is_generated: bool,
     pub(crate) unknown_fields: Vec<UnknownField>,
+    /// A label or an annotation of a built-in kind is not a string.
+    pub(crate) has_unquoted_label: bool,
     pub(crate) content: Content,
     /// The fields that only a forecast reads, or why the API server would reject them.
     pub(crate) related: Option<Result<RelatedObject, String>>,
@@ -108,6 +113,8 @@ pub(crate) struct Manifest {
     pub(crate) file: String,
     /// The object's first line.
     pub(crate) line: u64,
+    /// The line of the next object, if no `---` precedes it.
+    pub(crate) missing_separator: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -122,36 +129,29 @@ pub(crate) enum Content {
     Related,
     /// An object of an unknown kind, with the names of the claims and claim templates that its operator may create.
     Uncounted(Vec<String>),
+    /// A document without a `kind` that is not a part of an object.
+    Data { has_workload_key: bool },
     /// A document that creates no pods, and that a forecast only counts or lists.
     Omitted(Omission),
 }
 
 impl Manifest {
     fn new(id: ManifestId, content: Content, line: u64) -> Self {
-        let (
-            api_version,
-            digest,
-            fields,
-            companions,
-            is_generated,
-            unknown_fields,
-            related,
-            lifetime,
-            file,
-        ) = <_>::default();
         Self {
             id,
-            api_version,
-            digest,
-            fields,
-            companions,
-            is_generated,
-            unknown_fields,
+            api_version: String::new(),
+            digest: 0,
+            fields: AppliedFields::default(),
+            companions: Vec::new(),
+            is_generated: false,
+            unknown_fields: Vec::new(),
+            has_unquoted_label: false,
             content,
-            related,
-            lifetime,
-            file,
+            related: None,
+            lifetime: Lifetime::default(),
+            file: String::new(),
             line,
+            missing_separator: None,
         }
     }
 
@@ -252,18 +252,7 @@ impl FromManifest for Manifest {
             ));
         }
         if id.kind.is_empty() {
-            let is_data = is_unrelated_data(text)
-                && !object.key("metadata").is_set()
-                && !object.key("spec").is_set();
-            return Ok(Self::new(
-                id,
-                Content::Omitted(if is_data {
-                    Omission::Data
-                } else {
-                    Omission::NotAnObject
-                }),
-                line,
-            ));
+            return Ok(Self::new(id, Content::without_kind(text, &object), line));
         }
         object.check_object();
         let result = id.read_name(&object).and_then(|is_generated| {
@@ -279,6 +268,8 @@ impl FromManifest for Manifest {
                     Vec::new()
                 },
                 is_generated,
+                has_unquoted_label: !id.group.contains('.')
+                    && labels::has_unquoted_label(object.value),
                 related: id.related_kind().map(|kind| read_related(kind, &object)),
                 lifetime: Lifetime::read(&id.kind, object.key("metadata").key("annotations").value),
                 ..Self::new(id.clone(), content, line)
@@ -319,6 +310,10 @@ impl FromManifest for Manifest {
 
     fn set_file(&mut self, name: String) {
         self.file = name;
+    }
+
+    fn set_missing_separator(&mut self, line: u64) {
+        self.missing_separator = Some(line);
     }
 }
 
@@ -405,6 +400,18 @@ impl ManifestId {
 }
 
 impl Content {
+    fn without_kind(text: &str, document: &Field<'_>) -> Self {
+        if document.key("metadata").is_set() || document.key("spec").is_set() {
+            Self::Omitted(Omission::Patch)
+        } else if is_unrelated_data(text) {
+            Self::Data {
+                has_workload_key: helm_values::has_workload_key(document.value),
+            }
+        } else {
+            Self::Omitted(Omission::NotAnObject)
+        }
+    }
+
     fn read(
         kind: ManifestKind,
         object: &Field<'_>,

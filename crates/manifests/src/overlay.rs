@@ -238,6 +238,9 @@ impl Merger {
             if manifest.api_version == POLICY_V1BETA1 {
                 self.assume(&manifest.id, "Kubernetes 1.25 removed policy/v1beta1, so the API server rejects the manifest. Use policy/v1, or render the chart with --api-versions");
             }
+            if manifest.has_unquoted_label {
+                self.assume(&manifest.id, "A label or an annotation is a number or a boolean, so kubectl rejects the manifest. Put the value in quotes");
+            }
         }
         let autoscaled = self.resolve_replicas(manifests);
         let mut applied = Applied {

@@ -23,6 +23,14 @@ pub struct ManifestAccount {
     pub not_checked: Vec<NotChecked>,
 }
 
+impl ManifestAccount {
+    /// Returns whether `-f` provided nothing, not even an irrelevant object.
+    pub fn has_no_objects(&self) -> bool {
+        self.added + self.changed + self.unchanged + self.irrelevant == 0
+            && self.not_checked.iter().all(|entry| entry.kind.is_empty())
+    }
+}
+
 /// A file or an object that the forecast did not apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -39,7 +47,8 @@ pub struct NotChecked {
     pub why: String,
     /// Whether `--fail-on` exits with code 1 because of this entry.
     pub fails_check: bool,
-    /// The input is empty or an error message, or `-f` has no object at all. `--allow-partial` does not accept that.
+    /// The input is empty or an error message, and is not in a chart or a kustomization. Or `-f` has no object at all.
+    /// `--allow-partial` does not accept that.
     #[serde(skip)]
     pub is_failed_render: bool,
 }

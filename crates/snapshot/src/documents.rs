@@ -59,8 +59,11 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
                 continue;
             }
             Ok(None) => return Ok(()),
-            Ok(Some(Section::Document(syntax))) => read_document(text, collector, syntax)
-                .and_then(|()| ensure_separator(text, collector)),
+            Ok(Some(Section::Document(syntax))) => {
+                let first = collector.manifests.len();
+                read_document(text, collector, syntax)
+                    .map(|()| note_missing_separator(text, collector, first))
+            }
             Ok(Some(Section::Log)) => skip_log(text),
             Err(error) => Err(error),
         };
@@ -76,16 +79,15 @@ fn read(text: &mut Text<'_>, collector: &mut Collector) -> Result<(), LineError>
     }
 }
 
-/// Fails if another manifest starts directly after a document. kubectl would apply only the last one.
-fn ensure_separator(text: &Text<'_>, collector: &Collector) -> Result<(), LineError> {
+/// Records if another document starts directly after the manifests from position `first`. kubectl would ignore them.
+fn note_missing_separator(text: &Text<'_>, collector: &mut Collector, first: usize) {
     if collector.reads_all_manifests() && block::first_key(text.rest()).is_some() {
-        let problem = "the separator `---` is missing before this line, so kubectl ignores the previous object";
-        return Err(LineError::at(
-            text.line(),
-            Cause::InvalidManifest(problem.to_owned()),
-        ));
+        let positions = first..collector.manifests.len();
+        collector
+            .file
+            .missing_separators
+            .push((positions, text.line()));
     }
-    Ok(())
 }
 
 /// Advances to the first line from `min_line` that can start a document, a list item or a log.

@@ -3,12 +3,16 @@
 //! Manifests are split like cluster dumps. Each file provides objects, has a reason why it provides none, or is an error.
 
 mod harmless;
+mod revisions;
+mod template;
 mod unread;
 
 use std::any::Any;
 
 use belay_plan_types::Warning;
 
+pub use self::harmless::is_harmless_kind;
+use self::revisions::Counterparts;
 pub use self::unread::UnreadFile;
 use crate::documents::{Collector, ManifestReader, read_file};
 use crate::error::{Cause, LineError, ReadError};
@@ -32,6 +36,9 @@ pub trait FromManifest: Any + Send + Sized {
     -> Result<Self, LineError>;
 
     fn set_file(&mut self, name: String);
+
+    /// Records that another object starts at `line`, without `---` after this one.
+    fn set_missing_separator(&mut self, line: u64);
 }
 
 /// Why manifests are read.
@@ -58,23 +65,60 @@ pub struct ManifestSource<M> {
     pub objects: Vec<M>,
     /// The files that provide no objects.
     pub unread_files: Vec<(String, UnreadFile)>,
+    /// The files that belong to a chart or a kustomization, so that they are input of a render and not its result.
+    pub packaged_files: Vec<String>,
+    /// The errors of the files that are [`UnreadFile::UnchangedInvalid`].
+    pub unchanged_errors: Vec<ReadError>,
+}
+
+impl<M: FromManifest> ManifestSource<M> {
+    /// Adds the objects of the source's `files` to `collector`, and records why the other files provide none.
+    fn read_files(
+        &mut self,
+        files: &[InputFile],
+        counterparts: Option<&Counterparts<'_>>,
+        purpose: Purpose,
+        collector: &mut Collector,
+    ) -> Result<(), ReadError> {
+        for file in files {
+            let why = match read_objects::<M>(file, purpose, collector) {
+                Ok(Some(UnreadFile::Kustomization)) if harmless::only_lists(file, files) => {
+                    Some(UnreadFile::Irrelevant)
+                }
+                Ok(why) => why,
+                Err(error) if counterparts.is_some_and(|other| other.is_unchanged(file)) => {
+                    self.unchanged_errors.push(error.in_file(&file.name()));
+                    Some(UnreadFile::UnchangedInvalid)
+                }
+                Err(error) => return Err(error.in_file(&file.name())),
+            };
+            self.unread_files.extend(why.map(|why| (file.name(), why)));
+        }
+        Ok(())
+    }
 }
 
 impl<M: FromManifest> ManifestFiles<M> {
-    /// Reads all sources.
+    /// Reads all sources. `other_revision` is the sources of `--base` if these are of `-f`, and the reverse.
     ///
     /// # Errors
     /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(
         sources: &[Source],
+        other_revision: &[Source],
         ignore: &mut Ignore,
         purpose: Purpose,
     ) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
-        let (mut collector, mut findings) = (collector::<M>(purpose), Findings::default());
+        let mut collector = collector::<M>(purpose);
+        let mut findings = Findings::default();
         let mut results = Vec::new();
-        for source in sources {
-            let (before, mut skipped) = (collector.manifests.len(), Vec::new());
+        for (index, source) in sources.iter().enumerate() {
+            let counterparts = Counterparts::new(index, sources, other_revision);
+            if let Some(counterparts) = &counterparts {
+                counterparts.copy_exclusions(ignore);
+            }
+            let mut skipped = Vec::new();
             let files = match source.files(ignore, &mut skipped) {
                 Err(ReadError {
                     cause: Cause::NoFile,
@@ -83,32 +127,32 @@ impl<M: FromManifest> ManifestFiles<M> {
                 result => result?,
             };
             unsupported::report(&skipped, &mut findings);
-            let mut unread: Vec<_> = skipped
-                .iter()
-                .map(|path| (path.display().to_string(), UnreadFile::from_skipped(path)))
-                .collect();
-            for file in &files {
-                let why = match read_objects::<M>(file, purpose, &mut collector)
-                    .map_err(|error| error.in_file(&file.name()))?
-                {
-                    Some(UnreadFile::Kustomization) if harmless::only_lists(file, &files) => {
-                        Some(UnreadFile::Irrelevant)
-                    }
-                    why => why,
-                };
-                unread.extend(why.map(|why| (file.name(), why)));
-            }
-            results.push((collector.manifests.len() - before, unread));
-        }
-        let mut objects = into_objects(collector);
-        let sources = sources
-            .iter()
-            .zip(results)
-            .map(|(source, (count, unread_files))| ManifestSource {
+
+            let directory = source.directory();
+            let mut result = ManifestSource::<M> {
                 name: source.name(),
-                objects: objects.by_ref().take(count).collect(),
-                unread_files,
-            });
+                objects: Vec::new(),
+                unread_files: skipped
+                    .iter()
+                    .map(|path| (path.display().to_string(), UnreadFile::from_skipped(path)))
+                    .collect(),
+                packaged_files: files
+                    .iter()
+                    .filter(|file| unread::is_packaged(file, directory))
+                    .map(InputFile::name)
+                    .collect(),
+                unchanged_errors: Vec::new(),
+            };
+            let before = collector.manifests.len();
+            result.read_files(&files, counterparts.as_ref(), purpose, &mut collector)?;
+            results.push((collector.manifests.len() - before, result));
+        }
+
+        let mut objects = into_objects(collector);
+        let sources = results.into_iter().map(|(count, source)| ManifestSource {
+            objects: objects.by_ref().take(count).collect(),
+            ..source
+        });
         Ok(Self {
             sources: sources.collect(),
             warnings: findings
@@ -167,6 +211,11 @@ fn read_objects<M: FromManifest>(
     let first = collector.manifests.len();
     let has_content = match read_text(text, file.in_directory, collector) {
         Ok(has_content) => has_content,
+        // A check judges each document without a `kind`.
+        Err(LineError {
+            cause: Cause::NoKind,
+            ..
+        }) if purpose == Purpose::Check && collector.manifests.len() > first => true,
         Err(error) => {
             collector.manifests.truncate(first);
             let error = if file.is_helm_template() {
@@ -177,7 +226,7 @@ fn read_objects<M: FromManifest>(
             return UnreadFile::from_error(file, &error.cause)
                 .filter(|_| purpose == Purpose::Check)
                 .map(Some)
-                .ok_or_else(|| without_quote(error));
+                .ok_or_else(|| for_manifest(error, file));
         }
     };
     for object in collector
@@ -188,6 +237,15 @@ fn read_objects<M: FromManifest>(
     {
         object.set_file(file.name());
     }
+    for (positions, line) in std::mem::take(&mut collector.file.missing_separators) {
+        let objects = collector.manifests.get_mut(positions).unwrap_or_default();
+        for object in objects
+            .iter_mut()
+            .filter_map(|object| object.downcast_mut::<M>())
+        {
+            object.set_missing_separator(line);
+        }
+    }
     Ok(
         (collector.manifests.len() == first).then_some(if has_content {
             UnreadFile::NoDocuments
@@ -197,13 +255,18 @@ fn read_objects<M: FromManifest>(
     )
 }
 
-/// The error message of a tool that renders manifests can quote a secret.
-fn without_quote(mut error: LineError) -> LineError {
-    if let Cause::Failure(_) = error.cause {
-        error.cause =
-            Cause::Malformed("input contains an error message instead of objects".to_owned());
-    }
-    error
+/// Adapts an error whose text is meant for a cluster dump.
+fn for_manifest(error: LineError, file: &InputFile) -> LineError {
+    let cause = match error.cause {
+        // The error message of a tool that renders manifests can quote a secret.
+        Cause::Failure(_) => Cause::Malformed("input contains an error message instead of objects".to_owned()),
+        // A file in a directory is usually edited, and not exported.
+        Cause::StrayLine if file.in_directory => Cause::InvalidManifest(
+            "this line is not part of an object, so it may be indented wrongly or remain from a merge conflict".to_owned(),
+        ),
+        cause => cause,
+    };
+    LineError { cause, ..error }
 }
 
 /// Reads one file, and returns `false` if it is empty.

@@ -5,10 +5,12 @@ use std::path::Path;
 pub use crate::decode::whole_float;
 pub use crate::erased::deserialize_erased;
 use crate::error::{Cause, ReadError};
-pub use crate::error::{Flaw, LineError, MISSING_KEY, Malformed};
+pub use crate::error::{Flaw, LineError, MISSING_KEY, Malformed, without_rust_terms};
 pub use crate::kinds::{ObjectType, TypeMeta};
 pub use crate::limits::{MAX_NAMES_PER_WARNING, MAX_OBJECT_BYTES};
-pub use crate::manifest_files::{FromManifest, ManifestFiles, ManifestSource, Purpose, UnreadFile};
+pub use crate::manifest_files::{
+    FromManifest, ManifestFiles, ManifestSource, Purpose, UnreadFile, is_harmless_kind,
+};
 use crate::source::Source;
 pub use crate::stray_lines::detect_binary;
 pub use crate::syntax::{Syntax, read};

@@ -75,6 +75,14 @@ impl Source {
         }
     }
 
+    /// Returns the path if the source is a directory.
+    pub(super) fn directory(&self) -> Option<&Path> {
+        match self {
+            Self::Path(path) if path.is_dir() => Some(path),
+            _ => None,
+        }
+    }
+
     /// Opens a source that is not a directory.
     pub(super) fn open(self) -> Result<Text<'static>, Cause> {
         match self {
@@ -97,7 +105,7 @@ impl Source {
         Ok(text.rest().to_vec())
     }
 
-    /// Lists the source's files. Files in a directory are sorted by name. Adds all other entries to `skipped`.
+    /// Lists the source's files. Files in a directory are sorted by path. Adds all other entries to `skipped`.
     pub(super) fn files(
         &self,
         ignore: &mut Ignore,

@@ -91,7 +91,7 @@ pub(in crate::cli) struct ForecastArgs {
     /// Exit with code 4 if a finding that is not accepted has this severity or a worse one, even if it is uncertain.
     #[arg(long, value_name = "SEVERITY", help_heading = "Findings")]
     pub(super) fail_on: Option<Threshold>,
-    /// Only warn about input that was not read or rendered. Otherwise --fail-on exits with code 1. An empty or failed render in -f always does.
+    /// Only warn about input that was not read or rendered. Otherwise --fail-on exits with code 1. An empty or failed render in -f still does.
     #[arg(long, help_heading = "Findings")]
     pub(super) allow_partial: bool,
     /// Repeat the forecast, and serve its metrics at this address, such as 0.0.0.0:8080. The HTML page and the JSON result use the next port, and only the loopback address. A failed forecast is retried. --baseline is read once.
@@ -226,6 +226,13 @@ impl ForecastArgs {
         }
         self.manifests.extend(files.into_iter().map(PathBuf::from));
         Ok(())
+    }
+
+    /// Returns whether a file is in a directory of `-f` or `--base`, so that `--ignore` can exclude it.
+    pub(super) fn is_in_directory(&self, file: &str) -> bool {
+        let file = Path::new(file);
+        let mut sources = self.manifests.iter().chain(&self.base);
+        sources.any(|source| file != source && file.starts_with(source))
     }
 
     /// Returns kubectl for `auto`, because the nodes are not known yet.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, anyhow};
 use belay_cluster::clock::Clock;
 use belay_forecast::{Baseline, Forecast};
 use belay_inspect::forecast::installation::{Installation, load_config};
@@ -19,6 +19,8 @@ use crate::cli::source::print_warnings;
 
 const WITHOUT_CLUSTER: &str = "To check manifests without a cluster, pass --assume-cluster. To check them against your \
     cluster's state, save it with `belay snapshot --file cluster.json.gz`, and pass --from cluster.json.gz";
+
+pub(super) const IGNORE_HINT: &str = "To skip an unrelated file, pass --ignore GLOB.";
 
 /// What is read once, so that a mistake shows before the slow read of the cluster.
 pub(super) struct LocalFiles {
@@ -172,13 +174,20 @@ async fn read_manifests(
     } else {
         Purpose::Forecast
     };
-    let mut read = |paths: &[PathBuf]| {
-        let sources: Vec<Source> = paths.iter().cloned().map(Source::from).collect();
-        (!sources.is_empty())
-            .then(|| Manifests::read_for(purpose, &sources, ignore))
-            .transpose()
+    let sources = |paths: &[PathBuf]| Vec::from_iter(paths.iter().cloned().map(Source::from));
+    let mut read = |paths: &[PathBuf], other_revision: &[PathBuf]| {
+        if paths.is_empty() {
+            return Ok(None);
+        }
+        match Manifests::read_for(purpose, &sources(paths), &sources(other_revision), ignore) {
+            Ok(manifests) => Ok(Some(manifests)),
+            Err(error) if args.is_in_directory(&error.file) => {
+                Err(anyhow!("{error}. {IGNORE_HINT}"))
+            }
+            Err(error) => Err(error.into()),
+        }
     };
-    let Some(manifests) = read(&args.manifests)? else {
+    let Some(manifests) = read(&args.manifests, &args.base)? else {
         return Ok(None);
     };
     let namespace = match args.namespaces.first() {
@@ -186,7 +195,7 @@ async fn read_manifests(
         None if args.assume_cluster => "default".to_owned(),
         None => args.connect.namespace().await,
     };
-    let base = read(&args.base)
+    let base = read(&args.base, &args.manifests)
         .context("--base is invalid (omit it to check the change that repairs it)")?;
     Ok(Some(ChangeSet::new(
         manifests,

@@ -6,6 +6,7 @@ mod assumed;
 mod dependents;
 mod gaps;
 mod merging;
+mod partial;
 
 use std::process::Command;
 

@@ -2,7 +2,9 @@
 
 use belay_core::names::{is_dns_label, is_label_value};
 use belay_objects::Object;
+use belay_snapshot::parsing::UnreadFile;
 
+use crate::account::Omission;
 use crate::manifest_object::{Content, Lifetime, Manifest};
 
 /// Returns a message that starts with the file and the line, if the manifest is invalid.
@@ -25,11 +27,12 @@ pub(super) fn error(manifest: &Manifest) -> Option<String> {
         id.kind.to_ascii_lowercase().starts_with("poddisr") || id.kind.eq_ignore_ascii_case("pdb");
     let problem = match content {
         _ if *lifetime == Lifetime::Temporary || id.has_placeholder() => None,
+        Content::Omitted(Omission::File(UnreadFile::UnchangedInvalid)) => None,
         Content::Uncounted(_) | Content::Omitted(_) if resembles_budget && is_built_in => {
             Some("use kind PodDisruptionBudget and apiVersion policy/v1")
         }
         Content::Uncounted(_) if id.group == "apps" => Some("the API group apps has no such kind"),
-        Content::Uncounted(_) | Content::Omitted(_) => None,
+        Content::Uncounted(_) | Content::Data { .. } | Content::Omitted(_) => None,
         _ if !id.namespace.is_empty() && !is_dns_label(&id.namespace) => {
             Some("metadata.namespace must consist of lowercase letters, digits and inner hyphens")
         }

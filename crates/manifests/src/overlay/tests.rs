@@ -38,6 +38,7 @@ fn apply(
     let manifests = Manifests::read_for(
         Purpose::Forecast,
         &[Source::from(dir.write("web.yaml", &manifest))],
+        &[],
         &mut <_>::default(),
     )
     .unwrap();

@@ -1,5 +1,7 @@
 //! Splits block-style YAML documents into objects, using only indentation.
 
+use memchr::memmem;
+
 use super::collector::{Collector, ListReader};
 use super::{CLOSING_LINE, LOG_START};
 use crate::decode::type_of;
@@ -22,7 +24,10 @@ pub(super) fn document(text: &mut Text<'_>, collector: &mut Collector) -> Result
         return list.end_with(result, &TypeMeta::default());
     }
     let (mut offset, opening_key) = (0, first_key(text.rest()));
-    while offset == 0 || !is_end(text, offset, opening_key)? {
+    while offset == 0
+        || !is_end(text, offset, opening_key)?
+        || (collector.reads_manifests() && is_duplicate_line(text, offset, opening_key)?)
+    {
         let end = text.line_end(offset)?;
         let line = text.rest()[offset..end].trim_ascii_end();
         let entry = line.get(indent..).unwrap_or_default();
@@ -238,6 +243,28 @@ fn is_end(text: &mut Text<'_>, offset: usize, opening_key: Option<&[u8]>) -> Res
         || is_document_marker(line)
         || line.starts_with(LOG_START)
         || opening_key.is_some_and(|key| line.starts_with(key)))
+}
+
+/// Returns whether the line at `offset` only repeats the document's first line. It starts another object only if the
+/// text on each side of it has its own `metadata`.
+fn is_duplicate_line(
+    text: &mut Text<'_>,
+    offset: usize,
+    opening_key: Option<&[u8]>,
+) -> Result<bool, Cause> {
+    let first_line_end = text.line_end(0)?;
+    let mut end = text.line_end(offset)?;
+    if text.rest()[offset..end].trim_ascii_end() != text.rest()[..first_line_end].trim_ascii_end() {
+        return Ok(false);
+    }
+
+    while !is_end(text, end, opening_key)? {
+        end = text.line_end(end)?;
+    }
+    let is_object = |part: &[u8]| {
+        memmem::find(part, b"\nmetadata:").is_some() || memmem::find(part, b"\nitems:").is_some()
+    };
+    Ok(!is_object(&text.rest()[offset..end]) || !is_object(&text.rest()[..offset]))
 }
 
 /// Returns whether the line is a document marker (`---` or `...`).

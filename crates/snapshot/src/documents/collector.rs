@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use belay_objects::{Kind, ReplicaEncoder};
 
@@ -75,6 +76,8 @@ pub(crate) struct FileState {
     pub(crate) may_be_truncated: bool,
     /// Whether the file has the closing line of `kubectl cluster-info dump`.
     pub(crate) is_cluster_info_dump: bool,
+    /// The positions of the manifests that no `---` follows, with the line at which the next document starts.
+    pub(crate) missing_separators: Vec<(Range<usize>, u64)>,
     /// Number of documents that the full parser could not read either.
     pub(super) full_parser_failures: u8,
 }

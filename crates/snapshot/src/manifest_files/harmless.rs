@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 
 use serde_json::Value;
 
+use super::template;
 use crate::full_yaml;
 use crate::source::{InputFile, Source};
 
@@ -26,6 +27,25 @@ const HARMLESS_FIELDS: [&str; 8] = [
     "secretGenerator",
 ];
 
+/// The fields of `fleet.yaml` that neither render nor modify the manifests of its directory.
+const HARMLESS_FLEET_FIELDS: [&str; 12] = [
+    "correctDrift",
+    "defaultNamespace",
+    "dependsOn",
+    "diff",
+    "ignore",
+    "keepResources",
+    "labels",
+    "name",
+    "namespace",
+    "paused",
+    "rolloutStrategy",
+    "serviceAccount",
+];
+
+/// The prefix of the labels with which a Namespace makes the API server reject pods.
+const POD_SECURITY: &str = "pod-security.kubernetes.io/";
+
 /// Parts of the names of files that do not become manifests.
 const OTHER_FORMATS: &str =
     "cfg cnf conf css dockerfile env example html ini js md properties sample sh sql toml vcl xml";
@@ -42,28 +62,58 @@ fn text_of(path: &Path) -> Option<String> {
         .filter(|text| !text.contains('\0'))
 }
 
-/// Returns whether a script, a template or an example spells out the kinds of all its objects, and they are harmless.
+/// Returns whether objects of this kind neither create pods nor limit evictions.
+pub fn is_harmless_kind(kind: &str) -> bool {
+    HARMLESS_KINDS.split(' ').any(|known| known == kind)
+}
+
+/// Returns whether a script or an example spells out the kinds of all its objects, and they are harmless.
 pub(super) fn defines_no_workload(path: &Path) -> bool {
-    let Some(text) = text_of(path) else {
+    text_of(path).is_some_and(|text| has_only_harmless_kinds(path, &text))
+}
+
+/// Like [`defines_no_workload`], but the template must also leave Pod Security as it is.
+pub(super) fn is_harmless_template(path: &Path) -> bool {
+    text_of(path).is_some_and(|text| {
+        has_only_harmless_kinds(path, &text) && !text.split("\n---").any(may_set_pod_security)
+    })
+}
+
+fn has_only_harmless_kinds(path: &Path, text: &str) -> bool {
+    if !kinds(text).all(is_harmless_kind) {
         return false;
-    };
-    let values = text
-        .split("kind")
-        .skip(1)
-        .filter_map(|rest| rest.trim_start_matches(['"', '\'', ' ']).strip_prefix(':'));
-    let kinds: Vec<&str> = values
-        .filter_map(|value| value.split(['\n', ',', '}', '#']).next())
-        .collect();
-    let is_harmless = |kind: &&str| {
-        HARMLESS_KINDS
-            .split(' ')
-            .any(|known| known == kind.trim().trim_matches(['"', '\'']))
-    };
-    let objects = text.matches("apiVersion").count();
-    if objects == 0 {
-        return is_other_format(path) && kinds.iter().all(is_harmless);
     }
-    kinds.len() >= objects && kinds.iter().all(is_harmless) && !text.lines().any(may_insert_objects)
+    match text.matches("apiVersion").count() {
+        0 => is_other_format(path),
+        objects => kinds(text).count() >= objects && !template::may_insert_objects(text),
+    }
+}
+
+/// Returns the values of all `kind` keys.
+fn kinds(text: &str) -> impl Iterator<Item = &str> {
+    text.split("kind")
+        .skip(1)
+        .filter_map(|rest| rest.trim_start_matches(['"', '\'', ' ']).strip_prefix(':'))
+        .filter_map(|value| value.split(['\n', ',', '}', '#']).next())
+        .map(|kind| kind.trim().trim_matches(['"', '\'']))
+}
+
+fn may_set_pod_security(document: &str) -> bool {
+    kinds(document).any(|kind| kind == "Namespace")
+        && (document.contains(POD_SECURITY) || template::may_insert_labels(document))
+}
+
+/// Returns whether a `fleet.yaml` only installs the manifests of its directory as they are.
+pub(super) fn is_plain_fleet_bundle(path: &Path) -> bool {
+    fields_if_all_in(path, &HARMLESS_FLEET_FIELDS).is_some()
+}
+
+/// Returns the fields of a YAML file, unless one of them is not `allowed`.
+fn fields_if_all_in(path: &Path, allowed: &[&str]) -> Option<BTreeMap<String, Value>> {
+    let fields =
+        full_yaml::read_erased(&text_of(path)?, PhantomData::<BTreeMap<String, Value>>).ok()?;
+    let is_allowed = fields.keys().all(|key| allowed.contains(&key.as_str()));
+    is_allowed.then_some(fields)
 }
 
 /// Returns whether a name such as `nginx.conf.tmpl` shows that the file is not for Kubernetes or a tool that renders manifests.
@@ -77,23 +127,8 @@ fn is_other_format(path: &Path) -> bool {
         .any(|part| OTHER_FORMATS.split(' ').any(|known| known == part))
 }
 
-/// Returns whether the line is an unindented template directive other than a condition, a loop or a comment.
-fn may_insert_objects(line: &str) -> bool {
-    let Some(directive) = line.strip_prefix("{{").or_else(|| line.strip_prefix("{%")) else {
-        return false;
-    };
-    let keyword = directive
-        .trim_start_matches(['-', ' '])
-        .split([' ', '-', '%', '}'])
-        .next()
-        .unwrap_or_default();
-    ![
-        "/*", "elif", "else", "end", "endfor", "endif", "for", "if", "range", "with",
-    ]
-    .contains(&keyword)
-}
-
 /// Returns whether rendering a kustomization gives the objects that are read from its directory anyway.
+/// `files` must be sorted by path.
 pub(super) fn only_lists(kustomization: &InputFile, files: &[InputFile]) -> bool {
     let Some(path) = kustomization.path().filter(|_| kustomization.in_directory) else {
         return false;
@@ -101,25 +136,20 @@ pub(super) fn only_lists(kustomization: &InputFile, files: &[InputFile]) -> bool
     let (Some(directory), Some(listed)) = (path.parent(), resources(path)) else {
         return false;
     };
-    let others = || {
-        files
-            .iter()
-            .filter_map(InputFile::path)
-            .filter(|file| *file != path && file.starts_with(directory))
-    };
-    others()
+
+    let start = files.partition_point(|file| file.path() < Some(directory));
+    files[start..]
+        .iter()
+        .filter_map(InputFile::path)
+        .take_while(|file| file.starts_with(directory))
+        .filter(|file| *file != path)
         .all(|file| file.ancestors().any(|one| listed.contains(one)) || defines_no_workload(file))
 }
 
 /// Returns the resources of a kustomization, if they are in its directory and it does not modify them.
 fn resources(path: &Path) -> Option<HashSet<PathBuf>> {
-    let fields =
-        full_yaml::read_erased(&text_of(path)?, PhantomData::<BTreeMap<String, Value>>).ok()?;
-    let listed = fields.get("resources").filter(|_| {
-        fields
-            .keys()
-            .all(|key| HARMLESS_FIELDS.contains(&key.as_str()))
-    })?;
+    let fields = fields_if_all_in(path, &HARMLESS_FIELDS)?;
+    let listed = fields.get("resources")?;
     let locate = |entry: &Value| {
         let relative = Path::new(entry.as_str()?);
         let is_inside = relative

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use super::harmless::defines_no_workload;
+use super::harmless::{defines_no_workload, is_harmless_template, is_plain_fleet_bundle};
 use crate::error::Cause;
 use crate::source::{Ignore, InputFile, Source, unsupported};
 
@@ -13,6 +13,11 @@ const PROGRAM_EXTENSIONS: [&str; 5] = ["cue", "dhall", "jsonnet", "libsonnet", "
 
 /// The extensions of text templates, whose text shows what they define.
 const TEMPLATE_EXTENSIONS: [&str; 6] = ["gotmpl", "j2", "jinja", "jinja2", "tmpl", "tpl"];
+
+/// The names of the file that makes its directory a kustomization.
+const KUSTOMIZATION_FILES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
+
+const CHART_FILE: &str = "Chart.yaml";
 
 /// The number of leading bytes that are searched for objects and template expressions.
 const SEARCHED_BYTES: u64 = 64 << 10;
@@ -29,6 +34,10 @@ pub enum UnreadFile {
     ErrorMessage,
     /// The user specified the file or directory, but it has no object.
     NoObjects,
+    /// The user specified the file or directory, but none of its documents has a `kind`.
+    NoKinds,
+    /// It is invalid in the same way in both revisions.
+    UnchangedInvalid,
     /// It is in a directory, and has only comments or an empty list.
     NoDocuments,
     /// Its name is not that of a manifest, but it may contain objects.
@@ -43,10 +52,9 @@ impl UnreadFile {
     /// Recognizes the files whose name tells Kustomize or Helm to render a directory.
     pub(super) fn from_name(path: &Path) -> Option<Self> {
         match path.file_name()?.to_str()? {
-            "kustomization.yaml" | "kustomization.yml" | "Kustomization" => {
-                Some(Self::Kustomization)
-            }
-            "Chart.yaml" => Some(Self::Chart),
+            name if KUSTOMIZATION_FILES.contains(&name) => Some(Self::Kustomization),
+            CHART_FILE => Some(Self::Chart),
+            "fleet.yaml" | "fleet.yml" if is_plain_fleet_bundle(path) => Some(Self::NoWorkloads),
             "helmfile.yaml" | "helmfile.yml" | "fleet.yaml" | "fleet.yml" => Some(Self::Template),
             _ => None,
         }
@@ -84,11 +92,12 @@ impl UnreadFile {
     }
 
     fn unless_harmless(self, path: &Path) -> Self {
-        if defines_no_workload(path) {
-            Self::NoWorkloads
+        let is_harmless = if self == Self::Template {
+            is_harmless_template(path)
         } else {
-            self
-        }
+            defines_no_workload(path)
+        };
+        if is_harmless { Self::NoWorkloads } else { self }
     }
 
     /// Returns the reason if an error means that the file is empty or not rendered, rather than wrong.
@@ -111,6 +120,23 @@ impl UnreadFile {
             }
         }
     }
+}
+
+/// Returns whether a file belongs to a chart or a kustomization. `source` is the directory in which it was found.
+/// Directories above that one are not searched, because a repository's root can be a chart that also stores its render.
+pub(super) fn is_packaged(file: &InputFile, source: Option<&Path>) -> bool {
+    let Some(parent) = file.path().and_then(Path::parent) else {
+        return false;
+    };
+    let is_package = |directory: &Path| {
+        let mut names = KUSTOMIZATION_FILES.into_iter().chain([CHART_FILE]);
+        names.any(|name| directory.join(name).is_file())
+    };
+    let top = source.unwrap_or(parent);
+    let mut directories = parent
+        .ancestors()
+        .take_while(|directory| directory.starts_with(top));
+    directories.any(is_package) || file.is_helm_template()
 }
 
 fn may_have_objects(path: &Path) -> bool {

@@ -9,6 +9,8 @@ use glob::{MatchOptions, Pattern};
 #[derive(Debug, Default)]
 pub struct Ignore {
     patterns: Vec<Pattern>,
+    /// Entries to exclude in addition to those that match a pattern.
+    paths: BTreeSet<PathBuf>,
     excluded: BTreeSet<PathBuf>,
 }
 
@@ -22,13 +24,21 @@ impl Ignore {
         };
         Ok(Self {
             patterns: globs.iter().map(compile).collect::<Result<_, _>>()?,
-            excluded: BTreeSet::new(),
+            ..Self::default()
         })
     }
 
     /// Returns the number of files and directories that were excluded.
     pub fn count(&self) -> usize {
         self.excluded.len()
+    }
+
+    pub(crate) fn excluded(&self) -> impl Iterator<Item = &Path> {
+        self.excluded.iter().map(PathBuf::as_path)
+    }
+
+    pub(crate) fn add_paths(&mut self, paths: Vec<PathBuf>) {
+        self.paths.extend(paths);
     }
 
     /// Returns whether a pattern matches the last components of the path, and counts it if so.
@@ -43,10 +53,11 @@ impl Ignore {
                 .filter_map(|start| path.strip_prefix(start).ok())
                 .chain([path])
         };
-        let is_match = self
-            .patterns
-            .iter()
-            .any(|pattern| endings().any(|end| pattern.matches_path_with(end, options)));
+        let is_match = self.paths.contains(path)
+            || self
+                .patterns
+                .iter()
+                .any(|pattern| endings().any(|end| pattern.matches_path_with(end, options)));
         self.excluded.extend(is_match.then(|| path.to_owned()));
         is_match
     }
