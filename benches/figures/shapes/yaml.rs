@@ -20,7 +20,7 @@ const VARIABLES: [(&str, &str); 8] = [
     ("DATABASE_URL", "postgres://orders.team0.svc:5432/orders"),
     (
         "JAVA_TOOL_OPTIONS",
-        "-XX:MaxRAMPercentage=75 -XX:+UseG1GC -XX:+ExitOnOutOfMemoryError -Dfile.encoding=UTF-8",
+        "-XX:MaxRAMPercentage=75 -XX:+UseG1GC -XX:+ExitOnOutOfMemoryError -Dfile.encoding=UTF-8 -Duser.timezone=UTC",
     ),
 ];
 
