@@ -46,6 +46,13 @@ enum Change {
     AwaitJob { workload: usize },
 }
 
+impl Change {
+    /// Returns whether a workload with one pod keeps serving during its eviction.
+    fn keeps_a_pod_ready(&self) -> bool {
+        matches!(self, Self::AddReplica { .. } | Self::OptIn { .. })
+    }
+}
+
 /// A field of a budget's `spec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Field {

@@ -1,36 +1,56 @@
 //! Finds the workloads that probably fail while another one is down, because they refer to its Service.
 
+use std::collections::HashMap;
+
 use belay_objects::ServiceRef;
 
 use crate::facts::Facts;
-use crate::report::{Finding, FindingReason};
+use crate::report::{AddressSource, Finding, FindingReason, Forecast};
 
-/// Sets the dependents of each finding in which a workload stops serving.
-pub(crate) fn add(facts: &Facts, findings: &mut [Finding]) {
-    use FindingReason::{NoReplicaLeft, QuorumLost, WebhookLosesBackends};
-
-    if facts.service_clients.is_empty() {
+/// Sets the dependents of each finding in which a workload stops serving, and the sources that can hide others.
+pub(crate) fn add(facts: &Facts, forecast: &mut Forecast) {
+    if !forecast.findings.iter().any(stops_serving) {
         return;
     }
-    let indexes: std::collections::HashMap<_, usize> = facts
+    let config_maps = if facts.has_config_maps {
+        AddressSource::OtherConfigMaps
+    } else {
+        AddressSource::ConfigMaps
+    };
+    forecast.input.unread_address_sources =
+        vec![config_maps, AddressSource::Secrets, AddressSource::Code];
+
+    let indexes: HashMap<_, usize> = facts
         .workloads
         .iter()
         .map(crate::Workload::id)
         .zip(0..)
         .collect();
-    for finding in findings.iter_mut().filter(|one| {
-        matches!(
-            one.reason,
-            NoReplicaLeft | QuorumLost | WebhookLosesBackends
-        )
-    }) {
-        let dependents = indexes
-            .get(&finding.workload)
-            .into_iter()
-            .flat_map(|down| search(facts, *down));
-        finding.dependents = dependents
-            .map(|index| facts.workloads[index].id())
-            .collect();
+    for finding in &mut forecast.findings {
+        if stops_serving(finding)
+            && let Some(down) = indexes.get(&finding.workload)
+        {
+            let dependents = search(facts, *down).into_iter();
+            finding.dependents = dependents
+                .map(|index| facts.workloads[index].id())
+                .collect();
+        }
+    }
+}
+
+/// Returns whether the workload stops serving during the drain, or would once nothing blocks its only pod's eviction.
+fn stops_serving(finding: &Finding) -> bool {
+    use FindingReason::{
+        BudgetAllowsNone, DoNotDisrupt, MultipleBudgets, NoReplicaLeft, QuorumLost,
+        WebhookLosesBackends,
+    };
+
+    match finding.reason {
+        NoReplicaLeft | QuorumLost | WebhookLosesBackends => true,
+        BudgetAllowsNone | DoNotDisrupt | MultipleBudgets => {
+            finding.ready.is_some_and(|ready| ready.of == 1)
+        }
+        _ => false,
     }
 }
 

@@ -69,7 +69,7 @@ pub fn forecast(
         .warnings
         .extend(gaps::missing_pods_warning(&facts.missing_pods));
     forecast.input.is_assumed = facts.is_cluster_assumed;
-    dependents::add(&facts, &mut forecast.findings);
+    dependents::add(&facts, &mut forecast);
     let trial = Trial {
         simulation: &simulation,
         original: &inventory,

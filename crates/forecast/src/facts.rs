@@ -45,6 +45,8 @@ pub struct Facts {
     pub kubectl_flags: String,
     /// The workloads that refer to each Service, as indexes into [`Self::workloads`].
     pub service_clients: BTreeMap<ServiceRef, BTreeSet<usize>>,
+    /// The input has a ConfigMap that a pod uses, so [`Self::service_clients`] includes its addresses.
+    pub has_config_maps: bool,
     /// The workloads of which a dump lacks pods.
     pub missing_pods: Vec<MissingPods>,
     /// The nodes are those of `--assume-cluster`.

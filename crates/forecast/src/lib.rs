@@ -45,8 +45,8 @@ pub use facts::{
 pub use gaps::Gap;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
-    BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast, ForecastResult,
-    Handovers, Harm, Impact, InputSummary, Location, LongestWait, MissingPods, NodeForecast,
-    NodeResult, NodeSchedule, PlannedHandover, PlannedPod, PlannedPrePull, PodForecast, PodOutcome,
-    ReadyPods, Severity, WorkloadId,
+    AddressSource, BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast,
+    ForecastResult, Handovers, Harm, Impact, InputSummary, Location, LongestWait, MissingPods,
+    NodeForecast, NodeResult, NodeSchedule, PlannedHandover, PlannedPod, PlannedPrePull,
+    PodForecast, PodOutcome, ReadyPods, Severity, WorkloadId,
 };

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::handovers::{Handovers, PlannedHandover, PlannedPod, PlannedPrePull};
 pub use self::impact::{Course, Fold, Harm, Impact};
-pub use self::input::{InputSummary, MissingPods};
+pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
 
@@ -332,7 +332,7 @@ pub struct Finding {
     /// The Helm release, Argo CD Application, Flux object, operator or provider that owns the object. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub managed_by: Option<String>,
-    /// The workloads that probably fail too: those whose environment values or arguments refer to a Service of this one, and then their dependents. At most 100. Omitted if there are none.
+    /// The workloads that probably fail too: those whose environment values, arguments or ConfigMaps refer to a Service of this one, and then their dependents. A `Blocked` finding has them if its fix lets a drain stop the only pod. At most 100. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<String>")]
     pub dependents: Vec<WorkloadId>,

@@ -385,6 +385,7 @@ impl<'a> FactsBuilder<'a> {
             load_balancers,
             karpenter_minor,
             service_clients,
+            has_config_maps: self.related.header.has_config_maps,
             missing_pods,
             ..Facts::default()
         };

@@ -8,7 +8,7 @@ mod validate;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use belay_core::wording::abbreviated_list;
-use belay_objects::Object;
+use belay_objects::{ConfigMapAddresses, Object};
 use belay_plan_types::{ManifestAccount, NotChecked, Warning};
 use belay_snapshot::parsing::{UnreadFile, is_harmless_kind};
 
@@ -36,6 +36,7 @@ pub struct ChangeSet {
     /// The objects that only the base revision has.
     pub(crate) deleted: Vec<Manifest>,
     pub(crate) cron_jobs: Vec<CronJob>,
+    pub(crate) config_maps: Vec<ConfigMapAddresses>,
     /// The input that is not applied.
     pub(crate) account: ManifestAccount,
     pub(crate) warnings: Vec<Warning>,
@@ -74,6 +75,11 @@ impl ChangeSet {
                 &manifests.items,
                 base.as_ref().map_or(&[], |base| &base.items),
             ),
+            config_maps: manifests
+                .items
+                .iter_mut()
+                .filter_map(|manifest| manifest.addresses.take())
+                .collect(),
             warnings,
             assumed_namespace: selected.is_empty().then(|| namespace.to_owned()),
             ..Self::default()

@@ -1,5 +1,6 @@
 //! Reads the fields of one manifest by path, and records the fields that Kubernetes does not know.
 
+mod config_map_references;
 mod deserialize;
 mod path;
 mod schema;

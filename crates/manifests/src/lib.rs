@@ -216,6 +216,12 @@ fn may_create_pods(manifest: &Manifest) -> bool {
 }
 
 fn set_namespace(manifest: &mut Manifest, default: &str) {
+    if let Some(config_map) = &mut manifest.addresses
+        && config_map.namespace.is_empty()
+    {
+        default.clone_into(&mut config_map.namespace);
+    }
+
     let id = &mut manifest.id;
     match &mut manifest.content {
         Content::Object(object) => {

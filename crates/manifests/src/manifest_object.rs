@@ -11,7 +11,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::marker::PhantomData;
 
 use belay_core::api_versions::{APPS_V1, BATCH_V1};
-use belay_objects::{AppliedFields, Object, RelatedKind, RelatedObject, ScalerSpec};
+use belay_objects::{
+    AppliedFields, ConfigMapAddresses, Object, RelatedKind, RelatedObject, ScalerSpec,
+};
 use belay_plan_types::NotChecked;
 use belay_snapshot::Cause;
 use belay_snapshot::parsing::{
@@ -109,6 +111,8 @@ pub(crate) struct Manifest {
     pub(crate) content: Content,
     /// The fields that only a forecast reads, or why the API server would reject them.
     pub(crate) related: Option<Result<RelatedObject, String>>,
+    /// Set for a ConfigMap, which is not applied, but can show dependents.
+    pub(crate) addresses: Option<ConfigMapAddresses>,
     pub(crate) lifetime: Lifetime,
     pub(crate) file: String,
     /// The object's first line.
@@ -148,6 +152,7 @@ impl Manifest {
             has_unquoted_label: false,
             content,
             related: None,
+            addresses: None,
             lifetime: Lifetime::default(),
             file: String::new(),
             line,
@@ -239,7 +244,10 @@ impl FromManifest for Manifest {
             // A syntax error can mean that the file is truncated, and lacks the objects after this one.
             full_yaml::read(text, PhantomData::<IgnoredAny>)
                 .map_err(|error| error_at(error.line, error.flaw.into()))?;
-            return Ok(Self::new(id, Content::Omitted(Omission::Irrelevant), line));
+            return Ok(Self {
+                addresses: read_addresses(&id, text, syntax),
+                ..Self::new(id, Content::Omitted(Omission::Irrelevant), line)
+            });
         }
         let document = Document::parse(text, syntax)
             .map_err(|error| error_at(error.line, error.flaw.into()))?;
@@ -315,6 +323,15 @@ impl FromManifest for Manifest {
     fn set_missing_separator(&mut self, line: u64) {
         self.missing_separator = Some(line);
     }
+}
+
+/// Reads the addresses in a ConfigMap. No finding depends on them, so an invalid ConfigMap is not an error.
+fn read_addresses(id: &ManifestId, text: &str, syntax: Syntax) -> Option<ConfigMapAddresses> {
+    if id.kind != "ConfigMap" {
+        return None;
+    }
+    let document = Document::parse(text, syntax).ok()?;
+    document.root().parse().ok()?
 }
 
 /// Reads what only a forecast needs. The API server ignores the status of a manifest.

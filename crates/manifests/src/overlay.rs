@@ -2,6 +2,7 @@
 //!
 //! The result lists the pods to delete and to create. The simulation then admits and places the new pods.
 
+mod addresses;
 mod cron_jobs;
 mod definition;
 mod deletions;
@@ -86,6 +87,7 @@ impl ChangeSet {
             base,
             deleted,
             cron_jobs,
+            config_maps,
             mut account,
             mut warnings,
             assumed_namespace,
@@ -123,6 +125,7 @@ impl ChangeSet {
         {
             account::Omission::ChangedSelector.record(manifest.place(), &mut account);
         }
+        merger.add_addresses(&manifests, config_maps, &mut cluster.related);
         warnings.extend(merger.merge(&mut manifests, &deleted)?);
         merger.close_budgets_of(&cron_jobs);
 

@@ -7,6 +7,7 @@
 use serde::Deserialize;
 
 use crate::lenient_text::LenientText;
+use crate::service_references::config_maps::{ConfigMapUse, ValueSource};
 use crate::version::KubernetesVersion;
 
 /// The retained image name of a Cluster Autoscaler container. A tag such as `:1.34` follows if the version is known.
@@ -229,12 +230,19 @@ pub(crate) struct EnvVar {
     name: Option<String>,
     #[serde(default)]
     value: LenientText,
+    #[serde(rename = "valueFrom")]
+    value_from: Option<ValueSource>,
 }
 
 impl EnvVar {
     /// Returns the name and the value, unless the value is in another object.
     pub(crate) fn literal(&self) -> Option<(&str, &str)> {
         Some((self.name.as_deref()?, self.value.0.as_deref()?))
+    }
+
+    /// Returns the key of a ConfigMap that has the value, if it can be an address.
+    pub(crate) fn config_map(&self) -> Option<ConfigMapUse> {
+        self.value_from.as_ref()?.config_map(self.name.as_deref()?)
     }
 
     /// Returns the equivalent flag, if Karpenter reads the variable.

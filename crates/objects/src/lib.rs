@@ -106,7 +106,7 @@ pub use replicas::{Fingerprint, ReplicaDecoder, ReplicaEncoder};
 pub use rollout::{Change, NewPod, Rollout};
 pub use scaler::{Scaler, ScalerSpec, TargetRef};
 pub use service::{Service, ServiceSpec};
-pub use service_references::ServiceDigest;
+pub use service_references::{ConfigMapAddresses, ConfigMapUse, ServiceDigest};
 pub use setting::{Setting, SettingStyle};
 pub use storage::{
     ClaimRef, CsiDriver, CsiDriverSpec, CsiNode, CsiNodeAllocatable, CsiNodeDriver, CsiNodeSpec,

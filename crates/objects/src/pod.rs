@@ -19,9 +19,10 @@ pub use self::host_path::HostPath;
 pub use self::lifecycle::{Hook, Lifecycle};
 pub use self::security::{SecurityContext, SecurityLevel};
 use super::{
-    Affinity, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption, is_default,
-    or_default,
+    Affinity, ConfigMapUse, Meta, Resources, ServiceDigest, SpreadConstraint, allows_preemption,
+    is_default, or_default,
 };
+use crate::service_references::config_maps;
 
 /// The pod conditions that are read. Their transition times do not affect a plan.
 pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
@@ -302,6 +303,9 @@ pub struct Container {
     /// The Services that its environment values and arguments can refer to.
     #[serde(skip)]
     pub services: Vec<ServiceDigest>,
+    /// The ConfigMaps that its environment values are from.
+    #[serde(skip)]
+    pub config_maps: Vec<ConfigMapUse>,
     #[serde(skip_serializing_if = "is_default")]
     pub lifecycle: Lifecycle,
     #[serde(skip_serializing_if = "is_default")]
@@ -431,6 +435,11 @@ pub struct Volume {
     pub empty_dir: Option<EmptyDir>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_path: Option<HostPath>,
+    #[serde(default, deserialize_with = "config_maps::mounted", skip_serializing)]
+    pub config_map: Vec<ConfigMapUse>,
+    /// The ConfigMaps among the sources of a projected volume.
+    #[serde(default, deserialize_with = "config_maps::projected", skip_serializing)]
+    pub projected: Vec<ConfigMapUse>,
 }
 
 impl Volume {

@@ -1,13 +1,20 @@
-//! Finds the Services that a container's environment values and arguments can refer to.
+//! Finds the Services that a pod's environment values, arguments and ConfigMaps can refer to.
 //!
 //! Those values can be secrets. A host name is therefore reduced to a digest, which is compared with the digests of the
-//! cluster's Services, and is never serialized. The forms of names are from kubernetes/dns, `docs/specification.md`.
+//! cluster's Services, and is never serialized.
 
+pub(crate) mod config_maps;
+mod hosts;
+mod scanner;
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+pub use self::config_maps::{ConfigMapAddresses, ConfigMapUse};
+use self::scanner::{is_flag, scan};
 
 /// Stands for the pod's own namespace. It is not a valid name.
 const OWN_NAMESPACE: &str = "_";
@@ -29,8 +36,8 @@ const HOST_WORDS: [&str; 10] = [
 /// Parts of the names of variables and flags whose value only resembles an address that the container calls.
 const OTHER_WORDS: [&str; 2] = ["allow", "no_proxy"];
 
-/// The URL schemes that are followed by a path or a bucket.
-const HOSTLESS_SCHEMES: [&str; 6] = ["file", "gs", "s3", "s3a", "sqlite", "unix"];
+/// The longest name in DNS (RFC 1035, section 2.3.4).
+const MAX_HOST_BYTES: usize = 255;
 
 /// The digest of a Service's name, with or without its namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -49,57 +56,34 @@ impl ServiceDigest {
 
 /// Returns the Services that a container can refer to. `variables` are names with their values.
 pub(crate) fn find<'a>(
-    variables: impl Iterator<Item = (&'a str, &'a str)>,
-    arguments: impl Iterator<Item = &'a str>,
+    variables: impl Iterator<Item = (&'a str, &'a str)> + Clone,
+    arguments: impl Iterator<Item = &'a str> + Clone,
 ) -> Vec<ServiceDigest> {
+    let values = variables.clone().map(|(_, value)| value);
+    let has_references = values
+        .chain(arguments.clone())
+        .any(|text| text.contains('$'));
+
+    // A variable can refer to the earlier ones, and an argument to all.
+    let mut hosts = HashMap::new();
     let mut found = Vec::new();
     for (name, value) in variables {
-        scan(name, value, &mut found);
+        let value = expand(value, &hosts);
+        scan(name, &value, &mut found);
+        if has_references && is_address_part(&value) {
+            hosts.insert(name, value);
+        }
     }
+
     let mut flag = "";
     for argument in arguments {
-        scan(flag, argument, &mut found);
+        scan(flag, &expand(argument, &hosts), &mut found);
         flag = if is_flag(argument) { argument } else { "" };
     }
     found
 }
 
-/// Returns whether the next word is this word's value.
-fn is_flag(word: &str) -> bool {
-    word.starts_with('-') && !word.contains(['=', ' '])
-}
-
-/// Searches a value, which can be a list, a connection string or a script.
-fn scan(name: &str, value: &str, found: &mut Vec<ServiceDigest>) {
-    // Most values are single words.
-    if !value.contains([':', '.', '=', ' ']) && !is_named_like_host(name) {
-        return;
-    }
-    let value = value.to_ascii_lowercase();
-    let value = with_own_namespace(&value);
-    let words = value.split(|letter: char| letter.is_whitespace() || ";\"'[]|".contains(letter));
-    let mut flag = None;
-    for word in words.filter(|word| !word.is_empty()) {
-        let mut name = flag.unwrap_or(name);
-        flag = is_flag(word).then_some(word);
-        let mut role = Role::of(name);
-        let word = without_user(word);
-        for mut item in word.split(',') {
-            while let Some(pair) = item
-                .split_once('=')
-                .filter(|(key, _)| !key.contains([':', '/']))
-            {
-                (name, item) = pair;
-                role = Role::of(name);
-            }
-            if let Some(host) = host(item, role) {
-                resolve(host, found);
-            }
-        }
-    }
-}
-
-/// What the name of a variable or a flag shows about its value.
+/// What the name of a variable, a flag or a key shows about its value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Host,
@@ -109,11 +93,7 @@ enum Role {
 
 impl Role {
     fn of(name: &str) -> Self {
-        // The name is checked for each word of its value, so its length is limited.
-        let name = name
-            .get(name.len().saturating_sub(100)..)
-            .unwrap_or_default()
-            .to_ascii_lowercase();
+        let name = name.to_ascii_lowercase();
         if OTHER_WORDS.iter().any(|word| name.contains(word)) {
             Self::NotCalled
         } else if is_named_like_host(&name) {
@@ -128,94 +108,43 @@ impl Role {
 
 fn is_named_like_host(name: &str) -> bool {
     let name = name.trim_end_matches(|letter: char| !letter.is_ascii_alphabetic());
-    let ends_with = |name: &str, word: &str| {
-        name.get(name.len().saturating_sub(word.len())..)
-            .is_some_and(|end| end.eq_ignore_ascii_case(word))
-    };
     let singular = name.trim_end_matches(['s', 'S']);
-    HOST_WORDS
-        .iter()
-        .any(|word| ends_with(name, word) || ends_with(singular, word))
+    ends_with_host_word(name) || (singular.len() < name.len() && ends_with_host_word(singular))
 }
 
-/// Replaces each reference such as `$(POD_NAMESPACE)`, which the kubelet expands.
-fn with_own_namespace(value: &str) -> Cow<'_, str> {
-    let Some((start, rest)) = value.split_once("$(") else {
-        return value.into();
-    };
-    let parts = rest
-        .split("$(")
-        .flat_map(|part| match part.split_once(')') {
-            Some((variable, after)) if variable.ends_with("namespace") => [OWN_NAMESPACE, after],
-            _ => ["$(", part],
-        });
-    [start].into_iter().chain(parts).collect()
-}
-
-/// Removes the user information of a single URL, because a password can contain any separator.
-fn without_user(word: &str) -> Cow<'_, str> {
-    let url = word
-        .split_once("://")
-        .filter(|(_, rest)| !rest.contains("://"));
-    let parts =
-        url.and_then(|(scheme, rest)| Some((scheme, rest.split('?').next()?.rsplit_once('@')?.1)));
-    parts.map_or(word.into(), |(scheme, address)| {
-        format!("{scheme}://{address}").into()
+fn ends_with_host_word(name: &str) -> bool {
+    let name = name.as_bytes();
+    HOST_WORDS.iter().any(|word| {
+        let end = &name[name.len().saturating_sub(word.len())..];
+        end.eq_ignore_ascii_case(word.as_bytes())
     })
 }
 
-/// Returns the host of a URL or an address. A bare word needs a sign that it is one.
-fn host(item: &str, role: Role) -> Option<&str> {
-    let (scheme, rest) = item
-        .split_once("://")
-        .map_or((None, item), |(scheme, rest)| (Some(scheme), rest));
-    if role == Role::NotCalled || scheme.is_some_and(|scheme| HOSTLESS_SCHEMES.contains(&scheme)) {
-        return None;
+/// Replaces each reference such as `$(POD_NAMESPACE)`, as the kubelet does. `hosts` are the known variables.
+fn expand<'a>(value: &'a str, hosts: &HashMap<&str, Cow<'_, str>>) -> Cow<'a, str> {
+    if !value.contains('$') {
+        return value.into();
     }
-    // gRPC writes `dns:///HOST`, and Go's MySQL driver writes `USER@tcp(HOST)`.
-    let rest = if scheme == Some("dns") {
-        rest.trim_start_matches('/')
-    } else {
-        rest
-    };
-    let address = rest.split(['/', '?', '#']).next()?.rsplit('@').next()?;
-    let address = address
-        .strip_prefix("tcp(")
-        .and_then(|inner| inner.strip_suffix(')'))
-        .unwrap_or(address);
-    let (host, port) = address.split_once(':').unwrap_or((address, ""));
-    let has_port = port.parse::<u16>().is_ok() || port.starts_with("$(");
-    (scheme.is_some()
-        || has_port
-        || (port.is_empty() && (role == Role::Host || host.contains('.'))))
-    .then_some(host)
+    let mut parts = value.split("$(");
+    let mut expanded = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (variable, after) = part.split_once(')').unwrap_or_default();
+        if let Some(host) = hosts.get(variable) {
+            expanded.extend([&**host, after]);
+        } else if variable.to_ascii_lowercase().ends_with("namespace") {
+            expanded.extend([OWN_NAMESPACE, after]);
+        } else {
+            expanded.extend(["$(", part]);
+        }
+    }
+    expanded.into()
 }
 
-/// Adds the Services for which a pod's search path can resolve the host.
-fn resolve(host: &str, found: &mut Vec<ServiceDigest>) {
-    let in_cluster = [".svc", ".svc.cluster.local", ".svc.cluster.local."]
-        .iter()
-        .find_map(|end| host.strip_suffix(end));
-    // Only a StatefulSet's pods usually have a record below their Service.
-    let is_member = |label: &str| {
-        label
-            .rsplit_once('-')
-            .is_some_and(|(_, ordinal)| ordinal.parse::<u32>().is_ok())
-    };
-    let mut labels = in_cluster.unwrap_or(host).split('.');
-    match [(); 4].map(|()| labels.next()) {
-        [Some(name), None, ..] if in_cluster.is_none() => found.push(ServiceDigest::local(name)),
-        [Some(first), Some(second), None, _] => {
-            found.push(ServiceDigest::qualified(first, second));
-            found.extend(
-                (in_cluster.is_none() && is_member(first)).then(|| ServiceDigest::local(second)),
-            );
-        }
-        [Some(pod), Some(name), Some(namespace), None]
-            if in_cluster.is_some() || is_member(pod) =>
-        {
-            found.push(ServiceDigest::qualified(name, namespace));
-        }
-        _ => {}
-    }
+/// Returns whether a value can be an address or a part of one. Substituting a password could split the URL around it,
+/// and substituting long values repeatedly would need exponential memory.
+fn is_address_part(value: &str) -> bool {
+    value.len() <= MAX_HOST_BYTES
+        && value
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b':' | b'_'))
 }

@@ -4,12 +4,12 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::thread;
 
-use belay_objects::{RelatedKind, ReplicaEncoder};
+use belay_objects::{ConfigMapAddresses, RelatedKind, ReplicaEncoder};
 
 use super::decode::{decode, with_integers};
 use super::error::LineError;
 use super::kinds::ReadAs;
-use super::service_clients::References;
+use super::references::References;
 use super::skipped::Unreadable;
 use super::store::Entry;
 use super::syntax::Syntax;
@@ -23,6 +23,7 @@ const BATCH_BYTES: usize = 8 << 20;
 pub(super) enum Decoded {
     Object(Entry, Option<Box<References>>),
     Related(Entry<RelatedKind>),
+    ConfigMap(ConfigMapAddresses),
     Configuration(Configuration),
     AutoscalerStatus(String),
     AutoscalerPriorities(String),
@@ -141,7 +142,7 @@ fn try_decode(
     replicas: &mut ReplicaEncoder,
 ) -> Result<Option<Decoded>, LineError> {
     use super::decode::Parsed::{
-        AutoscalerPriorities, AutoscalerStatus, Configuration, Header, Object, Related,
+        AutoscalerPriorities, AutoscalerStatus, ConfigMap, Configuration, Header, Object, Related,
     };
     let parsed = decode(text, syntax, read_as)
         .or_else(|error| {
@@ -151,13 +152,14 @@ fn try_decode(
         })
         .map_err(|(relative_line, cause)| LineError::at(line + relative_line - 1, cause))?;
     Ok(match parsed {
-        Some(Object(mut object)) => {
-            let references = References::take_from(&mut object).map(Box::new);
+        Some(Object(object)) => {
+            let references = References::of(&object).map(Box::new);
             let entry =
                 Entry::from_object(object, replicas).map_err(|cause| LineError::at(line, cause))?;
             Some(Decoded::Object(entry, references))
         }
         Some(Related(entry)) => Some(Decoded::Related(entry)),
+        Some(ConfigMap(config_map)) => Some(Decoded::ConfigMap(config_map)),
         Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),
         Some(AutoscalerStatus(status)) => Some(Decoded::AutoscalerStatus(status)),
         Some(AutoscalerPriorities(text)) => Some(Decoded::AutoscalerPriorities(text)),

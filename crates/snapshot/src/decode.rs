@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use belay_objects::{Meta, Object, RelatedKind};
+use belay_objects::{ConfigMapAddresses, Meta, Object, RelatedKind};
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -42,6 +42,8 @@ pub(super) enum Parsed {
     Object(Object),
     /// A cluster object that the scheduler does not read.
     Related(Entry<RelatedKind>),
+    /// An application's ConfigMap, without its values.
+    ConfigMap(ConfigMapAddresses),
     /// Belay's own configuration.
     Configuration(Configuration),
     /// Cluster Autoscaler's status.
@@ -128,7 +130,9 @@ pub(super) fn decode(
                 .map_err(|cause| (1, cause))?
                 .map(Parsed::Related))
         }
-        ReadAs::ConfigMap => config_map(text, syntax).map_err(to_cause),
+        ReadAs::ConfigMap { with_addresses } => {
+            config_map(text, syntax, with_addresses).map_err(to_cause)
+        }
         ReadAs::Header => {
             let Format { format } = read(text, syntax, of_type()).map_err(to_cause)?;
             if format > FORMAT {
@@ -187,9 +191,13 @@ struct Status {
     message: String,
 }
 
-/// Decodes Belay's configuration or one of Cluster Autoscaler's ConfigMaps. Checks the metadata first, so other
-/// ConfigMaps' data is never parsed.
-fn config_map(text: &str, syntax: Syntax) -> Result<Option<Parsed>, Malformed> {
+/// Decodes Belay's configuration or one of Cluster Autoscaler's ConfigMaps. The data of another ConfigMap is
+/// parsed only `with_addresses`.
+fn config_map(
+    text: &str,
+    syntax: Syntax,
+    with_addresses: bool,
+) -> Result<Option<Parsed>, Malformed> {
     #[derive(Deserialize)]
     struct Labelled {
         #[serde(default)]
@@ -204,7 +212,9 @@ fn config_map(text: &str, syntax: Syntax) -> Result<Option<Parsed>, Malformed> {
     let is_status = metadata.name == AUTOSCALER_STATUS;
     let is_priorities = metadata.name == priorities::CONFIG_MAP;
     if !is_status && !is_priorities && metadata.label(PART_OF_LABEL.0) != Some(PART_OF_LABEL.1) {
-        return Ok(None);
+        // No finding depends on the addresses, so unreadable data does not make the input incomplete.
+        let addresses = with_addresses.then(|| read(text, syntax, of_type()));
+        return Ok(addresses.and_then(Result::ok).map(Parsed::ConfigMap));
     }
     let WithData { mut data } = read(text, syntax, of_type())?;
     if is_priorities {

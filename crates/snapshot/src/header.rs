@@ -61,6 +61,9 @@ pub struct ForecastHeader {
     /// The Services that pods refer to, by the pods' namespace and controller.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub used_services: BTreeMap<String, BTreeMap<String, BTreeSet<ServiceRef>>>,
+    /// Whether the input had a ConfigMap that a pod uses, so that `used_services` includes its addresses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_config_maps: bool,
 }
 
 /// A pod whose eviction a busy rule holds.

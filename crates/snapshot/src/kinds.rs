@@ -31,8 +31,9 @@ pub(super) enum ReadAs {
     Related(RelatedKind),
     /// An object of a manifest.
     Manifest,
-    /// A ConfigMap, which may contain Belay's configuration or Cluster Autoscaler's status.
-    ConfigMap,
+    /// A ConfigMap, which may contain Belay's configuration or Cluster Autoscaler's status. Only a forecast needs the
+    /// addresses in the others.
+    ConfigMap { with_addresses: bool },
     /// A snapshot header.
     Header,
     /// An error response from the API server.
@@ -81,13 +82,23 @@ impl TypeMeta {
 
     /// Like [`TypeMeta::read_as`], but does not ignore the kinds that only a forecast reads.
     pub(super) fn read_with_related_as(&self) -> ReadAs {
-        RelatedKind::find(self.group(), &self.kind).map_or_else(|| self.read_as(), ReadAs::Related)
+        if let Some(kind) = RelatedKind::find(self.group(), &self.kind) {
+            return ReadAs::Related(kind);
+        }
+        match self.read_as() {
+            ReadAs::ConfigMap { .. } => ReadAs::ConfigMap {
+                with_addresses: true,
+            },
+            other => other,
+        }
     }
 
     /// Returns how to read an object of this type in a cluster dump.
     pub(super) fn read_as(&self) -> ReadAs {
         match (self.group(), self.kind.as_str()) {
-            ("", "ConfigMap") => ReadAs::ConfigMap,
+            ("", "ConfigMap") => ReadAs::ConfigMap {
+                with_addresses: false,
+            },
             ("", "Status") => ReadAs::Status,
             (HEADER_GROUP, HEADER_KIND) => ReadAs::Header,
             // Its template decides whether an evicted pod returns, so every command reads it.

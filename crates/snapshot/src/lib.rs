@@ -23,6 +23,7 @@ pub mod parsing;
 mod plain;
 pub mod priorities;
 mod reader;
+mod references;
 mod related;
 mod service_clients;
 mod shape;
@@ -52,7 +53,7 @@ use belay_plan_types::Warning;
 use self::documents::Collector;
 use self::error::LineError;
 use self::reader::ClusterReader;
-use self::service_clients::References;
+use self::references::References;
 use self::store::{Entry, Store};
 use self::warnings::{Finding, Findings};
 
@@ -303,8 +304,8 @@ impl Cluster {
             .iter()
             .map(|pod| (Kind::Pod, &*pod.metadata.namespace, &*pod.metadata.name));
         let (mut replicas, mut references) = (ReplicaEncoder::default(), BTreeSet::new());
-        let entries = objects.iter().cloned().map(|mut object| {
-            references.extend(References::take_from(&mut object));
+        let entries = objects.iter().cloned().map(|object| {
+            references.extend(References::of(&object));
             Entry::from_object(object, &mut replicas)
         });
         self.objects

@@ -7,6 +7,7 @@ use belay_objects::{
 
 use super::error::Cause;
 use super::header::ForecastHeader;
+use super::references::ConfigMaps;
 use super::store::{Entry, Store, StoredKind};
 
 impl StoredKind for RelatedKind {
@@ -27,6 +28,7 @@ pub struct Related {
     /// Whether all related kinds were requested. Otherwise those other than StatefulSet are ignored.
     pub(crate) is_enabled: bool,
     pub(crate) store: Store<RelatedKind>,
+    pub(crate) config_maps: ConfigMaps,
 }
 
 impl Related {
@@ -162,6 +164,7 @@ impl Related {
             busy_pods,
             has_security_contexts,
             used_services,
+            has_config_maps,
         } = header.unwrap_or_default();
         self.lacks_security_contexts |= !has_security_contexts;
         if !self.is_enabled {
@@ -181,6 +184,7 @@ impl Related {
             .collect();
         merged.busy_pods = busy_pods;
         merged.used_services = used_services;
+        merged.has_config_maps = has_config_maps;
     }
 
     /// Returns the `forecast` field for a new snapshot, or `None` if that snapshot will lack what a forecast needs.

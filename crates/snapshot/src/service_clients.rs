@@ -1,53 +1,14 @@
 //! Matches the references of pods with the cluster's Services, which can come later in the input. Only a match is stored.
 
 use std::collections::{BTreeSet, HashMap};
-use std::mem::take;
 
-use belay_objects::{Meta, Object, RelatedKind, ServiceDigest, ServiceRef};
+use belay_objects::{ConfigMapAddresses, Meta, PodSpec, RelatedKind, ServiceDigest, ServiceRef};
 
+use crate::references::{References, client};
 use crate::related::Related;
 
-/// The Services that a pod can refer to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct References {
-    namespace: String,
-    client: String,
-    digests: Vec<ServiceDigest>,
-}
-
-impl References {
-    /// Moves the references out of a pod, if it has any.
-    pub(crate) fn take_from(object: &mut Object) -> Option<Self> {
-        let Object::Pod(pod) = object else {
-            return None;
-        };
-        let containers = pod
-            .spec
-            .containers
-            .iter_mut()
-            .chain(&mut pod.spec.init_containers);
-        let digests: Vec<_> = containers
-            .flat_map(|container| take(&mut container.services))
-            .collect();
-        let meta = &pod.metadata;
-        (!digests.is_empty()).then(|| Self {
-            namespace: meta.namespace.clone(),
-            client: client(meta).to_owned(),
-            digests,
-        })
-    }
-}
-
-/// Identifies the pods of one controller within their namespace. A trimmed dump can lack the UIDs.
-fn client(pod: &Meta) -> &str {
-    let (uid, name) = pod
-        .controller()
-        .map_or((&pod.uid, &pod.name), |owner| (&owner.uid, &owner.name));
-    if uid.is_empty() { name } else { uid }
-}
-
 impl Related {
-    /// Returns the Services that the environment values or arguments of a pod or of its replicas refer to.
+    /// Returns the Services that a pod or its replicas refer to.
     pub fn services_used_by(&self, pod: &Meta) -> impl Iterator<Item = &ServiceRef> {
         self.header
             .used_services
@@ -57,25 +18,48 @@ impl Related {
             .flatten()
     }
 
-    pub(crate) fn match_references(&mut self, all: BTreeSet<References>) {
-        if all.is_empty() {
+    /// Adds or replaces a ConfigMap. It takes effect when clients are added.
+    pub fn add_config_map(&mut self, config_map: ConfigMapAddresses) {
+        let key = (config_map.namespace.clone(), config_map.name.clone());
+        self.config_maps.addresses.insert(key, config_map);
+    }
+
+    /// Adds the Services that each spec refers to, to those of the pod and its replicas.
+    pub fn add_clients(&mut self, pods: Vec<(&Meta, &PodSpec)>) {
+        let references = pods
+            .into_iter()
+            .filter_map(|(meta, spec)| References::new(meta, spec));
+        self.match_references(references.collect());
+    }
+
+    /// Matches the references. Earlier users of ConfigMaps are matched again, because a ConfigMap can be new.
+    pub(crate) fn match_references(&mut self, mut all: BTreeSet<References>) {
+        all.append(&mut self.config_maps.users);
+        if all.is_empty() || !self.is_enabled {
             return;
         }
+
         // The first part of a key is the only namespace in which the name resolves.
         let mut services = HashMap::new();
         for service @ (namespace, name) in self.store.names(RelatedKind::Service) {
             services.insert((None, ServiceDigest::qualified(name, namespace)), service);
             services.insert((Some(namespace), ServiceDigest::local(name)), service);
         }
-        for References {
-            namespace,
-            client,
-            digests,
-        } in all
-        {
+
+        for references in &all {
+            let namespace = &references.namespace;
+            let mut digests = references.digests.clone();
+            for usage in &references.config_maps {
+                let key = (namespace.clone(), usage.name.clone());
+                if let Some(config_map) = self.config_maps.addresses.get(&key) {
+                    digests.extend(config_map.services(usage));
+                    self.header.has_config_maps = true;
+                }
+            }
+
             let keys = digests
                 .into_iter()
-                .flat_map(|digest| [(None, digest), (Some(&*namespace), digest)]);
+                .flat_map(|digest| [(None, digest), (Some(namespace.as_str()), digest)]);
             let matched: Vec<_> = keys
                 .filter_map(|key| services.get(&key))
                 .map(|&(namespace, name)| ServiceRef {
@@ -86,12 +70,15 @@ impl Related {
             if !matched.is_empty() {
                 self.header
                     .used_services
-                    .entry(namespace)
+                    .entry(namespace.clone())
                     .or_default()
-                    .entry(client)
+                    .entry(references.client.clone())
                     .or_default()
                     .extend(matched);
             }
         }
+
+        all.retain(|references| !references.config_maps.is_empty());
+        self.config_maps.users = all;
     }
 }

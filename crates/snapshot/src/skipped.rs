@@ -36,7 +36,7 @@ impl Unreadable {
         let kind = match read_as {
             ReadAs::Object(kind, _) => kind.name(),
             ReadAs::Related(kind) => kind.name(),
-            ReadAs::ConfigMap => "ConfigMap",
+            ReadAs::ConfigMap { .. } => "ConfigMap",
             ReadAs::Header => "snapshot header",
             ReadAs::Status => return error.into(),
             _ => "list item",

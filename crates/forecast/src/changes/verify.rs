@@ -92,6 +92,9 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
         if preventable.binary_search(&position).is_ok() {
             finding.fix.extend(alternative(inventory, &fixes[0]));
         }
+        if finding.severity == Severity::Blocked && fixes[0].iter().any(Change::keeps_a_pod_ready) {
+            finding.dependents.clear();
+        }
         let is_critical = finding.impact.fold == Fold::Never
             || finding.impact.harm <= Harm::LoadBalancer
             || !finding.dependents.is_empty();

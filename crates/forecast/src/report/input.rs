@@ -16,6 +16,9 @@ pub struct InputSummary {
     /// Number of files and directories that `--ignore` excluded. Omitted without that flag.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ignored: Option<usize>,
+    /// The sources of addresses that were not read, so `dependents` can be incomplete. Omitted if no finding can have dependents.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unread_address_sources: Vec<AddressSource>,
     /// The nodes are those of `--assume-cluster`, so their names mean nothing.
     #[serde(skip)]
     pub is_assumed: bool,
@@ -48,4 +51,17 @@ impl MissingPods {
     pub fn workload(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
     }
+}
+
+/// A place in which a workload can have the address of a Service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub enum AddressSource {
+    /// All ConfigMaps, because the input has none that a pod uses.
+    ConfigMaps,
+    /// The ConfigMaps that the input does not have.
+    OtherConfigMaps,
+    /// Secrets, even if the input has them.
+    Secrets,
+    /// The application's code and image.
+    Code,
 }

@@ -8,8 +8,8 @@ use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
 use serde_path_to_error::{Segment, Track};
 
-use super::InvalidField;
 use super::path::{Path, Step};
+use super::{InvalidField, config_map_references};
 
 /// Deserializes the value at `path`. It uses the same trait object as the YAML parser, so no type is compiled twice.
 pub(super) fn from_value<'de, S: DeserializeSeed<'de>>(
@@ -74,6 +74,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
             Value::Object(fields) => {
                 let entries = fields
                     .iter()
+                    .filter(|(key, value)| !config_map_references::is_malformed(key, value))
                     .map(|(key, value)| (key.as_str(), Lenient(value)));
                 visitor.visit_map(MapDeserializer::<_, Error>::new(entries))
             }

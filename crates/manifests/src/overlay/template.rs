@@ -115,6 +115,9 @@ fn normalized(pod: &Pod) -> (Meta, PodSpec) {
         *volume
             != Volume {
                 name: volume.name.clone(),
+                // A stored pod does not have these fields.
+                config_map: volume.config_map.clone(),
+                projected: volume.projected.clone(),
                 ..Volume::default()
             }
     });

@@ -1,4 +1,5 @@
-//! Reads a container, and reduces its command line to the flags of autoscalers and to references to Services.
+//! Reads a container, and reduces its command line to the flags of autoscalers and to references to Services and
+//! ConfigMaps.
 
 use serde::Deserialize;
 
@@ -6,6 +7,7 @@ use super::{
     Container, ContainerResources, Lifecycle, Port, Present, RestartRule, SecurityContext,
 };
 use crate::autoscaler_flags::{CommandLine, EnvVar};
+use crate::service_references::config_maps::EnvSource;
 use crate::{or_default, service_references};
 
 /// A container as it appears in the input.
@@ -29,6 +31,8 @@ pub(super) struct FullContainer {
     args: Vec<Option<String>>,
     #[serde(default, deserialize_with = "or_default")]
     env: Vec<Option<EnvVar>>,
+    #[serde(default, deserialize_with = "or_default")]
+    env_from: Vec<Option<EnvSource>>,
     #[serde(default, deserialize_with = "or_default")]
     lifecycle: Lifecycle,
     #[serde(default)]
@@ -55,6 +59,11 @@ impl From<FullContainer> for Container {
                 .flatten()
                 .map(String::as_str),
         );
+        let sources = full.env_from.iter().flatten();
+        let config_maps = sources
+            .filter_map(EnvSource::config_map)
+            .chain(full.env.iter().flatten().filter_map(EnvVar::config_map))
+            .collect();
         let FullContainer {
             name,
             resources,
@@ -75,6 +84,7 @@ impl From<FullContainer> for Container {
             image,
             args,
             services,
+            config_maps,
             lifecycle,
             readiness_probe,
             security_context,

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use belay_core::wording::list_at_most;
 pub(crate) use belay_forecast::duration;
 use belay_forecast::{
-    BelayState, ClientSettings, EvictionClient, FindingReason, Forecast, ForecastResult, Gap,
-    HANDOVER_ANNOTATION, NodeResult, OPT_IN, PodForecast, Severity,
+    AddressSource, BelayState, ClientSettings, EvictionClient, FindingReason, Forecast,
+    ForecastResult, Gap, HANDOVER_ANNOTATION, NodeResult, OPT_IN, PodForecast, Severity,
 };
 use belay_plan_types::{ManifestAccount, Warning};
 
@@ -298,7 +298,28 @@ pub(crate) fn assumptions(forecast: &Forecast) -> Vec<String> {
         .map(|(why, entries)| format!("Not checked: {}. {why}", list_at_most(entries, 5)))
         .chain(scenario(forecast))
         .chain(image_pulls(forecast).map(str::to_owned))
+        .chain(unread_address_sources(forecast))
         .collect()
+}
+
+/// Returns why a workload without dependents can still have some.
+fn unread_address_sources(forecast: &Forecast) -> Option<String> {
+    let names = forecast
+        .input
+        .unread_address_sources
+        .iter()
+        .map(|source| match source {
+            AddressSource::ConfigMaps => "ConfigMaps",
+            AddressSource::OtherConfigMaps => "ConfigMaps outside the input",
+            AddressSource::Secrets => "Secrets",
+            AddressSource::Code => "code",
+        });
+    let names: Vec<&str> = names.collect();
+    let (last, others) = names.split_last()?;
+    Some(format!(
+        "Dependents can be missing: {} and {last} were not read.",
+        others.join(", ")
+    ))
 }
 
 /// Returns what the duration of an outage omits, if there is one.

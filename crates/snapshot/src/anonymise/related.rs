@@ -50,6 +50,7 @@ pub(super) fn renamed(related: &Related, names: &mut Names) -> Result<Related, C
     Ok(Related {
         header,
         store,
+        config_maps: <_>::default(),
         ..*related
     })
 }

@@ -12,8 +12,8 @@ use crate::error::{Cause, LineError};
 use crate::header::Header;
 use crate::kinds::{ReadAs, TypeMeta};
 use crate::limits;
+use crate::references::References;
 use crate::related::Related;
-use crate::service_clients::References;
 use crate::shape::infer_kind;
 use crate::skipped::{self, Skipped, Unreadable, is_well_formed};
 use crate::store::Store;
@@ -115,7 +115,7 @@ impl Collector {
             Some(reader) => match type_meta.read_as() {
                 read_as @ (ReadAs::List | ReadAs::Status) => read_as,
                 _ if reader.reads_all => ReadAs::Manifest,
-                ReadAs::ConfigMap | ReadAs::Header => ReadAs::Other,
+                ReadAs::ConfigMap { .. } | ReadAs::Header => ReadAs::Other,
                 _ if (reader.selects)(type_meta) => ReadAs::Manifest,
                 _ => ReadAs::Other,
             },
@@ -279,6 +279,7 @@ impl Collector {
                 self.related.mark_read(entry.kind());
                 self.related.store.add(entry)?;
             }
+            Decoded::ConfigMap(config_map) => self.related.add_config_map(config_map),
             Decoded::Configuration(configuration) => {
                 if !self.configurations.contains(&configuration) {
                     self.configurations.push(configuration);
