@@ -10,6 +10,7 @@ pub const ARGO_CD_TRACKING_ID: &str = "argocd.argoproj.io/tracking-id";
 
 pub const HELM_RELEASE_NAME: &str = "meta.helm.sh/release-name";
 
+const ARGO_CD: &str = "Argo CD";
 const ARGO_CD_INSTANCE: &str = "argocd.argoproj.io/instance";
 const FLUX_KUSTOMIZATION: &str = "kustomize.toolkit.fluxcd.io/name";
 const FLUX_HELM_RELEASE: &str = "helm.toolkit.fluxcd.io/name";
@@ -30,12 +31,12 @@ const RECONCILERS: [Reconciler; 6] = [
     // argoproj/argo-cd `docs/user-guide/resource_tracking.md`. Its other label, `app.kubernetes.io/instance`, is also
     // set by most Helm charts.
     Reconciler {
-        tool: "Argo CD",
+        tool: ARGO_CD,
         key: ARGO_CD_TRACKING_ID,
         source: Some("Application"),
     },
     Reconciler {
-        tool: "Argo CD",
+        tool: ARGO_CD,
         key: ARGO_CD_INSTANCE,
         source: Some("Application"),
     },
@@ -107,6 +108,12 @@ impl Manager {
                 format!("{name} manages the {object}, so make any change there")
             }
         }
+    }
+
+    /// Returns whether the manager is known to preserve an annotation that kubectl has added. Flux removes the fields
+    /// of kubectl (fluxcd.io/flux/faq, "Why are kubectl edits rolled back by Flux?").
+    pub fn preserves_added_annotations(&self) -> bool {
+        self.kind == ManagerKind::Deployer && matches!(self.reconciler, None | Some(ARGO_CD))
     }
 
     /// Returns the manager of an object. `value_of` returns a label or annotation. An owner counts even if it is not

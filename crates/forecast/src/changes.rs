@@ -10,6 +10,7 @@ mod verify;
 use belay_objects::{IntOrText, PodDisruptionBudgetSpec};
 use belay_simulate::drain::BudgetIndex;
 pub(crate) use candidates::can_create_pods;
+pub use render::handover_notes;
 pub(crate) use trial::Trial;
 pub(crate) use verify::verify;
 

@@ -32,6 +32,24 @@ impl FindingReason {
     }
 }
 
+/// The length of one shortage.
+#[derive(Clone, Copy)]
+pub(crate) struct Downtime {
+    pub(crate) seconds: u64,
+    /// The part in which the replacement waits for the grace period of the old pod.
+    pub(crate) grace_seconds: u64,
+}
+
+impl Downtime {
+    /// Describes a shortage that consists only of a grace period and the startup of the replacements.
+    pub(crate) fn with_startup(seconds: u64, startup_seconds: u64) -> Self {
+        Self {
+            seconds,
+            grace_seconds: seconds.saturating_sub(startup_seconds),
+        }
+    }
+}
+
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Default)]
 struct Entry {
@@ -45,6 +63,8 @@ struct Entry {
     budget: Option<BudgetIndex>,
     /// The longest time with too few ready pods.
     down_seconds: u64,
+    /// The longest such time if pods exit at the start of their grace period.
+    seconds_without_grace: u64,
     /// How often that happened in the simulation.
     times: u32,
     total_seconds: u64,
@@ -57,6 +77,20 @@ struct Entry {
 }
 
 impl Entry {
+    fn keep_longest(&mut self, downtime: Downtime) {
+        let without_grace = downtime.seconds.saturating_sub(downtime.grace_seconds);
+        self.down_seconds = self.down_seconds.max(downtime.seconds);
+        self.seconds_without_grace = self.seconds_without_grace.max(without_grace);
+    }
+
+    fn grace_seconds(&self) -> u64 {
+        if self.never_recovers {
+            0
+        } else {
+            self.down_seconds - self.seconds_without_grace
+        }
+    }
+
     /// The scenarios of an outage are alternatives, so their occurrences do not add up. Assumed nodes show no real count.
     fn times_in_one_run(&self, inventory: &Inventory<'_>, outage: Option<OutageScope>) -> u32 {
         if outage.is_some() || inventory.is_cluster_assumed {
@@ -114,13 +148,13 @@ impl Findings {
         key: Key,
         nodes: impl Iterator<Item = NodeIndex>,
         fewest: u32,
-        seconds: u64,
+        downtime: Downtime,
     ) {
         let entry = self.record(key, key.1.severity(), false);
         if !entry.is_certain {
             entry.nodes.extend(nodes);
             entry.guaranteed = Some(entry.guaranteed.map_or(fewest, |other| other.min(fewest)));
-            entry.down_seconds = entry.down_seconds.max(seconds);
+            entry.keep_longest(downtime);
         }
     }
 
@@ -156,12 +190,14 @@ impl Findings {
     }
 
     /// Records how long a workload had too few ready pods. `None` means that this did not end.
-    pub(crate) fn add_downtime(&mut self, key: Key, seconds: Option<u64>) {
+    pub(crate) fn add_downtime(&mut self, key: Key, downtime: Option<Downtime>) {
         let entry = self.entries.entry(key).or_default();
         entry.times += 1;
-        entry.total_seconds += seconds.unwrap_or(0);
-        match seconds {
-            Some(seconds) => entry.down_seconds = entry.down_seconds.max(seconds),
+        match downtime {
+            Some(downtime) => {
+                entry.total_seconds += downtime.seconds;
+                entry.keep_longest(downtime);
+            }
             None => entry.never_recovers = true,
         }
     }
@@ -262,6 +298,7 @@ impl Findings {
                     course: self.course(inventory, (index, reason), entry),
                     awaits_node: outage.is_none() && self.awaits_node((index, reason), entry),
                     is_immediate: entry.is_immediate,
+                    grace_seconds: entry.grace_seconds(),
                     total_seconds: entry.total_seconds,
                     times: entry.times_in_one_run(inventory, outage),
                     ..Impact::of_workload(workload, reason, severity, downtime)
@@ -392,6 +429,7 @@ impl Findings {
                     reason,
                     ready,
                     seconds,
+                    grace_seconds: entry.grace_seconds(),
                     times: entry.times_in_one_run(inventory, outage),
                     is_unguarded: entry.guaranteed.is_some(),
                     is_certain: entry.is_certain,

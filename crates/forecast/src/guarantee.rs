@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::eviction::Treatment;
 use belay_simulate::drain::{Admission, BudgetIndex, NodeIndex, PodIndex};
 
-use crate::findings::Findings;
+use crate::findings::{Downtime, Findings};
 use crate::inventory::Inventory;
 use crate::report::{ClientSettings, FindingReason, ReadyPods};
 
@@ -72,14 +72,14 @@ impl Guarantees<'_> {
                     (workload, reason),
                     nodes,
                     fewest,
-                    self.seconds(&pods, reason, fewest),
+                    self.downtime(&pods, reason, fewest),
                 );
             }
         }
     }
 
     /// Estimates a shortage in which the pods are evicted together.
-    fn seconds(&self, pods: &[PodIndex], reason: FindingReason, fewest: u32) -> u64 {
+    fn downtime(&self, pods: &[PodIndex], reason: FindingReason, fewest: u32) -> Downtime {
         let inventory = self.inventory;
         let majority = inventory.majority(inventory.pod(pods[0]).workload);
         let missing = majority
@@ -91,10 +91,17 @@ impl Guarantees<'_> {
         } else {
             1
         };
-        pods.iter()
+        let seconds = pods
+            .iter()
             .map(|pod| self.replacement_seconds(*pod, turns))
             .max()
-            .unwrap_or(0)
+            .unwrap_or(0);
+        let startup = pods
+            .iter()
+            .map(|pod| u64::from(turns) * inventory.startup_seconds(*pod))
+            .max()
+            .unwrap_or(0);
+        Downtime::with_startup(seconds, startup)
     }
 
     /// Estimates the time from an eviction until this many replacements have started, one after another.

@@ -1,7 +1,8 @@
 //! Orders findings by the harm that they do, and decides which of them a summary can fold.
 //!
-//! Within a group, the longer downtime comes first. A summary folds the platform's workloads except DNS, and restarts
-//! of up to a minute of workloads without a Service. It never folds a lost quorum.
+//! Within a severity, what the whole cluster needs comes first, and then the longest outage without its grace period.
+//! A summary folds the platform's workloads except DNS, and restarts of up to a minute of workloads without a Service.
+//! It never folds a lost quorum.
 
 use std::cmp::Reverse;
 
@@ -9,7 +10,7 @@ use belay_core::managers::ManagerKind;
 use belay_core::quorum;
 
 use crate::facts::Workload;
-use crate::report::{Finding, FindingReason, Fold, Harm, Impact, Severity};
+use crate::report::{Finding, FindingReason, Fold, Harm, Impact, Role, Severity};
 
 /// The longest downtime that counts as a short restart.
 const SHORT_RESTART_SECONDS: u64 = 60;
@@ -22,18 +23,16 @@ impl Impact {
         severity: Severity,
         downtime: Option<u64>,
     ) -> Self {
-        let harm = match reason {
-            _ if downtime.is_none() => Harm::Endless,
-            FindingReason::WebhookLosesBackends => Harm::Webhook,
-            FindingReason::NoReplicaLeft if !workload.injectors.is_empty() => Harm::Webhook,
-            _ if workload.has_load_balancer && severity == Severity::Downtime => Harm::LoadBalancer,
-            FindingReason::QuorumLost => Harm::Service,
-            _ if workload.has_service() => Harm::Service,
-            _ => Harm::Other,
+        let harm = if downtime.is_some() {
+            Harm::Other
+        } else {
+            Harm::Endless
         };
+        let role = role(workload, reason, severity);
         let seconds = downtime.unwrap_or(0);
         let is_platform = workload.has_manager(ManagerKind::Platform);
         let is_short = harm == Harm::Other
+            && role == Role::Other
             && reason == FindingReason::NoReplicaLeft
             && seconds <= SHORT_RESTART_SECONDS;
         let has_quorum = workload.is_stateful_set()
@@ -49,6 +48,7 @@ impl Impact {
         };
         Self {
             harm,
+            role,
             seconds,
             fold,
             ..Self::default()
@@ -56,12 +56,34 @@ impl Impact {
     }
 }
 
+fn role(workload: &Workload, reason: FindingReason, severity: Severity) -> Role {
+    let is_down = severity == Severity::Downtime;
+    match reason {
+        _ if is_down && workload.is_cluster_dns => Role::Dns,
+        FindingReason::WebhookLosesBackends => Role::Webhook,
+        FindingReason::NoReplicaLeft if !workload.injectors.is_empty() => Role::Webhook,
+        _ if is_down && workload.has_load_balancer => Role::LoadBalancer,
+        FindingReason::QuorumLost => Role::StatefulService,
+        _ if workload.has_service() && workload.is_stateful_set() => Role::StatefulService,
+        _ if workload.has_service() => Role::Service,
+        _ => Role::Other,
+    }
+}
+
 pub(crate) fn sort(findings: &mut [Finding]) {
     let key = |one: &Finding| {
+        let impact = one.impact;
+        let cluster_role = if impact.role.is_cluster_wide() {
+            impact.role
+        } else {
+            Role::Other
+        };
         (
             one.severity,
-            one.impact.harm,
-            Reverse(one.impact.seconds),
+            cluster_role,
+            impact.harm,
+            Reverse(impact.seconds.saturating_sub(impact.grace_seconds)),
+            impact.role,
             one.reason,
         )
     };

@@ -30,6 +30,7 @@ const DEFAULT_STARTUP_SECONDS: u32 = 10;
 const NO_PRE_STOP_SECONDS: u32 = 3;
 
 /// The pods, workloads and budgets of a cluster.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Inventory<'a> {
     pub(crate) model: &'a Model,
     /// Call [`Self::count_budgets`] after a change.
@@ -39,6 +40,7 @@ pub(crate) struct Inventory<'a> {
     pub(crate) is_standalone: bool,
     pub(crate) can_surge: bool,
     pub(crate) is_cluster_assumed: bool,
+    pub(crate) lacks_managers: bool,
     pub(crate) workloads: Vec<Workload>,
     pub(crate) applications: Applications,
     /// The workloads that every new pod can need: the cluster's DNS, and the webhooks that fail closed.
@@ -72,6 +74,7 @@ impl<'a> Inventory<'a> {
             is_standalone,
             can_surge,
             is_cluster_assumed,
+            lacks_managers,
             workloads,
             pods: facts,
             webhooks,
@@ -119,6 +122,7 @@ impl<'a> Inventory<'a> {
             is_standalone,
             can_surge,
             is_cluster_assumed,
+            lacks_managers,
             workloads,
             webhooks,
             control_plane,

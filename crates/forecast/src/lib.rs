@@ -34,8 +34,8 @@ mod tests;
 
 pub use baseline::{Baseline, SavedBaseline, identity};
 pub use belay_decide::evictors::{EvictionClient, format_duration as duration};
-pub use belay_decide::policy::HANDOVER_ANNOTATION;
 pub use belay_simulate::drain::{NotFound, label_matcher};
+pub use changes::handover_notes;
 pub use clients::clients_of_nodes;
 pub use engine::forecast;
 pub use facts::{
@@ -43,10 +43,11 @@ pub use facts::{
     PodFacts, Storage, Termination, Webhook, Workload, WorkloadKind,
 };
 pub use gaps::Gap;
+pub use messages::outage_length;
 pub use query::{Drain, NodeSelection, Outage, OutageScope, Progress, Query};
 pub use report::{
     AddressSource, BelayState, ClientSettings, Course, Finding, FindingReason, Fold, Forecast,
     ForecastResult, Handovers, Harm, Impact, InputSummary, Location, LongestWait, MissingPods,
-    NodeForecast, NodeResult, NodeSchedule, PlannedHandover, PlannedPod, PlannedPrePull,
-    PodForecast, PodOutcome, ReadyPods, Severity, WorkloadId,
+    NodeForecast, NodeResult, NodeSchedule, OptIn, PlannedHandover, PlannedPod, PlannedPrePull,
+    PodForecast, PodOutcome, ReadyPods, Role, Severity, WorkloadId,
 };

@@ -313,12 +313,24 @@ pub(crate) fn failed_eviction_webhook(name: &str) -> String {
     )
 }
 
+/// Formats an outage, of which `grace_seconds` are a grace period. That is a limit, and most pods exit long before it.
+pub fn outage_length(seconds: u64, grace_seconds: u64) -> String {
+    let qualifier = if grace_seconds > seconds / 2 {
+        "up to"
+    } else {
+        "about"
+    };
+    format!("{qualifier} {}", format_duration(seconds))
+}
+
 /// A time in which a workload has too few ready pods.
 pub(crate) struct Shortage {
     pub(crate) reason: FindingReason,
     pub(crate) ready: ReadyPods,
     /// `None` if it does not end. It excludes the time in which a drained node is upgraded.
     pub(crate) seconds: Option<u64>,
+    /// The part of that time which is a grace period.
+    pub(crate) grace_seconds: u64,
     pub(crate) times: u32,
     /// No budget or handover prevents it.
     pub(crate) is_unguarded: bool,
@@ -343,9 +355,12 @@ impl Shortage {
         } else {
             ""
         };
-        let time = self
-            .seconds
-            .map(|seconds| format!("for about {}{upgrade}", format_duration(seconds)));
+        let time = self.seconds.map(|seconds| {
+            format!(
+                "for {}{upgrade}",
+                outage_length(seconds, self.grace_seconds)
+            )
+        });
         let mut message = match (limit, time) {
             (Some(limit), Some(time)) => {
                 format!(

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::handovers::{Handovers, PlannedHandover, PlannedPod, PlannedPrePull};
-pub use self::impact::{Course, Fold, Harm, Impact};
+pub use self::impact::{Course, Fold, Harm, Impact, Role};
 pub use self::input::{AddressSource, InputSummary, MissingPods};
 pub use self::node_schedule::NodeSchedule;
 pub use self::workload_id::WorkloadId;
@@ -345,6 +345,9 @@ pub struct Finding {
     /// A few words for a verified fix, such as `a second replica and a budget`.
     #[serde(skip)]
     pub fix_title: Option<String>,
+    /// Set if a handover by the webhook would remove the workload's `Blocked` and `Downtime` findings.
+    #[serde(skip)]
+    pub opt_in: Option<OptIn>,
     /// Whether a baseline or the annotation `belay.dev/accept-findings` accepts the finding, or it also exists without the manifests of `-f`.
     pub accepted: bool,
     /// The manifest that adds the finding or makes it worse. Omitted without `-f`.
@@ -355,6 +358,14 @@ pub struct Finding {
     pub related: Vec<String>,
     #[serde(skip)]
     pub impact: Impact,
+}
+
+/// How to enable the webhook's handovers for one workload.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum OptIn {
+    Command(String),
+    /// A YAML document to merge into the manifest, because the annotation of a command might be removed.
+    Manifest(String),
 }
 
 /// The position of an object in a manifest file.
@@ -396,6 +407,7 @@ impl Finding {
             zones: Vec::new(),
             fix_verified: false,
             fix_title: None,
+            opt_in: None,
             certain: true,
             ready: None,
             managed_by: None,

@@ -9,9 +9,11 @@ mod holds;
 mod markers;
 mod members;
 mod node_pools;
+mod opt_ins;
 mod order;
 mod outages;
 mod preemption;
+mod ranking;
 mod trials;
 mod upgrades;
 

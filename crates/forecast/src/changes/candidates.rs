@@ -69,8 +69,8 @@ impl Candidates<'_> {
         }
     }
 
-    /// Returns the opt-in, if Belay can hand over every pod. Helm and GitOps tools keep an annotation that their
-    /// manifest does not have, but an operator may not.
+    /// Returns the opt-in, if Belay can hand over every pod. An operator or the platform may remove the annotation,
+    /// and the user has no manifest to add it to.
     pub(super) fn opt_in(&self) -> Option<Fix> {
         let Self {
             inventory,

@@ -3,12 +3,13 @@
 //! A budget is always complete, because `kubectl apply` would remove an omitted selector.
 
 use belay_core::managers::Manager;
+use belay_decide::policy::HANDOVER_ANNOTATION;
 use belay_objects::{IntOrText, LabelSelector, PodDisruptionBudgetSpec, RelatedKind};
 use belay_simulate::drain::BudgetIndex;
 
 use super::trial::spread_constraint;
 use super::{Change, Field};
-use crate::facts::{Autoscaler, Workload};
+use crate::facts::{Autoscaler, OPT_IN, Workload};
 use crate::fixes::{comment, safe};
 use crate::inventory::Inventory;
 
@@ -18,14 +19,25 @@ const BUDGET: [&str; 2] = [belay_core::api_versions::POLICY_V1, "PodDisruptionBu
 struct Patch {
     /// The lines that identify the object.
     head: String,
-    manager: Option<Manager>,
-    /// What the manager's advice calls the object.
-    noun: &'static str,
+    /// The comment that specifies where to make the change.
+    advice: Option<String>,
     /// The lines below `spec`.
     spec: Vec<String>,
 }
 
-/// Returns the documents for the changes that modify a manifest's `spec`, or `None` if there are none.
+impl Patch {
+    fn document(&self) -> String {
+        let spec = match &self.spec[..] {
+            [] => None,
+            [field] => Some(format!("spec: {{{field}}}")),
+            fields => Some(format!("spec:\n  {}", fields.join("\n  "))),
+        };
+        let parts = [self.advice.as_deref(), Some(&self.head), spec.as_deref()];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
+    }
+}
+
+/// Returns the documents for the changes that modify a manifest, or `None` if there are none.
 pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String> {
     let mut patches: Vec<Patch> = fix
         .iter()
@@ -38,28 +50,52 @@ pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> Option<String
         }
         is_same
     });
-    let mut named = None;
-    let documents = patches.iter().map(
-        |Patch {
-             head,
-             manager,
-             noun,
-             spec,
-         }| {
-            let advice = manager
-                .as_ref()
-                .filter(|manager| named.replace(*manager) != Some(*manager));
-            let advice = advice
-                .map(|manager| comment(&format!("{}.", manager.advice(noun))) + "\n")
-                .unwrap_or_default();
-            match &spec[..] {
-                [field] => format!("{advice}{head}\nspec: {{{field}}}"),
-                _ => format!("{advice}{head}\nspec:\n  {}", spec.join("\n  ")),
-            }
-        },
-    );
-    let documents: Vec<String> = documents.collect();
+    let documents: Vec<String> = patches.iter().map(Patch::document).collect();
     (!documents.is_empty()).then(|| documents.join("\n---\n"))
+}
+
+/// Returns whether a document of the fix omits required fields of its object.
+pub(super) fn is_partial(inventory: &Inventory<'_>, fix: &[Change]) -> bool {
+    fix.iter().any(|change| match change {
+        Change::AddReplica { .. } | Change::Spread { .. } => true,
+        Change::OptIn { workload } => !can_annotate(inventory, *workload),
+        Change::CreateBudget { .. }
+        | Change::PatchBudget { .. }
+        | Change::AllowRestart { .. }
+        | Change::DeleteBudgets { .. }
+        | Change::AwaitJob { .. } => false,
+    })
+}
+
+/// Returns whether an annotation that kubectl adds to the workload is known to remain.
+pub(super) fn can_annotate(inventory: &Inventory<'_>, workload: usize) -> bool {
+    let manager = inventory.workloads[workload].manager.as_ref();
+    !inventory.has_manifests()
+        && !inventory.lacks_managers
+        && manager.is_none_or(Manager::preserves_added_annotations)
+}
+
+/// Returns the document that adds the handover annotation.
+pub(super) fn opt_in(workload: &Workload) -> Option<String> {
+    let annotations = format!(", annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}");
+    Some(head_with(
+        type_of(workload)?,
+        &workload.namespace,
+        &workload.name,
+        &annotations,
+    ))
+}
+
+fn advice(manager: Option<&Manager>, noun: &str) -> Option<String> {
+    manager.map(|manager| comment(&format!("{}.", manager.advice(noun))))
+}
+
+/// Many charts and operators cannot create a budget.
+pub(super) fn new_budget_advice(manager: &Manager) -> String {
+    comment(&format!(
+        "If {} has no setting for a budget, add this one as a separate manifest.",
+        manager.name
+    ))
 }
 
 fn patch(inventory: &Inventory<'_>, change: &Change) -> Option<Patch> {
@@ -94,14 +130,21 @@ fn patch(inventory: &Inventory<'_>, change: &Change) -> Option<Patch> {
             let spec = budget_spec(&old, &[Field::ONE_UNAVAILABLE]);
             has_selector(inventory, *workload).then(|| Patch {
                 head: head(BUDGET, namespace, name),
-                manager: manager.clone(),
-                noun: "workload",
+                advice: manager.as_ref().map(new_budget_advice),
                 spec,
             })
         }
         Change::PatchBudget { budget, fields } => Some(of_budget(inventory, *budget, fields)),
         Change::AllowRestart { budget } => {
             Some(of_budget(inventory, *budget, &[Field::ONE_UNAVAILABLE]))
+        }
+        Change::OptIn { workload } if !can_annotate(inventory, *workload) => {
+            let workload = &inventory.workloads[*workload];
+            Some(Patch {
+                head: opt_in(workload)?,
+                advice: advice(workload.manager.as_ref(), "workload"),
+                spec: Vec::new(),
+            })
         }
         Change::DeleteBudgets { .. } | Change::OptIn { .. } | Change::AwaitJob { .. } => None,
     }
@@ -112,26 +155,30 @@ pub(super) fn has_selector(inventory: &Inventory<'_>, workload: usize) -> bool {
     inventory.workloads[workload].selector != LabelSelector::default()
 }
 
-fn head([api_version, kind]: [&str; 2], namespace: &str, name: &str) -> String {
+fn head(object_type: [&str; 2], namespace: &str, name: &str) -> String {
+    head_with(object_type, namespace, name, "")
+}
+
+/// `fields` continues the mapping `metadata`.
+fn head_with([api_version, kind]: [&str; 2], namespace: &str, name: &str, fields: &str) -> String {
     let [name, namespace] = [name, namespace].map(|text| scalar(safe(text)));
     format!(
-        "apiVersion: {api_version}\nkind: {kind}\nmetadata: {{name: {name}, namespace: {namespace}}}"
+        "apiVersion: {api_version}\nkind: {kind}\nmetadata: {{name: {name}, namespace: {namespace}{fields}}}"
     )
 }
 
-fn of_workload(workload: &Workload, spec: Vec<String>) -> Option<Patch> {
+/// Returns the workload's `apiVersion` and `kind`.
+fn type_of(workload: &Workload) -> Option<[&'static str; 2]> {
     let kind = RelatedKind::ALL
         .into_iter()
         .find(|kind| kind.name() == workload.id().kind())?;
-    let head = head(
-        [kind.api_version(), kind.name()],
-        &workload.namespace,
-        &workload.name,
-    );
+    Some([kind.api_version(), kind.name()])
+}
+
+fn of_workload(workload: &Workload, spec: Vec<String>) -> Option<Patch> {
     Some(Patch {
-        head,
-        manager: workload.manager.clone(),
-        noun: "workload",
+        head: head(type_of(workload)?, &workload.namespace, &workload.name),
+        advice: advice(workload.manager.as_ref(), "workload"),
         spec,
     })
 }
@@ -161,11 +208,10 @@ fn raise_minimum(
     } else {
         "workload"
     };
-    let manager = manager.clone().or_else(|| workload.manager.clone());
+    let manager = manager.as_ref().or(workload.manager.as_ref());
     Patch {
         head: head([kind.api_version(), kind.name()], &workload.namespace, name),
-        manager,
-        noun,
+        advice: advice(manager, noun),
         spec,
     }
 }
@@ -193,8 +239,7 @@ fn of_budget(inventory: &Inventory<'_>, budget: BudgetIndex, fields: &[Field]) -
     let head = head(BUDGET, &object.metadata.namespace, &object.metadata.name);
     Patch {
         head,
-        manager: object.metadata.manager(),
-        noun: "budget",
+        advice: advice(object.metadata.manager().as_ref(), "budget"),
         spec: budget_spec(&object.spec, fields),
     }
 }

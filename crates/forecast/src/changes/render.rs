@@ -7,15 +7,18 @@ use belay_simulate::drain::BudgetIndex;
 
 use super::{Change, Field, NEW_MAX_UNAVAILABLE, manifest};
 use crate::facts::OPT_IN;
-use crate::fixes::{self, safe, through_manager};
+use crate::fixes::{self, safe};
 use crate::inventory::Inventory;
-use crate::report::BelayState;
+use crate::report::{BelayState, OptIn};
 
 const CHECK_SECOND_REPLICA: &str = "# Check first that the application supports a second replica.";
 const TWO_COPIES: &str =
     "# A handover briefly runs two copies, which splits an in-memory broker or cache.";
 const STOPS_ONLY_POD: &str = "# This accepts downtime, because a drain then stops the only pod (NoReplicaLeft).\n\
                               # Use the application's high-availability mode, or the annotation belay.dev/accept-findings.";
+const ADD_OBJECTS: &str = "# Merge or add these objects, or set the equivalent chart values:";
+const EDIT_OBJECTS: &str =
+    "# Merge into the manifests, or set chart values. `kubectl apply` rejects a partial object.";
 const REPLACE_MEMBERS: &str =
     "# With the update strategy OnDelete or a partition, also replace the pods one at a time.";
 
@@ -29,9 +32,12 @@ pub(super) fn render(inventory: &Inventory<'_>, fix: &[Change]) -> String {
         return commands.join("\n");
     }
     let notes = fix.iter().filter_map(|change| change.note(inventory));
-    let yaml = manifest::render(inventory, fix).map(|yaml| {
-        format!("# Merge or add these objects, or set the equivalent chart values:\n{yaml}")
-    });
+    let instruction = if manifest::is_partial(inventory, fix) {
+        EDIT_OBJECTS
+    } else {
+        ADD_OBJECTS
+    };
+    let yaml = manifest::render(inventory, fix).map(|yaml| format!("{instruction}\n{yaml}"));
     notes.chain(yaml).collect::<Vec<_>>().join("\n")
 }
 
@@ -43,7 +49,7 @@ pub(super) fn alternative(inventory: &Inventory<'_>, fix: &[Change]) -> Option<S
         ","
     };
     fix.iter().any(|change| matches!(change, Change::AddReplica { .. })).then(|| {
-        format!("\n# Or keep one replica{webhook} and annotate it with {HANDOVER_ANNOTATION}={OPT_IN}.\n{TWO_COPIES}")
+        format!("\n# Or keep one replica{webhook} and add the annotation {HANDOVER_ANNOTATION}={OPT_IN}.\n{TWO_COPIES}")
     })
 }
 
@@ -79,7 +85,8 @@ impl Change {
             Self::DeleteBudgets { deleted, kept } => {
                 Some(delete_budgets(inventory, deleted, *kept))
             }
-            Self::OptIn { workload } => Some(opt_in(inventory, *workload)),
+            Self::OptIn { workload } => annotate(inventory, *workload)
+                .map(|command| format!("{}\n{command}", handover_notes(inventory.belay))),
             Self::AwaitJob { workload } => {
                 let (
                     kubectl,
@@ -107,9 +114,13 @@ impl Change {
             Self::Spread { workload, .. } => inventory.workloads[*workload].is_stateful_set().then(|| REPLACE_MEMBERS.to_owned()),
             Self::CreateBudget { workload } => (!manifest::has_selector(inventory, *workload)).then(|| {
                 let text = format!("# Add a PodDisruptionBudget with maxUnavailable: {NEW_MAX_UNAVAILABLE} and the workload's selector.");
-                through_manager(inventory.workloads[*workload].manager.as_ref(), "workload", text)
+                match &inventory.workloads[*workload].manager {
+                    Some(manager) => format!("{text}\n{}", manifest::new_budget_advice(manager)),
+                    None => text,
+                }
             }),
             Self::PatchBudget { .. } => None,
+            Self::OptIn { workload } if !manifest::can_annotate(inventory, *workload) => Some(handover_notes(inventory.belay)),
             Self::DeleteBudgets { .. } | Self::OptIn { .. } | Self::AwaitJob { .. } => {
                 self.command(inventory).map(|text| format!("# Also run:\n{}", fixes::without_commands(&text)))
             }
@@ -199,26 +210,35 @@ fn delete_budgets(inventory: &Inventory<'_>, deleted: &[BudgetIndex], kept: Budg
     )
 }
 
-fn opt_in(inventory: &Inventory<'_>, workload: usize) -> String {
-    let (
-        kubectl,
-        Target {
-            resource,
-            namespace,
-            name,
-        },
-    ) = (&inventory.kubectl, Target::new(inventory, workload));
-    if inventory.has_manifests() {
-        return format!(
-            "{TWO_COPIES}\n# Add to the manifest of {resource} {name}:\nmetadata: {{annotations: {{{HANDOVER_ANNOTATION}: {OPT_IN}}}}}"
-        );
-    }
-    let install = if inventory.belay == BelayState::NotInstalled {
-        "# Install the Belay webhook first\n"
+/// Returns the comments that must precede an opt-in.
+pub fn handover_notes(belay: BelayState) -> String {
+    if belay == BelayState::NotInstalled {
+        format!("# Install the Belay webhook first\n{TWO_COPIES}")
     } else {
-        ""
-    };
-    format!(
-        "{install}{TWO_COPIES}\n{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite"
-    )
+        TWO_COPIES.to_owned()
+    }
+}
+
+/// Returns the opt-in of a workload, without comments.
+pub(super) fn opt_in(inventory: &Inventory<'_>, workload: usize) -> Option<OptIn> {
+    match annotate(inventory, workload) {
+        Some(command) => Some(OptIn::Command(command)),
+        None => manifest::opt_in(&inventory.workloads[workload]).map(OptIn::Manifest),
+    }
+}
+
+/// Returns `None` if the opt-in must be in the manifest.
+fn annotate(inventory: &Inventory<'_>, workload: usize) -> Option<String> {
+    if !manifest::can_annotate(inventory, workload) {
+        return None;
+    }
+    let kubectl = &inventory.kubectl;
+    let Target {
+        resource,
+        namespace,
+        name,
+    } = Target::new(inventory, workload);
+    Some(format!(
+        "{kubectl} annotate {resource} {name} -n {namespace} {HANDOVER_ANNOTATION}={OPT_IN} --overwrite"
+    ))
 }

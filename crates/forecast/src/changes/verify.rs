@@ -11,7 +11,7 @@ use belay_simulate::drain::NotFound;
 use super::Change;
 use super::candidates::{Candidates, Fix};
 use super::overlaps::Overlaps;
-use super::render::{alternative, render, title};
+use super::render::{alternative, opt_in, render, title};
 use super::trial::{Outcome, Trial};
 use crate::fixes::comment;
 use crate::report::{Finding, FindingReason, Fold, Forecast, Harm, Severity};
@@ -96,20 +96,22 @@ pub(crate) fn verify(trial: &Trial<'_>, forecast: &mut Forecast) -> Result<(), N
             finding.dependents.clear();
         }
         let is_critical = finding.impact.fold == Fold::Never
-            || finding.impact.harm <= Harm::LoadBalancer
+            || finding.impact.harm == Harm::Endless
+            || finding.impact.role.is_cluster_wide()
             || !finding.dependents.is_empty();
         if matches!(fixes[0][..], [Change::CreateBudget { .. }]) && !is_critical {
             finding.impact.fold = Fold::NoBudget;
         }
     }
     for position in preventable {
-        let Finding {
-            workload, impact, ..
-        } = &mut forecast.findings[position];
-        impact.is_preventable = true;
-        impact.is_preventable_by_drain = indexes
-            .get(workload)
-            .is_some_and(|index| matches!(inventory.workloads[*index].standalone, Some(Ok(_))));
+        let finding = &mut forecast.findings[position];
+        let Some(&workload) = indexes.get(&finding.workload) else {
+            continue;
+        };
+        finding.opt_in = opt_in(inventory, workload);
+        finding.impact.is_preventable = true;
+        finding.impact.is_preventable_by_drain =
+            matches!(inventory.workloads[workload].standalone, Some(Ok(_)));
     }
     forecast.count_preventable();
     Ok(())

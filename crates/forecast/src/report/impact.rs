@@ -5,9 +5,12 @@
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Impact {
     pub harm: Harm,
+    pub role: Role,
     pub course: Course,
     /// The longest time with too few ready pods. 0 if the finding is not about downtime, or if that never ends.
     pub seconds: u64,
+    /// The part of [`Self::seconds`] that is avoided if every pod exits at the start of its grace period.
+    pub grace_seconds: u64,
     /// How often the simulated drains cause that downtime.
     pub times: u32,
     /// The sum of those downtimes.
@@ -37,20 +40,37 @@ pub enum Course {
     Other,
 }
 
-/// The kind of harm. The worst sorts first.
+/// Whether the workload recovers. The worst sorts first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Harm {
-    ControlPlane,
     /// The workload does not recover.
     Endless,
-    /// An admission webhook that fails closed or modifies pods has no backend.
+    #[default]
+    Other,
+}
+
+/// What the subject of a finding does for the cluster. The most important sorts first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    ControlPlane,
+    Dns,
+    /// It serves an admission webhook that fails closed or modifies pods.
     Webhook,
     /// A `LoadBalancer` Service selects the workload, as it does an ingress controller.
     LoadBalancer,
-    /// A quorum is lost, or a Service selects the workload.
+    /// A StatefulSet that loses its quorum, or that a Service selects.
+    StatefulService,
+    /// A Service selects the workload.
     Service,
     #[default]
     Other,
+}
+
+impl Role {
+    /// Returns whether the whole cluster depends on the subject.
+    pub(crate) fn is_cluster_wide(self) -> bool {
+        self <= Self::LoadBalancer
+    }
 }
 
 /// How a summary shows a finding.

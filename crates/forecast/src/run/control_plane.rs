@@ -7,7 +7,7 @@ use belay_simulate::drain::NodeIndex;
 
 use super::Run;
 use crate::fixes;
-use crate::report::{Finding, FindingReason, Fold, Harm, Impact, WorkloadId};
+use crate::report::{Finding, FindingReason, Fold, Impact, Role, WorkloadId};
 
 impl Run<'_> {
     /// Reports the loss that a node's reboot or deletion causes. All nodes in progress can be unavailable together.
@@ -112,7 +112,7 @@ impl Run<'_> {
             fix.to_owned(),
         );
         let impact = Impact {
-            harm: Harm::ControlPlane,
+            role: Role::ControlPlane,
             fold: Fold::Never,
             ..Impact::default()
         };

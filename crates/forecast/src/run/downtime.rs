@@ -7,7 +7,7 @@ use belay_simulate::drain::{Admission, BudgetIndex, NodeIndex, Obstacle, PodInde
 
 use super::Run;
 use super::health::{Cause, Stage};
-use crate::findings::{Key, SHORTAGES};
+use crate::findings::{Downtime, Key, SHORTAGES};
 use crate::report::{FindingReason, PodOutcome, Severity};
 use crate::{fixes, messages};
 
@@ -101,8 +101,9 @@ impl Run<'_> {
             .possible_overlap(pod)
             .filter(|_| !self.hold_covers_recovery(pod))
         {
+            let downtime = Downtime::with_startup(overlap, inventory.startup_seconds(pod));
             self.findings
-                .add_downtime((workload, reason), Some(overlap));
+                .add_downtime((workload, reason), Some(downtime));
             self.findings.fewest_ready[workload] = 0;
         } else {
             return;
@@ -150,7 +151,17 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn end_shortages(&mut self, workload: usize) {
+    /// Returns the length of a shortage that started at `since`, and that the replacement of `pod` ends now.
+    fn downtime_since(&self, since: u64, pod: PodIndex) -> Downtime {
+        Downtime {
+            seconds: self.now - since,
+            grace_seconds: self.replica(pod).awaited_grace_until.saturating_sub(since),
+        }
+    }
+
+    /// Ends the shortages of the workload whose pod has just become ready.
+    pub(super) fn end_shortages(&mut self, ready: PodIndex) {
+        let workload = self.inventory.pod(ready).workload;
         for key in SHORTAGES.map(|reason| (workload, reason)) {
             if let Some(&(_, since)) = self
                 .shortages
@@ -158,7 +169,8 @@ impl Run<'_> {
                 .filter(|(pod, _)| self.has_recovered(key, *pod))
             {
                 self.shortages.remove(&key);
-                self.findings.add_downtime(key, Some(self.now - since));
+                let downtime = self.downtime_since(since, ready);
+                self.findings.add_downtime(key, Some(downtime));
             }
         }
     }
@@ -205,9 +217,11 @@ impl Run<'_> {
         let mut still_short = BTreeSet::new();
         for (key, (pod, since)) in std::mem::take(&mut self.shortages) {
             // A pod of another workload can have ended the shortage of a shared budget.
-            let seconds = self.has_recovered(key, pod).then(|| self.now - since);
-            self.findings.add_downtime(key, seconds);
-            still_short.extend(seconds.is_none().then_some(key.0));
+            let downtime = self
+                .has_recovered(key, pod)
+                .then(|| self.downtime_since(since, pod));
+            self.findings.add_downtime(key, downtime);
+            still_short.extend(downtime.is_none().then_some(key.0));
         }
         let mut obstacles: BTreeMap<usize, Obstacle> = BTreeMap::new();
         let mut pods = std::mem::take(&mut self.backlog);

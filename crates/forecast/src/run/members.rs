@@ -9,6 +9,7 @@ use jiff::SignedDuration;
 use super::Run;
 use super::eviction::Denial;
 use super::health::Stage;
+use crate::findings::Downtime;
 use crate::report::FindingReason;
 use crate::{fixes, messages};
 
@@ -147,7 +148,9 @@ impl Run<'_> {
         if together < 2 {
             return;
         }
-        let (workload, seconds) = (inventory.pod(pod).workload, self.restart_seconds(pod));
+        let workload = inventory.pod(pod).workload;
+        let downtime =
+            Downtime::with_startup(self.restart_seconds(pod), inventory.startup_seconds(pod));
         let fewest = self.health.ready_pods(workload) - together;
         let last_pod = inventory.downtime_reason(pod).filter(|_| fewest == 0);
         let quorum = inventory
@@ -158,7 +161,7 @@ impl Run<'_> {
             .chain(quorum.map(|_| FindingReason::QuorumLost))
         {
             self.findings
-                .add_possible((workload, reason), std::iter::once(node), fewest, seconds);
+                .add_possible((workload, reason), std::iter::once(node), fewest, downtime);
         }
     }
 

@@ -133,7 +133,7 @@ impl Run<'_> {
         let row = self.replica(pod).removal.and_then(|removal| removal.row);
         self.update_row(row, |row, seconds| row.ready_seconds = Some(seconds));
         self.schedule_availability(pod);
-        self.end_shortages(workload);
+        self.end_shortages(pod);
         self.schedule_retries(pod);
         self.retry_operators();
         if !inventory.workloads[workload]
@@ -261,7 +261,9 @@ impl Run<'_> {
             + self.startup_seconds(pod, placed);
         self.note_startup(pod, startup);
         let (fast_ready, is_racing) = (self.fast_clock.now() + startup, self.is_racing);
+        let awaited_grace_until = self.awaited_grace_until(pod, placed.node);
         let replica = self.replica_mut(pod);
+        replica.awaited_grace_until = awaited_grace_until;
         replica.stage = Stage::Bound(placed.node);
         replica.is_certain &= placed.is_only_choice && !is_racing;
         replica.fast_ready = fast_ready;
@@ -272,6 +274,17 @@ impl Run<'_> {
             self.schedule(self.now + startup, pod, EventKind::Ready);
         }
         true
+    }
+
+    /// Returns until when the old pod's grace period delays a replacement that is placed on `node` now.
+    fn awaited_grace_until(&self, pod: PodIndex, node: NodeIndex) -> u64 {
+        match self.replica(pod).removal {
+            Some(removal) if removal.cause != Cause::NodeDeleted => {
+                let grace_ends = removal.second + u64::from(self.inventory.pod(pod).grace_seconds);
+                grace_ends.min(self.now + self.volume_wait(pod, node))
+            }
+            _ => 0,
+        }
     }
 
     /// Returns how long a replacement on `node` waits until its volume is detached from the previous node.
